@@ -243,6 +243,8 @@ pub async fn administration(driver: &Driver) -> Result<()> {
     rpc!(driver, "SyncService/ListConnectors", ListConnectorsRequest);
     rpc!(driver, "SyncService/RemoveConnector", RemoveConnectorRequest, name: "crm");
     rpc!(driver, "ClusterService/Upgrade", UpgradeRequest);
+    rpc!(driver, "ClusterService/ResetTime", ResetTimeRequest,
+        now: prost_types::Timestamp::from(std::time::SystemTime::now()));
     Ok(())
 }
 
@@ -386,6 +388,7 @@ async fn until_quiet(driver: &Driver) -> Result<()> {
 /// Adds a second node, which receives the whole state, and removes it again.
 pub async fn membership(driver: &Driver) -> Result<()> {
     let second = driver.launch_second().await;
+    rpc!(driver, "ClusterService/ProbePeer", ProbePeerRequest, peer_address: second.peer.clone());
     rpc!(driver, "ClusterService/Add", AddRequest, peer_address: second.peer.clone());
     rpc!(driver, "ClusterService/TransferLeader", TransferLeaderRequest,
         node_id: second.id.clone());

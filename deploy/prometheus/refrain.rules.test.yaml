@@ -205,6 +205,10 @@ tests:
       - {series: 'refrain_clock_ahead_seconds{job="refrain",instance="b"}', values: '-7x300'}
       - {series: 'refrain_config_drift{job="refrain",instance="c"}', values: '2x300'}
       - {series: 'refrain_config_refused{job="refrain",instance="c"}', values: '1x300'}
+      - {series: 'refrain_oldest_sync_seconds{job="refrain",instance="c"}', values: '0+15x300'}
+      - {series: 'refrain_time_ahead_seconds{job="refrain",instance="c"}', values: '9000x300'}
+      - {series: 'refrain_capacity_used_ratio{job="refrain",instance="b",capacity="slots"}', values: '0.8x300'}
+      - {series: 'refrain_capacity_used_ratio{job="refrain",instance="c",capacity="memory_bytes"}', values: '0.9x300'}
       # Test time starts at the Unix epoch.
       - {series: 'refrain_certificate_expiry_timestamp_seconds{job="refrain",instance="a"}', values: '1200000x300'}
       - {series: 'refrain_certificate_expiry_timestamp_seconds{job="refrain",instance="b"}', values: '1900000x300'}
@@ -216,6 +220,9 @@ tests:
           - {labels: '{alertname="RefrainDiskSlow",instance="a"}', value: 1}
           - {labels: '{alertname="RefrainStalls",instance="a"}', value: 1}
           - {labels: '{alertname="RefrainClockOff",instance="b"}', value: 1}
+          - {labels: '{alertname="RefrainDiskStalled",instance="c"}', value: 1}
+          - {labels: '{alertname="RefrainCapacityLow",instance="c"}', value: 1}
+          - {labels: '{alertname="RefrainTimeAhead"}', value: 1}
           - {labels: '{alertname="RefrainConfigDrift",instance="c"}', value: 1}
           - {labels: '{alertname="RefrainConfigRefused",instance="c"}', value: 1}
           - {labels: '{alertname="RefrainCertificateExpires",instance="a"}', value: 1}

@@ -51,11 +51,11 @@ groups:
           description: Check the network between the two nodes' peer ports.
 
       - alert: RefrainNodeNotReady
-        # Excludes the cases covered by RefrainPartition, RefrainLogLost and RefrainNoQuorum.
+        # Excludes the cases that have a more specific alert.
         expr: >-
           refrain_ready{job="refrain"} == 0
           unless on (instance) refrain_peer_up{job="refrain"} == 0
-          unless on (instance) refrain_health{job="refrain",reason="recovering"} == 1
+          unless on (instance) refrain_health{job="refrain",reason=~"recovering|disk_stalled"} == 1
           unless on (job) max by (job) (refrain_ready{job="refrain"}) == 0
         for: 2m
         labels: {severity: warning}
@@ -109,6 +109,32 @@ groups:
           description: >-
             {{ $value | humanize1024 }}B free. Below the reserve, the node gives up leadership. With
             no space left, it shuts down. Free up space, and restart the node if it has stopped.
+
+      - alert: RefrainDiskStalled
+        expr: refrain_oldest_sync_seconds{job="refrain"} > 10
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: 'The disk on {{ $labels.instance }} has stopped completing writes'
+          description: The node cannot acknowledge writes. Repair the disk, and stop no other node.
+
+      - alert: RefrainCapacityLow
+        expr: refrain_capacity_used_ratio{job="refrain"} >= 0.85
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its {{ $labels.capacity }}'
+          description: '`refrain doctor` shows the limit and the remedy.'
+
+      - alert: RefrainTimeAhead
+        expr: max by (job) (refrain_time_ahead_seconds{job="refrain"}) > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster's time is {{ $value | humanizeDuration }} ahead of the clocks"
+          description: >-
+            Consents expire early and opt-ins can be rejected. Verify the clocks, and follow the
+            advice of `refrain doctor`.
 
       - alert: RefrainDiskSlow
         expr: >-

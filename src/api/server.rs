@@ -11,8 +11,10 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
+use refrain_authority::Unavailable;
 use refrain_net::Connection;
 use refrain_proto::v1;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic_health::{
@@ -107,6 +109,35 @@ impl ApiServer {
             .map_request(|request: axum::extract::Request| request.map(tonic::body::Body::new))
             .map_response(|response: Response<_>| response.map(axum::body::Body::new));
         tower::util::BoxCloneSyncService::new(service)
+    }
+
+    /// Serves the probes of a node that is loading its data. Other calls fail with `STARTING`.
+    pub async fn serve_loading(
+        clients: BoxStream<'static, io::Result<Connection>>,
+        stop: CancellationToken,
+    ) {
+        let readiness = Readiness {
+            consensus: watch::channel(Err(Unavailable::Starting).into()).1,
+            spooled: watch::channel(0).1,
+            drain: CancellationToken::new(),
+        };
+        let reporter = HealthReporter::new();
+        let health = HealthServer::new(HealthService::from_health_reporter(reporter.clone()));
+        let starting = async |headers: HeaderMap| {
+            error_response(Unavailable::Starting.into(), is_grpc(&headers))
+        };
+        let app = Routes::new(health)
+            .into_axum_router()
+            .merge(health::probes(readiness.clone()))
+            .fallback(starting);
+        HealthPublisher {
+            readiness,
+            reporter,
+        }
+        .publish()
+        .await;
+        let clients = clients.map(|accepted| (accepted, Ingress::Clients));
+        connections::serve(clients, Routes::from(app), stop.cancelled()).await;
     }
 
     /// Serves until `stop` resolves and all in-flight calls have completed. Connections from

@@ -123,8 +123,8 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
         // could have proposed the change may withdraw it. Only the permission is checked here. The
         // scope is checked separately, after the proposal has been looked up.
         Body::Withdraw(withdraw) => Requirement::anywhere(permission(withdraw.kind)),
-        // The cluster submits these commands internally. `ChangeGates` is the only one that can
-        // also come from an API call, which uses it to set the lease duration.
+        // The cluster submits these commands internally. Only `ChangeGates` and `ResetTime` can
+        // also come from an API call.
         Body::Create(_)
         | Body::StampKey(_)
         | Body::JournalKey(_)
@@ -140,6 +140,7 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
         | Body::CleanUpUndone(_)
         | Body::RemoveEvents(_)
         | Body::RestateOptOuts(_)
+        | Body::ResetTime(_)
         | Body::DatePurposes(_) => Requirement::everywhere(Cluster),
     };
     requirement.into()

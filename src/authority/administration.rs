@@ -68,6 +68,11 @@ impl Administration<'_> {
         self.consensus.transfer_leader(target, deadline).await
     }
 
+    /// Returns the cluster ID of the node at a peer address, which is empty if it has none.
+    pub async fn probe_peer(&self, address: &str) -> Result<Vec<u8>, AdminError> {
+        self.consensus.probe_peer(address).await
+    }
+
     /// Raises the feature level to the highest level that all members support, and returns it.
     pub async fn upgrade(&self, deadline: Instant) -> Result<u32, AdminError> {
         self.consensus.upgrade(self.principal, deadline).await

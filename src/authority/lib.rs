@@ -355,7 +355,9 @@ impl Authority {
         at: Millis,
         query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
     ) -> Result<T, AccessError> {
-        let query = self.consensus.with_state(|state| query(state, at))?;
+        let query = self
+            .consensus
+            .with_loaded_state(|state| query(state, at))??;
         // The state machine may have panicked while this read was waiting for the state lock. If
         // so, the state is invalid, so discard the result.
         self.consensus.ensure_state_valid()?;
@@ -454,6 +456,10 @@ impl Authority {
         self.consensus.read(deadline).await?;
         let Millis(log_time) = self.consensus.with_state(State::log_time);
         let Millis(now) = self.time_for_ids();
+        if log_time.saturating_sub(now) > limits::MAX_CLOCK_AHEAD_MS {
+            // An opt-in with a date in the future would outrank later opt-outs from lists.
+            return Ok(Millis(now));
+        }
         let at = log_time
             .saturating_add(1)
             .max(now.saturating_sub(limits::MAX_ID_CLOCK_SKEW_MS));

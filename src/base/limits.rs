@@ -117,7 +117,9 @@ pub const MAX_EVIDENCE_USER_AGENT_BYTES: usize = 1_024;
 pub const MAX_SEALED_EVIDENCE_BYTES: usize = 5_632;
 /// Maximum number of stored evidence keys, each of which takes about 250 bytes of memory. At the
 /// limit, opt-ins fail with `EVIDENCE_FULL`; opt-outs are unaffected.
-pub const MAX_EVIDENCE_KEYS: u64 = 1 << 24;
+pub const MAX_EVIDENCE_KEYS: u64 = 1 << 40;
+/// Maximum number of stored evidence keys below feature level 18.
+pub const MAX_LEGACY_EVIDENCE_KEYS: u64 = 1 << 24;
 /// Maximum number of events whose evidence can be erased in one request. The response reports how
 /// many events still have evidence.
 pub const MAX_ERASURES_PER_REQUEST: usize = 1_024;

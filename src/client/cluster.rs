@@ -115,6 +115,22 @@ impl Client {
         self.call(Effect::Write, v1::UpgradeRequest {}).await
     }
 
+    /// Sets the cluster's time back to the leader's clock, which must agree with this machine's.
+    pub async fn cluster_reset_time(&self) -> Result<v1::ResetTimeResponse, Error> {
+        let now = Some(std::time::SystemTime::now().into());
+        self.call(Effect::Write, v1::ResetTimeRequest { now }).await
+    }
+
+    /// Has the first endpoint ask the node at a peer address which cluster it belongs to.
+    pub async fn cluster_probe_peer(
+        &self,
+        peer_address: &str,
+    ) -> Result<v1::ProbePeerResponse, Error> {
+        let peer_address = peer_address.to_owned();
+        self.call_first(Effect::Read, v1::ProbePeerRequest { peer_address })
+            .await
+    }
+
     /// Lists the registered gates. A write is acknowledged only after each of these gates has
     /// applied it or lost its lease.
     pub async fn gates(&self) -> Result<v1::ListGatesResponse, Error> {

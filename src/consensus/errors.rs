@@ -33,7 +33,7 @@ macro_rules! unavailable {
     };
 }
 
-unavailable! { 16:
+unavailable! { 17:
     NoQuorum = "NO_QUORUM", "a majority of the voters is unreachable";
     Starting = "STARTING", "the node is starting";
     Replaying = "REPLAYING", "the node is still catching up on the log";
@@ -41,7 +41,7 @@ unavailable! { 16:
          peers";
     Draining = "DRAINING", "the node is shutting down";
     WaitingForCluster = "WAITING_FOR_CLUSTER",
-        "the node is waiting for `cluster init` or `cluster add`";
+        "the node is waiting to be added to a cluster";
     TokenKeyMismatch = "TOKEN_KEY_MISMATCH", "the node's token key does not match the cluster's token key";
     DiskNearlyFull = "DISK_NEARLY_FULL", "the node's disk is nearly full";
     ClockAhead = "CLOCK_AHEAD", "the leader's clock is too far ahead of the other members' clocks";
@@ -54,6 +54,7 @@ unavailable! { 16:
     EvidenceKeyUnavailable = "SEALER_AWAY", "no reachable node has the key to decrypt this \
         consent evidence";
     StorageFailed = "STORAGE_FAILED", "the node's storage has failed";
+    DiskStalled = "DISK_STALLED", "the node's disk has stopped completing writes";
 }
 
 /// A node's readiness, with the reason if it is unready or degraded.
@@ -136,9 +137,9 @@ pub enum AdminError {
     )]
     Unreachable { address: String, why: String },
     #[error(
-        "the node at {address} belongs to another cluster. Stop the node and run `refrain cluster \
-         bring-in`, which sends any opt-outs still queued in the node's data directory to that \
-         cluster. Then start the node with --join and an empty data directory"
+        "the node at {address} belongs to another cluster, which may be the one with your data: \
+         compare `refrain cluster status` on both nodes, and follow \"Two clusters\" in the \
+         operations guide"
     )]
     OtherCluster { address: String },
     #[error(
@@ -187,6 +188,11 @@ pub enum AdminError {
     TooManyMembers,
     #[error("another membership change is in progress: wait for it to finish")]
     ChangeInProgress,
+    #[error(
+        "a running cluster has a member at this node's address, and a new cluster would allow \
+         everyone: run `refrain cluster status` against one of the other nodes"
+    )]
+    ClusterExists,
 }
 
 impl AdminError {

@@ -14,6 +14,7 @@
 //! | `tasks` | The other background tasks. |
 //! | `status` | Node status, cluster status and alarms. |
 //! | `restored` | The initial state of a node restored from a backup. |
+//! | `offline` | Reading the state and the events of a stopped node. |
 //! | `raft` | The openraft integration: types, log store, state machine and snapshots. |
 //! | `peers`, `service` | The client and server sides of the peer protocol. |
 
@@ -23,6 +24,7 @@ mod gates;
 mod keys;
 mod limits;
 mod members;
+mod offline;
 mod peers;
 mod raft;
 mod read_index;
@@ -54,13 +56,16 @@ pub use self::core::{
 pub use errors::{AdminError, Health, Unavailable, WriteError};
 pub use keys::signing::Signer;
 pub use members::{AddProgress, AddStage};
+pub use offline::StoppedNode;
 pub use raft::{settings::Timing, types::Peer};
 pub use refrain_proto::peer::{ReportedReply, Setting};
 pub use reports::store::Retention;
 pub use spool::resend::ReplacedOptOut;
 pub use spool::salvage::{Salvaged, salvage_replaced};
 pub use start::StartError;
-pub use status::{CONFIG_REJECTED, ClusterStatus, FORMS_INCOMPLETE, Member, NodeStats, Role};
+pub use status::{
+    CONFIG_REJECTED, ClusterStatus, FORMS_INCOMPLETE, Member, NodeStats, Role, two_clusters,
+};
 pub use writes::AckLevel;
 
 use refrain_proto::peer::peer_server::PeerServer;

@@ -32,6 +32,11 @@ pub const SNAPSHOT_COOLDOWN_FACTOR: u32 = 20;
 /// check.
 pub const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// Age of an unfinished sync from which the disk counts as stalled.
+pub const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Percentage of a capacity from which an alarm is raised.
+pub const CAPACITY_ALARM_PERCENT: u64 = 85;
+
 // Peer communication
 
 /// Timeout for connecting to a peer.
@@ -94,6 +99,8 @@ pub const CLOCK_BEHIND_MS: u64 = 5_000;
 
 // Membership changes and recovery
 
+/// Time for which a request from another cluster shows that it is running. It spans several polls.
+pub const FOREIGN_CALL_MEMORY: Duration = Duration::from_secs(10);
 /// Timeout on the leader for each step of adding a node.
 pub const ADD_STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time without progress after which adding a node fails. It is shorter than the client's default
@@ -168,6 +175,8 @@ pub const VIOLATION_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// first erasure is processed immediately, and later erasures are batched until the interval has
 /// passed.
 pub const ERASURE_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// Interval between key rotations for each stored evidence key, up to half the erasure period.
+pub const ERASURE_INTERVAL_PER_KEY_MS: u64 = 1_000;
 /// Timeout for a command that rewraps evidence keys, and the delay after a failed attempt.
 pub const REWRAP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of wrapping key copies that a node stores.

@@ -28,8 +28,8 @@ impl Core {
     /// Waits until the local state reflects every write that was acknowledged before this call.
     ///
     /// Returns the time to use for expiry checks. This is the latest of four values: the leader's
-    /// time, this node's clock, the median of the members' clocks, and the last time used for such
-    /// a check. As a result, a clock that runs slow or is set back never delays an expiry.
+    /// time, this node's clock, the median of the members' clocks, and the last time that they
+    /// confirmed. A clock that runs slow or is set back never delays an expiry.
     pub async fn read(&self, deadline: Instant) -> Result<Millis, Unavailable> {
         let mut error = Unavailable::Deadline;
         loop {
@@ -37,9 +37,12 @@ impl Core {
             match timeout_at(deadline, self.reads.next_point()).await {
                 Ok(Ok(point)) => {
                     self.await_applied(point.index, deadline).await?;
+                    let now = self.now().min(Millis::MAX);
                     return Ok(self
                         .clocks
-                        .evaluation_time(point.leader_clock.max(self.now())));
+                        .evaluation_time(now)
+                        .max(now)
+                        .max(point.leader_clock));
                 }
                 // Retry, because a leader may become available before the deadline.
                 Ok(Err(cause @ (Unavailable::NoQuorum | Unavailable::Recovering))) => {

@@ -53,7 +53,14 @@ impl PeerService {
         let Some(envelope) = envelope else {
             return reject("the peer request is missing its `envelope` field".to_owned());
         };
-        let Some(cluster) = self.0.cluster_id() else {
+        let cluster = self.0.cluster_id();
+        if !envelope.cluster_id.is_empty()
+            && cluster.is_none_or(|own| envelope.cluster_id[..] != own[..])
+        {
+            *refrain_base::ignore_poison(self.0.foreign_call.lock()) =
+                Some(tokio::time::Instant::now());
+        }
+        let Some(cluster) = cluster else {
             return reject(Unavailable::WaitingForCluster.reason().to_owned());
         };
         if envelope.cluster_id[..] != cluster[..] {
@@ -304,7 +311,8 @@ impl Peer for PeerService {
             let chunk = chunk?;
             total_bytes += chunk.data.len() as u64;
             self.0
-                .snapshot_bytes_received
+                .snapshots
+                .progress
                 .store(total_bytes, Ordering::Relaxed);
             if crc32c::crc32c(&chunk.data) != chunk.crc32c {
                 return Err(Status::data_loss("a snapshot chunk failed its checksum"));

@@ -1,6 +1,6 @@
 //! Node startup. Missing or damaged data is detected before the node sends any message.
 
-use std::sync::{Arc, Mutex, atomic::AtomicU64};
+use std::sync::{Arc, Mutex};
 use std::{io, panic::resume_unwind, thread};
 
 use futures::future::BoxFuture;
@@ -11,7 +11,7 @@ use refrain_storage::{
     journal::Journal,
     secrets::{EVIDENCE, JOURNAL, STAMPS, Secret},
 };
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::core::{
@@ -86,13 +86,9 @@ impl Consensus {
             journal.unwrap_or_else(|| Ok(Journal::open(files.clone(), &content.frontier)?));
         let journal = Arc::new(journal.map_err(open_error("journal"))?);
         let index = covered.unwrap_or(0);
-        let replica = Arc::new({
-            // Log a warning for any anomaly caused by an entry after the stored commit index,
-            // because the entry may not have been applied before the restart. If the entry was
-            // applied, the warning is logged twice, which is acceptable.
-            let logged = log.committed().map_or(0, |(_, index)| index);
-            Replica::new(content.state, journal.clone(), index, logged)
-        });
+        // An entry after the stored commit index may not have been applied, so log its anomalies.
+        let logged = log.committed().map_or(0, |(_, index)| index);
+        let replica = Arc::new(Replica::new(content.state, journal.clone(), index, logged));
         let mut machine = StateMachine::new(replica.clone(), snapshots.clone(), content.meta);
         machine.verify_replay(node_id, ends.last.map_or(0, |(_, index)| index));
         let loss_detector = LossDetector::begin(
@@ -117,6 +113,7 @@ impl Consensus {
             parts.meters.clone(),
         );
         let store = LogStore::new(log, replaced.clone());
+        let syncs = store.syncs();
         let raft = start_raft(&parts, &peers, store, machine, first_start).await?;
         let (reads, waiting) = ReadQueue::new();
         let (leader_notifier, leader_changes) = watch::channel(());
@@ -138,6 +135,9 @@ impl Consensus {
             leader_contact: LeaderContact::default(),
             leader_changes,
             clocks: Clocks::default(),
+            syncs,
+            polled: Notify::new(),
+            foreign_call: Mutex::default(),
             peer_table: PeerTable::default(),
             health: watch::Sender::new(Err(Unavailable::Starting).into()),
             stopped: CancellationToken::new(),
@@ -148,7 +148,6 @@ impl Consensus {
             backups,
             connectors,
             report_store: Arc::new(report_store),
-            snapshot_bytes_received: AtomicU64::new(0),
             report_lookups: Arc::new(Semaphore::new(crate::limits::MAX_REPORT_LOOKUPS)),
             stamp_keys: SigningKeys::new(SigningKind::Stamps, STAMPS, stamp_keys),
             journal_keys: SigningKeys::new(SigningKind::Checkpoints, JOURNAL, journal_keys),

@@ -82,7 +82,9 @@ impl Core {
                     | Unavailable::Recovering => true,
                     // The leader also tries to transfer leadership in these cases. There may be no
                     // eligible successor, so retry only for a limited time.
-                    Unavailable::DiskNearlyFull => started_at.elapsed() < HANDOVER_TIMEOUT,
+                    Unavailable::DiskNearlyFull | Unavailable::DiskStalled => {
+                        started_at.elapsed() < HANDOVER_TIMEOUT
+                    }
                     Unavailable::TokenKeyMismatch => {
                         self.ensure_state_valid().is_ok() && started_at.elapsed() < HANDOVER_TIMEOUT
                     }
@@ -187,6 +189,10 @@ impl Core {
         &self,
         proposal: &EncodedProposal,
     ) -> Result<(LogId, bytes::Bytes), WriteError> {
+        // A leader that has just started must compare its clock before that becomes log time.
+        if !self.clocks.has_median() && self.has_other_voters() {
+            Box::pin(self.poll_peers()).await;
+        }
         self.ensure_can_propose(proposal.body())
             .map_err(WriteError::not_applied)?;
         self.check_level(proposal.body()).await?;

@@ -68,9 +68,12 @@ fn unready_alarm(node: &Member) -> Option<String> {
     let advice = match health.reason.as_str() {
         _ if health.ready => return None,
         "token_key_mismatch" => "restart it with the cluster's token key",
+        "disk_stalled" => {
+            "its disk has stopped completing writes; repair it, and stop no other node"
+        }
         _ if node.role == "none" => {
-            "run `refrain cluster init` for a new cluster, or `refrain cluster add` against a \
-             member"
+            "run `refrain cluster add` against a member, or restore a backup if none is left; \
+             `refrain cluster init` is only for a new installation"
         }
         "starting" | "replaying" | "recovering" => "wait until it has caught up",
         _ => "see its log",

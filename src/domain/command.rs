@@ -115,6 +115,7 @@ pub enum Body {
     RemoveEvents(Removal),
     BackfillTypes(BackfillTypes),
     RestateOptOuts(RestateOptOuts),
+    ResetTime(ResetTime),
 }
 
 impl Body {
@@ -196,6 +197,7 @@ impl Body {
             Self::AppendRows(_) => Feature::AppendRows,
             Self::ErasePerson(erase) if erase.several_accounts => Feature::Inheritance,
             Self::RestateOptOuts(_) => Feature::Inheritance,
+            Self::ResetTime(_) => Feature::ClockRepair,
             Self::ErasePerson(_) | Self::RemoveEvents(_) => Feature::Erasure,
             Self::ExportEvidenceKeys(_) => Feature::KeyReplication,
             Self::ChangeGates(_) => Feature::Gates,
@@ -209,6 +211,15 @@ impl Body {
             _ => return None,
         })
     }
+}
+
+/// Sets log time back to the leader's clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ResetTime {
+    /// The operator's clock, which must agree with the leader's.
+    pub caller_time: Millis,
+    /// The time of the last event that is not in the future.
+    pub last_correct: Millis,
 }
 
 /// Creates a cluster.

@@ -54,6 +54,7 @@ pub enum EventKind {
     EvidenceKeysExported = 30,
     Region = 31,
     EventsRemoved = 32,
+    TimeReset = 33,
 }
 
 /// How the cluster derived an event. See `v1::Derivation`.

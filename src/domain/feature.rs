@@ -132,6 +132,12 @@ features! {
     /// Inherited opt-outs are stored apart from statements and derived after every change. Related
     /// namespaces share their links, an undo is exact, and an unlink has options.
     Inheritance = 17,
+
+    /// An opt-in that a fast clock dated does not outrank new list entries, and log time can be
+    /// reset.
+    ClockRepair = 18,
+    /// Only memory limits the number of evidence keys.
+    UnlimitedEvidence = 18,
 }
 
 /// The highest feature level that this build supports.
@@ -192,6 +198,11 @@ const LEVEL_SUMMARIES: &[(u32, &str)] = &[
         17,
         "opt-outs follow the links of related namespaces, and undoing an import or a link keeps \
          all other opt-outs",
+    ),
+    (
+        18,
+        "the cluster's time can be reset after a clock jump, and more than 16 million opt-ins can \
+         be stored",
     ),
 ];
 

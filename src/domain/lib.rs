@@ -58,8 +58,8 @@ pub use command::{
     AddNamespace, AppendRows, BackfillLinks, BackfillTypes, Body, Change, Channel, CleanUpUndone,
     Command, ConfigureNamespace, Create, DatePurposes, Decision, EncodedProposal, ImportChunk,
     ImportRow, LinkIdentifiers, Proposal, PutPurpose, RaiseFeatureLevel, RemoveNamespace,
-    RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal,
-    TokensByNamespace, TypeHistory,
+    RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, ResetTime, SetPreference,
+    SetSchemaFloor, Signal, TokensByNamespace, TypeHistory,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};
@@ -94,7 +94,7 @@ pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, JournalScan, Mistakes,
+    Capacity, ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, JournalScan, Mistakes,
     OptOutOrigin, PartialReplica, PeopleCounts, Preferences, Reason, RestoreError, Rewind,
     SharedTable, StampKey, State, StoredPreference, Verdict, linkable_identifiers,
 };

@@ -104,3 +104,9 @@ pub const MAX_NUMBERS_PER_SUFFIX: u16 = 32;
 
 /// The maximum number of different rows that are kept for undoing one list entry or link.
 pub const MAX_CONTRIBUTIONS: usize = 8;
+
+/// Maximum difference between the operator's clock and the leader's for a reset of log time.
+pub const MAX_RESET_SKEW_MS: u64 = 60_000;
+/// Time for which opt-ins from a fast clock stay in doubt after the clocks have reached log time.
+/// It covers the delay of a weekly import.
+pub const SKEW_DOUBT_MS: u64 = 8 * 24 * 3_600_000;

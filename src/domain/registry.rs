@@ -154,6 +154,12 @@ impl Registry {
         purpose.map_or((0, Millis(0)), |purpose| (purpose.since, purpose.since_at))
     }
 
+    pub(crate) fn reset_time(&mut self, now: Millis) {
+        for Registered { purpose, .. } in &mut self.purposes {
+            purpose.since_at = purpose.since_at.min(now);
+        }
+    }
+
     /// Returns the version of the purpose's consent text, or an empty string if none is set.
     pub(crate) fn consent_text(&self, id: PurposeId) -> &str {
         self.purpose(id).map_or("", |purpose| &purpose.consent_text)

@@ -233,6 +233,9 @@ rejections! {
              people; name the person's account and own identifiers, without the linked ones or \
              namespaces that reuse their ID, or set `several_accounts` (--several-accounts) if all \
              of them are meant, as after a merge or a change of address",
+        CLOCKS_DIFFER ClocksDiffer
+            "the caller's clock and the leader's differ by more than a minute; correct the clocks \
+             before resetting the cluster's time",
         OPTED_OUT_SINCE OptedOutSince
             "the person opted out after this request was created; read the preferences again and \
              send the person's current choice with a new request ID. If the new request is also \

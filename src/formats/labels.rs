@@ -100,6 +100,7 @@ pub fn event_kind(kind: EventKind) -> &'static str {
         EventKind::NamespaceRemoved => "Namespace removed",
         EventKind::ImportUndone => "Import undone",
         EventKind::Restored => "Cluster restored from a backup",
+        EventKind::TimeReset => "Cluster time reset",
         EventKind::EventsRemoved => "Events of erased people removed",
     }
 }

@@ -62,7 +62,12 @@ impl Listener {
 
     /// Binds a TCP listener to `address`.
     pub async fn tcp(address: SocketAddr) -> io::Result<Self> {
-        let listener = TcpListener::bind(address).await?;
+        Self::from_std(TcpListener::bind(address).await?.into_std()?)
+    }
+
+    /// Accepts connections from a nonblocking socket, on the current runtime.
+    pub fn from_std(socket: std::net::TcpListener) -> io::Result<Self> {
+        let listener = TcpListener::from_std(socket)?;
         let address = listener.local_addr()?;
         let incoming = futures::stream::unfold(listener, |listener| async move {
             let accepted = listener.accept().await;

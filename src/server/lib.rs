@@ -124,10 +124,8 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let link_keys = encryption::listed_keys(config.link_key_file.as_deref(), &keys.secret)?;
     let peers = encryption::peers(&peer_keys)?;
     let only_encrypted = Arc::new(AtomicBool::new(false));
-    let plain = {
-        let only_encrypted = Arc::clone(&only_encrypted);
-        move || !only_encrypted.load(Ordering::Relaxed)
-    };
+    let is_required = Arc::clone(&only_encrypted);
+    let plain = move || !is_required.load(Ordering::Relaxed);
     deps.disk.persist_identity()?;
     let client_address = deps.client_listener.address;
     let peer_address = deps.peer_listener.address;

@@ -29,7 +29,7 @@ pub async fn run(consensus: Consensus, feed: Feed, clock: Arc<dyn Clock>, period
 }
 
 async fn scan(consensus: &Consensus, feed: &Feed) -> anyhow::Result<()> {
-    let mut scan = consensus.with_state(RemovalScan::new);
+    let mut scan = consensus.with_loaded_state(RemovalScan::new)?;
     while !scan.is_finished() && consensus.is_leader() {
         let started_at = Instant::now();
         let (restatements, removals) = scan.step(feed).await?;

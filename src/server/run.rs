@@ -15,6 +15,7 @@ use refrain_config::{Config, ServeArgs};
 use refrain_domain::NodeId;
 use refrain_net::{Connector, Listener};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -45,10 +46,15 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
     // startup.
     let (mut stop, reload) = ShutdownSignals::new().context("cannot install signal handlers")?;
     raise_file_limit();
-    let client_listener = listen("clients", "--listen", config.listen).await?;
-    let peer_listener = listen("peers", "--peer-listen", config.peer_listen).await?;
+    let clients = listen("clients", "--listen", config.listen).await?;
+    let loading = super::loading::serve_probes(clients.try_clone()?, &config)?;
+    let client_listener = Listener::from_std(clients)?;
+    let peer_listener =
+        Listener::from_std(listen("peers", "--peer-listen", config.peer_listen).await?)?;
     let public_listener = match config.public_listen {
-        Some(address) => Some(listen("visitors", "--public-listen", address).await?),
+        Some(address) => Some(Listener::from_std(
+            listen("visitors", "--public-listen", address).await?,
+        )?),
         None => None,
     };
     let numbering_plans = std::thread::spawn(refrain_domain::load_numbering_plans);
@@ -74,6 +80,7 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
         "cannot load the phone numbering plans"
     );
     let running = start(config, deps).await?;
+    drop(loading);
     tracing::info!(
         client = %running.client_address,
         peer = %running.peer_address,
@@ -203,8 +210,12 @@ fn ignores_hangup() -> bool {
     ignored.is_some_and(|mask| mask & 1 == 1)
 }
 
-async fn listen(audience: &str, flag: &str, address: SocketAddr) -> anyhow::Result<Listener> {
-    Listener::tcp(address).await.map_err(|error| {
+async fn listen(
+    audience: &str,
+    flag: &str,
+    address: SocketAddr,
+) -> anyhow::Result<std::net::TcpListener> {
+    TcpListener::bind(address).await.and_then(TcpListener::into_std).map_err(|error| {
         let advice = match error.kind() {
             io::ErrorKind::AddrInUse => format!(
                 "another process, possibly another refrain node, is using the port. Find the \

@@ -168,7 +168,7 @@ async fn mirror_table(
     status: &Rc<Status>,
 ) -> Result<()> {
     let mut table = Table::open(name, config).await?;
-    let is_locked = table.lock().await?;
+    let is_locked = (table.lock().await).inspect_err(|_| status.set_standby(false))?;
     let was_standby = status.is_standby();
     status.set_standby(!is_locked);
     if !is_locked {

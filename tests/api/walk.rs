@@ -162,6 +162,8 @@ const CALLS: [(&[Permission], &[&str]); 21] = [
             "ClusterService/Status",
             "ClusterService/TransferLeader",
             "ClusterService/Upgrade",
+            "ClusterService/ResetTime",
+            "ClusterService/ProbePeer",
             "ClusterService/Replaced",
         ],
     ),

@@ -124,14 +124,14 @@ async fn wiped_node_rejoins_with_new_id() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checked_init_never_forms_a_second_cluster() {
+async fn init_never_forms_a_second_cluster() {
     let mut cluster = Cluster::start(0, &[]).await;
     for _ in 0..3 {
         cluster.spawn().await;
     }
     let init = |cluster: &Cluster, first: usize, other: usize| {
         let other = format!("--endpoint=http://{}", cluster.nodes[other].client);
-        let flags = ["--if-needed", "--check-endpoints", "--timeout=2s", &other];
+        let flags = ["--if-needed", "--timeout=2s", &other];
         let mut command = std::process::Command::new(test_support::binary());
         command.args([
             "cluster",
@@ -144,6 +144,14 @@ async fn checked_init_never_forms_a_second_cluster() {
     expect(&init(&cluster, 0, 1), 0);
     expect(&init(&cluster, 0, 1), 0);
     expect(&init(&cluster, 2, 0), 77);
+    let with_member = [
+        "cluster",
+        "init",
+        "--check-endpoints",
+        "--with",
+        &cluster.nodes[0].peer,
+    ];
+    expect(&cluster.nodes[2].run(&with_member), 77);
     cluster.nodes[0].kill();
     expect(&init(&cluster, 2, 0), 69);
     assert_eq!(cluster.nodes[2].status().await.unwrap().cluster_id, "");

@@ -1,6 +1,10 @@
 //! `refrain doctor` against a three-node cluster.
 
-use test_support::{Cluster, Node, assert_contains, eventually, expect, write_key};
+use std::process::Command;
+
+use test_support::{
+    Cluster, Node, assert_contains, binary, eventually, expect, free_port, write_key,
+};
 
 use crate::interfaces::trio::{ADA, STEADY, Trio};
 
@@ -102,4 +106,75 @@ async fn status_and_doctor_report_wrong_token_key() {
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doctor_reports_two_clusters() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (one, other) = tokio::join!(Node::start_single(&dirs[0]), Node::start_single(&dirs[1]));
+    let mut doctor = Command::new(binary());
+    doctor.args([
+        "doctor",
+        "--endpoint",
+        &one.client,
+        "--endpoint",
+        &other.client,
+    ]);
+    assert_contains(&expect(&doctor.output().unwrap(), 2), &["TWO CLUSTERS"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doctor_reports_a_nearly_full_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start_single(&dir).await;
+    for number in 0..55 {
+        let name = format!("brand{number}");
+        expect(&node.run(&["namespace", "add", &name]), 0);
+        expect(
+            &node.run(&["namespace", "configure", &name, "--parent", "default"]),
+            0,
+        );
+    }
+    assert_contains(
+        &expect(&node.run(&["doctor"]), 2),
+        &["`child_namespaces` is 85% full"],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn loading_node_is_live_but_not_ready() {
+    let dir = tempfile::tempdir().unwrap();
+    // Reading a pipe blocks the startup, as a large snapshot does.
+    let pages = dir.path().join("pages.toml");
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pages)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let address = format!("127.0.0.1:{}", free_port());
+    let mut serve = tokio::process::Command::new(binary());
+    serve
+        .args([
+            "serve",
+            "--listen",
+            &address,
+            "--peer-listen",
+            "127.0.0.1:0",
+            "--data",
+        ])
+        .arg(dir.path().join("data"))
+        .env("REFRAIN_PAGES", pages);
+    let _node = serve.kill_on_drop(true).spawn().unwrap();
+    let passes = |service| {
+        let mut health = Command::new(binary());
+        health.args(["health", "--endpoint", &address, "--service", service]);
+        health.output().unwrap().status.success()
+    };
+    eventually("the node is live", || async {
+        passes("live").then_some(())
+    })
+    .await;
+    assert!(!passes("links"));
 }

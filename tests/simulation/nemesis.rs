@@ -325,7 +325,12 @@ impl Nemesis {
             84..88 => Fault::FileError(node),
             88..93 => Fault::Full(node, [0, 1_000, 32 << 20][random.random_range(0..3)]),
             _ => {
-                let off = random.random_range(-30_000..30_000);
+                let mut off = random.random_range(-30_000..30_000);
+                // One clock at a time jumps by months.
+                let is_clock = |active: &ActiveFault| matches!(active.fault, Fault::Clock(..));
+                if off > 15_000 && !self.active.iter().any(is_clock) {
+                    off *= 1_000_000;
+                }
                 Fault::Clock(node, off, random.random_range(500..2_000))
             }
         };

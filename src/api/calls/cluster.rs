@@ -1,8 +1,9 @@
 //! `ClusterService`: cluster initialization, membership changes and status.
 
 use futures::{Stream, StreamExt as _};
+use refrain_auth::{Permission, Requirement};
 use refrain_authority::{AddStage, Member, ReplacedOptOut, Role};
-use refrain_domain::{Body, Millis, NodeId};
+use refrain_domain::{Body, Millis, NodeId, Rejection, ResetTime};
 use refrain_proto::v1::{
     self, AddProgress, AddRequest, InitRequest, InitResponse, RemoveRequest, RemoveResponse,
     ReplacedRequest, ReplacedResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
@@ -109,6 +110,53 @@ impl Api {
         let administration = self.authority().administration(&call.caller)?;
         let feature_level = administration.upgrade(call.deadline.step()).await?;
         Ok(UpgradeResponse { feature_level })
+    }
+
+    pub async fn probe_peer(
+        &self,
+        call: Call,
+        request: v1::ProbePeerRequest,
+    ) -> Result<v1::ProbePeerResponse, Failure> {
+        let administration = self.authority().administration(&call.caller)?;
+        let cluster_id = hex::encode(administration.probe_peer(&request.peer_address).await?);
+        Ok(v1::ProbePeerResponse { cluster_id })
+    }
+
+    pub async fn reset_time(
+        &self,
+        call: Call,
+        request: v1::ResetTimeRequest,
+    ) -> Result<v1::ResetTimeResponse, Failure> {
+        let (authority, deadline) = (self.authority(), call.deadline.step());
+        let needs = Requirement::everywhere(Permission::Cluster);
+        let (from, to) = authority
+            .read(&call.caller, needs, deadline, |state, _| {
+                Ok((
+                    state.time_resets().last().copied().unwrap_or(1),
+                    state.revision(),
+                ))
+            })
+            .await?;
+        let caller_time = request
+            .now
+            .as_ref()
+            .and_then(Millis::from_timestamp)
+            .ok_or(Rejection::ClocksDiffer)?;
+        let now = caller_time.min(authority.time_for_ids());
+        let last_correct = self
+            .parts()
+            .feed
+            .last_time_before(from, to, now)
+            .await?
+            .unwrap_or_default();
+        let body = Body::ResetTime(ResetTime {
+            caller_time,
+            last_correct,
+        });
+        let outcome = authority.write(&call.caller, body, deadline).await?;
+        Ok(v1::ResetTimeResponse {
+            changed: outcome.event_id().is_some(),
+        })
     }
 
     /// Lists the opt-outs that this node had committed and that a later leader overwrote. If

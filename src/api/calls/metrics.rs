@@ -71,6 +71,11 @@ fn add_gauges(page: &mut MetricsPage, readings: &NodeStats) {
             count(readings.disk_free_bytes);
         "disk_reserve_bytes" "Minimum free disk space required to accept writes, in bytes"
             count(readings.disk_reserve_bytes);
+        "oldest_sync_seconds" "Age of the oldest unfinished disk sync, in seconds"
+            readings.oldest_sync.as_secs_f64();
+        "time_ahead_seconds"
+            "Time by which the cluster's time on this node is ahead of the members' clocks"
+            count(readings.time_ahead_ms) / 1_000.0;
         "revision" "Number of events that the node has applied" count(readings.revision);
         "feature_level" "Active feature level of the cluster" count(readings.feature_level);
         "upgrade_waits"
@@ -134,6 +139,15 @@ fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
         "Number of cluster members as seen by this node, including the node itself",
         "role",
         members.map(|(role, members)| (role.to_owned(), count(members))),
+    );
+    page.gauges(
+        "capacity_used_ratio",
+        "Used fraction of the memory limit and of each table with a fixed size",
+        "capacity",
+        readings
+            .capacities
+            .iter()
+            .map(|one| (one.name.to_owned(), count(one.used) / count(one.limit))),
     );
     let peers = readings.peers.iter();
     page.gauges(

@@ -153,6 +153,8 @@ handlers! {
     StatusRequest => api(status),
     TransferLeaderRequest => api(transfer_leader),
     UpgradeRequest => api(upgrade),
+    ResetTimeRequest => api(reset_time),
+    ProbePeerRequest => api(probe_peer),
     ReplacedRequest => api(replaced),
     GetStatisticsRequest => api(get_statistics),
     ExportEvidenceKeysRequest => api(export_evidence_keys),

@@ -156,6 +156,8 @@ policies! {
     b"ClusterService/Status"               Calls     Unary    Inline    &[Cluster];
     b"ClusterService/TransferLeader"       Calls     Unary    Inline    &[Cluster];
     b"ClusterService/Upgrade"              Calls     Unary    Inline    &[Cluster];
+    b"ClusterService/ResetTime"            Calls     Unary    Inline    &[Cluster];
+    b"ClusterService/ProbePeer"            Calls     Unary    Inline    &[Cluster];
     b"ClusterService/Replaced"             Calls     Unary    Inline    &[Cluster];
     b"GateService/RegisterGate"            Calls     Unary    Inline    &[Gate];
     b"GateService/GetGateSnapshot"         Transfers Transfer Inline    &[Gate];

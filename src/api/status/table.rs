@@ -226,11 +226,10 @@ fn unavailable(cause: Unavailable) -> StatusRow {
         | Unavailable::Recovering
         | Unavailable::Draining
         | Unavailable::LeaderLost => Unavailable reason, RETRY, retry;
-        Unavailable::StorageFailed => Unavailable reason,
+        Unavailable::StorageFailed | Unavailable::DiskStalled => Unavailable reason,
             "use another node, and check this node's log and disk";
         Unavailable::WaitingForCluster => Unavailable reason,
-            "use another node, or form a cluster with `refrain cluster init` or `refrain cluster \
-             add`";
+            "use another node, or add this one with `refrain cluster add`";
         Unavailable::TokenKeyMismatch => Unavailable reason,
             "send requests to another node, and restart the node that returned this error with \
              the cluster's token key";
@@ -290,9 +289,9 @@ fn admin_row(error: &AdminError) -> StatusRow {
         AdminError::Unreachable { .. } => Unavailable "NODE_UNREACHABLE",
             "start the node or correct the address, then try again";
         AdminError::OtherCluster { .. } => FailedPrecondition "OTHER_CLUSTER",
-            "stop the node and run `refrain cluster bring-in`, which sends any opt-outs still \
-             queued in the node's data directory to the node's original cluster. Then start the \
-             node with --join and an empty data directory";
+            "find out which cluster has your data before you change either";
+        AdminError::ClusterExists => FailedPrecondition "CLUSTER_EXISTS",
+            "add the node to the running cluster with `refrain cluster add`";
         AdminError::TokenKeyDiffers { .. } => FailedPrecondition "TOKEN_KEY_MISMATCH",
             "start the node with the cluster's token key";
         AdminError::FeatureLevelTooLow { .. } => FailedPrecondition "FEATURE_LEVEL_TOO_LOW",

@@ -92,6 +92,7 @@ fn admin_errors() -> Vec<AdminError> {
             why: text(),
         },
         AdminError::OtherCluster { address: text() },
+        AdminError::ClusterExists,
         AdminError::TokenKeyDiffers { address: text() },
         AdminError::FeatureLevelTooLow {
             address: text(),

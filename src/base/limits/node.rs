@@ -62,7 +62,7 @@ pub const MAX_LEAF_BYTES: usize = 65_535;
 /// Maximum number of identifiers in one command that backfills identifier links from old events.
 /// The limit ensures that the resulting event fits in one journal entry.
 pub const MAX_BACKFILL_IDENTIFIERS: usize = 1_024;
-/// Number of already snapshotted entries to keep in the log, so that a slightly lagging follower
+/// Minimum of already snapshotted entries to keep in the log, so that a slightly lagging follower
 /// can catch up without a snapshot transfer.
 pub const RETAINED_LOG_ENTRIES: u64 = 512;
 /// Maximum size of one journal read for a watcher, in bytes. A read always returns at least one

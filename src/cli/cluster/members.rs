@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use futures::StreamExt as _;
+use refrain::client::Error;
 use refrain::proto::v1::{AddRequest, RemoveRequest};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{bring_in, replaced, status};
+use super::{bring_in, replaced, status, verified};
 use crate::cli::shared::{
     CommandResult, Failure, Good, Session, exit, group_digits, json, print_stderr, sanitize_line,
     spinner,
@@ -22,7 +23,8 @@ pub enum ClusterCommand {
     /// Initialize a new cluster
     ///
     /// The node at the first endpoint starts as the only voter. The nodes given with --with are
-    /// then added to the cluster.
+    /// then added to the cluster. Fails unless all of them, and all other endpoints, respond and
+    /// belong to no cluster.
     Init(InitArgs),
     /// Add nodes to the cluster
     ///
@@ -47,6 +49,12 @@ pub enum ClusterCommand {
     /// All members must already be running the new version. After this command, members can no
     /// longer be downgraded.
     Upgrade,
+    /// Set the cluster's time back after a clock that was ahead has been corrected
+    ///
+    /// Opt-outs with a date in the future get the current time, and such opt-ins get the last time
+    /// before the jump. All overrides and proposals end. Has no effect unless the cluster's time is
+    /// ahead, and fails unless this machine's clock agrees with the leader's.
+    ResetTime,
     /// List committed opt-outs that were overwritten in a node's Raft log
     ///
     /// A committed write can be overwritten if another node restarts from an outdated copy of its
@@ -58,13 +66,6 @@ pub enum ClusterCommand {
         #[arg(long)]
         send: bool,
     },
-    /// Replay opt-outs saved in a stopped node's data directory
-    ///
-    /// Sends two kinds of opt-outs to the cluster: opt-outs that the node queued on disk because it
-    /// could not commit them, and opt-outs that were overwritten in the node's Raft log.
-    ///
-    /// If a file is damaged or the cluster rejects an opt-out, the command still replays the
-    /// remaining opt-outs and then exits with status 65. Rejected opt-outs stay in the directory.
     BringIn(bring_in::BringInArgs),
 }
 
@@ -79,10 +80,7 @@ pub struct InitArgs {
     #[arg(long)]
     if_needed: bool,
 
-    /// Create the cluster only if every endpoint responds and none of them belongs to a cluster
-    ///
-    /// Use this flag in automation, with every node as an endpoint. It prevents a node that has
-    /// lost its data from forming a second, empty cluster.
+    /// Has no effect, because the endpoints are always checked
     #[arg(long)]
     check_endpoints: bool,
 }
@@ -173,6 +171,19 @@ impl ClusterCommand {
                 let text = format!("feature level {} is active", response.feature_level);
                 output.show(text, json(&response))
             }
+            Self::ResetTime => {
+                if !output.confirm("The dates of recent choices will change. Are all clocks right?")
+                {
+                    return Err(Failure::rejected("the time was not reset"));
+                }
+                let response = client.cluster_reset_time().await?;
+                let text = if response.changed {
+                    "the cluster's time was reset; now restart the nodes, one at a time, and the gates"
+                } else {
+                    "the cluster's time is not ahead; nothing was changed"
+                };
+                output.show(text.to_owned(), json(&response))
+            }
             Self::Replaced { send } => replaced::run(send, session).await,
             Self::BringIn(args) => args.run(session).await,
         }
@@ -182,9 +193,7 @@ impl ClusterCommand {
 impl InitArgs {
     async fn run(self, session: &Session) -> CommandResult {
         let Session { client, output, .. } = session;
-        if self.check_endpoints {
-            check_endpoints(session).await?;
-        }
+        self.check_other_nodes(session).await?;
         match client.cluster_init().await {
             Ok(response) => {
                 let created = output.paint.text(Good, "created");
@@ -217,30 +226,40 @@ impl InitArgs {
         }
         Ok(exit::OK)
     }
-}
 
-/// Fails if the first endpoint is an empty node, unless all other endpoints are empty too.
-async fn check_endpoints(session: &Session) -> Result<(), Failure> {
-    for (index, endpoint) in session.flags.endpoints().into_iter().enumerate() {
-        let mut flags = session.flags.clone();
-        flags.endpoint = vec![endpoint.to_owned()];
-        let status = flags.builder()?.build()?.cluster_status().await?;
-        if status.cluster_id.is_empty() {
-            continue;
+    /// Fails if the first endpoint is an empty node, unless all other known nodes are empty too.
+    async fn check_other_nodes(&self, session: &Session) -> Result<(), Failure> {
+        let check = |node: &str, cluster: Result<String, Error>| {
+            match cluster {
+Ok(cluster) if cluster.is_empty() => Ok(()),
+Ok(cluster) => Err(Failure::rejected(format!("{node} already belongs to cluster {cluster}")).advise(
+"to add the first endpoint's node to that cluster, run `refrain cluster add` against \
+                 a member")),
+Err(error) => Err(Failure::from(error).advise(format!("no cluster was created, because {node} may belong to one; make it reachable first"))),
+}
+        };
+        for (index, endpoint) in session.flags.endpoints().into_iter().enumerate() {
+            let client = verified::client_for(endpoint, session.flags.timeout, session)?;
+            let cluster = client
+                .cluster_status()
+                .await
+                .map(|status| status.cluster_id);
+            if index > 0 {
+                check(endpoint, cluster)?;
+            } else if !cluster?.is_empty() {
+                return Ok(());
+            }
         }
-        if index == 0 {
-            break;
+        for peer in &self.with {
+            match session.client.cluster_probe_peer(peer).await {
+                Err(error) if error.code() == tonic::Code::Unimplemented => session.output.note(
+                    format_args!("warning: the node is too old to ask {peer} for its cluster"),
+                ),
+                probed => check(peer, probed.map(|node| node.cluster_id))?,
+            }
         }
-        let message = format!(
-            "{endpoint} already belongs to cluster {}",
-            status.cluster_id
-        );
-        return Err(Failure::rejected(message).advise(
-            "to add the first endpoint's node to that cluster, run `refrain cluster add` against \
-             a member",
-        ));
+        Ok(())
     }
-    Ok(())
 }
 
 async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
@@ -295,7 +314,7 @@ async fn verify_learner(peer: &str, node: &str, session: &Session) -> Result<(),
             let message = format!("{peer} is already voter {node}, and its role was not changed");
             Err(Failure::rejected(message).advise(
                 "a voter cannot be demoted; remove it with `refrain cluster remove`, and add a \
-                 node with an empty data directory as a learner",
+                 new node as a learner",
             ))
         }
         _ => {

@@ -35,8 +35,9 @@ fn as_text(status: &StatusResponse, paint: Paint) -> String {
     }
     if status.cluster_id.is_empty() {
         parts.push(
-            "This node is not part of a cluster yet. Run `refrain cluster init` against this node, \
-             or `refrain cluster add` against an existing member."
+            "This node is not part of a cluster yet. Run `refrain cluster add` against a member. \
+             If all members have lost their data, use `refrain restore`. `refrain cluster init` is \
+             only for a new installation: an empty cluster allows everyone."
                 .to_owned(),
         );
     } else {

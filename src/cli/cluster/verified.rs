@@ -22,10 +22,41 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for the trial check if the status already shows that it may fail.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Returns a client that uses only one endpoint.
+pub fn client_for(endpoint: &str, timeout: Duration, session: &Session) -> Result<Client, Failure> {
+    let mut flags = session.flags.clone();
+    flags.endpoint = vec![endpoint.to_owned()];
+    Ok(flags.builder()?.deadline(timeout).build()?)
+}
+
+/// Returns each endpoint that reports a cluster, with its status, unless there is only one.
+async fn members(session: &Session) -> Vec<(&str, StatusResponse)> {
+    let endpoints = session.flags.endpoints();
+    let requests = endpoints
+        .iter()
+        .filter(|_| endpoints.len() > 1)
+        .map(async |endpoint| {
+            let client = client_for(
+                endpoint,
+                READINESS_GRACE.min(session.flags.timeout),
+                session,
+            )
+            .ok()?;
+            let status = client.cluster_status().await.ok()?;
+            (!status.cluster_id.is_empty()).then_some((*endpoint, status))
+        });
+    futures::future::join_all(requests)
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
 /// Returns the status, with alarms for unready nodes and for a failed trial check.
 pub async fn status(session: &Session) -> Result<(StatusResponse, TrialCheck), Failure> {
     let grace = Instant::now() + READINESS_GRACE.min(session.flags.timeout);
-    let mut status = session.client.cluster_status().await?;
+    let (status, members) = tokio::join!(session.client.cluster_status(), members(session));
+    let mut status = status?;
     while status.alarms.is_empty()
         && !status.cluster_id.is_empty()
         && !unready(&status).is_empty()
@@ -33,6 +64,23 @@ pub async fn status(session: &Session) -> Result<(StatusResponse, TrialCheck), F
     {
         sleep(POLL_INTERVAL).await;
         status = session.client.cluster_status().await?;
+    }
+    if let Some((_, member)) = members.first().filter(|_| status.cluster_id.is_empty()) {
+        // A node that has lost its data knows nothing about the cluster.
+        let alarm = format!(
+            "node {} is one of the endpoints, but not a member",
+            status.answered_by
+        );
+        status = member.clone();
+        status.alarms.push(alarm);
+    }
+    for (endpoint, other) in &members {
+        if other.cluster_id != status.cluster_id {
+            let evidence = format!("{endpoint} belongs to cluster {}", other.cluster_id);
+            status
+                .alarms
+                .insert(0, refrain_consensus::two_clusters(&evidence));
+        }
     }
     let unready = unready(&status);
     let mut client = session.client.clone();

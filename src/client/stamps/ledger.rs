@@ -371,6 +371,7 @@ fn affects_all_subjects(event: &Event) -> bool {
         | EventKind::Created
         | EventKind::Purpose
         | EventKind::Restored
+        | EventKind::TimeReset
         | EventKind::NamespaceRemoved
         | EventKind::FeatureLevel
         | EventKind::NamespaceSettings

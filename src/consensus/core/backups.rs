@@ -62,7 +62,7 @@ impl Core {
 
     /// Writes the reports if they have changed. After a failure, the next poll of the members tries
     /// again.
-    pub(super) async fn save_backups(&self) {
+    pub(crate) async fn save_backups(&self) {
         let files = self.parts.files.clone();
         let export = || self.backups.export(self.now());
         self.backups.file.save(files, export).await;

@@ -21,8 +21,8 @@ pub struct Clocks(Mutex<Estimate>);
 #[derive(Default)]
 struct Estimate {
     median: Option<Median>,
-    /// The latest time returned by `evaluation_time` since the process started.
-    last_evaluation: Option<Reading>,
+    /// The latest time that most clocks have confirmed since the process started.
+    confirmed: Option<Reading>,
 }
 
 /// The median of the members' clocks. An even number of clocks has two middle values.
@@ -88,32 +88,41 @@ impl Clocks {
         median.map(|median| median.lower.extrapolate(Instant::now()))
     }
 
-    /// Returns the current time to use for expiry checks.
+    /// Returns the time for expiry checks that this node can pass on to others.
     ///
-    /// The result is the latest of three values: `clock`, the median of the members' clocks, and
-    /// the previous result plus the time elapsed since that call. A clock that is slow or has been
-    /// set back therefore never delays an expiry.
-    ///
-    /// If a clock jumps ahead, items expire early until the process restarts, even after the clock
-    /// is corrected.
+    /// A clock that is slow or has been set back never delays an expiry, because the result is at
+    /// least the median and the last confirmed time. `clock` counts unless the median contradicts
+    /// it. A time is remembered only if most clocks confirm it, and then until a restart.
     pub fn evaluation_time(&self, clock: Millis) -> Millis {
-        let mut estimate = self.estimate();
-        let now = Instant::now();
-        let median = estimate.median.map(|median| median.upper.extrapolate(now));
-        let last_evaluation = estimate
-            .last_evaluation
-            .map(|last_evaluation| last_evaluation.extrapolate(now));
-        let time = clock.min(Millis::MAX).max(median.unwrap_or_default());
-        match last_evaluation {
-            // Leave the stored `last_evaluation` reading unchanged. Storing a new reading discards
-            // the fraction of a millisecond, so frequent updates would make the evaluation time run
-            // slow.
-            Some(last_evaluation) if last_evaluation >= time => last_evaluation.min(Millis::MAX),
-            _ => {
-                estimate.last_evaluation = Some(Reading { time, at: now });
-                time
-            }
+        let (mut estimate, at) = (self.estimate(), Instant::now());
+        let (lower, upper) = estimate.median.map_or((clock, clock), |median| {
+            (median.lower.extrapolate(at), median.upper.extrapolate(at))
+        });
+        let time = if too_far_ahead(clock, lower) {
+            lower
+        } else {
+            clock.max(lower)
+        };
+        let last = estimate.confirmed.map(|last| last.extrapolate(at));
+        // A new reading discards the fraction of a millisecond, so store one only if it is later.
+        if last < Some(time) {
+            estimate.confirmed = Some(Reading { time, at });
         }
+        time.max(upper)
+            .max(last.unwrap_or_default())
+            .min(Millis::MAX)
+    }
+
+    /// Returns the members' median time, or `own` if there is none.
+    pub fn median_or(&self, own: Millis) -> Millis {
+        self.lower().unwrap_or(own)
+    }
+
+    /// Returns the time that expiry checks use at least.
+    pub fn confirmed(&self) -> Millis {
+        self.estimate()
+            .confirmed
+            .map_or(Millis(0), |last| last.extrapolate(Instant::now()))
     }
 
     /// Recomputes the median of the members' clocks, given this node's time (`own`) and the other
@@ -127,15 +136,21 @@ impl Clocks {
         all.push(own);
         let (lower, upper) = median(all).unwrap_or((own, own));
         let reading = |time| Reading { time, at };
-        self.estimate().median = (!alone).then_some(Median {
+        let mut estimate = self.estimate();
+        if !alone && estimate.median.is_none() {
+            // Until now, nothing could contradict this node's clock.
+            estimate
+                .confirmed
+                .take_if(|last| too_far_ahead(last.extrapolate(at), lower));
+        }
+        estimate.median = (!alone).then_some(Median {
             lower: reading(lower),
             upper: reading(upper),
         });
         lower
     }
 
-    /// Returns whether a median is available. There is no median if no other member responded to
-    /// the last poll.
+    /// Returns whether a median is available. There is none until another member has responded.
     pub fn has_median(&self) -> bool {
         self.estimate().median.is_some()
     }
@@ -217,13 +232,27 @@ mod tests {
         // If the median of the members' clocks is ahead of the local clock, the evaluation time
         // jumps to the median. The evaluation time does not move backward when the median is
         // cleared.
-        clocks.estimate().median = Some(median_of(900, 5_000));
+        clocks.estimate().median = Some(median_of(5_000, 5_000));
         assert_eq!(clocks.evaluation_time(Millis(2_000)), Millis(5_000));
         tokio::time::advance(Duration::from_secs(1)).await;
         clocks.estimate().median = None;
         assert_eq!(clocks.evaluation_time(Millis(2_000)), Millis(6_000));
         assert_eq!(clocks.evaluation_time(Millis(7_000)), Millis(7_000));
         assert_eq!(clocks.evaluation_time(Millis(u64::MAX)), Millis::MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_fast_clock_is_not_remembered() {
+        let (right, fast) = (Millis(1_000), Millis(900_000));
+        let node = Clocks::default();
+        node.evaluation_time(fast);
+        node.update(fast, vec![right, right]);
+        assert_eq!(node.evaluation_time(fast), right);
+        // With two clocks, either may be right.
+        node.update(right, vec![fast]);
+        assert_eq!(node.evaluation_time(right), fast);
+        node.update(right, vec![right]);
+        assert_eq!(node.evaluation_time(right), right);
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@
 //! node's state. This node uses that record to detect whether it has lost log entries.
 
 use futures::future::{BoxFuture, join_all};
-use refrain_base::off_thread;
+
 use refrain_domain::Millis;
 use refrain_proto::peer::{DescribeReply, DescribeRequest, Envelope};
 use tokio::time::{Instant, timeout};
@@ -90,11 +90,7 @@ impl Core {
             .map(|reply| reply.as_ref().map(|(node, _)| node));
         self.peer_table
             .update(others.iter().map(|(id, ..)| *id).zip(replies));
-        let loss_detector = self.loss_detector.clone();
-        // Ignore the error, which occurs only if the node is shutting down.
-        let _ = off_thread(move || loss_detector.save_if_due(&others)).await;
-        self.save_site_audits().await;
-        self.save_backups().await;
+        self.polled.notify_one();
         let now = Instant::now();
         let clocks: Vec<(Millis, DescribeReply)> = results
             .into_iter()
@@ -103,6 +99,10 @@ impl Core {
             .filter(|(node, _)| node.clock_ms > 0)
             .map(|(node, read_at)| (add_elapsed(Millis(node.clock_ms), now - read_at), node))
             .collect();
+        if clocks.is_empty() && !others.is_empty() {
+            // The previous median is still a better reference than none.
+            return Vec::new();
+        }
         let times = clocks.iter().map(|(clock, _)| *clock).collect();
         let median = self.clocks.update(self.now(), times);
         clocks

@@ -31,7 +31,10 @@ use refrain_storage::{
     files::Files, identity::Identity, journal::Journal, log::Log, space::DiskSpace,
 };
 use refrain_telemetry::metrics::Meters;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -46,6 +49,7 @@ use super::raft::{
     settings::Timing,
     snapshots::Snapshots,
     state_machine::StateMachine,
+    syncs::Syncs,
     types::{LogId, Peer, Types, term_and_index},
 };
 use crate::gates::leases::Leases;
@@ -96,8 +100,6 @@ pub struct Core {
     pub(super) raft: Raft<Types, StateMachine>,
     pub(super) replica: Arc<Replica>,
     pub(super) snapshots: Arc<Snapshots>,
-    /// The number of bytes received in the latest snapshot transfer.
-    pub(super) snapshot_bytes_received: std::sync::atomic::AtomicU64,
     /// The revision of the last authorization whose removal this node has finished.
     pub(super) removed_through: std::sync::atomic::AtomicU64,
     pub(super) peers: Peers,
@@ -119,6 +121,11 @@ pub struct Core {
     /// Notified when the leader changes, and closed when Raft stops.
     pub(super) leader_changes: watch::Receiver<()>,
     pub(super) clocks: Clocks,
+    pub(super) syncs: Syncs,
+    /// Notified after each poll of the members.
+    pub(super) polled: tokio::sync::Notify,
+    /// The time of the last request from a cluster that this node does not belong to.
+    pub(super) foreign_call: Mutex<Option<Instant>>,
     pub(super) peer_table: PeerTable,
     pub(super) connectors: connectors::ConnectorTable,
     pub(super) site_audit_file: report_file::ReportFile,
@@ -230,6 +237,21 @@ impl Core {
         members
     }
 
+    pub(super) fn has_other_voters(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        metrics
+            .borrow_watched()
+            .membership_config
+            .voter_ids()
+            .any(|id| id != self.node_id())
+    }
+
+    /// Returns whether another running cluster has a member at this node's address.
+    pub(super) fn is_expected_elsewhere(&self) -> bool {
+        ignore_poison(self.foreign_call.lock())
+            .is_some_and(|at| at.elapsed() < crate::limits::FOREIGN_CALL_MEMORY)
+    }
+
     pub fn member_ids(&self) -> Vec<u64> {
         self.members().into_iter().map(|(id, ..)| id).collect()
     }
@@ -240,6 +262,13 @@ impl Core {
     /// `f` must return quickly, because the state machine cannot apply entries while `f` runs.
     pub fn with_state<T>(&self, f: impl FnOnce(&State) -> T) -> T {
         self.replica.with_state(f)
+    }
+
+    /// Like [`Self::with_state`], but fails while a snapshot is being installed. Every query about
+    /// people or their evidence must use this.
+    pub fn with_loaded_state<T>(&self, f: impl FnOnce(&State) -> T) -> Result<T, Unavailable> {
+        self.with_state(|state| (!state.is_unloaded()).then(|| f(state)))
+            .ok_or(Unavailable::Replaying)
     }
 
     /// Returns whether a rule is in effect according to the local state, which may be stale.
@@ -281,7 +310,7 @@ impl Core {
         if self.replica.poisoned() {
             return Err(Unavailable::StorageFailed);
         }
-        match self.with_state(State::key_fingerprint) {
+        match self.with_loaded_state(State::key_fingerprint)? {
             None => Err(Unavailable::Starting),
             Some(fingerprint) if fingerprint == self.parts.key_fingerprint => Ok(()),
             Some(_) => Err(Unavailable::TokenKeyMismatch),
@@ -309,6 +338,7 @@ impl Core {
         if self.loss_detector.has_lost_log() {
             return Err(Unavailable::Recovering);
         }
+        self.syncs.ensure_progress()?;
         if !self.parts.space.enough_space() {
             return Err(Unavailable::DiskNearlyFull);
         }
@@ -363,8 +393,8 @@ impl Core {
             let message = if index <= self.snapshots.position() {
                 "this node's snapshot contains writes that conflict with the leader's log. Stop \
                  the node and run `refrain cluster bring-in` on its data directory. That command \
-                 sends the node's spooled (uncommitted) and overwritten opt-outs to the cluster. \
-                 Then add the node again with an empty data directory. Keep the old directory, \
+                 sends the opt-outs that the cluster lacks. \
+                 Then add the node again with a new data directory. Keep the old directory, \
                  because it contains the only copy of the conflicting writes"
             } else {
                 "this node has applied writes that conflict with the leader's log: restart the \
@@ -397,6 +427,7 @@ impl Core {
         joined.save(self.parts.files.as_ref())?;
         *identity = joined;
         self.peers.set_cluster_id(cluster_id);
+        *ignore_poison(self.foreign_call.lock()) = None;
         Ok(())
     }
 }

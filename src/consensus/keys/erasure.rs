@@ -8,6 +8,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use refrain_base::off_thread;
 use refrain_domain::{
@@ -21,7 +22,10 @@ use zeroize::Zeroizing;
 use super::secrets::{WrappingKey, new_secret};
 use crate::{
     core::Core,
-    limits::{ERASURE_INTERVAL, MAX_WRAPPING_KEYS, REWRAP_TIMEOUT, TASK_INTERVAL},
+    limits::{
+        ERASURE_INTERVAL, ERASURE_INTERVAL_PER_KEY_MS, MAX_WRAPPING_KEYS, REWRAP_TIMEOUT,
+        TASK_INTERVAL,
+    },
     status::pending_erasure,
     tasks::timer::ticks,
 };
@@ -47,21 +51,41 @@ pub async fn erase(core: Arc<Core>) {
             );
         }
         let pending = pending_erasure(&core).unwrap_or_default();
+        let delay = batch_delay(
+            core.with_state(State::evidence_key_count),
+            core.parts.timing.erasure_period_ms,
+        );
+        (snapshots.delay, rotations.delay) = (delay, delay);
         let trigger = core.raft.trigger();
-        let triggered = if snapshots.due(pending.snapshot) {
-            trigger.snapshot().await
-        } else if pending.purge && !pending.snapshot {
-            trigger.purge_log(core.replica.stale_index()).await
-        } else {
-            Ok(())
-        };
+        let triggered =
+            if snapshots.due_for(pending.snapshot, core.replica.stale_index(), |index| {
+                core.snapshots.position() >= index
+            }) {
+                trigger.snapshot().await
+            } else if pending.purge && !pending.snapshot {
+                trigger.purge_log(core.replica.stale_index()).await
+            } else if core.parts.log.ends().purged.map_or(0, |(_, index)| index) < snapshots.target
+                && snapshots.attempted_at.is_none()
+            {
+                // Later erasures must not postpone the purge for the last batch.
+                trigger.purge_log(snapshots.target).await
+            } else {
+                Ok(())
+            };
         if triggered.is_err() {
             return;
         }
         if retire_orphan(&core, &mut adoptions).await {
             adoptions = Throttle::default();
         }
-        if (rotations.due(pending.rotation) || own_key_is_retired(&core))
+        let has_rotated = |stale| {
+            core.wrapping_keys
+                .all()
+                .iter()
+                .all(|(_, key)| key.since >= Some(stale))
+        };
+        let stale = core.with_state(State::stale_evidence_keys);
+        if (rotations.due_for(pending.rotation, stale, has_rotated) || own_key_is_retired(&core))
             && let Err(error) = rotate(&core).await
         {
             tracing::error!(%error, "cannot rotate the wrapping key because of a disk error; \
@@ -74,15 +98,39 @@ pub async fn erase(core: Arc<Core>) {
     }
 }
 
+/// Returns the time for which erasures are batched, because each batch rewraps all `keys`.
+fn batch_delay(keys: u64, erasure_period_ms: u64) -> Duration {
+    Duration::from_millis(
+        keys.saturating_mul(ERASURE_INTERVAL_PER_KEY_MS)
+            .min(erasure_period_ms / 2),
+    )
+}
+
 /// Throttles a recurring job. The first run starts immediately. An unfinished run is retried after
 /// `REWRAP_TIMEOUT`. After a run finishes, the next run waits for at least `ERASURE_INTERVAL`.
 #[derive(Default)]
 struct Throttle {
     attempted_at: Option<Instant>,
     finished_at: Option<Instant>,
+    /// The time between runs, if it exceeds `ERASURE_INTERVAL`.
+    delay: Duration,
+    /// The position that the latest run has to reach.
+    target: u64,
 }
 
 impl Throttle {
+    /// Like [`Self::due`], but a costly run ends when it has reached the position that was `latest`
+    /// at its start. Otherwise, frequent erasures would keep it running.
+    fn due_for(&mut self, pending: bool, latest: u64, reached: impl Fn(u64) -> bool) -> bool {
+        let is_running = self.attempted_at.is_some();
+        let has_ended = is_running && self.delay > ERASURE_INTERVAL && reached(self.target);
+        let due = self.due(pending && !has_ended);
+        if due && !is_running {
+            self.target = latest;
+        }
+        due
+    }
+
     fn due(&mut self, pending: bool) -> bool {
         if !pending {
             if self.attempted_at.take().is_some() {
@@ -92,7 +140,7 @@ impl Throttle {
         }
         let due = match (self.attempted_at, self.finished_at) {
             (Some(attempted_at), _) => attempted_at.elapsed() >= REWRAP_TIMEOUT,
-            (None, Some(finished_at)) => finished_at.elapsed() >= ERASURE_INTERVAL,
+            (None, Some(finished_at)) => finished_at.elapsed() >= ERASURE_INTERVAL.max(self.delay),
             (None, None) => true,
         };
         if due {
@@ -235,7 +283,9 @@ async fn wait_until_retired(core: &Core, retired: &[WrappingId]) -> bool {
 async fn rewrap_all(core: &Core, old: &Sealer, new: &Sealer) -> Option<Vec<Revision>> {
     let (mut damaged, mut next) = (Vec::new(), Some(0));
     while let Some(from) = next {
-        let (found, rest) = core.with_state(|state| state.evidence_keys_wrapped_by(old.id(), from));
+        let (found, rest) = core
+            .with_loaded_state(|state| state.evidence_keys_wrapped_by(old.id(), from))
+            .ok()?;
         next = rest;
         // A batch without matching keys writes nothing, so the loop would not otherwise yield.
         tokio::task::yield_now().await;
@@ -277,6 +327,23 @@ async fn write(core: &Core, body: Body) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn costly_runs_are_batched_within_the_erasure_period() {
+        let day = Duration::from_secs(86_400);
+        let mut throttle = Throttle {
+            delay: batch_delay(10_000_000, 2 * 86_400_000),
+            ..Throttle::default()
+        };
+        assert!(throttle.due_for(true, 1, |_| false));
+        // Another erasure arrives during the run.
+        for wait in [REWRAP_TIMEOUT, day / 2] {
+            tokio::time::advance(wait).await;
+            assert!(!throttle.due_for(true, 2, |target| target == 1));
+        }
+        tokio::time::advance(day / 2).await;
+        assert!(throttle.due_for(true, 2, |target| target == 1));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn throttle_runs_immediately_then_waits() {

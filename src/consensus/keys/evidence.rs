@@ -82,7 +82,7 @@ impl Core {
         };
         let revision = read.revision;
         let found = |state: &State| Some((state.evidence_key(revision)?, self.held_keys()));
-        let Some((key, held)) = self.with_state(found) else {
+        let Some((key, held)) = self.with_loaded_state(found)? else {
             return Ok(None);
         };
         let key = unwrap_key(&held, revision, &key).ok_or(Unavailable::EvidenceKeyUnavailable)?;
@@ -118,7 +118,11 @@ impl Core {
             let keys = keys.take_while(|(revision, _)| revisions.contains(revision));
             keys.take(limit).collect()
         };
-        if self.with_state(|state| in_range(state, 1)).is_empty() {
+        if self
+            .with_loaded_state(|state| in_range(state, 1))
+            .map_err(WriteError::not_applied)?
+            .is_empty()
+        {
             return Ok(page);
         }
         // Ignore a failure to read the earlier event. At worst, the export is recorded a second
@@ -138,8 +142,9 @@ impl Core {
         {
             tracing::error!(%error, "cannot store a wrapping key fetched from a peer");
         }
-        let (keys, held) =
-            self.with_state(|state| (in_range(state, EXPORTED_KEYS), self.held_keys()));
+        let (keys, held) = self
+            .with_loaded_state(|state| (in_range(state, EXPORTED_KEYS), self.held_keys()))
+            .map_err(WriteError::not_applied)?;
         if let Some((last, _)) = keys.last().filter(|_| keys.len() == EXPORTED_KEYS) {
             page.to_revision = *last;
         }

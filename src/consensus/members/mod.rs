@@ -34,6 +34,9 @@ impl Core {
         if self.cluster_id().is_some() {
             return Err(WriteError::Rejected(Rejection::ClusterAlreadyInitialised).into());
         }
+        if self.is_expected_elsewhere() {
+            return Err(AdminError::ClusterExists);
+        }
         // Initialize the log before storing the cluster ID. A crash between the two steps then
         // leaves a log without a cluster ID. The next startup recognizes that state as an
         // interrupted `init` and repairs it.
@@ -49,6 +52,19 @@ impl Core {
             Ok(Ok(_)) => Ok((cluster_id, self.node_id())),
             Ok(Err(_)) | Err(_) => Err(unknown(Unavailable::Deadline)),
         }
+    }
+
+    /// Returns the cluster ID of the node at a peer address, which is empty if it has none.
+    pub async fn probe_peer(&self, address: &str) -> Result<Vec<u8>, AdminError> {
+        let invalid = |_| AdminError::AddressInvalid {
+            address: address.to_owned(),
+        };
+        self.peers.client(address).map_err(invalid)?;
+        let node = self.describe_at(address, None).await;
+        Ok(node
+            .map_err(|status| AdminError::unreachable(address, &status))?
+            .cluster_id
+            .to_vec())
     }
 
     /// Removes a node from the cluster, and records the removal as an event attributed to

@@ -12,19 +12,24 @@ use refrain_storage::log::{Done, Log};
 use tokio::sync::oneshot;
 
 use super::replaced::ReplacedStore;
+use super::syncs::{PendingSync, Syncs};
 use super::types::{Entry, LogId, Types, Vote, from_stored, log_id, term_and_index, to_stored};
 use super::wire;
 use crate::limits::APPEND_BYTES;
 
 /// openraft log store backed by a `Log`.
 #[derive(Clone)]
-pub struct LogStore(Arc<dyn Log>, ReplacedStore);
+pub struct LogStore(Arc<dyn Log>, ReplacedStore, Syncs);
 
 impl LogStore {
     /// Wraps `log`. Before any committed entries are truncated from the log, they are saved to
     /// `replaced`.
     pub fn new(log: Arc<dyn Log>, replaced: ReplacedStore) -> Self {
-        Self(log, replaced)
+        Self(log, replaced, Syncs::default())
+    }
+
+    pub fn syncs(&self) -> Syncs {
+        self.2.clone()
     }
 
     fn read(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -53,9 +58,10 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 /// Returns a completion callback and a future that resolves when the callback is called.
-fn completion() -> (Done, impl Future<Output = io::Result<()>>) {
+fn completion(pending: PendingSync) -> (Done, impl Future<Output = io::Result<()>>) {
     let (sender, receiver) = oneshot::channel();
     let done: Done = Box::new(move |result| {
+        drop(pending);
         // The receiver is gone if the caller was canceled.
         let _ = sender.send(result);
     });
@@ -134,7 +140,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let bytes = wire::to_json(vote)?;
-        let (done, saved) = completion();
+        let (done, saved) = completion(self.2.begin());
         self.0.save_vote(bytes.into(), done);
         saved.await
     }
@@ -148,9 +154,13 @@ impl RaftLogStorage<Types> for LogStore {
             .into_iter()
             .map(to_stored)
             .collect::<io::Result<Vec<_>>>()?;
+        let pending = self.2.begin();
         self.0.append(
             entries,
-            Box::new(move |result| callback.io_completed(result)),
+            Box::new(move |result| {
+                drop(pending);
+                callback.io_completed(result);
+            }),
         )
     }
 
@@ -175,13 +185,13 @@ impl RaftLogStorage<Types> for LogStore {
             self.1.save(&self.0.read(next..u64::MAX, usize::MAX)?)?;
             self.0.save_committed(last.as_ref().map(term_and_index));
         }
-        let (done, truncated) = completion();
+        let (done, truncated) = completion(self.2.begin());
         self.0.truncate_after(last.map(|id| id.index), done);
         truncated.await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        let (done, purged) = completion();
+        let (done, purged) = completion(self.2.begin());
         self.0.purge(term_and_index(&upto), done);
         purged.await
     }
@@ -224,7 +234,7 @@ mod tests {
     async fn truncation_saves_only_committed_entries() {
         let (log, replaced) = (Arc::new(MemoryLog::new()), replaced());
         let mut store = LogStore::new(log.clone(), replaced.clone());
-        let (done, appended) = completion();
+        let (done, appended) = completion(Syncs::default().begin());
         let entries = (1..=9).map(|n| to_stored(entry(n)).unwrap()).collect();
         log.append(entries, done).unwrap();
         appended.await.unwrap();
@@ -240,7 +250,7 @@ mod tests {
         let log = Arc::new(MemoryLog::new());
         let mut store = LogStore::new(log.clone(), replaced());
         let entries = (1..=200).map(|n| to_stored(entry(n)).unwrap()).collect();
-        let (done, appended) = completion();
+        let (done, appended) = completion(Syncs::default().begin());
         log.append(entries, done).unwrap();
         appended.await.unwrap();
 
@@ -258,7 +268,7 @@ mod tests {
         // batch at a time.
         let mut stream = pin!(store.entries_stream(1..201).await);
         stream.next().await.unwrap().unwrap();
-        let (done, truncated) = completion();
+        let (done, truncated) = completion(Syncs::default().begin());
         log.truncate_after(Some(1), done);
         truncated.await.unwrap();
         let rest = indices(stream.collect().await);

@@ -9,5 +9,6 @@ pub mod settings;
 pub mod snapshot_space;
 pub mod snapshots;
 pub mod state_machine;
+pub mod syncs;
 pub mod types;
 pub mod wire;

@@ -205,6 +205,13 @@ impl Replica {
         (state.clone(), self.journal.frontier())
     }
 
+    /// Makes the state unavailable until [`Self::install`], and returns it to be freed.
+    pub fn unload(&self) -> io::Result<State> {
+        let mut current = self.state.write().map_err(|_| poisoned_error())?;
+        *self.change_log() = ChangeLog::default();
+        Ok(current.unload())
+    }
+
     /// Replaces the state and the journal with the contents of a snapshot. Returns the previous
     /// state, which is slow to free if it is large.
     pub fn install(

@@ -13,12 +13,14 @@ pub struct Timing {
     /// Total size of applied commands, in bytes, that triggers an immediate snapshot. The effective
     /// threshold is the larger of this value and a quarter of the last snapshot's size.
     pub snapshot_log_bytes: u64,
-    /// Number of log entries retained when the log is purged after a snapshot.
+    /// Minimum number of log entries retained when the log is purged after a snapshot.
     pub log_entries_kept: u64,
     /// Interval between usage reports.
     pub usage_report_ms: u64,
     /// Rotation interval of the stamp signing key, measured in log time.
     pub stamp_key_ms: u64,
+    /// Time within which an erasure must be complete.
+    pub erasure_period_ms: u64,
 }
 
 /// Builds and validates the openraft configuration from `timing`.

@@ -1,6 +1,7 @@
 //! Snapshot persistence. A snapshot consists of Raft metadata, the journal's Merkle frontier and
 //! the state.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::{fmt, io};
 
@@ -45,6 +46,8 @@ pub struct Snapshots {
     /// Metadata and size in bytes of the current snapshot, or default values if there is none.
     current: Mutex<(SnapshotMeta, u64)>,
     space: SnapshotSpace,
+    /// The bytes that have been received, and then decoded, of the latest snapshot from a leader.
+    pub progress: AtomicU64,
 }
 
 fn position(meta: &SnapshotMeta) -> u64 {
@@ -77,12 +80,13 @@ impl Snapshots {
         let snapshots = Self {
             dir,
             current: Mutex::default(),
+            progress: AtomicU64::new(0),
             space: SnapshotSpace::new(space),
         };
         let Some(newest) = snapshots.dir.latest()? else {
             return Ok((snapshots, SnapshotContent::default()));
         };
-        let content = read(snapshots.dir.read(newest)?, on_frontier)?;
+        let content = read(snapshots.dir.read(newest)?, &AtomicU64::new(0), on_frontier)?;
         snapshots.set_current(&content.meta)?;
         Ok((snapshots, content))
     }
@@ -131,7 +135,7 @@ impl Snapshots {
                 receiver.finish()?
             }
         };
-        let content = read(received.read()?, |_, _| {})?;
+        let content = read(received.read()?, &self.progress, |_, _| {})?;
         if content.meta != *meta {
             return Err(damaged(
                 "the snapshot's metadata does not match the metadata sent by the leader",
@@ -193,6 +197,7 @@ impl Snapshots {
 /// Reads and verifies an entire snapshot.
 fn read(
     mut reader: SnapshotReader,
+    progress: &AtomicU64,
     on_frontier: impl FnOnce(&SnapshotMeta, &JournalFrontier),
 ) -> io::Result<SnapshotContent> {
     let meta: SnapshotMeta = wire::from_json(reader.meta()).map_err(damaged)?;
@@ -212,7 +217,10 @@ fn read(
         .into_iter()
         .chain(rest)
         .map(|chunk| match chunk {
-            Ok((Section::State, chunk)) => Ok(chunk.to_vec()),
+            Ok((Section::State, chunk)) => {
+                progress.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+                Ok(chunk.to_vec())
+            }
             Ok((Section::Journal, _)) => Err(damaged(
                 "the snapshot has a journal section after a state section",
             )),

@@ -12,7 +12,10 @@ use openraft::{
 use refrain_base::off_thread;
 use refrain_domain::{State, encode_reply};
 use refrain_storage::space::is_disk_full;
-use tokio::time::Instant;
+use tokio::{
+    sync::{OwnedRwLockReadGuard, RwLock},
+    time::Instant,
+};
 
 use super::replica::Replica;
 use super::rollback;
@@ -33,6 +36,8 @@ pub struct StateMachine {
     /// This node's ID and the last index of its log at startup, until the journal has been compared
     /// with the replayed log.
     unverified: Option<(u64, u64)>,
+    /// Read-locked while a snapshot builder has a copy of the state.
+    building: Arc<RwLock<()>>,
 }
 
 impl StateMachine {
@@ -44,6 +49,7 @@ impl StateMachine {
             applied: meta.last_log_id,
             membership: meta.last_membership,
             unverified: None,
+            building: Arc::default(),
         }
     }
 
@@ -131,6 +137,7 @@ impl RaftStateMachine<Types> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> Builder {
         let (state, frontier) = self.replica.freeze();
         Builder {
+            guard: Some(self.building.clone().read_owned().await),
             content: Some(SnapshotContent {
                 meta: self.meta(),
                 frontier,
@@ -147,6 +154,10 @@ impl RaftStateMachine<Types> for StateMachine {
         file: SnapshotData,
     ) -> io::Result<()> {
         let (snapshots, expected_meta) = (self.snapshots.clone(), meta.clone());
+        // Free the old state first, because memory may not suffice for two.
+        drop(self.building.write().await);
+        let old = self.replica.unload()?;
+        off_thread(move || drop(old)).await?;
         // Persist the snapshot before replacing the in-memory state, so that a node that crashes in
         // between restarts from the snapshot.
         let content = off_thread(move || snapshots.adopt(&expected_meta, file)).await??;
@@ -173,6 +184,7 @@ impl RaftStateMachine<Types> for StateMachine {
 /// Writes a single snapshot while the state machine continues to apply entries.
 pub struct Builder {
     content: Option<SnapshotContent>,
+    guard: Option<OwnedRwLockReadGuard<()>>,
     replica: Arc<Replica>,
     snapshots: Arc<Snapshots>,
 }
@@ -186,7 +198,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let Some(content) = self.content.take() else {
             return Err(io::Error::other("snapshot builder was already used"));
         };
-        let meta = content.meta.clone();
+        let (meta, _guard) = (content.meta.clone(), self.guard.take());
         let started = Instant::now();
         let (replica, snapshots) = (self.replica.clone(), self.snapshots.clone());
         let saved = off_thread(move || {

@@ -23,6 +23,7 @@ pub const FORMS_INCOMPLETE: &str = "incomplete forms";
 /// Returns all alarms, most severe first. `quorum` is the quorum alarm, if any.
 pub fn alarms(quorum: Option<String>, nodes: &[&DescribeReply]) -> Vec<String> {
     let mut alarms: Vec<String> = quorum.into_iter().collect();
+    alarms.extend(nodes.iter().flat_map(|node| node.alarms.clone()));
     alarms.extend(replaced(nodes));
     alarms.extend(recovering(nodes));
     alarms.extend(spooled(nodes));
@@ -200,10 +201,9 @@ fn divergence(nodes: &[&DescribeReply], alarms: &mut Vec<String>) {
             if let Some((revision, true)) = differs {
                 alarms.insert(0, format!(
                     "STATE DIFFERS: {} and {} have different state hashes at revision {revision}. \
-                     Take both nodes out of service. Compare them with the other nodes to \
-                     determine which one has diverged. Run `refrain cluster bring-in` on the \
-                     diverged node's data directory to copy any unreplicated opt-outs to the \
-                     cluster. Then add that node back with an empty data directory",
+                     Compare them with the other nodes, and stop only the one that has diverged. \
+                     Run `refrain cluster bring-in` on its data directory and keep that directory. \
+                     Then remove the node, and add it back with a new data directory",
                     NodeId(a.node_id), NodeId(b.node_id)
                 ));
             }

@@ -1,7 +1,9 @@
 //! Node and cluster status reporting.
 
 mod alarms;
+mod conditions;
 mod evidence;
+mod memory;
 mod stats;
 
 use std::sync::atomic::Ordering;
@@ -13,6 +15,7 @@ use tonic::Status;
 
 pub use self::{
     alarms::{CONFIG_REJECTED, FORMS_INCOMPLETE},
+    conditions::{log_alarms, two_clusters},
     evidence::has_key,
     stats::NodeStats,
 };
@@ -105,7 +108,7 @@ pub fn describe(core: &Core) -> DescribeReply {
         last_index,
         log_bytes: core.parts.log.bytes(),
         snapshot_bytes: core.snapshots.bytes(),
-        snapshot_bytes_received: core.snapshot_bytes_received.load(Ordering::Relaxed),
+        snapshot_bytes_received: core.snapshots.progress.load(Ordering::Relaxed),
         journal_events: (journal.size() + 1).saturating_sub(journal.earliest()),
         hashes,
         journal_root: journal_root.to_vec().into(),
@@ -122,6 +125,7 @@ pub fn describe(core: &Core) -> DescribeReply {
         evidence_stale: core.with_state(State::stale_evidence_keys),
         start: Some(core.loss_detector.incarnation()),
         heard: None,
+        alarms: core.node_alarms(),
         recovering: core.loss_detector.has_lost_log(),
         replaced: core.replaced.count(),
         kept_opt_outs: *core.spool.count().borrow() as u64,
@@ -201,6 +205,7 @@ impl Core {
             self.cluster_id().map(|_| alarm.to_owned())
         };
         let mut alarms = alarms::alarms(quorum, &known);
+        alarms.extend(self.state_alarms());
         let term = known.iter().map(|node| node.term).max().unwrap_or(0);
         let last_index = known.iter().map(|node| node.last_index).max().unwrap_or(0);
         let stale = known.iter().map(|node| node.evidence_stale).max();
@@ -214,11 +219,18 @@ impl Core {
                     with_pending_erasure(node, stale),
                     removals,
                 )),
+                Ok(node) if !node.cluster_id.is_empty() && !self.is_from(node.node_id, &node) => {
+                    Err(two_clusters(
+                        "the node at this address belongs to another cluster",
+                    ))
+                }
                 Ok(node) => Err(format!(
                     "a different node ({}) is running at this member's address; if the original \
-                     node is permanently gone, run `refrain cluster remove {}`",
+                     node is permanently gone, run `refrain cluster remove {}` and then `refrain \
+                     cluster add {}`",
                     NodeId(node.node_id),
-                    NodeId(id)
+                    NodeId(id),
+                    peer.peer_address
                 )),
                 Err(status) => Err(status.message().to_owned()),
             };
@@ -234,6 +246,7 @@ impl Core {
         }
         if reports.is_empty() {
             let own = describe(self);
+            alarms.extend(own.alarms.clone());
             let (peer, last_index) = (self.parts.advertised.clone(), own.last_index);
             reports.push(member(own.node_id, Role::None, peer, Ok(own), last_index));
         }

@@ -1,7 +1,7 @@
 //! Point-in-time node statistics for monitoring.
 
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_domain::{Millis, Revision, State, pending_features};
+use refrain_domain::{Capacity, Millis, Revision, State, pending_features};
 use refrain_proto::v1::Connector;
 use refrain_storage::space::ACCEPT_FROM;
 
@@ -37,6 +37,10 @@ pub struct NodeStats {
     /// Offset of the local clock from the cluster median, positive if ahead. `None` if no other
     /// member has been polled.
     pub clock_ahead_ms: Option<i64>,
+    /// Time by which expiry checks are ahead of the members' clocks.
+    pub time_ahead_ms: u64,
+    pub oldest_sync: std::time::Duration,
+    pub capacities: Vec<Capacity>,
     /// Number of settings whose value on this node differs from the value on most members.
     pub drift: usize,
     pub feature_level: u32,
@@ -114,6 +118,13 @@ impl Core {
             disk_free_bytes: self.parts.files.free_bytes().unwrap_or(0),
             disk_reserve_bytes: ACCEPT_FROM,
             clock_ahead_ms: self.clocks.ahead_by(now),
+            time_ahead_ms: self.time_ahead_ms(),
+            oldest_sync: self.syncs.oldest(),
+            capacities: self
+                .table_capacities()
+                .into_iter()
+                .chain(super::memory::usage("/".as_ref()))
+                .collect(),
             drift: self
                 .peer_table
                 .drift(self.node_id(), &(self.parts.settings)())

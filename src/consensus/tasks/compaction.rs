@@ -1,6 +1,6 @@
 //! Size-based log compaction, and backfill of the journal after a snapshot is installed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,9 +34,12 @@ pub async fn compact(core: Arc<Core>) {
     let mut ticks = ticks(STATUS_POLL_INTERVAL);
     let (mut last, mut position) = (0, core.snapshots.position());
     let mut cooldown = Cooldown::new(Instant::now());
+    let mut recent = RecentEntries::default();
     loop {
         ticks.tick().await;
-        if let Some(index) = purge_target(&core)
+        let index = core.replica.progress().borrow().index;
+        recent.record(index, core.replica.applied_bytes(), retained_bytes(&core));
+        if let Some(index) = purge_target(&core, recent.after)
             && core.raft.trigger().purge_log(index).await.is_err()
         {
             return;
@@ -115,8 +118,38 @@ impl Cooldown {
     }
 }
 
+/// Returns the size of the newest commands that are kept for members that are down.
+fn retained_bytes(core: &Core) -> u64 {
+    (core.parts.timing.snapshot_log_bytes / 4).max(core.snapshots.bytes() / 16)
+}
+
+/// Locates the newest entries that fit into a given size.
+#[derive(Default)]
+struct RecentEntries {
+    /// The last index before those entries, or 0 if too few have been applied since startup.
+    after: u64,
+    /// The last index of each run of entries, and the applied bytes before the run.
+    runs: VecDeque<(u64, u64)>,
+    applied_bytes: u64,
+}
+
+impl RecentEntries {
+    fn record(&mut self, index: u64, applied_bytes: u64, size: u64) {
+        if applied_bytes - self.applied_bytes > size / 16 {
+            self.runs.push_back((index, self.applied_bytes));
+            self.applied_bytes = applied_bytes;
+        }
+        while let Some(&(last, start)) = self.runs.front()
+            && applied_bytes - start > size
+        {
+            self.after = last;
+            self.runs.pop_front();
+        }
+    }
+}
+
 /// Returns the index up to which the log should be purged, if a purge is due.
-fn purge_target(core: &Core) -> Option<u64> {
+fn purge_target(core: &Core, recent_after: u64) -> Option<u64> {
     let kept = core.parts.timing.log_entries_kept;
     let first = core
         .parts
@@ -127,11 +160,20 @@ fn purge_target(core: &Core) -> Option<u64> {
     // Purge in batches, because each purge syncs the log.
     let is_due = |index: &u64| *index > 0 && index + 1 >= first.saturating_add(kept.max(1));
     let covered = core.snapshots.position().checked_sub(kept).filter(is_due)?;
-    let held = core.peers.log_holds().purgeable(&core.member_ids());
+    let members = core.member_ids();
+    let held = core
+        .peers
+        .log_holds()
+        .purgeable(&members)
+        .filter(|_| core.is_leader());
+    // The second condition bounds the log of a node that restarts often.
+    let keeps_recent = members.len() > 1 && core.parts.log.bytes() / 8 < retained_bytes(core);
+    let held = held
+        .into_iter()
+        .chain(keeps_recent.then_some(recent_after))
+        .min();
     match held {
-        Some(held) if held < covered && core.is_leader() && may_hold_log(core) => {
-            Some(held).filter(is_due)
-        }
+        Some(held) if held < covered && may_hold_log(core) => Some(held).filter(is_due),
         _ => Some(covered),
     }
 }
@@ -202,6 +244,18 @@ async fn fetch(core: &Core, bundle: u64, links: &mut BTreeMap<u64, BulkLink>) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn recent_entries_are_measured_in_bytes() {
+        let mut recent = RecentEntries::default();
+        recent.record(10, 5_000, 1_000);
+        for step in 1..=10 {
+            recent.record(10 + step * 1_000, 5_000 + step * 100, 1_000);
+        }
+        assert_eq!(recent.after, 10, "many small entries fit");
+        recent.record(10_011, 6_500, 1_000);
+        assert_eq!(recent.after, 5_010);
+    }
 
     #[test]
     fn cooldown_ends_after_a_pause_or_after_continuous_writes() {

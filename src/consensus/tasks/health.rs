@@ -41,7 +41,10 @@ pub async fn watch(core: Arc<Core>) {
                     cause => cause,
                 };
                 Health {
-                    accepts_opt_outs: cause != Unavailable::Removed && core.can_spool(),
+                    accepts_opt_outs: !matches!(
+                        cause,
+                        Unavailable::Removed | Unavailable::DiskStalled
+                    ) && core.can_spool(),
                     ..Err(cause).into()
                 }
             }
@@ -78,6 +81,7 @@ async fn probe(core: &Core) -> Result<(), Unavailable> {
     if core.raft.metrics().borrow_watched().running_state.is_err() {
         return Err(Unavailable::StorageFailed);
     }
+    core.syncs.ensure_progress()?;
     let mut lost = core.loss_detector.lost();
     let read = tokio::select! {
         read = core.read(Instant::now() + HEALTH_PROBE_TIMEOUT) => read,

@@ -11,6 +11,7 @@ mod leader;
 mod leader_changes;
 mod log_ring;
 pub mod peer_encryption;
+mod poll_results;
 pub mod recovery;
 pub mod removal;
 mod status_log;
@@ -52,6 +53,8 @@ pub fn spawn(
         signing::renew(core.clone(), |core| &core.journal_keys).boxed(),
         peer_encryption::enforce(core.clone()).boxed(),
         log_ring::enable(core.clone()).boxed(),
+        poll_results::save(core.clone()).boxed(),
+        crate::status::log_alarms(core.clone()).boxed(),
         erasure::erase(core.clone()).boxed(),
         removal::run(core.clone()).boxed(),
         maintenance::maintain(core.clone()).boxed(),

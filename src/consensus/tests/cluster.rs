@@ -262,6 +262,7 @@ fn timing(snapshot_log_bytes: u64) -> Timing {
         log_entries_kept: crate::limits::RETAINED_LOG_ENTRIES,
         usage_report_ms: 60_000,
         stamp_key_ms: 60_000,
+        erasure_period_ms: 0,
     }
 }
 

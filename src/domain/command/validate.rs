@@ -59,6 +59,7 @@ impl Body {
             | Self::BackfillTypes(_)
             | Self::AddNamespace(_)
             | Self::ExportEvidenceKeys(_)
+            | Self::ResetTime(_)
             | Self::Approve(_)
             | Self::Withdraw(_)
             | Self::StampKey(_)

@@ -22,7 +22,7 @@ one_of! {
         RewrapEvidence, RotateWrappingKey, RaiseFeatureLevel, LinkIdentifiers, BackfillLinks,
         DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, CleanUpUndone, ReadEvidence,
         ChangeGates, ExportEvidenceKeys, AppendRows, ErasePerson, RemoveEvents, BackfillTypes,
-        RestateOptOuts
+        RestateOptOuts, ResetTime
     }
 }
 required!(Body = persisted::Body);

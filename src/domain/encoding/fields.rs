@@ -19,7 +19,7 @@ use crate::{
         AddNamespace, AppendRows, BackfillLinks, BackfillTypes, CleanUpUndone, ConfigureNamespace,
         Create, DatePurposes, Decision, ImportChunk, LinkIdentifiers, PutPurpose,
         RaiseFeatureLevel, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal,
-        SetSchemaFloor, TypeHistory,
+        ResetTime, SetSchemaFloor, TypeHistory,
     },
     erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey},
     event::{Detail, Event, EventToken, ListRef},
@@ -163,6 +163,9 @@ messages! {
         other_identifiers, several_accounts
     }
     RestateOptOuts = persisted::RestateOptOuts { namespace, tokens }
+    ResetTime = persisted::ResetTime {
+        ; caller_time = caller_time_ms, last_correct = last_correct_ms
+    }
     ChangeGates = persisted::ChangeGates { register, service, end, strike_off, lease_ms }
     RegisteredGate = persisted::RegisteredGate {
         id, principal, service, lease_ms, ending; since = since_ms

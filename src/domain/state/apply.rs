@@ -8,7 +8,7 @@ use crate::{
     command::{Body, Command},
     event::{Detail, Event, EventKind},
     evidence::SealedEvidence,
-    ids::{EventId, Millis},
+    ids::EventId,
     outcome::{Applied, CommandOutcome, Reply},
     rejection::Rejection,
 };
@@ -28,7 +28,7 @@ impl State {
     /// A rejected command has only two effects: it advances the state's clock, and it ends any
     /// overrides and imports that have expired by that time.
     pub fn apply(&mut self, command: &Command) -> Applied {
-        self.log_time = self.log_time.max(command.received_at.min(Millis::MAX));
+        self.observe_clock(command.received_at);
         let mut apply = Apply {
             state: self,
             command,
@@ -118,6 +118,7 @@ impl Apply<'_> {
             Body::EraseEvidence(erase) => self.erase_evidence(erase),
             Body::ErasePerson(erase) => self.erase_person(erase),
             Body::RestateOptOuts(restate) => self.restate_opt_outs(restate),
+            Body::ResetTime(reset) => self.reset_time(*reset),
             Body::RemoveEvents(removal) => self.remove_events(removal),
             Body::ReadEvidence(read) => self.read_evidence(read),
             Body::ExportEvidenceKeys(_) => self.record_key_export(),

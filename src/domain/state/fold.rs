@@ -37,6 +37,7 @@ impl State {
                 self.fold_preference(event)?;
             }
             (EventKind::Repeated, Detail::None) => self.fold_repeated(event)?,
+            (EventKind::TimeReset, Detail::None) => self.fold_time_reset(event),
             (EventKind::Region, Detail::None) => self.fold_region(event)?,
             (EventKind::Linked, Detail::Linked(persons)) => self.fold_linked(event, persons)?,
             (EventKind::Unlinked, Detail::Unlinked(tokens)) => self.fold_unlinked(event, tokens)?,

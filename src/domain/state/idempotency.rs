@@ -88,6 +88,19 @@ impl<E: Entry> IdempotencyTable<E> {
         self.floor = self.floor.max(Some(last));
     }
 
+    /// Forgets the IDs that [`Self::check_new`] rejects as too far ahead of `now`.
+    pub fn reset_time(&mut self, now: Millis) {
+        let is_ahead = |id: &RequestId| {
+            id.timestamp().0 > now.0.saturating_add(limits::MAX_REQUEST_ID_AHEAD_MS)
+        };
+        while let Some(last) = self.entries.last_key().filter(is_ahead) {
+            self.entries.remove(last);
+        }
+        if self.floor.as_ref().is_some_and(is_ahead) {
+            self.floor = Some(RequestId::new(now, [0; 10]));
+        }
+    }
+
     /// Returns the largest ID that has been evicted.
     pub fn floor(&self) -> Option<RequestId> {
         self.floor

@@ -10,6 +10,7 @@ mod anomalies;
 mod append;
 mod apply;
 mod approvals;
+mod capacity;
 mod cluster;
 mod digest;
 mod evidence;
@@ -18,6 +19,7 @@ mod gates;
 mod hash;
 mod idempotency;
 mod imports;
+mod log_time;
 mod members;
 mod mistakes;
 mod monitor;
@@ -57,6 +59,7 @@ use registry::{Floors, Namespaces};
 use requests::Requests;
 use usage::Usage;
 
+pub use capacity::Capacity;
 pub use gates::{ChangeLog, GateDelta, PartialReplica};
 pub use mistakes::Mistakes;
 pub use node_keys::{JournalKey, StampKey};
@@ -96,6 +99,10 @@ pub struct State {
     hash_points: VecDeque<(Revision, [u8; 32])>,
     // The remaining fields change without events, so they are excluded from the state hash.
     log_time: Millis,
+    skewed: log_time::SkewedDates,
+    time_resets: Vec<Revision>,
+    /// See [`State::unload`].
+    is_unloaded: bool,
     repeat_count: u64,
     /// The time at which tracking of repeated opt-outs began, or 0 if tracking has always been
     /// enabled.
@@ -145,7 +152,7 @@ impl State {
         self.revision
     }
 
-    /// Returns the log time: the latest timestamp of any applied command. It never decreases.
+    /// Returns the log time: the latest timestamp of any applied command. Only a reset lowers it.
     pub fn log_time(&self) -> Millis {
         self.log_time
     }
@@ -159,6 +166,22 @@ impl State {
     /// 1,024 revisions, and the last 64 are retained.
     pub fn hash_points(&self) -> impl Iterator<Item = (Revision, [u8; 32])> + '_ {
         self.hash_points.iter().copied()
+    }
+
+    /// Removes the large tables to make room for a snapshot, and returns the complete state. The
+    /// remainder still describes the cluster, but must not answer queries about people.
+    #[must_use]
+    pub fn unload(&mut self) -> Self {
+        let complete = self.clone();
+        self.is_unloaded = true;
+        self.records.unload();
+        self.evidence.unload();
+        (self.requests, self.opaque_keys, self.anomalies) = Default::default();
+        complete
+    }
+
+    pub fn is_unloaded(&self) -> bool {
+        self.is_unloaded
     }
 
     /// Fails if the state has not reached the requested revision.

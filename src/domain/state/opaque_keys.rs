@@ -13,6 +13,15 @@ pub struct OpaqueKeys {
 }
 
 impl OpaqueKeys {
+    /// Returns the index for the given requests only.
+    pub fn only(&self, requests: impl Iterator<Item = RequestId>) -> Self {
+        let mut kept = Self::default();
+        for (key, id) in requests.filter_map(|id| Some((self.key(id)?, id))) {
+            kept.insert(key, id);
+        }
+        kept
+    }
+
     pub fn request(&self, key: OpaqueKey) -> Option<RequestId> {
         self.by_key.get(key).copied()
     }

@@ -106,15 +106,8 @@ impl State {
         }
     }
 
-    pub fn fold_restored(&mut self, restored: &Restored, at: Millis) -> Result<(), Rejection> {
-        let cluster = self.cluster.as_mut();
-        cluster.ok_or(Rejection::ClusterNotInitialised)?.id = restored.cluster_id;
-        let founder = &restored.founder;
-        self.members = BTreeMap::from([(founder.node_id, founder.clone())]);
-        // Drop the original cluster's signing keys. Existing signatures can still be verified with
-        // the key list that the original cluster published.
-        self.stamp_keys.clear();
-        self.journal_keys.clear();
+    /// Drops all proposals and ends all overrides.
+    pub(super) fn cancel_changes(&mut self, at: Millis) {
         self.pending.clear();
         for ended in mem::take(&mut self.overrides).into_values() {
             self.usage.take_totals(ended.id);
@@ -127,6 +120,18 @@ impl State {
                 Vec::new(),
             );
         }
+    }
+
+    pub fn fold_restored(&mut self, restored: &Restored, at: Millis) -> Result<(), Rejection> {
+        let cluster = self.cluster.as_mut();
+        cluster.ok_or(Rejection::ClusterNotInitialised)?.id = restored.cluster_id;
+        let founder = &restored.founder;
+        self.members = BTreeMap::from([(founder.node_id, founder.clone())]);
+        // Drop the original cluster's signing keys. Existing signatures can still be verified with
+        // the key list that the original cluster published.
+        self.stamp_keys.clear();
+        self.journal_keys.clear();
+        self.cancel_changes(at);
         self.make_imports_permanent();
         self.records.clear_contributions();
         // The original cluster may have accepted opt-outs that are missing from the backup. Treat

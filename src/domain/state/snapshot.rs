@@ -170,6 +170,9 @@ impl State {
             format: FORMAT,
             revision: self.revision,
             log_time_ms: self.log_time.0,
+            skewed_since_ms: self.skewed.since.0,
+            skewed_until_ms: self.skewed.until.0,
+            time_resets: self.time_resets.clone(),
             cluster_id: self.cluster_id().store(),
             key_fingerprint: self.key_fingerprint().store(),
             feature_level: self.feature_level(),
@@ -316,6 +319,9 @@ impl State {
         }
         self.revision = header.revision;
         self.log_time = Millis(header.log_time_ms);
+        self.skewed.since = Millis(header.skewed_since_ms);
+        self.skewed.until = Millis(header.skewed_until_ms);
+        self.time_resets.clone_from(&header.time_resets);
         self.repeat_count = header.repeats;
         self.repeats_tracked_since = Millis(header.repeats_from_ms);
         self.link_backfill = JournalScan {

@@ -141,6 +141,12 @@ impl Usage {
             .map(|((_, service), count)| (service, *count))
     }
 
+    pub fn reset_time(&mut self, now: Millis) {
+        for seen in self.services.values_mut() {
+            (seen.first_seen, seen.last_seen) = (seen.first_seen.min(now), seen.last_seen.min(now));
+        }
+    }
+
     /// Removes and returns the number of decisions that an override allowed, by service.
     pub fn take_totals(&mut self, id: EventId) -> Vec<(ServiceName, u64)> {
         let totals = self.override_counts(id);

@@ -86,6 +86,7 @@ fn effect(event: &Event) -> Effect {
         EventKind::Unspecified
         | EventKind::Created
         | EventKind::Restored
+        | EventKind::TimeReset
         | EventKind::FeatureLevel
         | EventKind::NamespaceSettings
         | EventKind::NamespaceRemoved => Effect::Everything,

@@ -60,5 +60,7 @@ impl ClusterService for Api {
         transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
         replaced(ReplacedRequest) -> ReplacedResponse;
         upgrade(UpgradeRequest) -> UpgradeResponse;
+        reset_time(ResetTimeRequest) -> ResetTimeResponse;
+        probe_peer(ProbePeerRequest) -> ProbePeerResponse;
     }
 }

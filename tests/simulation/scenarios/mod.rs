@@ -3,6 +3,7 @@
 mod commit_without_quorum;
 mod deadlines;
 mod deaf_leader;
+mod diagnosed;
 mod distant_nodes;
 mod erasure;
 mod evidence;

@@ -96,7 +96,11 @@ impl BringInArgs {
         }
         let has_spooled = *spool.count().borrow() > 0;
         if has_spooled || self.folder.join(replaced::REPLACED_DIR).exists() {
-            let state = target::state(client).await?;
+            // Saved opt-outs need only the `opt_out` permission.
+            let (state, parents) = match parents {
+                Some(parents) => (target::state(client).await?, parents),
+                None => Default::default(),
+            };
             let cluster = Box::new(Cluster {
                 client,
                 state,
@@ -131,8 +135,17 @@ impl BringInArgs {
         files: &Arc<dyn Files>,
         client: &Client,
         report: &mut ReplayReport,
-    ) -> Result<Parents, Failure> {
-        let head = target::head(client).await?;
+    ) -> Result<Option<Parents>, Failure> {
+        let Some(head) = target::head(client).await? else {
+            if StoppedNode::HISTORY
+                .iter()
+                .any(|name| self.folder.join(name).exists())
+            {
+                report.unreadable.push("cannot compare the committed opt-outs with the cluster: run this command again \
+                     with the permissions `backup`, `cluster`, `import` and `opt_out`".to_owned());
+            }
+            return Ok(None);
+        };
         let (files, folder) = (Arc::clone(files), self.folder.clone());
         let mut node = refrain_base::off_thread(move || StoppedNode::read(files, &folder)).await?;
         report.is_key_verified = self.check_key(&node, &head)?;
@@ -154,7 +167,7 @@ impl BringInArgs {
         // Free the directory's state before the cluster's is downloaded.
         drop(node);
         committed::recover(client, opt_outs, shared, &parents, report).await?;
-        Ok(parents)
+        Ok(Some(parents))
     }
 
     /// Rejects a directory with another token key. Returns `false` if its key is unknown.

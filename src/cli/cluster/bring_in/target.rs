@@ -23,10 +23,15 @@ pub fn failure(error: Error) -> Failure {
     )
 }
 
-pub async fn head(client: &Client) -> Result<StateHead, Failure> {
-    let first = client.stored_state().try_next().await.map_err(failure)?;
+/// Returns `None` if the caller may not read the state.
+pub async fn head(client: &Client) -> Result<Option<StateHead>, Failure> {
+    let first = match client.stored_state().try_next().await {
+        Err(error) if error.code() == Code::PermissionDenied => return Ok(None),
+        first => first?,
+    };
     let head = first.and_then(|part| part.head);
-    head.ok_or_else(|| Failure::other("the cluster sent its state without a header"))
+    head.map(Some)
+        .ok_or_else(|| Failure::other("the cluster sent its state without a header"))
 }
 
 /// Downloads the state. A download that restarts fails the verification of the state's hash.

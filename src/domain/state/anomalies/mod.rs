@@ -63,6 +63,14 @@ pub struct AnomalyEntry {
 }
 
 impl Anomalies {
+    pub fn reset_counters(&mut self) {
+        *self = Self {
+            found: std::mem::take(&mut self.found),
+            totals: self.totals,
+            ..Self::default()
+        };
+    }
+
     /// Returns the total number of entries, which is used to detect an incomplete snapshot.
     pub fn count(&self) -> u64 {
         let counted =

@@ -59,6 +59,10 @@ pub struct EvidenceKeys {
 }
 
 impl EvidenceKeys {
+    pub fn unload(&mut self) {
+        (self.by_revision, self.by_token) = Default::default();
+    }
+
     /// Inserts the key of a new event. Returns `false` if `revision` is not greater than all stored
     /// revisions.
     pub fn push(&mut self, revision: Revision, entry: EvidenceKeyEntry) -> bool {

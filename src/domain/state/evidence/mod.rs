@@ -106,14 +106,22 @@ impl State {
         self.evidence.retired.contains(&id)
     }
 
+    pub(super) fn evidence_key_limit(&self) -> u64 {
+        if self.supports(Feature::UnlimitedEvidence) {
+            limits::MAX_EVIDENCE_KEYS
+        } else {
+            limits::MAX_LEGACY_EVIDENCE_KEYS
+        }
+    }
+
     /// Rejects new evidence if the key table is full. Also rejects evidence whose wrapping key was
     /// retired while the request was in flight.
     pub fn check_evidence(&self, key: Option<&WrappedKey>) -> Result<(), Rejection> {
         match key {
             Some(key) if self.is_retired(key.under) => Err(Rejection::EvidenceOutdated),
-            Some(_) if self.evidence_key_count() >= limits::MAX_EVIDENCE_KEYS => {
+            Some(_) if self.evidence_key_count() >= self.evidence_key_limit() => {
                 Err(Rejection::EvidenceFull {
-                    limit: limits::MAX_EVIDENCE_KEYS,
+                    limit: self.evidence_key_limit(),
                 })
             }
             _ => Ok(()),

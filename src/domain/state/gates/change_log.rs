@@ -61,6 +61,8 @@ impl ChangeLogEntry {
 pub struct GateDelta {
     entry: ChangeLogEntry,
     changes_rules: bool,
+    /// Whether gates need a snapshot, because records changed without a new revision.
+    resets_time: bool,
 }
 
 impl State {
@@ -103,6 +105,10 @@ impl State {
                 touched: touched.into(),
                 removed: removed.into(),
             },
+            resets_time: applied
+                .events
+                .last()
+                .is_some_and(|(event, _)| event.kind == EventKind::TimeReset),
             changes_rules: !keeps_rules || version != self.namespaces.version(),
         };
         (applied, Some(delta))
@@ -116,6 +122,9 @@ impl ChangeLog {
             *self = Self::default();
             return;
         };
+        if delta.resets_time {
+            *self = Self::default();
+        }
         if delta.changes_rules {
             self.rules_changed_at = delta.entry.index;
         }

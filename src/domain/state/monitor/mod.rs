@@ -218,6 +218,25 @@ impl Monitor {
         tallies.entry(hour).or_default()
     }
 
+    pub fn reset_time(&mut self, now: Millis) {
+        let hour = now.0 / HOUR_MS;
+        for tallies in self.tallies.values_mut() {
+            for later in tallies.split_off(&hour).values() {
+                tallies.entry(hour).or_default().add(later);
+            }
+        }
+        for floor in self.floors.values_mut() {
+            (floor.since, floor.previous_since) =
+                (floor.since.min(now), floor.previous_since.min(now));
+        }
+        // An override that the wrong time ended must not excuse later processing.
+        for PastOverride { definition, .. } in &mut self.ended {
+            if definition.ends_at() > now {
+                definition.revoked_at = Some(now);
+            }
+        }
+    }
+
     /// Records the approval time of an override.
     pub fn override_began(&mut self, id: EventId, at: Millis) {
         self.approved_at.insert(id, at);

@@ -78,6 +78,8 @@ impl Rewind {
             original.fold_from_backup(&event)?;
             if !event.tokens.is_empty() || event.kind == EventKind::Linked {
                 self.replay_subject(event)?;
+            } else if event.kind == EventKind::TimeReset {
+                self.append(event)?;
             } else if let Some(detail) = self.restored.restrictive_part(&event)? {
                 self.append(Event { detail, ..event })?;
             }

@@ -16,6 +16,7 @@ mod imports;
 mod inheritance;
 mod journal_keys;
 mod lists;
+mod log_time;
 mod members;
 mod monitor;
 mod opaque_keys;

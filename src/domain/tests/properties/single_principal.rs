@@ -59,6 +59,7 @@ fn permitted_widening<'a>(command: &'a Command, before: &State) -> PermittedWide
         | Body::ErasePerson(_)
         | Body::RemoveEvents(_)
         | Body::RestateOptOuts(_)
+        | Body::ResetTime(_)
         | Body::ReadEvidence(_)
         | Body::ExportEvidenceKeys(_)
         | Body::RewrapEvidence(_)

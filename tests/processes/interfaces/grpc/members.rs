@@ -1,8 +1,9 @@
 //! Cluster membership calls, sent to followers.
 
 use refrain::proto::v1::{
-    InitRequest, RemoveRequest, ReplacedRequest, StatusRequest, StatusResponse,
-    TransferLeaderRequest, UpgradeRequest, cluster_service_client::ClusterServiceClient,
+    InitRequest, ProbePeerRequest, RemoveRequest, ReplacedRequest, ResetTimeRequest, StatusRequest,
+    StatusResponse, TransferLeaderRequest, UpgradeRequest,
+    cluster_service_client::ClusterServiceClient,
 };
 use test_support::eventually;
 use tonic::Code;
@@ -51,6 +52,16 @@ pub async fn membership_changes(fixture: &Fixture) {
     let none = ReplacedRequest::default();
     let none = near.clone().replaced(none).await.unwrap().into_inner();
     assert_eq!((none.count, none.sent), (0, 0), "{none:?}");
+    let now = Some(std::time::SystemTime::now().into());
+    let reset = near.clone().reset_time(ResetTimeRequest { now }).await;
+    assert!(!reset.unwrap().into_inner().changed);
+    let known = status(&far).await;
+    let peer_address = known.members[0].peer_address.clone();
+    let probed = near
+        .clone()
+        .probe_peer(ProbePeerRequest { peer_address })
+        .await;
+    assert_eq!(probed.unwrap().into_inner().cluster_id, known.cluster_id);
     // A new cluster starts at the highest feature level, so the upgrade is a no-op.
     let level = near.clone().upgrade(UpgradeRequest {}).await;
     let level = level.unwrap().into_inner().feature_level;

@@ -87,15 +87,7 @@ impl State {
             if evidence.is_empty() && covered.iter().all(is_bare_account) {
                 continue;
             }
-            let mentioned: Named = evidence
-                .iter()
-                .flat_map(|(_, tokens)| tokens)
-                .copied()
-                .collect();
-            let typed: Vec<_> = mentioned
-                .into_iter()
-                .filter_map(|token| self.linked_subject(id, token))
-                .collect();
+            let typed = self.subjects_in(id, &evidence);
             let (accounts, addresses) = (of_type(&typed, "account"), of_type(&typed, "email"));
             let all: Named = covered.iter().map(|one| one.token).collect();
             let weak = weak_tokens(covered);
@@ -198,6 +190,18 @@ impl State {
                 && !customer.is_superset(&addresses)
                 && (!weak.is_empty() || customer.is_disjoint(&linked))
         })
+    }
+
+    fn subjects_in(&self, id: NamespaceId, evidence: &[(Revision, Named)]) -> Vec<SubjectToken> {
+        let tokens: Named = evidence
+            .iter()
+            .flat_map(|(_, tokens)| tokens)
+            .copied()
+            .collect();
+        tokens
+            .into_iter()
+            .filter_map(|token| self.linked_subject(id, token))
+            .collect()
     }
 
     /// Returns a token with the type that its links store.

@@ -76,6 +76,15 @@ impl Erasures {
         self.table.insert((namespace, token), erased);
     }
 
+    pub fn reset_time(&mut self, now: Millis) {
+        self.progress.pending_since = self.progress.pending_since.min(now);
+        for ((namespace, token), erased) in self.table.clone().iter() {
+            if erased.at > now {
+                self.insert(namespace, token, Erased { at: now, ..*erased });
+            }
+        }
+    }
+
     /// Returns whether a record is the opt-out that an erasure wrote.
     pub fn wrote(&self, key: &Key, record: &Record) -> bool {
         self.get(key)

@@ -61,7 +61,7 @@ impl Apply<'_> {
     /// creates no event and returns a reference to the existing one.
     pub fn apply_list_row(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
         let state = &*self.state;
-        let stated_at = row.stated_at.map(|at| at.min(state.log_time));
+        let stated_at = row.stated_at.map(|at| self.row_time(row, at));
         // All imports without a list name share one list, although they may come from different
         // sources. If the person opted in after being added to that shared list, treat an undated
         // row as a new opt-out.
@@ -106,6 +106,37 @@ impl Apply<'_> {
         }
         self.inherit(&row.subject(), first, graph)?;
         Ok(recorded)
+    }
+
+    /// Returns the time of a row that is dated `at`. A row that may be new also outranks the
+    /// person's opt-ins whose dates may come from a fast clock.
+    fn row_time(&self, row: &ListRow<'_>, at: Millis) -> Millis {
+        let state = &*self.state;
+        let at = at.min(state.log_time);
+        let Some(skewed) = state.skewed_dates() else {
+            return at;
+        };
+        let may_be_new = |subject: &SubjectToken| {
+            let entries = state.records.get(&Key::new(row.partition, subject.token));
+            row.purposes.iter().any(|purpose| {
+                entries.is_new_to_list(*purpose, Some(at))
+                    || entries
+                        .at(*purpose)
+                        .is_some_and(|entry| skewed.contains(entry.stated_at()))
+            })
+        };
+        if !row.tokens.iter().any(may_be_new) {
+            return at;
+        }
+        let opt_ins = state.opt_ins_of_person(&row.subject());
+        let consents = row
+            .purposes
+            .iter()
+            .flat_map(|purpose| SubjectRecords::of(&opt_ins).consents(&state.registry, *purpose));
+        consents
+            .map(Record::stated_at)
+            .filter(|date| skewed.contains(*date))
+            .fold(at, Millis::max)
     }
 
     /// Adds an applied row to the earlier rows of the entries that it repeats.

@@ -10,7 +10,6 @@ use crate::{
     command::Decision,
     feature::Feature,
     ids::{EventId, Millis, Revision},
-    limits,
     names::{Namespace, PurposeName, ServiceName},
     purpose::Purpose,
     region::Region,
@@ -155,8 +154,7 @@ impl State {
     ) -> Verdict {
         // A local clock that is far behind the log time cannot tell whether an override has
         // expired.
-        let clock_is_current =
-            self.log_time.0.saturating_sub(query.at.0) <= limits::MAX_CLOCK_AHEAD_MS;
+        let clock_is_current = !self.is_ahead_of(query.at);
         let evaluation = Evaluation {
             state: self,
             query,

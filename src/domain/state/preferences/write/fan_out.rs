@@ -23,6 +23,7 @@ impl State {
                 let new = limits::MAX_SIGNAL_PURPOSES;
                 self.fans_out(&signal.namespace, &signal.tokens, new, &signal.children)
             }
+            Body::ResetTime(_) => true,
             Body::LinkIdentifiers(link) => {
                 self.fans_out(&link.namespace, &link.tokens, 0, &link.children)
             }

@@ -60,6 +60,10 @@ impl PendingRepeats {
         .collect()
     }
 
+    pub fn make_due(&mut self) {
+        self.due.append(Arc::make_mut(&mut self.deferred));
+    }
+
     /// Drops the deferred repeats of an erased subject.
     pub fn forget(&mut self, erased: Key) {
         if self.deferred.keys().any(|(_, key, _)| *key == erased) {

@@ -68,7 +68,8 @@ impl Apply<'_> {
         // staleness. If the request has an opaque idempotency key, run the check anyway, so that a
         // stale opt-in fails now rather than at confirmation.
         let revoking = set.opaque_key.map_or(&opt_in, |_| consents);
-        state.check_opt_in(set, revoking)?;
+        let latest = self.latest_consent().filter(|_| !opt_in.is_empty());
+        state.check_opt_in(set, revoking, latest)?;
         state.check_consent_text(&set.consent_text, consents)?;
         state.check_evidence(set.evidence.as_ref().map(|sealed| &sealed.key))?;
         // If an opt-in has no `expressed_at`, use the timestamp in its request ID. This is
@@ -85,7 +86,12 @@ impl Apply<'_> {
             opt_in,
             signal: set.signal,
             channel: set.channel,
-            expressed_at: set.expressed_at.or(requested_at),
+            expressed_at: set
+                .expressed_at
+                .or(requested_at)
+                .into_iter()
+                .chain(latest)
+                .min(),
             evidence: set.evidence.as_ref(),
             service: &set.service,
             region: set.region,

@@ -36,11 +36,12 @@ impl State {
     /// If the request sets `if_last_revision` but not `expressed_at`, the sender has seen all of
     /// the subject's events, so event timestamps are ignored. However, repeating an opt-out does
     /// not always create an event, so the opt-in is always checked against the time of the last
-    /// repeat.
+    /// repeat. `latest` limits the date of the opt-in.
     pub(crate) fn check_opt_in(
         &self,
         set: &SetPreference,
         opt_in: &[PurposeId],
+        latest: Option<Millis>,
     ) -> Result<(), Rejection> {
         // Use `expressed_at`, if set, instead of the time of the request. An opt-in may be
         // submitted long after the person gave consent. It must not revoke opt-outs made in the
@@ -57,8 +58,10 @@ impl State {
             return Err(Rejection::ExpressedAtInvalid);
         }
         let seen = SeenHistory {
-            before: expressed_at.unwrap_or(set.request_id.timestamp()),
-            all_events: expressed_at.is_none() && set.if_last_revision.is_some(),
+            before: expressed_at
+                .unwrap_or(set.request_id.timestamp())
+                .min(latest.unwrap_or(Millis(u64::MAX))),
+            all_events: expressed_at.or(latest).is_none() && set.if_last_revision.is_some(),
         };
         let undated = set.signal == Signal::Operator || set.opaque_key.is_some();
         let needs_expressed_at =

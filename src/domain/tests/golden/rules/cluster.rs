@@ -204,6 +204,15 @@ impl Script {
         }));
     }
 
+    /// Corrects the clock, which turns the last minute into the future.
+    pub fn reset_time(&mut self) {
+        self.now -= self.pick(&[0, 60_000]);
+        self.send(Body::ResetTime(ResetTime {
+            caller_time: Millis(self.now + self.pick(&[0, 0, 0, DAY])),
+            last_correct: self.stated_time(),
+        }));
+    }
+
     pub fn export_evidence_keys(&mut self) {
         self.send(Body::ExportEvidenceKeys(ExportEvidenceKeys {
             request_id: self.request_id(),

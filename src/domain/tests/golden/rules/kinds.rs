@@ -69,4 +69,5 @@ kinds! {
     RemoveEvents: 15, 3, remove_events;
     BackfillTypes: 16, 3, backfill_types;
     RestateOptOuts: 17, 3, restate_opt_outs;
+    ResetTime: 18, 2, reset_time;
 }

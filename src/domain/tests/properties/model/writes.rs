@@ -209,6 +209,7 @@ impl Model {
             | Body::ErasePerson(_)
             | Body::RemoveEvents(_)
             | Body::RestateOptOuts(_)
+            | Body::ResetTime(_)
             | Body::RotateWrappingKey(_)
             | Body::ChangeGates(_)
             | Body::RaiseFeatureLevel(_)

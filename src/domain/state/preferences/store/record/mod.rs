@@ -348,6 +348,24 @@ impl Record {
         }
     }
 
+    /// Replaces a date after `now` with the earliest possible one for an opt-in, and with the
+    /// latest for an opt-out. A consent keeps its duration.
+    #[must_use]
+    pub fn redated(mut self, now: Millis, last_correct: Millis) -> Self {
+        let stated_at = self.stated_at();
+        if self.opts_in() && stated_at >= now {
+            self.stated_at = U48::new(last_correct.0);
+            if let Some(until) = self.valid_until() {
+                self.extra = U48::new(last_correct.0 + until.0.saturating_sub(stated_at.0));
+            }
+        } else if !self.opts_in() {
+            // Import ranges and the namespaces of pointers are smaller than any real time.
+            self.stated_at = U48::new(stated_at.min(now).0);
+            self.set_extra_time(self.extra_time().min(now));
+        }
+        self
+    }
+
     /// Returns the newest opt-out, with the last repeat of any of them. A repeat may have no event,
     /// so its time must not affect the hashed fields.
     pub fn newest<'a>(opt_outs: impl Iterator<Item = &'a Self>) -> Option<Self> {

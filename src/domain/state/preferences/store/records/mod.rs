@@ -255,6 +255,33 @@ impl Records {
         }
     }
 
+    /// Applies [`Record::redated`] to all records.
+    pub fn reset_time(&mut self, now: Millis, last_correct: Millis) {
+        for index in 0..self.shards.len() {
+            let before = Arc::clone(&self.shards[index]);
+            for (key, records) in before.subjects() {
+                for record in records.all() {
+                    let redated = record.redated(now, last_correct);
+                    if redated != *record {
+                        self.put(*key, redated);
+                    }
+                }
+            }
+            for (key, rows) in before.contributions.iter() {
+                let rows = rows.iter().map(|row| Contribution {
+                    at: row.at.min(now),
+                    ..*row
+                });
+                self.replace_contributions(*key, |_| true, rows);
+            }
+        }
+    }
+
+    /// Drops all rows, but keeps their hash.
+    pub fn unload(&mut self) {
+        self.shards = Self::small().shards;
+    }
+
     /// Returns the key of every subject that has a record or a tombstone.
     pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
         let entries = self.shards.iter().flat_map(|shard| shard.subjects());

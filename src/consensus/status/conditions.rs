@@ -1,0 +1,105 @@
+//! Alarms that a node derives without asking the other members.
+
+use std::{sync::Arc, time::Duration};
+
+use refrain_domain::{Capacity, Feature, NodeId, State};
+
+use super::memory;
+use crate::{
+    core::{Core, clocks::too_far_ahead},
+    limits::{CAPACITY_ALARM_PERCENT, MAX_CONNECTORS},
+};
+
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+pub async fn log_alarms(core: Arc<Core>) {
+    loop {
+        tokio::time::sleep(LOG_INTERVAL).await;
+        for alarm in [core.node_alarms(), core.state_alarms()].concat() {
+            tracing::warn!("{alarm}");
+        }
+    }
+}
+
+fn nearly_full(capacity: &Capacity) -> Option<String> {
+    let Capacity {
+        name,
+        used,
+        limit,
+        remedy,
+    } = capacity;
+    let percent = used.saturating_mul(100).checked_div(*limit)?;
+    (percent >= CAPACITY_ALARM_PERCENT)
+        .then(|| format!("the capacity `{name}` is {percent}% full ({used} of {limit}): {remedy}"))
+}
+
+impl Core {
+    pub(super) fn table_capacities(&self) -> Vec<Capacity> {
+        let mut all = self.with_state(State::capacities);
+        let connectors = self.connectors.list(self.now()).len();
+        all.push(Capacity::new(
+            "connectors",
+            connectors,
+            MAX_CONNECTORS,
+            "remove unused connectors",
+        ));
+        all
+    }
+
+    /// Returns the milliseconds by which expiry checks are ahead of the members' clocks.
+    pub(super) fn time_ahead_ms(&self) -> u64 {
+        let time = self
+            .with_state(State::log_time)
+            .max(self.clocks.confirmed());
+        time.0.saturating_sub(self.clocks.median_or(self.now()).0)
+    }
+
+    /// Returns the alarms about the replicated state, which are the same on every node.
+    pub(super) fn state_alarms(&self) -> Vec<String> {
+        let now = self.clocks.median_or(self.now());
+        let time = self.with_state(|state| state.is_ahead_of(now).then(|| {
+let seconds = (state.log_time().0 - now.0) / 1_000;
+let upgrade = if state.supports(Feature::ClockRepair) { "" } else { "`refrain cluster upgrade` and " };
+format!("LOG TIME IS {seconds} s AHEAD of the clocks, so consents expire early and opt-ins \
+                     can be rejected: make sure that the clocks are right, then run {upgrade}`refrain \
+                     cluster reset-time`")
+}));
+        time.into_iter()
+            .chain(self.table_capacities().iter().filter_map(nearly_full))
+            .collect()
+    }
+
+    /// Returns the alarms about this node.
+    pub(super) fn node_alarms(&self) -> Vec<String> {
+        let id = NodeId(self.node_id());
+        let mut alarms = Vec::new();
+        if self.is_expected_elsewhere() {
+            alarms.push(match self.cluster_id() {
+                Some(_) => two_clusters(&format!(
+                    "another cluster has a member at the address of node {id}"
+                )),
+                None => format!(
+                    "node {id} has no data, but a running cluster has a member at its address: run \
+                     `refrain cluster status` against one of the other nodes"
+                ),
+            });
+        }
+        if too_far_ahead(self.clocks.confirmed(), self.clocks.median_or(self.now())) {
+            alarms.push(format!(
+                "node {id} expires consents by the time from before the clocks were set back: make \
+                 sure that the clocks are right, then restart the node"
+            ));
+        }
+        let memory = memory::usage("/".as_ref()).as_ref().and_then(nearly_full);
+        alarms.extend(memory.map(|alarm| format!("on node {id}, {alarm}")));
+        alarms
+    }
+}
+
+/// Returns the alarm for nodes of different clusters that serve the same clients.
+pub fn two_clusters(evidence: &str) -> String {
+    format!(
+        "TWO CLUSTERS: {evidence}. Each allows the people who opted out in the other. Keep all data \
+         directories, and follow \"Two clusters\" in the operations guide"
+    )
+}
