@@ -197,7 +197,11 @@ impl Core {
             .map_err(WriteError::not_applied)?;
         self.check_level(proposal.body()).await?;
         let started_at = Instant::now();
-        let now = self.now();
+        let mut now = self.now();
+        if self.clocks.is_behind(now) {
+            // One slow clock must not make log time appear to be ahead.
+            now = self.clocks.median_or(now);
+        }
         let command = proposal.command(now, self.new_event_id(now));
         let written = self
             .raft

@@ -129,11 +129,14 @@ impl Api {
     ) -> Result<v1::ResetTimeResponse, Failure> {
         let (authority, deadline) = (self.authority(), call.deadline.step());
         let needs = Requirement::everywhere(Permission::Cluster);
-        let (from, to) = authority
+        let (from, to, skewed_since) = authority
             .read(&call.caller, needs, deadline, |state, _| {
                 Ok((
                     state.time_resets().last().copied().unwrap_or(1),
                     state.revision(),
+                    state
+                        .skewed_dates()
+                        .map_or(Millis::MAX, |dates| dates.since),
                 ))
             })
             .await?;
@@ -142,7 +145,7 @@ impl Api {
             .as_ref()
             .and_then(Millis::from_timestamp)
             .ok_or(Rejection::ClocksDiffer)?;
-        let now = caller_time.min(authority.time_for_ids());
+        let now = caller_time.min(authority.time_for_ids()).min(skewed_since);
         let last_correct = self
             .parts()
             .feed

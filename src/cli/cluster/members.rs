@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use refrain::client::Error;
 use refrain::proto::v1::{AddRequest, RemoveRequest};
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{bring_in, replaced, status, verified};
 use crate::cli::shared::{
@@ -51,9 +51,9 @@ pub enum ClusterCommand {
     Upgrade,
     /// Set the cluster's time back after a clock that was ahead has been corrected
     ///
-    /// Opt-outs with a date in the future get the current time, and such opt-ins get the last time
-    /// before the jump. All overrides and proposals end. Has no effect unless the cluster's time is
-    /// ahead, and fails unless this machine's clock agrees with the leader's.
+    /// Opt-outs with a date in the future get the current time, and such opt-ins get the time of
+    /// the last earlier event. All overrides and proposals end. Has no effect unless the cluster's
+    /// time is ahead, and fails unless this machine's clock agrees with the leader's.
     ResetTime,
     /// List committed opt-outs that were overwritten in a node's Raft log
     ///
@@ -251,7 +251,20 @@ Err(error) => Err(Failure::from(error).advise(format!("no cluster was created, b
             }
         }
         for peer in &self.with {
-            match session.client.cluster_probe_peer(peer).await {
+            let deadline = Instant::now() + session.flags.timeout;
+            let probed = loop {
+                match session.client.cluster_probe_peer(peer).await {
+                    // The nodes may still be starting.
+                    Err(error)
+                        if error.code() == tonic::Code::Unavailable
+                            && Instant::now() < deadline =>
+                    {
+                        sleep(Duration::from_millis(200)).await
+                    }
+                    probed => break probed,
+                }
+            };
+            match probed {
                 Err(error) if error.code() == tonic::Code::Unimplemented => session.output.note(
                     format_args!("warning: the node is too old to ask {peer} for its cluster"),
                 ),

@@ -99,7 +99,7 @@ impl Core {
             .filter(|(node, _)| node.clock_ms > 0)
             .map(|(node, read_at)| (add_elapsed(Millis(node.clock_ms), now - read_at), node))
             .collect();
-        if clocks.is_empty() && !others.is_empty() {
+        if clocks.is_empty() && self.has_other_voters() {
             // The previous median is still a better reference than none.
             return Vec::new();
         }

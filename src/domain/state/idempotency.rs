@@ -88,11 +88,16 @@ impl<E: Entry> IdempotencyTable<E> {
         self.floor = self.floor.max(Some(last));
     }
 
-    /// Forgets the IDs that [`Self::check_new`] rejects as too far ahead of `now`.
+    /// Forgets the IDs that [`Self::check_new`] rejects as too far ahead of `now`, if they would
+    /// leave too little room. Otherwise, they must still stop retries once their time has come.
     pub fn reset_time(&mut self, now: Millis) {
         let is_ahead = |id: &RequestId| {
             id.timestamp().0 > now.0.saturating_add(limits::MAX_REQUEST_ID_AHEAD_MS)
         };
+        let ahead = self.iter().filter(|(id, _)| is_ahead(id)).count();
+        if ahead <= self.capacity / 2 && !self.floor.as_ref().is_some_and(is_ahead) {
+            return;
+        }
         while let Some(last) = self.entries.last_key().filter(is_ahead) {
             self.entries.remove(last);
         }

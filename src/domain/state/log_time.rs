@@ -47,7 +47,8 @@ impl State {
         }
     }
 
-    pub(super) fn skewed_dates(&self) -> Option<SkewedDates> {
+    /// Returns the dates that are in doubt, if any.
+    pub fn skewed_dates(&self) -> Option<SkewedDates> {
         let Millis(until) = self.skewed.until;
         (until > 0 && self.log_time.0.saturating_sub(until) < limits::SKEW_DOUBT_MS)
             .then_some(self.skewed)

@@ -191,7 +191,7 @@ async fn remove_withdrawn(
             let tokens = event.subjects().flat_map(SubjectToken::parts);
             match (event.kind, &event.list, &event.detail) {
                 (_, _, Detail::Unlinked(named)) => {
-                    unlinked.extend(named.iter().flat_map(SubjectToken::parts))
+                    unlinked.extend(named.iter().flat_map(SubjectToken::parts));
                 }
                 (EventKind::ImportUndone, Some(list), _) => undone.extend(list.import_id),
                 (EventKind::Released, Some(list), _) if event.follows.is_none() => {

@@ -47,8 +47,8 @@ pub async fn state(client: &Client) -> Result<State, Failure> {
         }
     }
     drop(sender);
-    let rebuilt = rebuild.await.unwrap_or_else(|error| Err(error.to_string()));
-    rebuilt.map(|stored| stored.0).map_err(|error| {
+    let decoded = rebuild.await.unwrap_or_else(|error| Err(error.to_string()));
+    decoded.map(|stored| stored.0).map_err(|error| {
         Failure::unavailable(format!("cannot download the cluster's state: {error}"))
             .advise("run this command again")
     })

@@ -150,3 +150,28 @@ fn reset_requires_the_callers_clock_to_agree() {
     );
     assert_eq!(cluster.state.log_time(), Millis(START + YEAR));
 }
+
+#[test]
+fn reset_remembers_requests_and_records_renewed_consent() {
+    let mut cluster = after_jump(FEATURE_LEVEL, DAY);
+    cluster.now += DAY;
+    let opt_in = Body::SetPreference(cluster.preference(Change::OptIn, &[3], &["sale"]));
+    cluster.send(opt_in.clone()).unwrap();
+    cluster.opt_out(&[3], &["sale"]).unwrap();
+    cluster.now -= DAY;
+    reset(&mut cluster);
+    assert!(preference_outcome(&cluster.opt_in(&[1], &["sale"])).2);
+    cluster.now += DAY;
+    cluster.send(opt_in).unwrap();
+    assert!(denies(&cluster, 3));
+}
+
+#[test]
+fn slow_clock_does_not_turn_known_entries_into_new_ones() {
+    let mut cluster = StateHarness::new();
+    list(&mut cluster, 1, START - DAY);
+    cluster.opt_in(&[1], &["sale"]).unwrap();
+    cluster.now -= YEAR;
+    list(&mut cluster, 1, START - DAY);
+    assert!(!denies(&cluster, 1));
+}

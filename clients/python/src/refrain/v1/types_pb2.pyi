@@ -98,6 +98,7 @@ class EventKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     EVENT_KIND_EVIDENCE_KEYS_EXPORTED: _ClassVar[EventKind]
     EVENT_KIND_REGION: _ClassVar[EventKind]
     EVENT_KIND_EVENTS_REMOVED: _ClassVar[EventKind]
+    EVENT_KIND_TIME_RESET: _ClassVar[EventKind]
 
 class MembershipAct(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -198,6 +199,7 @@ EVENT_KIND_REPEATED: EventKind
 EVENT_KIND_EVIDENCE_KEYS_EXPORTED: EventKind
 EVENT_KIND_REGION: EventKind
 EVENT_KIND_EVENTS_REMOVED: EventKind
+EVENT_KIND_TIME_RESET: EventKind
 MEMBERSHIP_ACT_UNSPECIFIED: MembershipAct
 MEMBERSHIP_ACT_LEARNER: MembershipAct
 MEMBERSHIP_ACT_VOTER: MembershipAct

@@ -120,9 +120,9 @@ impl Apply<'_> {
             let entries = state.records.get(&Key::new(row.partition, subject.token));
             row.purposes.iter().any(|purpose| {
                 entries.is_new_to_list(*purpose, Some(at))
-                    || entries
-                        .at(*purpose)
-                        .is_some_and(|entry| skewed.contains(entry.stated_at()))
+                    || entries.at(*purpose).is_some_and(|entry| {
+                        entry.stated_at() != at && skewed.contains(entry.stated_at())
+                    })
             })
         };
         if !row.tokens.iter().any(may_be_new) {

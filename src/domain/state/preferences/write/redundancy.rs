@@ -158,7 +158,9 @@ impl State {
         }
         let is_recent = |record: &&Record| {
             let age = self.log_time.0.saturating_sub(record.received_at().0);
+            // After a reset of log time, an event ID can be in the future.
             age < limits::REPEAT_WINDOW_MS
+                && (record.received_at() <= self.log_time || self.time_resets.is_empty())
         };
         if kind == RecordKind::SignalOptOut {
             let signal = records.signal_at(purpose);
