@@ -1,6 +1,7 @@
 //! Cluster administration: bootstrap, membership, gates and health checks.
 
 use futures::stream::BoxStream;
+use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_proto::{
     health::{HealthCheckRequest, health_check_response::ServingStatus},
     v1,
@@ -117,7 +118,7 @@ impl Client {
 
     /// Sets the cluster's time back to the leader's clock, which must agree with this machine's.
     pub async fn cluster_reset_time(&self) -> Result<v1::ResetTimeResponse, Error> {
-        let now = Some(std::time::SystemTime::now().into());
+        let now = Some(SystemClock.now().timestamp());
         self.call(Effect::Write, v1::ResetTimeRequest { now }).await
     }
 
