@@ -230,7 +230,9 @@ fn scan_batch(
                 matched.extend(select_event(journal, event, service, &filter.time_resets)?);
             }
         }
-        if !matched.is_empty() {
+        let next = span.ranges.front();
+        let is_read = next.is_some_and(|range| span.events.contains_key(&range.start));
+        if !matched.is_empty() && !is_read {
             break;
         }
     }

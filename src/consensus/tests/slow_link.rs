@@ -108,14 +108,18 @@ fn rows(chunk: u64) -> Vec<ImportRow> {
 
 /// Starts a single-node cluster whose outgoing connections are throttled, and imports `chunks`
 /// commands.
-async fn slow_leader(bytes_per_second: Arc<AtomicU32>, chunks: u64) -> Node {
+async fn slow_leader(
+    bytes_per_second: Arc<AtomicU32>,
+    chunks: u64,
+    snapshot_log_bytes: u64,
+) -> Node {
     let connector = slow(bytes_per_second);
     let leader = Node::start_with_connector(
         "127.0.0.1:0",
         MemoryLog::new(),
         MemoryFiles::new(),
         7,
-        64 << 20,
+        snapshot_log_bytes,
         connector,
     )
     .await;
@@ -162,7 +166,7 @@ async fn until(condition: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_after_a_snapshot_in_transit_are_not_purged() {
     let rate = Arc::new(AtomicU32::new(32 << 10));
-    let leader = slow_leader(Arc::clone(&rate), 10).await;
+    let leader = slow_leader(Arc::clone(&rate), 10, 128 << 10).await;
     let purged = || leader.log.ends().purged.map_or(0, |(_, index)| index);
     outgrow_log(&leader).await;
     until(|| purged() > 0).await;
@@ -191,7 +195,7 @@ async fn entries_after_a_snapshot_in_transit_are_not_purged() {
 #[ignore = "slow: .ci/run full cluster"]
 async fn lagging_follower_catches_up_over_slow_link() {
     // At this rate, sending one full replication message takes longer than the heartbeat interval.
-    let leader = slow_leader(Arc::new(AtomicU32::new(2 << 20)), 40).await;
+    let leader = slow_leader(Arc::new(AtomicU32::new(2 << 20)), 40, 64 << 20).await;
     let log = leader.consensus.status(default_deadline()).await.members[0]
         .report
         .as_ref()
