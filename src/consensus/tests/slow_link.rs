@@ -22,7 +22,6 @@ use tokio::time::{Sleep, sleep};
 
 use super::cluster::{Node, TIMEOUT, default_deadline, operator};
 use super::proposals::{proposal, request_id};
-use super::rollback::snapshot;
 use crate::limits::RETAINED_LOG_ENTRIES;
 
 /// Maximum number of bytes accepted per write.
@@ -152,7 +151,16 @@ async fn outgrow_log(leader: &Node) {
     while let Some(written) = writes.next().await {
         written.unwrap();
     }
-    snapshot(leader).await;
+    let core = &leader.consensus;
+    let index = core.replica.progress().borrow().index;
+    // Raft ignores the request while it builds an earlier snapshot.
+    let built = async {
+        while core.snapshots.position() < index {
+            core.raft.trigger().snapshot().await.unwrap();
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, built).await.unwrap();
 }
 
 async fn until(condition: impl Fn() -> bool) {
