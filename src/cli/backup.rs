@@ -222,8 +222,8 @@ impl VerifyArgs {
 /// cluster. The new cluster has its own identity, journal name and signing keys. The old cluster's
 /// stamps, overrides and proposed changes are no longer valid.
 ///
-/// Never restart the old nodes. Their data directories may contain opt-outs that were queued on
-/// disk but never committed. Keep the directories until you have replayed those opt-outs with
+/// Never restart the old nodes. Their data directories may contain opt-outs that the backup
+/// lacks. Keep the directories until you have replayed those opt-outs with
 /// `refrain cluster bring-in`.
 #[derive(Debug, Args)]
 #[command(after_help = exit::HELP)]
@@ -295,7 +295,7 @@ impl RestoreArgs {
         let text = format!(
             "restored up to revision {}; the new cluster ID is {}\n{retained}start the node: \
              refrain serve --data {data} --token-key-file {key}\nan old node's data directory may \
-             contain spooled (uncommitted) opt-outs; before you delete the directory, copy those \
+             contain opt-outs that the backup lacks; before you delete the directory, copy those \
              opt-outs to the new cluster: refrain cluster bring-in OLD_DATA_DIRECTORY\nthen add \
              more nodes and back up the new cluster",
             group_digits(restored.until_revision),

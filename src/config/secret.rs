@@ -120,7 +120,7 @@ pub fn read_keys(path: &Path) -> Result<Vec<Secret>, ConfigError> {
         Err(ParseSecretError::ChecksumMismatch) => (
             "the file is corrupt: a key does not match its checksum".to_owned(),
             "restore the key and its checksum line from the original key file that the node \
-             generated"
+             generated; if you retired that key, delete its `crc32c:` line too"
                 .to_owned(),
         ),
     };

@@ -84,7 +84,11 @@ format!("LOG TIME IS {seconds} s AHEAD of the clocks, so consents expire early a
                 ),
             });
         }
-        if too_far_ahead(self.clocks.confirmed(), self.clocks.median_or(self.now())) {
+        // A restart helps only once log time is right.
+        let now = self.clocks.median_or(self.now());
+        if too_far_ahead(self.clocks.confirmed(), now)
+            && !self.with_state(|state| state.is_ahead_of(now))
+        {
             alarms.push(format!(
                 "node {id} expires consents by the time from before the clocks were set back: make \
                  sure that the clocks are right, then restart the node"
