@@ -195,7 +195,8 @@ async fn entries_after_a_snapshot_in_transit_are_not_purged() {
         step.unwrap();
     }
     assert_eq!(follower.decide(1).await, Ok(Decision::Deny));
-    // The entries are purged once the follower has them.
+    // The entries are purged once the follower has them and they are no longer recent.
+    outgrow_log(&leader).await;
     until(|| purged() > sent).await;
 }
 
