@@ -187,6 +187,8 @@ async fn entries_after_a_snapshot_in_transit_are_not_purged() {
     let members = [follower.consensus.node_id()];
     let holds = leader.consensus.peers.log_holds();
     until(|| holds.purgeable(&members).is_some()).await;
+    // One round fits into the recent entries, which every member keeps.
+    outgrow_log(&leader).await;
     outgrow_log(&leader).await;
     until(|| purged() >= sent).await;
     assert_eq!(purged(), sent);
