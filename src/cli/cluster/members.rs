@@ -259,7 +259,7 @@ Err(error) => Err(Failure::from(error).advise(format!("no cluster was created, b
                         if error.code() == tonic::Code::Unavailable
                             && Instant::now() < deadline =>
                     {
-                        sleep(Duration::from_millis(200)).await
+                        sleep(Duration::from_millis(200)).await;
                     }
                     probed => break probed,
                 }
