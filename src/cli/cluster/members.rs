@@ -178,7 +178,8 @@ impl ClusterCommand {
                 }
                 let response = client.cluster_reset_time().await?;
                 let text = if response.changed {
-                    "the cluster's time was reset; now restart the nodes, one at a time, and the gates"
+                    "the cluster's time was reset; now restart the nodes, one at a time, and \
+                     the gates"
                 } else {
                     "the cluster's time is not ahead; nothing was changed"
                 };
@@ -235,7 +236,8 @@ Ok(cluster) if cluster.is_empty() => Ok(()),
 Ok(cluster) => Err(Failure::rejected(format!("{node} already belongs to cluster {cluster}")).advise(
 "to add the first endpoint's node to that cluster, run `refrain cluster add` against \
                  a member")),
-Err(error) => Err(Failure::from(error).advise(format!("no cluster was created, because {node} may belong to one; make it reachable first"))),
+Err(error) => Err(Failure::from(error).advise(format!("no cluster was created, because {node} may belong to one; make it reachable \
+                 first"))),
 }
         };
         for (index, endpoint) in session.flags.endpoints().into_iter().enumerate() {

@@ -57,13 +57,20 @@ impl Core {
     /// Returns the alarms about the replicated state, which are the same on every node.
     pub(super) fn state_alarms(&self) -> Vec<String> {
         let now = self.clocks.median_or(self.now());
-        let time = self.with_state(|state| state.is_ahead_of(now).then(|| {
-let seconds = (state.log_time().0 - now.0) / 1_000;
-let upgrade = if state.supports(Feature::ClockRepair) { "" } else { "`refrain cluster upgrade` and " };
-format!("LOG TIME IS {seconds} s AHEAD of the clocks, so consents expire early and opt-ins \
-                     can be rejected: make sure that the clocks are right, then run {upgrade}`refrain \
-                     cluster reset-time`")
-}));
+        let log_time = self.with_state(State::log_time);
+        let upgrade = if self.supports(Feature::ClockRepair) {
+            ""
+        } else {
+            "`refrain cluster upgrade` and "
+        };
+        let time = too_far_ahead(log_time, now).then(|| {
+            format!(
+                "LOG TIME IS {} s AHEAD of the clocks, so consents expire early and opt-ins can \
+                 be rejected: make sure that the clocks are right, then run {upgrade}`refrain \
+                 cluster reset-time`",
+                (log_time.0 - now.0) / 1_000
+            )
+        });
         time.into_iter()
             .chain(self.table_capacities().iter().filter_map(nearly_full))
             .collect()
@@ -103,7 +110,7 @@ format!("LOG TIME IS {seconds} s AHEAD of the clocks, so consents expire early a
 /// Returns the alarm for nodes of different clusters that serve the same clients.
 pub fn two_clusters(evidence: &str) -> String {
     format!(
-        "TWO CLUSTERS: {evidence}. Each allows the people who opted out in the other. Keep all data \
-         directories, and follow \"Two clusters\" in the operations guide"
+        "TWO CLUSTERS: {evidence}. Each allows the people who opted out in the other. Keep all \
+         data directories, and follow \"Two clusters\" in the operations guide"
     )
 }

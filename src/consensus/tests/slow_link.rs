@@ -197,7 +197,7 @@ async fn entries_after_a_snapshot_in_transit_are_not_purged() {
         step.unwrap();
     }
     assert_eq!(follower.decide(1).await, Ok(Decision::Deny));
-    // The entries are purged once the follower has them and they are no longer recent.
+    // The entries are purged once the follower has them and newer ones fill the log.
     outgrow_log(&leader).await;
     until(|| purged() > sent).await;
 }

@@ -141,8 +141,11 @@ impl BringInArgs {
                 .iter()
                 .any(|name| self.folder.join(name).exists())
             {
-                report.unreadable.push("cannot compare the committed opt-outs with the cluster: run this command again \
-                     with the permissions `backup`, `cluster`, `import` and `opt_out`".to_owned());
+                report.unreadable.push(
+                    "cannot compare the committed opt-outs with the cluster: run this command \
+                     again with the permissions `backup`, `cluster`, `import` and `opt_out`"
+                        .to_owned(),
+                );
             }
             return Ok(None);
         };
