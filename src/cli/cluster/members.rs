@@ -230,15 +230,19 @@ impl InitArgs {
 
     /// Fails if the first endpoint is an empty node, unless all other known nodes are empty too.
     async fn check_other_nodes(&self, session: &Session) -> Result<(), Failure> {
-        let check = |node: &str, cluster: Result<String, Error>| {
-            match cluster {
-Ok(cluster) if cluster.is_empty() => Ok(()),
-Ok(cluster) => Err(Failure::rejected(format!("{node} already belongs to cluster {cluster}")).advise(
-"to add the first endpoint's node to that cluster, run `refrain cluster add` against \
-                 a member")),
-Err(error) => Err(Failure::from(error).advise(format!("no cluster was created, because {node} may belong to one; make it reachable \
-                 first"))),
-}
+        let check = |node: &str, cluster: Result<String, Error>| match cluster {
+            Ok(cluster) if cluster.is_empty() => Ok(()),
+            Ok(cluster) => Err(Failure::rejected(format!(
+                "{node} already belongs to cluster {cluster}"
+            ))
+            .advise(
+                "to add the first endpoint's node to that cluster, run `refrain cluster add` \
+                 against a member",
+            )),
+            Err(error) => Err(Failure::from(error).advise(format!(
+                "no cluster was created, because {node} may belong to one; make it \
+                 reachable first"
+            ))),
         };
         for (index, endpoint) in session.flags.endpoints().into_iter().enumerate() {
             let client = verified::client_for(endpoint, session.flags.timeout, session)?;
