@@ -218,7 +218,7 @@ impl Body {
 pub struct ResetTime {
     /// The operator's clock, which must agree with the leader's.
     pub caller_time: Millis,
-    /// The time of the last event that is not in the future.
+    /// The time of the last event whose date is not in doubt.
     pub last_correct: Millis,
 }
 

@@ -65,9 +65,9 @@ impl Core {
         };
         let time = too_far_ahead(log_time, now).then(|| {
             format!(
-                "LOG TIME IS {} s AHEAD of the clocks, so consents expire early and opt-ins can \
-                 be rejected: make sure that the clocks are right, then run {upgrade}`refrain \
-                 cluster reset-time`",
+                "LOG TIME IS {} s AHEAD of the clocks, so consents expire early, opt-ins can be \
+                 rejected and violations can go unreported: make sure that the clocks are right, \
+                 then run {upgrade}`refrain cluster reset-time`",
                 (log_time.0 - now.0) / 1_000
             )
         });

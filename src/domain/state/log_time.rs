@@ -57,13 +57,13 @@ impl State {
     pub(super) fn fold_time_reset(&mut self, event: &Event) {
         let now = event.received_at;
         self.time_resets.push(event.revision);
+        self.skewed = SkewedDates::default();
         let stamp_keys = self
             .stamp_keys
             .iter_mut()
             .flat_map(|key| key.ends_at.iter_mut().chain([&mut key.added_at]));
         let times = [
             &mut self.log_time,
-            &mut self.skewed.until,
             &mut self.repeats_tracked_since,
             &mut self.pending_repeats.last_opt_in,
             &mut self.pending_repeats.last_opt_out,

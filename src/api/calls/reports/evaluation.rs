@@ -262,7 +262,7 @@ fn clamp_times(events: &mut [Event], resets: &[Event]) {
             .iter()
             .filter(|reset| reset.revision > event.revision)
         {
-            if event.opted_in_at().is_some_and(|at| at > reset.received_at) {
+            if event.opted_in_at() > reset.expressed_at {
                 event.expressed_at = reset.expressed_at;
             }
             event.received_at = event.received_at.min(reset.received_at);
@@ -317,6 +317,7 @@ mod tests {
         let mut history = [(1, 10), (2, 900), (4, 30), (5, 800), (7, 50)].map(event);
         let mut resets = [(3, 20), (6, 40)].map(event);
         (history[1].kind, resets[0].expressed_at) = (EventKind::OptIn, Some(Millis(10)));
+        resets[1].expressed_at = Some(Millis(30));
         clamp_times(&mut history, &resets);
         assert_eq!(history[1].opted_in_at(), Some(Millis(10)));
         assert_eq!(

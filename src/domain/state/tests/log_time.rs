@@ -116,6 +116,16 @@ fn reset_restores_the_order_of_choices() {
 }
 
 #[test]
+fn reset_redates_opt_in_whose_date_has_passed() {
+    let mut cluster = after_jump(FEATURE_LEVEL, DAY);
+    cluster.now = START + 3 * DAY;
+    list(&mut cluster, 1, START + 500);
+    cluster.now -= DAY;
+    reset(&mut cluster);
+    assert!(denies(&cluster, 1));
+}
+
+#[test]
 fn reset_revives_no_override_or_proposal() {
     let mut cluster = StateHarness::new();
     let [approved, pending] = [1, 2].map(|minutes| {

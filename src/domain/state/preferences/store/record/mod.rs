@@ -348,12 +348,12 @@ impl Record {
         }
     }
 
-    /// Replaces a date after `now` with the earliest possible one for an opt-in, and with the
-    /// latest for an opt-out. A consent keeps its duration.
+    /// Replaces a date that may be wrong with the earliest possible one for an opt-in, and with
+    /// the latest for an opt-out. A consent keeps its duration.
     #[must_use]
     pub fn redated(mut self, now: Millis, last_correct: Millis) -> Self {
         let stated_at = self.stated_at();
-        if self.opts_in() && stated_at >= now {
+        if self.opts_in() && stated_at > last_correct {
             self.stated_at = U48::new(last_correct.0);
             if let Some(until) = self.valid_until() {
                 self.extra = U48::new(last_correct.0 + until.0.saturating_sub(stated_at.0));
