@@ -55,46 +55,41 @@ pub enum RestorePoint {
 }
 
 impl RestorePoint {
-    fn includes(self, event: &Event) -> bool {
-        match self {
-            Self::Revision(last) => event.revision <= last,
-            Self::Time(last) => event.received_at <= last,
-        }
+    /// Returns the last revision to restore unchanged.
+    async fn revision(self, reader: &BackupReader) -> Result<u64, Failure> {
+        let time = match self {
+            Self::Revision(last) => return Ok(last),
+            Self::Time(time) => time,
+        };
+        // Timestamps decrease at a reset of log time, so all events must be read.
+        let mut last = u64::MAX;
+        let read = reader.events(u64::MAX, |_, event| {
+            match event {
+                Some(event) if event.received_at > time => last = last.min(event.revision - 1),
+                Some(_) => last = u64::MAX,
+                None => {}
+            }
+            Ok(())
+        });
+        read.await?;
+        Ok(last)
     }
+}
 
-    /// Returns the base state, provided that the restore point does not precede it.
-    fn check_reachable(self, base: StoredState) -> Result<State, Failure> {
-        if self.includes_state(&base) {
-            return Ok(base.0);
-        }
-        if matches!(self, Self::Time(_)) && !base.0.time_resets().is_empty() {
-            return Err(Failure::usage(
-                "the restore point cannot be a time, because log time was reset and the backup \
-                 lacks the events of erased people",
-            )
-            .advise(format!(
-                "pass revision {} or a later one to --until",
-                base.0.revision()
-            )));
-        }
-        // Round up, so that the printed time is itself reachable.
-        let time = Millis(base.0.log_time().0.next_multiple_of(1_000));
-        Err(Failure::usage(format!(
-            "the restore point cannot be reached, because the backup lacks the events of erased \
+/// Returns the base state, provided that revision `until` does not precede it.
+fn check_reachable(until: u64, base: StoredState) -> Result<State, Failure> {
+    if base.0.revision() <= until {
+        return Ok(base.0);
+    }
+    // Round up, so that the printed time is itself reachable.
+    let time = Millis(base.0.log_time().0.next_multiple_of(1_000));
+    Err(Failure::usage(format!(
+        "the restore point cannot be reached, because the backup lacks the events of erased \
              people; the earliest possible point is revision {} ({})",
-            base.0.revision(),
-            rfc3339(Some(&time.timestamp())),
-        ))
-        .advise("choose a later point with --until, or use an older backup"))
-    }
-
-    /// Returns whether `state` is known to contain no events after the restore point.
-    fn includes_state(self, state: &StoredState) -> bool {
-        match self {
-            Self::Revision(last) => state.0.revision() <= last,
-            Self::Time(last) => state.0.time_resets().is_empty() && state.0.log_time() <= last,
-        }
-    }
+        base.0.revision(),
+        rfc3339(Some(&time.timestamp())),
+    ))
+    .advise("choose a later point with --until, or use an older backup"))
 }
 
 /// Rebuilds the state from a backup's events while writing them to a data directory.
@@ -102,7 +97,7 @@ struct StateRebuilder {
     restoring: RestoreWriter,
     /// State up to the restore point.
     state: State,
-    /// The backup's state snapshot, if it may be newer than the restore point.
+    /// The backup's state snapshot, if it is newer than the restore point.
     later: Option<State>,
     forget_later: bool,
     /// The revision of the restore point, and the state used to replay the events that follow it.
@@ -123,9 +118,17 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
     // Read the state first, so that a wrong decryption key is detected before the data directory is
     // created.
     let stored = reader.state(&reader.manifest.state).await?;
-    let (state, later) = match options.until.filter(|until| !until.includes_state(&stored)) {
-        None => (stored.0, None),
-        Some(until) => (until.check_reachable(reader.base().await?)?, Some(stored.0)),
+    let until = match options.until {
+        Some(point) => point.revision(&reader).await?,
+        None => u64::MAX,
+    };
+    let (state, later) = if stored.0.revision() <= until {
+        (stored.0, None)
+    } else {
+        (
+            check_reachable(until, reader.base().await?)?,
+            Some(stored.0),
+        )
     };
     let restoring = RestoreWriter::begin(&options.data).map_err(usage_error)?;
     let snapshot_revision = state.revision();
@@ -139,12 +142,8 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
         replayed_erasures: 0,
         evidence_erased_at: None,
     };
-    let is_later = |event: &Event| options.until.is_some_and(|until| !until.includes(event));
     let read = reader.events(snapshot_revision, |stored, event| match event {
-        // Timestamps decrease after a reset of log time.
-        Some(event) if rebuilder.rewind.is_some() || is_later(&event) => {
-            rebuilder.replay_later_event(event)
-        }
+        Some(event) if event.revision > until => rebuilder.replay_later_event(event),
         event => rebuilder.restore_event(stored, event.as_ref(), snapshot_revision),
     });
     read.await?;
@@ -210,13 +209,6 @@ impl StateRebuilder {
         let Some(event) = event.filter(|event| event.revision > snapshot_revision) else {
             return Ok(());
         };
-        // After a reset of log time, the snapshot can turn out to precede the restore point.
-        if let Some(stored) = self
-            .later
-            .take_if(|later| later.revision() < event.revision)
-        {
-            self.state = stored;
-        }
         let followed = self.state.fold_from_backup(event);
         followed.map_err(|error| damaged(format!("revision {}: {error}", event.revision)))
     }

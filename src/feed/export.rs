@@ -1,5 +1,7 @@
 //! Audit export: a filtered, resumable stream of events in revision order.
 
+use std::ops::Range;
+
 use futures::Stream;
 use refrain_domain::{
     Detail, Event, EventId, EventKind, Millis, Namespace, OverrideTerms, Parent, ProposedChange,
@@ -33,6 +35,8 @@ pub struct ExportFilter {
     pub until: Option<Millis>,
     /// The revisions at which log time was reset, in order.
     pub time_resets: Vec<Revision>,
+    /// The revisions to which the time bounds do not apply. See [`Feed::with_misdated`].
+    pub misdated: Vec<Range<Revision>>,
 }
 
 /// One batch of an export.
@@ -55,15 +59,25 @@ impl ExportFilter {
             && !erased.any(|(erased, at)| *erased == token && revision < *at)
     }
 
+    /// Returns `true` if a time in `first..=last` is within the time bounds.
+    pub(crate) fn overlaps(&self, first: Millis, last: Millis) -> bool {
+        last >= self.since && self.until.is_none_or(|until| first < until)
+    }
+
     /// Returns `true` if an event matches everything but `service`, which is checked separately.
     pub(crate) fn matches(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
         let is_included = |token| self.includes_token(token, event.revision);
-        Ok(event.received_at >= self.since
-            && self.until.is_none_or(|until| event.received_at < until)
-            && (self.tokens.is_empty() || event.subjects().any(|own| is_included(own.token)))
-            && (self.namespace.is_none()
-                || event.namespace == self.namespace
-                || self.concerns_child(journal, event)?))
+        let is_misdated = self
+            .misdated
+            .iter()
+            .any(|range| range.contains(&event.revision));
+        Ok(
+            (is_misdated || self.overlaps(event.received_at, event.received_at))
+                && (self.tokens.is_empty() || event.subjects().any(|own| is_included(own.token)))
+                && (self.namespace.is_none()
+                    || event.namespace == self.namespace
+                    || self.concerns_child(journal, event)?),
+        )
     }
 
     /// Returns `true` if the filter's namespace is the old or the new parent in a change of

@@ -84,6 +84,29 @@ impl Span {
 }
 
 impl Feed {
+    /// Adds the events that have a date from a fast clock, if their true time may be within the
+    /// filter's bounds.
+    pub async fn with_misdated(&self, mut filter: ExportFilter) -> Result<ExportFilter, FeedError> {
+        if filter.time_resets.is_empty() {
+            return Ok(filter);
+        }
+        self.read(move |journal| {
+            let mut start = 1;
+            for &end in &filter.time_resets {
+                if let Some(reset) = event(journal, end)?
+                    && let Some(Millis(correct)) = reset.expressed_at
+                    && filter.overlaps(Millis(correct), reset.received_at)
+                {
+                    let first = first_since(journal, start..end, Millis(correct + 1))?;
+                    filter.misdated.push(first..end);
+                }
+                start = end;
+            }
+            Ok(filter)
+        })
+        .await
+    }
+
     /// Returns the revisions in `from..=to` that may match the filter.
     pub async fn span(
         &self,
@@ -101,6 +124,11 @@ impl Feed {
             let mut ranges: Vec<_> = span.events.keys().map(|at| *at..at + 1).collect();
             for gap in gaps {
                 let gap = gap.start.max(all.start)..gap.end.min(all.end);
+                let misdated = filter
+                    .misdated
+                    .iter()
+                    .map(|part| part.start.max(gap.start)..part.end.min(gap.end));
+                ranges.extend(misdated.filter(|part| !part.is_empty()));
                 for part in monotonic_ranges(gap, &filter.time_resets) {
                     let first = |at| first_since(journal, part.clone(), at);
                     ranges.push(first(filter.since)?..filter.until.map_or(Ok(part.end), first)?);

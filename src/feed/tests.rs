@@ -198,6 +198,26 @@ async fn time_bounds_apply_between_resets() {
     }
 }
 
+#[tokio::test]
+async fn misdated_events_match_the_period_before_their_reset() {
+    let times = (1..).zip([1, 2, 90, 91, 5, 6]);
+    let mut events: Vec<_> = times
+        .map(|(revision, at)| time_reset(revision, at))
+        .collect();
+    events[4].expressed_at = Some(Millis(2));
+    let feed = feed_of(&events);
+    for (since, until, expected) in [(0, 2, 1), (3, 4, 2), (2, 7, 5), (6, 9, 1)] {
+        let filter = ExportFilter {
+            since: Millis(since),
+            until: Some(Millis(until)),
+            time_resets: vec![5],
+            ..ExportFilter::default()
+        };
+        let filter = feed.with_misdated(filter).await.unwrap();
+        assert_eq!(assert_matches_scan(&feed, 1, &filter).await, expected);
+    }
+}
+
 #[test]
 fn override_terms_are_found_across_time_reset() {
     let mut harness = StateHarness::new();

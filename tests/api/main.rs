@@ -64,6 +64,7 @@ mod stop;
 mod stream;
 mod support;
 mod sync;
+mod time_reset;
 mod tokens;
 mod transport;
 mod two_person_approval;

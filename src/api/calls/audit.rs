@@ -165,7 +165,8 @@ impl Api {
             since,
             until,
             time_resets,
+            misdated: Vec::new(),
         };
-        Ok((selection, newest))
+        Ok((feed.with_misdated(selection).await?, newest))
     }
 }
