@@ -2,7 +2,7 @@
 
 use std::{os::unix::fs::PermissionsExt as _, sync::atomic::Ordering::Relaxed};
 
-use refrain::clock::{Clock as _, DAY_MS};
+use refrain::clock::{Clock as _, DAY_MS, Millis};
 use test_support::{expect, refrain};
 
 use super::{principals::ADA, support::TOKEN_KEY, violated_requests::Shop};
@@ -10,12 +10,12 @@ use super::{principals::ADA, support::TOKEN_KEY, violated_requests::Shop};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn export_and_restore_include_events_from_a_fast_clock() {
     let shop = Shop::start().await;
-    let tomorrow = refrain_domain::Millis(shop.clock.now().0 + DAY_MS);
+    let tomorrow = Millis(shop.clock.now().0 + DAY_MS);
     let until = format!("--until={}", tomorrow.timestamp());
     shop.clock.0.store(9 * DAY_MS, Relaxed);
     shop.set("default", ADA, "sale", "in").await;
     shop.clock.0.store(0, Relaxed);
-    let address = shop.node.address.to_string();
+    let address = shop.node.running.client_address.to_string();
     let run = |words: &[&str]| expect(&refrain(&address, words), 0);
     run(&["cluster", "reset-time"]);
     assert!(run(&["audit", "export", &until]).contains("OPT_IN"));
@@ -31,5 +31,6 @@ async fn export_and_restore_include_events_from_a_fast_clock() {
     let keys = ["--key", &key, "--token-key-file", &token_key, "--json"];
     let restored: serde_json::Value =
         serde_json::from_str(&run(&[restore, keys].concat())).unwrap();
-    assert!(restored["until_revision"].as_u64() > Some(2), "{restored}");
+    let until = restored["until_revision"].as_u64().unwrap();
+    assert_eq!(restored["revision"], until + 1, "no event was replayed");
 }
