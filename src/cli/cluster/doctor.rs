@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use refrain::proto::v1::StatusResponse;
+use refrain::proto::v1::{Connector, StatusResponse};
+use refrain_base::SITE_AUDIT_KIND;
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
 use refrain_doctor::{Finding, Severity, TrialCheck, examine, unready};
+use refrain_domain::escaped;
 use serde_json::{Value, json};
 
 use super::verified;
@@ -52,6 +54,13 @@ impl DoctorArgs {
                     ),
                 )),
             }
+            match session.client.connectors().await {
+                Ok(list) => findings.extend(list.connectors.iter().filter_map(connector_finding)),
+                Err(error) => findings.push((
+                    Severity::Note,
+                    format!("cannot list the connectors: {}", error.message()),
+                )),
+            }
             // The links of former customers cannot be sent again, so this must not fail every run.
             let unshared = unshared_links(None, session).await.into_iter();
             findings.extend(unshared.map(|text| (Severity::Note, text)));
@@ -70,6 +79,32 @@ impl DoctorArgs {
         let fix = findings.iter().any(|finding| finding.0 == Severity::Fix);
         Ok(if fix { exit::ALARM } else { exit::OK })
     }
+}
+
+/// Describes a connector that may not be enforcing recent opt-outs.
+fn connector_finding(connector: &Connector) -> Option<Finding> {
+    let status = connector.status.as_ref()?;
+    if connector.healthy || status.kind == SITE_AUDIT_KIND {
+        return None;
+    }
+    let name = &status.name;
+    Some(match (status.error.as_str(), status.lag_ms) {
+        ("", None) => (
+            Severity::Note,
+            format!("connector `{name}` has not finished its first run"),
+        ),
+        ("", Some(_)) => (
+            Severity::Fix,
+            format!(
+                "connector `{name}` is stale: check that it is running, or run `refrain sync \
+                 remove {name}` if it was decommissioned"
+            ),
+        ),
+        (error, _) => (
+            Severity::Fix,
+            format!("connector `{name}` is failing: {}", escaped(error)),
+        ),
+    })
 }
 
 fn template(path: PathBuf) -> Result<Vec<Setting>, Failure> {
@@ -118,4 +153,34 @@ fn as_text(
         return format!("{lines}{healthy}  no problems found on {nodes}");
     }
     format!("{lines}compared {reachable} of {members} nodes")
+}
+
+#[cfg(test)]
+mod tests {
+    use refrain::proto::v1::ConnectorStatus;
+
+    use super::*;
+
+    #[test]
+    fn only_failing_and_stale_connectors_need_a_fix() {
+        for (kind, healthy, error, lag_ms, expected) in [
+            ("postgres", true, "", Some(1), None),
+            ("postgres", false, "", None, Some(Severity::Note)),
+            ("postgres", false, "", Some(90_000), Some(Severity::Fix)),
+            ("postgres", false, "locked", None, Some(Severity::Fix)),
+            (SITE_AUDIT_KIND, false, "failed", None, None),
+        ] {
+            let finding = connector_finding(&Connector {
+                status: Some(ConnectorStatus {
+                    kind: kind.to_owned(),
+                    error: error.to_owned(),
+                    lag_ms,
+                    ..ConnectorStatus::default()
+                }),
+                healthy,
+                ..Connector::default()
+            });
+            assert_eq!(finding.map(|(severity, _)| severity), expected);
+        }
+    }
 }

@@ -274,6 +274,16 @@ async fn stranded_lock_is_reported_with_its_holder() {
         (is_named && !status.status.success()).then_some(())
     })
     .await;
+    let doctor = || cluster.nodes[0].run(&["doctor"]);
+    let printed = expect(&doctor(), 2);
+    assert!(
+        printed.contains("connector `people` is failing") && printed.contains(&advice),
+        "{printed}"
+    );
     database.sql("postgres", &advice);
     until_visible(&database, "1 2 3").await;
+    eventually("doctor passes", || async {
+        doctor().status.success().then_some(())
+    })
+    .await;
 }
