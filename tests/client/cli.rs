@@ -189,6 +189,10 @@ fn cluster_status_reports_members_and_alarms() {
     assert_eq!(status(&output), 2);
     assert!(stdout(&output).starts_with("ALARM  state hashes differ"));
     assert!(stdout(&output).contains("unreachable: connection refused"));
+    // The table does not repeat an error that an alarm already shows.
+    node.model().alarms = vec!["node 3 is unreachable: connection refused".to_owned()];
+    let text = stdout(&run(&node, "cluster status"));
+    assert_eq!(text.matches("connection refused").count(), 1, "{text}");
     let output = run(&node, "cluster status --output json");
     assert_eq!(status(&output), 2);
     assert_eq!(json(&output.stdout)["members"][2]["reachable"], false);

@@ -86,6 +86,7 @@ fn as_text(status: &StatusResponse, paint: Paint) -> String {
 fn members(status: &StatusResponse, paint: Paint) -> String {
     let is_leader =
         |member: &Member| !member.node_id.is_empty() && member.node_id == status.leader_id;
+    let has_alarm = |error: &str| status.alarms.iter().any(|alarm| alarm.ends_with(error));
     // These columns show values that each member reports about itself, so they are unknown if the
     // member is unreachable.
     let if_reachable =
@@ -99,6 +100,7 @@ fn members(status: &StatusResponse, paint: Paint) -> String {
                 role => Plain.cell(role),
             }),
             ("HEALTH", &|member| match &member.health {
+                _ if !member.reachable && has_alarm(&member.error) => Bad.cell("unreachable"),
                 _ if !member.reachable => Bad.cell(format!("unreachable: {}", member.error)),
                 Some(health) if health.ready => Good.cell(&health.reason),
                 Some(health) => Bad.cell(&health.reason),
