@@ -386,3 +386,22 @@ fn multi_key_file_accepts_optional_checksums() {
     let message = read_keys(&file).expect_err("damaged").to_string();
     assert!(message.contains("checksum"), "{message}");
 }
+
+#[test]
+fn leftover_checksum_of_retired_key_is_explained() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let file = dir.path().join("link.key");
+    let source = SecretSource::Generated(file.clone());
+    source.resolve(&SystemEntropy).expect("generated");
+    let text = std::fs::read_to_string(&file).expect("text");
+    let (_, checksum) = text.split_once('\n').expect("two lines");
+    let new = "77".repeat(32);
+    std::fs::write(&file, format!("{new}\n{checksum}")).expect("written");
+    let message = read_keys(&file).expect_err("leftover").to_string();
+    assert!(message.contains("delete its `crc32c:` line"), "{message}");
+    std::fs::write(&file, new).expect("written");
+    assert_eq!(
+        read_keys(&file).expect("one key"),
+        [Secret::new([0x77; 32])]
+    );
+}

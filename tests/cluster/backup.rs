@@ -4,7 +4,7 @@ use std::process::Command;
 
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use refrain::{proof::JournalSigner, proto::v1::Decision};
-use test_support::{Node, binary, check, expect, refrain};
+use test_support::{Node, assert_contains, binary, check, expect, refrain};
 
 #[tokio::test]
 async fn restored_node_makes_same_decisions() {
@@ -30,7 +30,10 @@ async fn restored_node_makes_same_decisions() {
 
     let restore = ["restore", &backup, "--data", &restored];
     let keys = ["--key", &key, "--token-key-file", &token_key];
-    expect(&refrain("", &[restore, keys].concat()), 0);
+    assert_contains(
+        &expect(&refrain("", &[restore, keys].concat()), 0),
+        &["opt-outs that the backup lacks", "refrain cluster bring-in"],
+    );
     let node = Node::start(restored.as_ref(), token_key.as_ref(), &[]).await;
     node.until_ready().await;
     for (address, decision) in [

@@ -3,7 +3,8 @@
 use std::process::Command;
 
 use test_support::{
-    Cluster, Node, assert_contains, binary, eventually, expect, free_port, write_key,
+    Cluster, LaunchOptions, Node, assert_contains, binary, eventually, expect, free_port, skip,
+    token_key, write_key,
 };
 
 use crate::interfaces::trio::{ADA, STEADY, Trio};
@@ -139,6 +140,61 @@ async fn doctor_reports_a_nearly_full_table() {
         &expect(&node.run(&["doctor"]), 2),
         &["`child_namespaces` is 85% full"],
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn doctor_reports_memory_near_the_limit() {
+    let (dir, cgroup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    std::fs::create_dir(cgroup.path().join("memory")).unwrap();
+    // Only the node sees the mock files, and the kernel does not enforce their limit.
+    let wrapper = [
+        "unshare",
+        "--mount",
+        "--propagation=private",
+        "sh",
+        "-c",
+        r#"mount --bind "$0" /sys/fs/cgroup && exec "$@""#,
+        cgroup.path().to_str().unwrap(),
+    ];
+    let probe = Command::new(wrapper[0])
+        .args(&wrapper[1..])
+        .arg("true")
+        .output();
+    if !probe.as_ref().is_ok_and(|output| output.status.success()) {
+        return skip("disk", &format!("cannot mount mock cgroups: {probe:?}"));
+    }
+    let options = LaunchOptions {
+        wrapper: wrapper.map(str::to_owned).to_vec(),
+        ..LaunchOptions::default()
+    };
+    let (data, key) = (dir.path().join("node"), token_key(dir.path()));
+    let node = Node::start_at(options, &data, &key, &[], Vec::new()).await;
+    node.until_ready().await;
+    expect(&node.run(&["doctor"]), 0);
+
+    let status_file = format!("/proc/{}/status", node.pid().unwrap().as_raw_nonzero());
+    let set_usage = |percent: u64| {
+        let status = std::fs::read_to_string(&status_file).unwrap();
+        let (_, rest) = status.split_once("VmRSS:").unwrap();
+        let kib: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
+        let limit = (kib * 1_024 * 100 / percent).to_string();
+        for file in ["memory.max", "memory/memory.limit_in_bytes"] {
+            std::fs::write(cgroup.path().join(file), &limit).unwrap();
+        }
+    };
+    // The resident size can shrink between the two readings.
+    let output = eventually("doctor fails", || async {
+        set_usage(90);
+        let output = node.run(&["doctor"]);
+        (!output.status.success()).then_some(output)
+    })
+    .await;
+    assert_contains(
+        &expect(&output, 2),
+        &["`memory_bytes`", &node.id, "raise the node's memory limit"],
+    );
+    set_usage(25);
+    expect(&node.run(&["doctor"]), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -72,6 +72,9 @@ fn jump_of_all_clocks_is_reported_until_repaired() {
             opt_out(0, "s1").await;
         }
         diagnosis(0, Some("reset-time")).await;
+        // A restart helps only after the reset.
+        let alarms = status(channel(0), TIMEOUT).await.unwrap().alarms.join("\n");
+        assert!(!alarms.contains("restart the node"), "{alarms}");
         set(0, "", Change::OptIn, "s1").await.unwrap_err();
 
         let now = Some(SimulatedClock::default().now().timestamp());
