@@ -19,7 +19,11 @@ use refrain_domain::{
 };
 use refrain_storage::OpenError;
 
-use super::{ReplayReport, identifiers, rejection, target};
+use super::{
+    report::ReplayReport,
+    requests::{identifiers, rejection},
+    target,
+};
 use crate::cli::shared::Failure;
 
 /// The list for opt-outs that did not come from a list.

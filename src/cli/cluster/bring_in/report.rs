@@ -1,0 +1,102 @@
+//! The command's output and exit status.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+use serde_json::json;
+
+use crate::cli::shared::{CommandResult, Session, exit, pluralize};
+
+#[derive(Default)]
+pub struct ReplayReport {
+    pub replayed: u64,
+    /// Number of opt-outs that the cluster rejected for some or all of their purposes.
+    pub remaining: u64,
+    pub reasons: BTreeSet<String>,
+    pub damaged_files: Vec<PathBuf>,
+    /// The errors from reading the snapshot, the log and the journal.
+    pub unreadable: Vec<String>,
+    /// Whether the cluster has the node's committed writes even if they are unreadable.
+    pub is_replicated: bool,
+    /// Whether the directory has erasures that are not in the shared history.
+    pub has_erasures: bool,
+    pub is_key_verified: bool,
+}
+
+impl ReplayReport {
+    /// Returns whether damage hides the token key, so that replayed records may be needed again.
+    pub fn keeps_records(&self) -> bool {
+        !self.is_key_verified && !self.unreadable.is_empty()
+    }
+
+    fn warnings(&self) -> impl Iterator<Item = &'static str> {
+        let warnings = [
+            self.is_replicated.then_some(
+                "the unreadable files are not needed: the node was a member of this cluster, which \
+                 replicated every write before it was acknowledged",
+            ),
+            (!self.is_replicated && !self.unreadable.is_empty()).then_some(
+                "the cluster may lack opt-outs that could not be read. Keep the directory. Run \
+                 this command on another copy or on the directory of another old member, or resend \
+                 the opt-out requests that this node received",
+            ),
+            self.has_erasures.then_some(
+                "people were erased on this node, and only their opt-outs were recovered; repeat \
+                 those erasures in the cluster",
+            ),
+            (!self.is_key_verified && self.replayed > 0).then_some(
+                "the directory does not identify its token key; the opt-outs are in effect only if \
+                 the node used the cluster's key",
+            ),
+        ];
+        warnings.into_iter().flatten()
+    }
+
+    pub fn show(&self, directory: &Path, session: &Session) -> CommandResult {
+        let directory = directory.display();
+        let complete = self.reasons.is_empty()
+            && self.damaged_files.is_empty()
+            && (self.unreadable.is_empty() || self.is_replicated);
+        let mut lines = vec![if complete && self.replayed == 0 {
+            format!("no opt-outs to replay in {directory}")
+        } else {
+            format!("replayed {}", pluralize(self.replayed, "opt-out"))
+        }];
+        lines.extend(
+            self.reasons
+                .iter()
+                .map(|reason| format!("rejected: {reason}")),
+        );
+        if self.remaining > 0 {
+            lines.push(format!(
+                "could not replay {} from {directory}: fix the errors above and run this command \
+                 again. You can ignore errors about purposes or namespaces that were removed \
+                 deliberately",
+                pluralize(self.remaining, "opt-out")
+            ));
+        }
+        let damaged = self.damaged_files.iter();
+        let damaged: Vec<String> = damaged.map(|file| file.display().to_string()).collect();
+        lines.extend(damaged.iter().map(|file| {
+            format!(
+                "{file} is damaged: the intact records were sent, but some opt-outs may be lost. \
+                 Run this command on another copy of the directory, or resend the opt-out requests \
+                 found in your access logs"
+            )
+        }));
+        lines.extend(self.unreadable.iter().cloned());
+        lines.extend(self.warnings().map(str::to_owned));
+        let json = json!({
+            "brought_in": self.replayed,
+            "refused": self.reasons,
+            "remaining": self.remaining,
+            "damaged": damaged,
+            "unreadable": self.unreadable,
+            "warnings": self.warnings().collect::<Vec<_>>(),
+        });
+        session.output.show(lines.join("\n"), json)?;
+        Ok(if complete { exit::OK } else { exit::DATA })
+    }
+}

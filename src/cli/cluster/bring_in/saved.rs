@@ -1,0 +1,239 @@
+//! Replays the opt-outs that a node saved in its spool and in `replaced/`.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream};
+use refrain::client::{Client, Error};
+use refrain_base::limits::SPOOL_REPLAY_BATCH_SIZE;
+use refrain_consensus::{salvage_replaced, spool::Spool};
+use refrain_domain::{
+    AppendRows, Body, Change, EventId, ImportRow, Millis, Namespace, Proposal, State, SubjectToken,
+    TokenRole,
+};
+use refrain_storage::{files::Files, replaced::ReplacedEntries};
+
+use super::{
+    BringInArgs,
+    committed::{self, Parents, RECOVERED_LIST},
+    report::ReplayReport,
+    requests::{replay_in, row},
+};
+use crate::cli::shared::Failure;
+
+/// Maximum number of requests in flight. Each request waits for a Raft commit and then for an
+/// acknowledgment from the gates (client-side replicas), so sending requests concurrently reduces
+/// the total time.
+const CONCURRENCY: usize = 16;
+
+/// The destination of spooled and overwritten opt-outs.
+pub struct Cluster<'a> {
+    pub client: &'a Client,
+    pub state: State,
+    pub parents: Parents,
+}
+
+impl BringInArgs {
+    pub(super) async fn replay_spool(
+        &self,
+        spool: &Spool,
+        cluster: &Cluster<'_>,
+        report: &mut ReplayReport,
+    ) -> Result<(), Failure> {
+        // Rejected records are moved to the end of the spool, so the spool may never become empty.
+        // To ensure that the loop ends, limit it to the initial number of records.
+        let mut left = *spool.count().borrow();
+        while left > 0 {
+            let count = left.min(SPOOL_REPLAY_BATCH_SIZE);
+            left -= count;
+            let bodies = spool
+                .next_batch(count)
+                .into_iter()
+                .map(|proposal| proposal.body);
+            let (mut accepted, result) = report.replay_all(cluster, bodies).await;
+            if report.keeps_records() {
+                accepted.fill(false);
+            }
+            let settled = spool.settle(&accepted);
+            result?;
+            settled.map_err(Failure::file("write to", &self.folder))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn replay_replaced(
+        &self,
+        files: Arc<dyn Files>,
+        spool: &Spool,
+        cluster: &Cluster<'_>,
+        report: &mut ReplayReport,
+    ) -> Result<(), Failure> {
+        let salvaged = salvage_replaced(&files).map_err(Failure::file("read", &self.folder))?;
+        let bodies = salvaged.opt_outs.iter().cloned();
+        let (accepted, result) = report.replay_all(cluster, bodies).await;
+        result?;
+        if salvaged.damaged_files.is_empty() && !report.keeps_records() {
+            // Move the rejected opt-outs to the spool file, so that the next run retries them.
+            let unwritable = Failure::file("write to", &self.folder);
+            let mut moved = true;
+            for (body, accepted) in salvaged.opt_outs.into_iter().zip(accepted) {
+                moved &= accepted
+                    || spool
+                        .append(&Proposal::internal(body))
+                        .map_err(&unwritable)?;
+            }
+            if moved {
+                ReplacedEntries::new(files).clear().map_err(unwritable)?;
+            }
+        }
+        let damaged = salvaged.damaged_files.iter();
+        report
+            .damaged_files
+            .extend(damaged.map(|file| self.folder.join(file)));
+        Ok(())
+    }
+}
+
+impl ReplayReport {
+    /// Replays the opt-outs and returns one flag per opt-out, which is true if the opt-out was
+    /// fully accepted. Continues when an individual opt-out is rejected, but stops on any other
+    /// error.
+    async fn replay_all(
+        &mut self,
+        cluster: &Cluster<'_>,
+        bodies: impl IntoIterator<Item = Body>,
+    ) -> (Vec<bool>, Result<(), Error>) {
+        let replays = stream::iter(bodies).map(|body| cluster.replay(body));
+        let (mut replays, mut accepted) = (replays.buffered(CONCURRENCY), Vec::new());
+        while let Some(result) = replays.next().await {
+            let reasons = match result {
+                Ok(reasons) => reasons,
+                Err(error) => return (accepted, Err(error)),
+            };
+            accepted.push(reasons.is_empty());
+            self.replayed += u64::from(reasons.is_empty());
+            self.remaining += u64::from(!reasons.is_empty());
+            self.reasons.extend(reasons);
+        }
+        (accepted, Ok(()))
+    }
+}
+
+impl Cluster<'_> {
+    /// Resends one saved opt-out, unless the person was erased since. If the cluster rejects it for
+    /// any of its purposes, returns the error messages.
+    async fn replay(&self, body: Body) -> Result<Vec<String>, Error> {
+        let at = match &body {
+            Body::SetPreference(set) => set.request_id.timestamp(),
+            Body::ReportSignal(report) => report.request_id.timestamp(),
+            _ => Millis(0),
+        };
+        let command = Proposal::internal(body).into_command(at, EventId::new(at, [0; 10]));
+        let body = match command.body {
+            Body::AppendRows(append) => return self.replay_rows(append).await,
+            _ => command.without_erased(&self.state.erased_subjects()),
+        };
+        let Some(body) = body.map(|command| command.body) else {
+            return Ok(Vec::new());
+        };
+        let (namespace, tokens, children) = match &body {
+            Body::SetPreference(set) => (&set.namespace, &set.tokens, &set.children),
+            Body::ReportSignal(report) => (&report.namespace, &report.tokens, &report.children),
+            _ => return Ok(vec!["the record is not an opt-out".to_owned()]),
+        };
+        let reasons = self.replay_at(at, &body, namespace, tokens).await?;
+        // The person may have linked identifiers in child namespaces. An opt-out submitted with
+        // subject tokens does not propagate to child namespaces, so replay it in each one.
+        //
+        // Ignore rejections here, because a child namespace may have been removed. Treating such a
+        // rejection as a failure would leave the opt-out in the spool.
+        for (child, tokens) in children.iter().filter(|_| reasons.is_empty()) {
+            self.replay_at(at, &body, child, tokens).await?;
+        }
+        Ok(reasons)
+    }
+
+    async fn replay_rows(&self, append: AppendRows) -> Result<Vec<String>, Error> {
+        let (namespace, erased) = (&append.namespace, self.state.erased_subjects());
+        let rows = append.rows.into_iter().filter_map(|saved| {
+            let ImportRow::OptOut {
+                mut tokens,
+                purposes,
+                expressed_at,
+                ..
+            } = saved
+            else {
+                return None;
+            };
+            let erased_at = |token| erased.get(namespace, token).map(|erased| erased.at);
+            tokens.retain(|one| erased_at(one.token).is_none_or(|at| Some(at) < expressed_at));
+            tokens.first_mut()?.role = TokenRole::Primary;
+            Some(row(
+                &self.rebased(namespace, &tokens),
+                &purposes,
+                expressed_at,
+            ))
+        });
+        let rows: Vec<_> = rows.collect();
+        if rows.is_empty() {
+            return Ok(Vec::new());
+        }
+        committed::append(
+            self.client,
+            namespace,
+            append.list.as_str(),
+            rows,
+            append.keep_times,
+        )
+        .await
+    }
+
+    /// Sends an opt-out as a dated row if a new request could revoke an opt-in given after `at`.
+    async fn replay_at(
+        &self,
+        at: Millis,
+        body: &Body,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+    ) -> Result<Vec<String>, Error> {
+        let tokens = self.rebased(namespace, tokens);
+        let linked = self
+            .state
+            .identifiers(namespace, &tokens)
+            .unwrap_or_default();
+        let has_opted_in = linked
+            .iter()
+            .chain([&tokens])
+            .filter_map(|tokens| committed::preferences(&self.state, namespace, tokens))
+            .flat_map(|stored| stored.records)
+            .any(|(_, record)| record.change == Change::OptIn && record.stated_at > at);
+        let purposes = match body {
+            _ if !has_opted_in => return replay_in(self.client, body, namespace, &tokens).await,
+            Body::SetPreference(set) => set.denied.clone(),
+            _ => self
+                .state
+                .namespace_signal_purposes(namespace)
+                .unwrap_or_default(),
+        };
+        let rows = purposes
+            .chunks(1)
+            .map(|purpose| row(&tokens, purpose, Some(at)));
+        committed::append(
+            self.client,
+            namespace,
+            RECOVERED_LIST,
+            rows.collect(),
+            false,
+        )
+        .await
+    }
+
+    fn rebased(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Vec<SubjectToken> {
+        let mut tokens = tokens.to_vec();
+        if self.parents.contains_key(namespace) {
+            for subject in &mut tokens {
+                committed::rebase(&self.state, &self.parents, namespace, subject);
+            }
+        }
+        tokens
+    }
+}
