@@ -12,6 +12,7 @@ use refrain_storage::{
     journal::{Journal, JournalFrontier, path},
     log::{Log as _, LogOptions, SledLog},
     memory::MemoryFiles,
+    replaced::ReplacedEntries,
     space::DiskSpace,
 };
 
@@ -76,6 +77,17 @@ impl StoppedNode {
         }
         node.finish_undos();
         node
+    }
+
+    /// Returns the commands in the intact files of `replaced/`.
+    pub fn replaced_commands(files: &Arc<dyn Files>) -> io::Result<Vec<Command>> {
+        let mut found = Vec::new();
+        for file in ReplacedEntries::new(Arc::clone(files)).paths()? {
+            let bytes = files.read(&file)?.unwrap_or_default();
+            let entries = ReplacedEntries::parse(&bytes).unwrap_or_default();
+            found.extend(commands(entries).unwrap_or_default());
+        }
+        Ok(found)
     }
 
     /// Returns an encoded event or its removal marker, or `None` if it is missing or damaged.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use refrain::node::domain::{
-    Body, EventId, Millis, Namespace, Principal, Proposal, RequestId, SetPreference, Signal,
-    SubjectToken, TokenKey, Tokenizer,
+    Body, EventId, ImportChunk, ImportRow, Millis, Namespace, Principal, Proposal, RequestId,
+    SetPreference, Signal, SubjectToken, TokenKey, Tokenizer,
 };
 use refrain::node::storage::{data_dir::DataDir, log::LogEntry, spool::Spool};
 use refrain_proto::persisted::{LogPayload, log_payload::Kind};
@@ -66,9 +66,14 @@ fn spool(directory: &Path, addresses: &[String], purpose: &str) {
 /// Writes a file of opt-outs to the `replaced/` directory. A node uses that directory to save
 /// committed entries before truncating them from the log.
 fn replace(directory: &Path, addresses: &[String], purpose: &str) {
-    let entries = (10..).zip(addresses).map(|(index, address)| {
+    let proposals = addresses.iter().map(|address| opt_out(address, purpose));
+    save_replaced(directory, proposals);
+}
+
+fn save_replaced(directory: &Path, proposals: impl IntoIterator<Item = Proposal>) {
+    let entries = (10..).zip(proposals).map(|(index, proposal)| {
         let id = EventId::new(LONG_AGO, [1; 10]).derive(index);
-        let command = opt_out(address, purpose).into_command(LONG_AGO, id);
+        let command = proposal.into_command(LONG_AGO, id);
         let kind = Some(Kind::Command(command.encode()));
         LogEntry {
             term: 1,
@@ -437,7 +442,7 @@ async fn bring_in_rejects_other_token_key_and_keeps_spool() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bring_in_accepts_stale_or_damaged_member() {
+async fn bring_in_accepts_damaged_member_unless_writes_were_replaced() {
     let mut cluster = Cluster::start(3, &[]).await;
     opt_out_of_marketing(&cluster.nodes[2], "ada");
     cluster.nodes[2].kill();
@@ -446,4 +451,50 @@ async fn bring_in_accepts_stale_or_damaged_member() {
     assert!(bring_in(node, stale, 0).contains("no opt-outs to replay"));
     fs::remove_dir_all(stale.join("log")).unwrap();
     assert!(bring_in(node, stale, 0).contains("not needed"));
+    replace(stale, &addresses(0), "analytics");
+    for _ in 0..2 {
+        assert!(bring_in(node, stale, 65).contains("may lack opt-outs"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bring_in_rejects_replaced_import_and_sends_other_opt_outs() {
+    let home = tempfile::tempdir().unwrap();
+    let node = Node::start_single(&home).await;
+    let (directory, people) = (home.path().join("lost"), addresses(0));
+    let namespace = Namespace::default_namespace();
+    let rows = vec![ImportRow::OptOut {
+        tokens: tokens(&namespace, &people[0]),
+        purposes: vec!["analytics".parse().unwrap()],
+        expressed_at: None,
+        children: Vec::new(),
+    }];
+    let import = Proposal::internal(Body::ImportChunk(ImportChunk {
+        import_id: RequestId::new(LONG_AGO, [2; 10]),
+        namespace,
+        schema_version: 0,
+        first_row: 0,
+        rows,
+        list: None,
+    }));
+    save_replaced(&directory, [import, opt_out(&people[1], "analytics")]);
+    for _ in 0..2 {
+        assert!(bring_in(&node, &directory, 65).contains("may have been undone"));
+    }
+    assert_eq!(not_denied(&node, &people[..1]).await.len(), 1);
+    assert_eq!(not_denied(&node, &people[1..2]).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bring_in_does_not_link_spooled_identifiers() {
+    let home = tempfile::tempdir().unwrap();
+    let node = Node::start_single(&home).await;
+    let (directory, people) = (home.path().join("lost"), addresses(0));
+    spool(&directory, &[people.join(",")], "analytics");
+    bring_in(&node, &directory, 0);
+    assert_eq!(not_denied(&node, &people).await, [""; 0]);
+    opt_in(&node, "p0-1", "marketing");
+    opt_out_of_marketing(&node, "p0-0");
+    let check = "check --email p0-1@example.com --purpose marketing.email";
+    run(&node, check, 0);
 }

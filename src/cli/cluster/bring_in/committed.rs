@@ -29,7 +29,7 @@ use crate::cli::shared::Failure;
 /// The list for opt-outs that did not come from a list.
 pub const RECOVERED_LIST: &str = "recovered";
 
-const ROWS_PER_REQUEST: usize = 500;
+pub const ROWS_PER_REQUEST: usize = 500;
 
 /// The parent of each child namespace in the directory.
 pub type Parents = BTreeMap<Namespace, Namespace>;

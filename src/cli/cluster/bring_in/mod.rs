@@ -106,6 +106,9 @@ impl BringInArgs {
             }
             return Ok(None);
         };
+        // Overwritten entries prove that this cluster has lost acknowledged writes.
+        let overwritten = replaced::ReplacedEntries::new(Arc::clone(files)).paths();
+        let trusts_raft = overwritten.is_ok_and(|paths| paths.is_empty());
         let (files, folder) = (Arc::clone(files), self.folder.clone());
         let mut node = refrain_base::off_thread(move || StoppedNode::read(files, &folder)).await?;
         report.is_key_verified = self.check_key(&node, &head)?;
@@ -114,7 +117,7 @@ impl BringInArgs {
         if node.is_inconsistent {
             let reason = "some events differ from those of the Raft log";
             node.errors.push(OpenError::damaged("journal", reason));
-        } else if !node.errors.is_empty() && !has_diverged {
+        } else if !node.errors.is_empty() && !has_diverged && trusts_raft {
             report.is_replicated = target::has_replicated(client, &node, &head).await?;
         }
         let errors = node

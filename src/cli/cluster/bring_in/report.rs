@@ -34,8 +34,9 @@ impl ReplayReport {
     fn warnings(&self) -> impl Iterator<Item = &'static str> {
         let warnings = [
             self.is_replicated.then_some(
-                "the unreadable files are not needed: the node was a member of this cluster, which \
-                 replicated every write before it was acknowledged",
+                "the unreadable files could not be compared with the cluster. The node was a \
+                 member, so they are not needed unless the cluster has lost acknowledged writes. \
+                 Keep the directory if you used --accept-loss or rolled back a node's disk",
             ),
             (!self.is_replicated && !self.unreadable.is_empty()).then_some(
                 "the cluster may lack opt-outs that could not be read. Keep the directory. Run \

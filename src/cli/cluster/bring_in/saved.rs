@@ -1,14 +1,14 @@
 //! Replays the opt-outs that a node saved in its spool and in `replaced/`.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::{StreamExt as _, stream};
 use refrain::client::{Client, Error};
 use refrain_base::limits::SPOOL_REPLAY_BATCH_SIZE;
-use refrain_consensus::{salvage_replaced, spool::Spool};
+use refrain_consensus::{StoppedNode, salvage_replaced, spool::Spool};
 use refrain_domain::{
-    AppendRows, Body, Change, EventId, ImportRow, Millis, Namespace, Proposal, State, SubjectToken,
-    TokenRole,
+    AppendRows, Body, Change, Command, EventId, ImportRow, Millis, Namespace, Proposal, Signal,
+    State, SubjectToken, TokenRole,
 };
 use refrain_storage::{files::Files, replaced::ReplacedEntries};
 
@@ -67,11 +67,14 @@ impl BringInArgs {
         cluster: &Cluster<'_>,
         report: &mut ReplayReport,
     ) -> Result<(), Failure> {
-        let salvaged = salvage_replaced(&files).map_err(Failure::file("read", &self.folder))?;
+        let unreadable = Failure::file("read", &self.folder);
+        let mut salvaged = salvage_replaced(&files).map_err(&unreadable)?;
+        let commands = StoppedNode::replaced_commands(&files).map_err(unreadable)?;
+        let has_imports = report.reject_imports(commands, &mut salvaged.opt_outs);
         let bodies = salvaged.opt_outs.iter().cloned();
         let (accepted, result) = report.replay_all(cluster, bodies).await;
         result?;
-        if salvaged.damaged_files.is_empty() && !report.keeps_records() {
+        if salvaged.damaged_files.is_empty() && report.unreadable.is_empty() && !has_imports {
             // Move the rejected opt-outs to the spool file, so that the next run retries them.
             let unwritable = Failure::file("write to", &self.folder);
             let mut moved = true;
@@ -94,6 +97,36 @@ impl BringInArgs {
 }
 
 impl ReplayReport {
+    /// Removes the rows of overwritten imports from `opt_outs`, and returns whether there were any.
+    /// The undo of such an import may have been overwritten too, so the cluster cannot rule it out.
+    fn reject_imports(&mut self, commands: Vec<Command>, opt_outs: &mut Vec<Body>) -> bool {
+        let mut imported = BTreeSet::new();
+        for command in commands {
+            let Body::ImportChunk(chunk) = command.body else {
+                continue;
+            };
+            for saved in chunk.rows {
+                if let ImportRow::OptOut { tokens, .. } = saved {
+                    imported.insert((command.received_at, tokens));
+                    self.remaining += 1;
+                    self.reasons.insert(format!(
+                        "import {} was overwritten and may have been undone. If it still applies, \
+                         import its file again. Once no other error remains, move replaced/ out \
+                         of the directory",
+                        chunk.import_id
+                    ));
+                }
+            }
+        }
+        opt_outs.retain(|body| match body {
+            Body::SetPreference(set) if set.signal == Signal::Operator => {
+                !imported.contains(&(set.request_id.timestamp(), set.tokens.clone()))
+            }
+            _ => true,
+        });
+        !imported.is_empty()
+    }
+
     /// Replays the opt-outs and returns one flag per opt-out, which is true if the opt-out was
     /// fully accepted. Continues when an individual opt-out is rejected, but stops on any other
     /// error.
@@ -121,6 +154,8 @@ impl ReplayReport {
 impl Cluster<'_> {
     /// Resends one saved opt-out, unless the person was erased since. If the cluster rejects it for
     /// any of its purposes, returns the error messages.
+    ///
+    /// Each identifier is sent separately, because a joint request would restore removed links.
     async fn replay(&self, body: Body) -> Result<Vec<String>, Error> {
         let at = match &body {
             Body::SetPreference(set) => set.request_id.timestamp(),
@@ -140,14 +175,19 @@ impl Cluster<'_> {
             Body::ReportSignal(report) => (&report.namespace, &report.tokens, &report.children),
             _ => return Ok(vec!["the record is not an opt-out".to_owned()]),
         };
-        let reasons = self.replay_at(at, &body, namespace, tokens).await?;
+        let mut reasons = Vec::new();
+        for identifier in SubjectToken::identifiers(tokens) {
+            reasons.extend(self.replay_at(at, &body, namespace, identifier).await?);
+        }
         // The person may have linked identifiers in child namespaces. An opt-out submitted with
         // subject tokens does not propagate to child namespaces, so replay it in each one.
         //
         // Ignore rejections here, because a child namespace may have been removed. Treating such a
         // rejection as a failure would leave the opt-out in the spool.
         for (child, tokens) in children.iter().filter(|_| reasons.is_empty()) {
-            self.replay_at(at, &body, child, tokens).await?;
+            for identifier in SubjectToken::identifiers(tokens) {
+                self.replay_at(at, &body, child, identifier).await?;
+            }
         }
         Ok(reasons)
     }
@@ -167,24 +207,19 @@ impl Cluster<'_> {
             let erased_at = |token| erased.get(namespace, token).map(|erased| erased.at);
             tokens.retain(|one| erased_at(one.token).is_none_or(|at| Some(at) < expressed_at));
             tokens.first_mut()?.role = TokenRole::Primary;
-            Some(row(
-                &self.rebased(namespace, &tokens),
-                &purposes,
-                expressed_at,
-            ))
+            let tokens = self.rebased(namespace, &tokens);
+            let identifiers = SubjectToken::identifiers(&tokens);
+            let rows = identifiers.map(|identifier| row(identifier, &purposes, expressed_at));
+            Some(rows.collect::<Vec<_>>())
         });
-        let rows: Vec<_> = rows.collect();
-        if rows.is_empty() {
-            return Ok(Vec::new());
+        let rows: Vec<_> = rows.flatten().collect();
+        let (list, keep_times) = (append.list.as_str(), append.keep_times);
+        let mut reasons = Vec::new();
+        for batch in rows.chunks(committed::ROWS_PER_REQUEST) {
+            let sent = committed::append(self.client, namespace, list, batch.to_vec(), keep_times);
+            reasons.extend(sent.await?);
         }
-        committed::append(
-            self.client,
-            namespace,
-            append.list.as_str(),
-            rows,
-            append.keep_times,
-        )
-        .await
+        Ok(reasons)
     }
 
     /// Sends an opt-out as a dated row if a new request could revoke an opt-in given after `at`.
