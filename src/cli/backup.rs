@@ -292,12 +292,17 @@ impl RestoreArgs {
             ),
             None => String::new(),
         };
+        let caveat = if options.forget_later {
+            " (this also recovers those that --forget-later discarded)"
+        } else {
+            ""
+        };
         let text = format!(
             "restored up to revision {}; the new cluster ID is {}\n{retained}start the node: \
              refrain serve --data {data} --token-key-file {key}\nan old node's data directory may \
              contain opt-outs that the backup lacks; before you delete the directory, copy those \
-             opt-outs to the new cluster: refrain cluster bring-in OLD_DATA_DIRECTORY\nthen add \
-             more nodes and back up the new cluster",
+             opt-outs to the new cluster: refrain cluster bring-in OLD_DATA_DIRECTORY{caveat}\n\
+             then add more nodes and back up the new cluster",
             group_digits(restored.until_revision),
             restored.cluster_id
         );

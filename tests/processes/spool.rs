@@ -493,6 +493,8 @@ async fn bring_in_does_not_link_spooled_identifiers() {
     spool(&directory, &[people.join(",")], "analytics");
     bring_in(&node, &directory, 0);
     assert_eq!(not_denied(&node, &people).await, [""; 0]);
+    let events = run(&node, "audit export --email p0-0@example.com", 0);
+    assert!(events.contains(r#""expressed_at":"2"#), "{events}");
     opt_in(&node, "p0-1", "marketing");
     opt_out_of_marketing(&node, "p0-0");
     let check = "check --email p0-1@example.com --purpose marketing.email";

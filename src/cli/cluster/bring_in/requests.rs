@@ -2,6 +2,7 @@
 
 use refrain::{
     client::{Client, Error, identifier},
+    clock::{Clock as _, SystemClock},
     proto::v1::{self, Identifier, ReportSignalRequest, SetOptOutRequest},
 };
 use refrain_consensus::spool::Spool;
@@ -37,13 +38,15 @@ pub async fn replay_in(
         }
         _ => return Ok(Vec::new()),
     };
+    // The cluster rejects a time from a fast clock.
+    let requested_at = Some(set.request_id.timestamp()).filter(|at| *at < SystemClock.now());
     let request = |purposes| SetOptOutRequest {
         namespace: namespace.to_string(),
         identifiers: identifiers(tokens),
         purposes,
         signal: set.signal.into(),
         service: set.service.to_string(),
-        expressed_at: set.expressed_at.map(Millis::timestamp),
+        expressed_at: set.expressed_at.or(requested_at).map(Millis::timestamp),
         region: set
             .region
             .map_or_else(String::new, |region| region.to_string()),
