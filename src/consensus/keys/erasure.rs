@@ -34,7 +34,7 @@ pub async fn erase(core: Arc<Core>) {
     // Poll on a timer to avoid waking up for every applied entry.
     let mut ticks = ticks(TASK_INTERVAL);
     let (mut snapshots, mut rotations) = (Throttle::default(), Throttle::default());
-    let mut adoptions = Throttle::default();
+    let (mut adoptions, mut absence) = (Throttle::default(), Absence::default());
     let mut warned = false;
     loop {
         ticks.tick().await;
@@ -57,25 +57,30 @@ pub async fn erase(core: Arc<Core>) {
         );
         (snapshots.delay, rotations.delay) = (delay, delay);
         let trigger = core.raft.trigger();
-        let triggered =
-            if snapshots.due_for(pending.snapshot, core.replica.stale_index(), |index| {
-                core.snapshots.position() >= index
-            }) {
-                trigger.snapshot().await
-            } else if pending.purge && !pending.snapshot {
-                trigger.purge_log(core.replica.stale_index()).await
-            } else if core.parts.log.ends().purged.map_or(0, |(_, index)| index) < snapshots.target
-                && snapshots.attempted_at.is_none()
-            {
-                // Later erasures must not postpone the purge for the last batch.
-                trigger.purge_log(snapshots.target).await
-            } else {
-                Ok(())
-            };
+        // An early purge would force a follower that was briefly down to install a snapshot.
+        let is_costly = delay > ERASURE_INTERVAL;
+        let is_due = snapshots.due_for(
+            pending.snapshot || is_costly && pending.purge,
+            core.replica.stale_index(),
+            |index| core.snapshots.position() >= index,
+        );
+        let triggered = if is_due && pending.snapshot {
+            trigger.snapshot().await
+        } else if pending.purge && !pending.snapshot && !is_costly {
+            trigger.purge_log(core.replica.stale_index()).await
+        } else if core.parts.log.ends().purged.map_or(0, |(_, index)| index) < snapshots.target
+            && snapshots.attempted_at.is_none()
+        {
+            // Later erasures must not postpone the purge for the last batch.
+            trigger.purge_log(snapshots.target).await
+        } else {
+            Ok(())
+        };
         if triggered.is_err() {
             return;
         }
-        if retire_orphan(&core, &mut adoptions).await {
+        absence.is_costly = is_costly;
+        if retire_orphan(&core, &mut adoptions, &mut absence).await {
             adoptions = Throttle::default();
         }
         let has_rotated = |stale| {
@@ -150,6 +155,22 @@ impl Throttle {
     }
 }
 
+/// Keeps a member's restart from causing a costly rewrap of its keys.
+#[derive(Default)]
+struct Absence {
+    since: Option<Instant>,
+    is_costly: bool,
+}
+
+impl Absence {
+    /// Returns the key of an absent member, once the leader should retire it.
+    fn if_lasting<T>(&mut self, key: Option<T>) -> Option<T> {
+        let since = self.since.unwrap_or_else(Instant::now);
+        self.since = key.is_some().then_some(since);
+        key.filter(|_| !self.is_costly || since.elapsed() >= ERASURE_INTERVAL)
+    }
+}
+
 /// Replaces the wrapping key if it predates the last erasure, and then destroys the older keys.
 ///
 /// Unfinished steps are left for the next attempt. Returns an error only if the disk fails.
@@ -192,7 +213,7 @@ async fn save_keys(core: &Arc<Core>, keys: Vec<(Secret, WrappingKey)>) -> io::Re
 ///
 /// Any data keys that are still encrypted with the orphaned key must be rewrapped first. If there
 /// are such data keys, only the leader or the node that created the orphaned key may retire it.
-async fn retire_orphan(core: &Core, throttle: &mut Throttle) -> bool {
+async fn retire_orphan(core: &Core, throttle: &mut Throttle, absence: &mut Absence) -> bool {
     let is_mine = |key: &Sealer| {
         core.is_leader()
             || key.id().node_id() == core.node_id()
@@ -200,15 +221,23 @@ async fn retire_orphan(core: &Core, throttle: &mut Throttle) -> bool {
     };
     match core.orphaned_keys().into_iter().find(is_mine) {
         Some(key) => throttle.due(true) && retire(core, &[key], 0).await,
-        None => core.is_leader() && retire_for_absent_owner(core, throttle).await,
+        None => retire_for_absent_owner(core, throttle, absence).await,
     }
 }
 
 /// Retires one wrapping key that is due for rotation but belongs to an unreachable node. This
 /// allows the other nodes to complete an erasure without that node.
-async fn retire_for_absent_owner(core: &Core, throttle: &mut Throttle) -> bool {
+async fn retire_for_absent_owner(
+    core: &Core,
+    throttle: &mut Throttle,
+    absence: &mut Absence,
+) -> bool {
     let copies = core.outdated_copies();
-    if copies.is_empty() || !throttle.due(true) {
+    if copies.is_empty() || !core.is_leader() {
+        absence.since = None;
+        return false;
+    }
+    if !throttle.due(true) {
         return false;
     }
     let replies = core.poll_peers().await;
@@ -216,7 +245,7 @@ async fn retire_for_absent_owner(core: &Core, throttle: &mut Throttle) -> bool {
         let mut replies = replies.iter();
         !replies.any(|node| node.node_id == key.id().node_id())
     };
-    match copies.into_iter().find(is_absent) {
+    match absence.if_lasting(copies.into_iter().find(is_absent)) {
         Some(key) => retire(core, &[key], 0).await,
         None => false,
     }
@@ -343,6 +372,19 @@ mod tests {
         }
         tokio::time::advance(day / 2).await;
         assert!(throttle.due_for(true, 2, |target| target == 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn costly_rewrap_waits_for_a_lasting_absence() {
+        let mut absence = Absence {
+            since: None,
+            is_costly: true,
+        };
+        for key in [Some(1), None, Some(1)] {
+            assert_eq!(absence.if_lasting(key), None);
+            tokio::time::advance(ERASURE_INTERVAL).await;
+        }
+        assert_eq!(absence.if_lasting(Some(1)), Some(1));
     }
 
     #[tokio::test(start_paused = true)]
