@@ -34,8 +34,15 @@ impl Core {
     /// Durably spools an opt-out that could not be committed, to be replayed later.
     pub async fn spool_opt_out(&self, proposal: Proposal) -> Result<(), WriteError> {
         self.ensure_replayable().map_err(WriteError::not_applied)?;
-        let spool = self.spool.clone();
-        match off_thread(move || spool.append(&proposal)).await.flatten() {
+        self.syncs
+            .ensure_progress()
+            .map_err(WriteError::not_applied)?;
+        let (spool, sync) = (self.spool.clone(), self.syncs.begin());
+        let append = move || {
+            let _sync = sync;
+            spool.append(&proposal)
+        };
+        match off_thread(append).await.flatten() {
             Ok(true) => Ok(()),
             Ok(false) => Err(WriteError::not_applied(Unavailable::SpoolFull)),
             Err(error) => {

@@ -133,3 +133,24 @@ async fn spooling_requires_cluster_and_matching_token_key() {
     let result = other.consensus.spool_opt_out(opt_out(1)).await;
     assert_eq!(result, not_applied(Unavailable::TokenKeyMismatch));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stalled_disk_spools_nothing() {
+    let nodes = cluster(1).await;
+    let consensus = &nodes[0].consensus;
+    let mut health = consensus.health();
+    health
+        .wait_for(|health| health.accepts_opt_outs)
+        .await
+        .unwrap();
+    let _sync = consensus.core.syncs.begin();
+    health
+        .wait_for(|health| !health.accepts_opt_outs)
+        .await
+        .unwrap();
+    let cause = Unavailable::DiskStalled;
+    assert_eq!(
+        consensus.spool_opt_out(opt_out(1)).await,
+        Err(WriteError::NotApplied { cause })
+    );
+}
