@@ -200,7 +200,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         public,
         peers: Door::for_peers(peers, plain).let_in(deps.peer_listener.incoming()),
         certificate,
-        bootstrap: !config.join,
+        bootstrap: (!config.join).then(|| bootstrap_delay(peer_address)),
         drain: drain.clone(),
         drain_delay: config.drain_delay,
         drain_timeout: config.drain_timeout,
@@ -213,6 +213,14 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         drain,
         node: tokio::spawn(node.run()),
     })
+}
+
+fn bootstrap_delay(peer: SocketAddr) -> Duration {
+    if peer.ip().is_loopback() {
+        Duration::ZERO
+    } else {
+        limits::BOOTSTRAP_DELAY
+    }
 }
 
 /// Returns the node's advertised addresses, which default to the bound ones.
@@ -312,7 +320,8 @@ struct Node {
     peers: Incoming,
     certificate: Option<Certificate>,
     /// Whether to form a single-node cluster if the node is not a member of any cluster.
-    bootstrap: bool,
+    /// The time after which a node without data forms a cluster, unless it is to join one.
+    bootstrap: Option<Duration>,
     drain: CancellationToken,
     drain_delay: Duration,
     drain_timeout: Duration,
@@ -348,10 +357,17 @@ impl Node {
                 .add_routes(self.consensus.peer_service())
                 .serve_with_incoming_shutdown(self.peers, stop_peers.clone().cancelled_owned()),
         ));
-        if self.bootstrap && self.consensus.cluster_id().is_none() {
-            let deadline = Instant::now() + limits::BOOTSTRAP_TIMEOUT;
+        if let Some(delay) = self.bootstrap
+            && self.consensus.cluster_id().is_none()
+        {
+            let init = async {
+                tokio::time::sleep(delay).await;
+                self.consensus
+                    .init(Instant::now() + limits::BOOTSTRAP_TIMEOUT)
+                    .await
+            };
             let (cluster_id, _) = tokio::select! {
-                formed = self.consensus.init(deadline) => formed?,
+                formed = init => formed?,
                 () = &mut serve => return Err(listener_closed()),
                 () = self.drain.cancelled() => return Ok(()),
             };

@@ -21,6 +21,10 @@ pub const ISSUER_KEYS_TTL: (Duration, Duration) =
 
 // Cluster membership
 
+/// Time for which a new node that other machines can reach waits before it forms a cluster. If it
+/// is a member that lost its data, its cluster contacts it meanwhile.
+pub const BOOTSTRAP_DELAY: Duration = Duration::from_secs(4);
+
 /// Timeout for forming a single-node cluster on first start.
 pub const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -234,3 +234,29 @@ async fn loading_node_is_live_but_not_ready() {
     .await;
     assert!(!passes("links"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wiped_member_without_join_forms_no_cluster() {
+    let mut cluster = Cluster::start(2, &[]).await;
+    cluster.nodes[1].kill();
+    let (dir, peer) = (cluster.dir.path(), &cluster.nodes[1].peer);
+    let options = LaunchOptions {
+        peer: peer.replace("127.0.0.1", "0.0.0.0"),
+        ..LaunchOptions::default()
+    };
+    let flags = ["--peer-advertise", peer, "--insecure"];
+    let node = Node::start_at(
+        options,
+        &dir.join("wiped"),
+        &token_key(dir),
+        &flags,
+        Vec::new(),
+    )
+    .await;
+    eventually("the node exits", || async {
+        node.log()
+            .contains("a new cluster would allow everyone")
+            .then_some(())
+    })
+    .await;
+}
