@@ -299,10 +299,12 @@ impl RestoreArgs {
         };
         let text = format!(
             "restored up to revision {}; the new cluster ID is {}\n{retained}start the node: \
-             refrain serve --data {data} --token-key-file {key}\nan old node's data directory may \
-             contain opt-outs that the backup lacks; before you delete the directory, copy those \
-             opt-outs to the new cluster: refrain cluster bring-in OLD_DATA_DIRECTORY{caveat}\n\
-             then add more nodes and back up the new cluster",
+             refrain serve --data {data} --token-key-file {key}\nif the old cluster had a link key \
+             or a peer key, add --link-key-file and --peer-key-file, or the links in sent emails \
+             will fail\nan old node's data directory may contain opt-outs that the backup lacks; \
+             before you delete the directory, copy those opt-outs to the new cluster: refrain \
+             cluster bring-in OLD_DATA_DIRECTORY{caveat}\nthen add more nodes and back up \
+             the new cluster",
             group_digits(restored.until_revision),
             restored.cluster_id
         );

@@ -18,8 +18,8 @@ bringIn: -1
 
 # By default, the chart generates each of the next three Secrets once and keeps it.
 keys:
-  # A Secret with token.key, peer.key and optionally link.key, each 64 hex digits. A tool that
-  # cannot read Secrets also needs settings.link_key_file: /etc/refrain/keys/link.key.
+  # A Secret with token.key, peer.key and optionally link.key, each 64 hex digits. With link.key,
+  # also set settings.link_key_file: /etc/refrain/keys/link.key.
   existingSecret: ""
 
 tls:

@@ -31,7 +31,11 @@ labels:
 {{/* link.key, unless the keys' Secret lacks it. Adding one would break the links already sent. */}}
 {{- define "refrain.linkKey" -}}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace (include "refrain.secretName" (list . "keys"))).data | default dict -}}
-{{- if or (hasKey $data "link.key") (not (or $data .Values.keys.existingSecret)) }}link.key{{ end -}}
+{{- if not .Values.keys.existingSecret -}}
+{{- if or (hasKey $data "link.key") (not $data) }}link.key{{ end -}}
+{{- else if and (hasKey $data "link.key") (not (get (.Values.settings | default dict) "link_key_file")) -}}
+{{- fail "keys.existingSecret has a link.key, so set settings.link_key_file=/etc/refrain/keys/link.key. If the nodes have run without it, first append the token key to link.key, or sent unsubscribe links will fail" -}}
+{{- end -}}
 {{- end }}
 
 {{/* Empty for the namespace's default account. With `--reuse-values`, the value may be missing. */}}
