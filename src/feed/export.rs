@@ -35,8 +35,8 @@ pub struct ExportFilter {
     pub until: Option<Millis>,
     /// The revisions at which log time was reset, in order.
     pub time_resets: Vec<Revision>,
-    /// The revisions to which the time bounds do not apply. See [`Feed::with_misdated`].
-    pub misdated: Vec<Range<Revision>>,
+    /// The revisions with a wrong time, and whether their true time may be within the bounds.
+    pub misdated: Vec<(Range<Revision>, bool)>,
 }
 
 /// One batch of an export.
@@ -67,17 +67,16 @@ impl ExportFilter {
     /// Returns `true` if an event matches everything but `service`, which is checked separately.
     pub(crate) fn matches(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
         let is_included = |token| self.includes_token(token, event.revision);
-        let is_misdated = self
+        let misdated = self
             .misdated
             .iter()
-            .any(|range| range.contains(&event.revision));
-        Ok(
-            (is_misdated || self.overlaps(event.received_at, event.received_at))
-                && (self.tokens.is_empty() || event.subjects().any(|own| is_included(own.token)))
-                && (self.namespace.is_none()
-                    || event.namespace == self.namespace
-                    || self.concerns_child(journal, event)?),
-        )
+            .find(|(range, _)| range.contains(&event.revision));
+        let is_in_bounds = self.overlaps(event.received_at, event.received_at);
+        Ok(misdated.map_or(is_in_bounds, |(_, may_be)| *may_be)
+            && (self.tokens.is_empty() || event.subjects().any(|own| is_included(own.token)))
+            && (self.namespace.is_none()
+                || event.namespace == self.namespace
+                || self.concerns_child(journal, event)?))
     }
 
     /// Returns `true` if the filter's namespace is the old or the new parent in a change of

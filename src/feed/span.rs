@@ -84,8 +84,7 @@ impl Span {
 }
 
 impl Feed {
-    /// Adds the events that have a date from a fast clock, if their true time may be within the
-    /// filter's bounds.
+    /// Sets [`ExportFilter::misdated`].
     pub async fn with_misdated(&self, mut filter: ExportFilter) -> Result<ExportFilter, FeedError> {
         if filter.time_resets.is_empty() {
             return Ok(filter);
@@ -95,10 +94,10 @@ impl Feed {
             for &end in &filter.time_resets {
                 if let Some(reset) = event(journal, end)?
                     && let Some(Millis(correct)) = reset.expressed_at
-                    && filter.overlaps(Millis(correct), reset.received_at)
                 {
                     let first = first_since(journal, start..end, Millis(correct + 1))?;
-                    filter.misdated.push(first..end);
+                    let overlaps = filter.overlaps(Millis(correct), reset.received_at);
+                    filter.misdated.push((first..end, overlaps));
                 }
                 start = end;
             }
@@ -127,7 +126,8 @@ impl Feed {
                 let misdated = filter
                     .misdated
                     .iter()
-                    .map(|part| part.start.max(gap.start)..part.end.min(gap.end));
+                    .filter(|(_, overlaps)| *overlaps)
+                    .map(|(part, _)| part.start.max(gap.start)..part.end.min(gap.end));
                 ranges.extend(misdated.filter(|part| !part.is_empty()));
                 for part in monotonic_ranges(gap, &filter.time_resets) {
                     let first = |at| first_since(journal, part.clone(), at);

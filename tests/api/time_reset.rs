@@ -20,6 +20,9 @@ async fn export_and_restore_include_events_from_a_fast_clock() {
     run(&["cluster", "reset-time"]);
     assert!(run(&["audit", "export", &until]).contains("OPT_IN"));
 
+    let since = until.replace("until", "since");
+    assert!(!run(&["audit", "export", &since]).contains("OPT_IN"));
+
     let dir = tempfile::tempdir().unwrap();
     let [backup, key, token_key, data] = ["backup", "backup.key", "token.key", "data"]
         .map(|name| dir.path().join(name).display().to_string());
@@ -28,7 +31,13 @@ async fn export_and_restore_include_events_from_a_fast_clock() {
     let recipient = run(&["backup", "key", &key]);
     run(&["backup", &backup, "--recipient", recipient.trim()]);
     let restore = ["restore", &backup, "--data", &data, &until];
-    let keys = ["--key", &key, "--token-key-file", &token_key, "--json"];
+    let keys = [
+        "--key",
+        &key,
+        "--token-key-file",
+        &token_key,
+        "--output=json",
+    ];
     let restored: serde_json::Value =
         serde_json::from_str(&run(&[restore, keys].concat())).unwrap();
     let until = restored["until_revision"].as_u64().unwrap();
