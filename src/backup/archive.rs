@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 use super::{
     encryption::Recipients,
     location::BackupLocation,
-    manifest::{JOURNAL, KEYS, ObjectInfo, STATES, first_revision, segment},
+    manifest::{JOURNAL, KEYS, ObjectInfo, STATES, first_revision, is_object, segment},
 };
 
 const INDEX: &str = "index.json";
@@ -69,6 +69,7 @@ impl Archive {
         for prefix in [JOURNAL, KEYS, STATES] {
             sizes.extend(self.location.list(prefix).await?);
         }
+        sizes.retain(|name, _| is_object(name));
         let verify_hashes = verify_hashes && !matches!(self.location, BackupLocation::Store(_));
         let mut damaged = Vec::new();
         for (name, object) in &self.index.objects {

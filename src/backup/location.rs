@@ -20,8 +20,17 @@ pub enum BackupLocation {
 
 impl BackupLocation {
     pub fn open_for_write(location: &str) -> Result<Self, Failure> {
-        if location.contains("://") {
+        if is_url(location)? {
             return RemoteStore::at(location).map(Self::Store);
+        }
+        // `DataDir::open` empties this directory. Its own temporary files are numbered.
+        let temporary = fs::read_dir(Path::new(location).join("aside"));
+        let mut entries = temporary.into_iter().flatten().flatten();
+        if let Some(entry) = entries.find(|entry| !is_numbered(entry)) {
+            return Err(Failure::usage(format!(
+                "{} is in the backup's temporary directory; move it, or choose a new destination",
+                entry.path().display()
+            )));
         }
         let dir = DataDir::open(Path::new(location));
         let dir = dir.map_err(|error| Failure::usage(error.to_string()))?;
@@ -29,7 +38,7 @@ impl BackupLocation {
     }
 
     pub fn open_for_read(location: &str) -> Result<Self, Failure> {
-        if location.contains("://") {
+        if is_url(location)? {
             return RemoteStore::at(location).map(Self::Store);
         }
         let path = PathBuf::from(location);
@@ -72,7 +81,7 @@ impl BackupLocation {
         )))
     }
 
-    /// Returns the names and sizes of all objects under `dir`, recursively.
+    /// Returns the names and sizes of the objects under `dir`, possibly with unrelated files.
     pub async fn list(&self, dir: &str) -> Result<Vec<(String, u64)>, Failure> {
         let root = match self {
             Self::Store(store) => return store.list(dir).await,
@@ -88,9 +97,9 @@ impl BackupLocation {
                 let entry = entry.map_err(Failure::file("read", &path))?;
                 let name = format!("{dir}/{}", entry.file_name().to_string_lossy());
                 match unless_missing(entry.metadata()).map_err(Failure::file("read", &path))? {
-                    Some(metadata) if metadata.is_dir() => pending.push(name),
-                    Some(metadata) => objects.push((name, metadata.len())),
-                    None => {}
+                    Some(metadata) if !metadata.is_dir() => objects.push((name, metadata.len())),
+                    Some(_) if is_numbered(&entry) => pending.push(name),
+                    _ => {}
                 }
             }
         }
@@ -123,6 +132,24 @@ impl BackupLocation {
         };
         remove().map_err(Failure::file("remove", &path))
     }
+}
+
+/// Distinguishes a URL from a directory, and rejects a mistyped URL such as `s3:/bucket`.
+fn is_url(location: &str) -> Result<bool, Failure> {
+    let (scheme, rest) = location.split_once(':').unwrap_or_default();
+    let is_scheme = ["s3", "gs", "az"].contains(&scheme.to_ascii_lowercase().as_str())
+        || rest.starts_with('/') && scheme.chars().all(char::is_alphanumeric);
+    if is_scheme && !rest.starts_with("//") {
+        return Err(Failure::usage(format!(
+            "the backup location is not a valid URL; start it with `{scheme}://`, or with `./` for \
+             a local directory"
+        )));
+    }
+    Ok(location.contains("://"))
+}
+
+fn is_numbered(entry: &fs::DirEntry) -> bool {
+    entry.file_name().to_string_lossy().parse::<u64>().is_ok()
 }
 
 fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -201,5 +201,17 @@ pub fn segment(prefix: &str, first: u64) -> String {
 
 /// Returns the first revision of a segment, or `None` if `name` is not a segment name.
 pub fn first_revision(name: &str) -> Option<u64> {
-    name.split_once('/')?.1.strip_suffix(".age")?.parse().ok()
+    let (prefix, file) = name.split_once('/')?;
+    let first = file.strip_suffix(".age")?.parse().ok()?;
+    (prefix != STATES && name == segment(prefix, first)).then_some(first)
+}
+
+/// Returns whether `name` is exactly the name of a segment or a state part. Other files are not
+/// part of the backup, and must never be deleted.
+pub fn is_object(name: &str) -> bool {
+    let canonical = name.split_once('/').and_then(|(_, rest)| {
+        let (revision, part) = rest.strip_suffix(".age")?.split_once('/')?;
+        Some(state_part(revision.parse().ok()?, part.parse().ok()?))
+    });
+    first_revision(name).is_some() || canonical.as_deref() == Some(name)
 }

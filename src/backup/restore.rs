@@ -57,7 +57,14 @@ pub enum RestorePoint {
 impl RestorePoint {
     /// Returns the last revision to restore unchanged.
     async fn revision(self, reader: &BackupReader) -> Result<u64, Failure> {
+        let end = reader.manifest.journal.revision;
         let time = match self {
+            Self::Revision(last) if last > end => {
+                return Err(Failure::usage(format!(
+                    "--until specifies revision {last}, but the backup ends at revision {end}"
+                ))
+                .advise("write a date as YYYY-MM-DD, or omit --until to restore everything"));
+            }
             Self::Revision(last) => return Ok(last),
             Self::Time(time) => time,
         };

@@ -222,6 +222,7 @@ async fn corrupt_objects_and_usage_errors_are_reported() {
         std::fs::write(object, damaged).unwrap();
         let found = drill.verify("backup", &[], 65);
         assert!(found.contains("the backup is damaged"), "{found}");
+        assert!(found.contains("to a new destination"), "{found}");
         std::fs::remove_file(object).unwrap();
         let is_manifest = object.ends_with("manifest.json");
         drill.verify("backup", &[], if is_manifest { 64 } else { 65 });
@@ -229,6 +230,8 @@ async fn corrupt_objects_and_usage_errors_are_reported() {
     }
     drill.verify("backup", &[], 0);
 
+    let output = drill.restore("backup", "restored", &["--until=20270101"], 64);
+    assert!(output.contains("the backup ends at revision"), "{output}");
     let output = drill.restore("nowhere", "restored", &[], 64);
     assert!(output.contains("cannot read"), "{output}");
     let output = drill.restore("backup", "backup", &[], 64);

@@ -3,18 +3,18 @@
 use refrain_cli_support::Failure;
 use refrain_formats::labels::group_digits;
 use refrain_proof::{Checkpoint, KnownKey, VerifierKeys};
-use refrain_proto::v1::StateHead;
 
 use super::BackupWriter;
 use crate::manifest::Manifest;
 
 impl BackupWriter<'_> {
     /// Fails if the destination contains the backup of a different cluster.
-    pub(super) fn check_same_cluster(&self, head: &StateHead) -> Result<(), Failure> {
+    pub(super) fn check_same_cluster(&self, cluster_id: &str) -> Result<(), Failure> {
         match &self.existing {
-            Some(existing) if existing.cluster_id != hex::encode(&head.cluster_id) => {
+            Some(existing) if existing.cluster_id != cluster_id => {
                 let message = format!(
-                    "the destination contains another cluster's backup (cluster ID {})",
+                    "the destination contains another cluster's backup (cluster ID {}); the \
+                     endpoint now belongs to cluster {cluster_id}",
                     existing.cluster_id
                 );
                 Err(Failure::rejected(message).advise(

@@ -277,7 +277,7 @@ impl<'a> BackupWriter<'a> {
         while let Some(part) = parts.next().await {
             let part = part?;
             if let Some(head) = part.head {
-                self.check_same_cluster(&head)?;
+                self.check_same_cluster(&hex::encode(&head.cluster_id))?;
                 let existing = self
                     .existing
                     .as_ref()
@@ -377,7 +377,19 @@ impl<'a> BackupWriter<'a> {
         let mut signed_checkpoint = String::new();
         let mut batches = self.client.stored_events(self.journal.revision + 1);
         while let Some(batch) = batches.next().await {
+            // A restored cluster may have taken over the endpoint. If it has fewer events, it sends
+            // no checkpoint to identify it.
+            if matches!(&batch, Err(error) if error.reason() == "REVISION_AHEAD")
+                && let Some(Ok(part)) = self.client.stored_state().next().await
+                && let Some(head) = part.head
+            {
+                self.check_same_cluster(&hex::encode(head.cluster_id))?;
+            }
             let batch = batch?;
+            let origin = batch.checkpoint.lines().next().unwrap_or_default();
+            if let Some(cluster_id) = origin.strip_prefix("refrain/") {
+                self.check_same_cluster(cluster_id)?;
+            }
             for event in batch.events {
                 // An earlier attempt may have failed to write a full segment.
                 self.close_full_segment().await?;

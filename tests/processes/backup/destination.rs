@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use test_support::{binary, expect, not_denied};
+use test_support::{KillOnDrop, binary, eventually, expect, not_denied};
 
 use super::evidence::{is_readable, opt_in};
 use super::{Drill, text};
@@ -78,6 +78,7 @@ async fn follow_does_not_rewrite_earlier_events() {
 async fn unusable_store_is_rejected_with_its_cause() {
     let drill = Drill::of(0).await;
     for (location, cause) in [
+        ("s3:/backups/refrain", "start it with `s3://`"),
         ("memory://backup", "cannot be used for backups"),
         ("s3://backups/refrain", "set AWS_ALLOW_HTTP=true"),
     ] {
@@ -88,5 +89,61 @@ async fn unusable_store_is_rejected_with_its_cause() {
             .output();
         let output = expect(&output.unwrap(), 64);
         assert!(output.contains(cause), "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_keeps_and_ignores_unrelated_files() {
+    let drill = Drill::of(1).await;
+    let to = drill.path("backup");
+    let names = [
+        "keys/link.key",
+        "keys/2026.age",
+        "state/prod/terraform.tfstate",
+        "state/1/0.age",
+        "state/journal/00000000000000000001.age",
+        "journal/tile/0/000",
+    ];
+    for name in names {
+        fs::create_dir_all(to.join(name).parent().unwrap()).unwrap();
+        fs::write(to.join(name), name).unwrap();
+    }
+    drill.back_up(0, "backup");
+    drill.verify("backup", &[], 0);
+    fs::write(to.join("aside/notes"), "aside/notes").unwrap();
+    let args = ["backup", text(&to), "--recipient", &drill.recipient];
+    expect(&drill.cluster.nodes[0].run(&args), 64);
+    for name in names.into_iter().chain(["aside/notes"]) {
+        assert_eq!(fs::read_to_string(to.join(name)).unwrap(), name);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follow_across_restore_names_the_new_cluster() {
+    // The restored cluster is either ahead of the backup or behind it.
+    for lost in [0, 20] {
+        let mut drill = Drill::of(1).await;
+        drill.back_up(0, "older");
+        drill.restore("older", "restored", &[], 0);
+        drill.opt_out(0..lost).await;
+        let [to, restored] = ["backup", "restored"].map(|name| drill.path(name));
+        let node = &mut drill.cluster.nodes[0];
+        let log = to.with_extension("log");
+        let (_following, _) = KillOnDrop::spawn_and_read_line(
+            Command::new(binary())
+                .args(["backup", text(&to), "--recipient", &drill.recipient])
+                .args(["--follow", "--endpoint", &node.client])
+                .stdin(Stdio::null())
+                .stderr(fs::File::create(&log).unwrap()),
+        );
+        node.kill();
+        fs::remove_dir_all(&node.data).unwrap();
+        fs::rename(restored, &node.data).unwrap();
+        node.restart().await;
+        eventually("the backup names the new cluster", || async {
+            let output = fs::read_to_string(&log).ok()?;
+            output.contains("now belongs to cluster").then_some(())
+        })
+        .await;
     }
 }
