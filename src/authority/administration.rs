@@ -105,6 +105,7 @@ impl Administration<'_> {
 
     /// Resolves a node ID prefix that must match exactly one member.
     fn member(&self, prefix: &str) -> Result<u64, AdminError> {
+        self.consensus.ensure_joined()?;
         let wanted = prefix.trim().to_ascii_lowercase();
         let id = || prefix.chars().take(32).collect();
         let mut matching = self.consensus.member_ids().into_iter().filter(|member| {

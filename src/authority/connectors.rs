@@ -5,15 +5,16 @@ use refrain_base::SITE_AUDIT_KIND;
 use refrain_consensus::ConnectorError;
 use refrain_proto::v1::{Connector, ConnectorStatus};
 
-use super::Authority;
+use super::{AccessError, Authority};
 
 impl Authority {
     pub async fn report_connector(
         &self,
         caller: &Caller,
         status: ConnectorStatus,
-    ) -> Result<Result<(), ConnectorError>, PermissionDenied> {
+    ) -> Result<Result<(), ConnectorError>, AccessError> {
         self.authorize(caller, &Requirement::anywhere(Permission::Watch).into())?;
+        self.consensus.ensure_joined()?;
         let (table, now) = self.consensus.connectors();
         let is_audit = status.kind == SITE_AUDIT_KIND;
         let recorded = table.report(caller.principal().as_str(), status, now);
@@ -27,18 +28,20 @@ impl Authority {
         &self,
         caller: &Caller,
         destination: String,
-    ) -> Result<Result<(), ConnectorError>, PermissionDenied> {
+    ) -> Result<Result<(), ConnectorError>, AccessError> {
         self.authorize(caller, &Requirement::everywhere(Permission::Backup).into())?;
+        self.consensus.ensure_joined()?;
         Ok(self.consensus.report_backup(destination).await)
     }
 
-    pub fn connectors(&self, caller: &Caller) -> Result<Vec<Connector>, PermissionDenied> {
+    pub fn connectors(&self, caller: &Caller) -> Result<Vec<Connector>, AccessError> {
         let auditor = Requirement::everywhere(Permission::Audit);
         let is_auditor = self.authorize(caller, &auditor.into()).is_ok();
         let owner = match self.connector_owner(caller) {
             Err(_) if is_auditor => Some(caller.principal().as_str()),
             owner => owner?,
         };
+        self.consensus.ensure_joined()?;
         let (table, now) = self.consensus.connectors();
         let mut connectors = table.list(now);
         connectors.retain(|connector| {
@@ -51,12 +54,9 @@ impl Authority {
         Ok(connectors)
     }
 
-    pub async fn remove_connector(
-        &self,
-        caller: &Caller,
-        name: &str,
-    ) -> Result<bool, PermissionDenied> {
+    pub async fn remove_connector(&self, caller: &Caller, name: &str) -> Result<bool, AccessError> {
         let owner = self.connector_owner(caller)?;
+        self.consensus.ensure_joined()?;
         let (table, now) = self.consensus.connectors();
         let is_removed = table.remove(name, owner, now);
         self.consensus.save_site_audits().await;

@@ -303,7 +303,7 @@ pub(super) struct Attempts {
     /// Whether any attempt may have been applied. A later rejection does not clear this flag.
     unknown: bool,
     reached: bool,
-    /// The most recent error other than a client-side timeout.
+    /// The most recent informative error.
     informative: Option<Error>,
 }
 
@@ -328,7 +328,7 @@ impl Attempts {
         self.count += 1;
         self.unknown |= error.0.outcome == Outcome::Unknown;
         self.reached |= error.0.reached;
-        if error.0.reason != reason::CLIENT_DEADLINE {
+        if !self.is_uninformative(error) {
             self.informative = Some(error.clone());
         }
         if !self.tried.iter().any(|tried| tried == endpoint) {
@@ -336,12 +336,22 @@ impl Attempts {
         }
     }
 
-    /// Returns the error to report for the whole call. This is normally `last`. If `last` is a
-    /// client-side timeout, the most recent other error is reported instead, because it is more
+    /// Returns whether `error` is a client-side timeout, or comes from a node without a cluster and
+    /// would hide another node's response.
+    fn is_uninformative(&self, error: &Error) -> bool {
+        let has_response = self
+            .informative
+            .as_ref()
+            .is_some_and(|earlier| earlier.0.reached);
+        error.0.reason == reason::CLIENT_DEADLINE
+            || (has_response && error.reason() == "WAITING_FOR_CLUSTER")
+    }
+
+    /// Returns the error to report for the whole call: `last`, unless an earlier one is more
     /// informative.
     pub(super) fn failed(&self, last: Error) -> Error {
         let mut error = match &self.informative {
-            Some(informative) if last.0.reason == reason::CLIENT_DEADLINE => informative.clone(),
+            Some(informative) if self.is_uninformative(&last) => informative.clone(),
             _ => last,
         };
         error.0.tried.clone_from(&self.tried);
@@ -388,6 +398,17 @@ fn is_temporary(code: Code) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn node_without_cluster_does_not_hide_member_error() {
+        let member = Error::from_status(&Status::unavailable("wrong port"));
+        let mut empty = member.clone();
+        empty.0.reason = "WAITING_FOR_CLUSTER".into();
+        let mut attempts = Attempts::new(Effect::Write);
+        attempts.record("member", &member);
+        attempts.record("empty", &empty);
+        assert_eq!(attempts.failed(empty).reason(), member.reason());
+    }
 
     #[test]
     fn unimplemented_status_hints_at_peer_port() {

@@ -9,6 +9,8 @@ pub use refrain_base::limits::*;
 /// Maximum time that a request for a stamp or checkpoint waits for the node's first signing key.
 /// After that, the response omits the stamp or checkpoint.
 pub const STAMP_KEY_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for a read on a node whose disk is stalled.
+pub const STALLED_READ_TIMEOUT: Duration = Duration::from_millis(100);
 /// Timeout for one `ReadIndex` round.
 pub const READ_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time that the leader waits before hedging a leadership check. The leader first contacts only

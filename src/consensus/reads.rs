@@ -22,7 +22,9 @@ use super::core::{
 use super::errors::Unavailable;
 use super::peers::{cadence::Cadence, pipe::Pipe, traced};
 use super::read_index::{LeaderState, QuorumCheck};
-use crate::limits::{LEADER_RETRY_DELAY, MAX_PENDING_READS, READ_ROUND_TIMEOUT};
+use crate::limits::{
+    LEADER_RETRY_DELAY, MAX_PENDING_READS, READ_ROUND_TIMEOUT, STALLED_READ_TIMEOUT,
+};
 
 impl Core {
     /// Waits until the local state reflects every write that was acknowledged before this call.
@@ -31,6 +33,17 @@ impl Core {
     /// time, this node's clock, the median of the members' clocks, and the last time that they
     /// confirmed. A clock that runs slow or is set back never delays an expiry.
     pub async fn read(&self, deadline: Instant) -> Result<Millis, Unavailable> {
+        // A stalled node can serve reads until the cluster moves on without it, so try briefly.
+        let stall = self.syncs.ensure_progress().err();
+        let deadline = stall.map_or(deadline, |_| {
+            deadline.min(Instant::now() + STALLED_READ_TIMEOUT)
+        });
+        let read = self.read_before(deadline).await;
+        read.map_err(|cause| stall.unwrap_or(cause))
+    }
+
+    /// Retries `ReadIndex` rounds until `deadline`.
+    async fn read_before(&self, deadline: Instant) -> Result<Millis, Unavailable> {
         let mut error = Unavailable::Deadline;
         loop {
             self.ensure_joined()?;

@@ -20,6 +20,8 @@ pub use self::{
 /// Clock skew above this many milliseconds is reported, because IDs and expiry times depend on the
 /// clock.
 const MAX_CLOCK_SKEW_MS: i64 = 1_000;
+/// Maximum difference between the nodes' clocks and the caller's clock.
+const MAX_CALLER_SKEW_SECONDS: u64 = 300;
 /// Free disk space below this many bytes is reported.
 const LOW_DISK_BYTES: u64 = 2 << 30;
 
@@ -128,6 +130,7 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
             status.unreadable_evidence
         )));
     }
+    findings.extend(two_voters(status));
     findings.extend(clock_skew(&nodes).into_iter().map(note));
     for node in &nodes {
         let (id, free) = (&node.node_id, node.disk_free_bytes);
@@ -145,6 +148,25 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
     findings.sort();
     findings.dedup();
     findings
+}
+
+fn two_voters(status: &StatusResponse) -> Option<Finding> {
+    let voters = status.members.iter().filter(|node| node.role == "voter");
+    let text = "the cluster has only two voters and stops if either fails: add a third with \
+                `refrain cluster add`";
+    (voters.count() == 2).then(|| (Severity::Note, text.to_owned()))
+}
+
+/// Reports if every node's clock is far from the caller's, which the nodes cannot detect.
+pub fn caller_skew(status: &StatusResponse, unix_seconds: i64) -> Option<Finding> {
+    let clocks = status.members.iter().filter_map(|node| node.clock);
+    let skew = clocks.map(|at| at.seconds.abs_diff(unix_seconds)).min()?;
+    let text = format!(
+        "every node's clock differs from this machine's by at least {} minutes: check time \
+         synchronization on the nodes and on this machine",
+        skew / 60
+    );
+    (skew > MAX_CALLER_SKEW_SECONDS).then_some((Severity::Fix, text))
 }
 
 fn settings(node: &Member) -> (u64, Vec<Setting>) {
@@ -333,6 +355,30 @@ mod tests {
         assert!(found(&nodes, None)[0].1.contains("complete journal"));
         nodes[2].journal_events = 900;
         assert_eq!(found(&nodes, None), []);
+    }
+
+    #[test]
+    fn only_two_voters_are_noted() {
+        let mut nodes = [1, 2, 3].map(|id| node(id, "64"));
+        for (index, notes) in [(0, 0), (1, 1), (2, 0)] {
+            nodes[index].role.push_str("voter");
+            assert_eq!(found(&nodes, None).len(), notes);
+        }
+    }
+
+    #[test]
+    fn clocks_far_from_caller_need_a_fix() {
+        let status = StatusResponse {
+            members: vec![node(1, "64"), Member::default()],
+            ..StatusResponse::default()
+        };
+        for (offset, fails) in [(-301, true), (300, false), (86_400, true)] {
+            let finding = caller_skew(&status, 1_700_000_000 + offset);
+            assert_eq!(
+                finding.map(|(severity, _)| severity),
+                fails.then_some(Severity::Fix)
+            );
+        }
     }
 
     #[test]

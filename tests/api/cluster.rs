@@ -1,7 +1,8 @@
 //! `ClusterService` on a single-node cluster and on a node that has not joined a cluster.
 
 use refrain::proto::v1::{
-    AddRequest, InitRequest, RemoveRequest, StatusRequest, TransferLeaderRequest,
+    AddRequest, InitRequest, ListConnectorsRequest, RemoveRequest, StatusRequest,
+    TransferLeaderRequest, sync_service_client::SyncServiceClient,
 };
 use test_support::builders::{check_request, opt_out};
 use tonic::Code;
@@ -61,6 +62,15 @@ async fn node_is_unavailable_until_cluster_is_initialized() {
         .set_opt_out(opt_out("ada@example.com", "sale"))
         .await;
     assert_rejected(write, Code::Unavailable, "WAITING_FOR_CLUSTER");
+    let node_id = "ab".to_owned();
+    let transfer = node
+        .cluster()
+        .transfer_leader(TransferLeaderRequest { node_id })
+        .await;
+    assert_rejected(transfer, Code::Unavailable, "WAITING_FOR_CLUSTER");
+    let mut sync = SyncServiceClient::new(node.channel.clone());
+    let listed = sync.list_connectors(ListConnectorsRequest {}).await;
+    assert_rejected(listed, Code::Unavailable, "WAITING_FOR_CLUSTER");
     let status = node
         .cluster()
         .status(StatusRequest {})

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use refrain::clock::{Clock as _, SystemClock};
 use refrain::proto::v1::{Connector, StatusResponse};
 use refrain_base::SITE_AUDIT_KIND;
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
-use refrain_doctor::{Finding, Severity, TrialCheck, examine, unready};
+use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
 use refrain_domain::escaped;
 use serde_json::{Value, json};
 
@@ -36,6 +37,7 @@ impl DoctorArgs {
         let template = self.template.map(template).transpose()?;
         let (status, trial) = verified::status(session).await?;
         let mut findings = examine(&status, template.as_deref());
+        findings.extend(caller_skew(&status, SystemClock.now().timestamp().seconds));
         findings.extend(trial.caveat().map(|caveat| (Severity::Note, caveat)));
         // During an outage, this read would only delay the diagnosis.
         let is_serving = match trial {
@@ -64,8 +66,8 @@ impl DoctorArgs {
             // The links of former customers cannot be sent again, so this must not fail every run.
             let unshared = unshared_links(None, session).await.into_iter();
             findings.extend(unshared.map(|text| (Severity::Note, text)));
-            findings.sort_by_key(|finding| finding.0);
         }
+        findings.sort_by_key(|finding| finding.0);
         let json = json!({
             "nodes": status.members.len(),
             "trial_check": trial.as_str(),

@@ -114,9 +114,12 @@ pub struct RemoveArgs {
 async fn warn_about_evidence(node: &str, session: &Session) -> bool {
     // Skip the warning if the cluster is unreachable. The removal request that follows will report
     // the error.
-    let Ok(status) = session.client.cluster_status().await else {
+    let Ok(mut status) = session.client.cluster_status().await else {
         return false;
     };
+    if status.cluster_id.is_empty() {
+        (_, status) = verified::members(session).await.pop().unwrap_or_default();
+    }
     let prefix = node.to_ascii_lowercase();
     let members = status
         .members

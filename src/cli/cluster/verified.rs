@@ -30,7 +30,7 @@ pub fn client_for(endpoint: &str, timeout: Duration, session: &Session) -> Resul
 }
 
 /// Returns each endpoint that reports a cluster, with its status, unless there is only one.
-async fn members(session: &Session) -> Vec<(&str, StatusResponse)> {
+pub async fn members(session: &Session) -> Vec<(&str, StatusResponse)> {
     let endpoints = session.flags.endpoints();
     let requests = endpoints
         .iter()

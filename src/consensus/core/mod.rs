@@ -294,7 +294,7 @@ impl Core {
     }
 
     /// Fails if the node does not belong to a cluster yet and therefore cannot serve requests.
-    pub(super) fn ensure_joined(&self) -> Result<(), Unavailable> {
+    pub fn ensure_joined(&self) -> Result<(), Unavailable> {
         match self.cluster_id() {
             Some(_) => Ok(()),
             None => Err(Unavailable::WaitingForCluster),

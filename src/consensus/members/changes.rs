@@ -245,6 +245,7 @@ pub async fn remove(core: &Arc<Core>, id: u64, force: bool) -> Result<MemberChan
 /// leader.
 pub async fn transfer(core: &Core, to: Option<u64>) -> Result<u64, AdminError> {
     if to == Some(core.node_id()) {
+        core.confirm_leadership().await.map_err(|_| not_leader())?;
         return Ok(core.node_id());
     }
     if let Some(id) = to
@@ -287,6 +288,9 @@ pub async fn choose_successor(
     for (id, peer, _) in &voters {
         probes.push(async move {
             let status = match core.describe_member(*id, peer).await {
+                Ok(node) if node.health == "disk_stalled" => {
+                    Status::unavailable("its disk is stalled")
+                }
                 Ok(node) if core.is_from(*id, &node) => return Ok(*id),
                 Ok(_) => Status::not_found("another node uses this address"),
                 Err(status) => status,

@@ -107,6 +107,8 @@ impl Core {
         Box::pin(async move {
             loop {
                 self.ensure_joined()?;
+                // A stalled node does not learn of a new leader.
+                self.syncs.ensure_progress()?;
                 let result = async {
                     match self.leader() {
                         None => Err(not_leader()),

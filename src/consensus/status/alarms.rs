@@ -55,7 +55,10 @@ pub fn lost_quorum(voters: &[u64], nodes: &[&DescribeReply]) -> Option<String> {
     (up * 2 <= voters.len()).then(|| {
         format!(
             "NO QUORUM: {up} of {} voters are available. The cluster cannot serve reads or commit \
-             writes until a majority is up",
+             writes until a majority is up. If too many disks are permanently lost for that, keep \
+             every remaining data directory and follow \"After a loss\" in the backup guide: run \
+             `refrain restore` into a new directory, then `refrain cluster bring-in` on each old \
+             one",
             voters.len()
         )
     })
@@ -302,6 +305,7 @@ mod tests {
         for nodes in [vec![&a], vec![&a, &a], vec![]] {
             let alarm = lost_quorum(&[1, 3, 4], &nodes).unwrap();
             assert!(alarm.starts_with("NO QUORUM"), "{alarm}");
+            assert!(alarm.contains("cluster bring-in"), "{alarm}");
         }
         assert!(lost_quorum(&[1, 2, 3, 4], &[&a, &b]).is_some());
     }

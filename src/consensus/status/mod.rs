@@ -195,18 +195,20 @@ impl Core {
             .filter_map(|(id, node)| self.is_from(id, node).then_some(node))
             .collect();
         let leader = self.leader().map(|(leader, _)| leader);
-        let quorum = if leader.is_some() {
-            let voters = members.iter().filter(|(.., is_voter)| *is_voter);
-            let voters: Vec<u64> = voters.map(|(id, ..)| *id).collect();
-            alarms::lost_quorum(&voters, &known)
-        } else {
-            let alarm = "no leader is known: the cluster cannot serve requests until a majority of \
-                voters is up";
-            self.cluster_id().map(|_| alarm.to_owned())
-        };
+        let voters = members.iter().filter(|(.., is_voter)| *is_voter);
+        let voters: Vec<u64> = voters.map(|(id, ..)| *id).collect();
+        let quorum = alarms::lost_quorum(&voters, &known).filter(|_| !voters.is_empty());
+        let has_quorum = quorum.is_none();
+        let no_leader = "no leader is known: the cluster cannot serve requests until a majority of \
+            voters is up";
+        let is_leaderless = leader.is_none() && self.cluster_id().is_some();
+        let quorum = quorum.or_else(|| is_leaderless.then(|| no_leader.to_owned()));
         let mut alarms = alarms::alarms(quorum, &known);
         alarms.extend(self.state_alarms());
         let term = known.iter().map(|node| node.term).max().unwrap_or(0);
+        // A stalled node does not learn of a new leader.
+        let own_term = self.raft.metrics().borrow_watched().current_term;
+        let leader = leader.filter(|_| own_term >= term || self.syncs.ensure_progress().is_ok());
         let last_index = known.iter().map(|node| node.last_index).max().unwrap_or(0);
         let stale = known.iter().map(|node| node.evidence_stale).max();
         let own_stale = self.with_state(State::stale_evidence_keys);
@@ -224,6 +226,8 @@ impl Core {
                         "the node at this address belongs to another cluster",
                     ))
                 }
+                // Membership changes need a quorum.
+                Ok(_) if !has_quorum => Err("a different node uses this address".to_owned()),
                 Ok(node) => Err(format!(
                     "a different node ({}) is running at this member's address; if the original \
                      node is permanently gone, run `refrain cluster remove {}` and then `refrain \

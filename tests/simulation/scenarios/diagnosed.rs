@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use refrain::clock::Clock as _;
 use refrain::proto::v1::{
-    Decision, InitRequest, ResetTimeRequest, cluster_service_client::ClusterServiceClient,
+    Decision, InitRequest, ResetTimeRequest, TransferLeaderRequest,
+    cluster_service_client::ClusterServiceClient,
 };
 use refrain_doctor::{Severity, examine};
 use test_support::invariants::history::Change;
@@ -106,6 +107,25 @@ fn leader_with_hung_disk_is_reported_and_replaced() {
         diagnosis(follower, Some("disk_stalled")).await;
         opt_out(follower, "s2").await;
         assert_ne!(find_leader(follower).await, leader);
+
+        let own = status(channel(leader), TIMEOUT).await.unwrap();
+        assert_ne!(own.leader_id, own.answered_by);
+        for node in [leader, follower] {
+            let node_id = own.answered_by.clone();
+            let mut cluster = ClusterServiceClient::new(channel(node));
+            let error = cluster
+                .transfer_leader(TransferLeaderRequest { node_id })
+                .await
+                .unwrap_err();
+            assert!(error.message().contains("disk"), "{error}");
+        }
+        // This call starts with a linearizable read.
+        let mut cluster = ClusterServiceClient::new(channel(leader));
+        let error = cluster
+            .reset_time(ResetTimeRequest { now: None })
+            .await
+            .unwrap_err();
+        assert!(error.message().contains("disk"), "{error}");
     });
 }
 
