@@ -362,7 +362,9 @@ async fn bring_in_recovers_lone_node_and_keeps_later_opt_ins() {
     spool(&lone.data, &["spooled@example.com".to_owned()], "marketing");
 
     // The count includes neither `revoked` nor `erased`.
-    assert!(bring_in(&node, &lone.data, 0).contains("replayed 7 opt-outs"));
+    let output = bring_in(&node, &lone.data, 0);
+    assert!(output.contains("replayed 7 opt-outs"), "{output}");
+    assert!(output.contains("despite 2 recovered opt-outs"), "{output}");
     let (denied, allowed) = (
         ["plain", "linked", "earlier", "repeated"],
         ["later", "revoked", "partial", "spooled"],
@@ -392,6 +394,28 @@ async fn bring_in_recovers_lone_node_and_keeps_later_opt_ins() {
         output.contains("cannot read") && output.contains("Keep the directory"),
         "{output}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bring_in_overrides_opt_ins_that_slow_node_had_applied() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    let check = |name: &str| format!("check --email {name}@example.com --purpose marketing.email");
+    for name in ["ada", "bo", "cy", "di"] {
+        opt_in(&cluster.nodes[2], name, "marketing");
+    }
+    run(&cluster.nodes[2], &check("di"), 0);
+    cluster.nodes[2].kill();
+    let (node, slow) = (&cluster.nodes[0], &cluster.nodes[2].data);
+    let people = ["ada", "bo", "cy", "di"].map(|name| format!("{name}@example.com"));
+    spool(slow, &people[..3], "marketing");
+    replace(slow, &people[3..], "marketing");
+    opt_in(node, "bo", "analytics");
+    opt_in(node, "cy", "marketing.email");
+    let output = bring_in(node, slow, 0);
+    assert!(output.contains("despite 2 recovered opt-outs"), "{output}");
+    for (name, status) in [("ada", 3), ("bo", 3), ("cy", 0), ("di", 0)] {
+        run(node, &check(name), status);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -107,7 +107,13 @@ pub async fn recover(
     for one in &mut opt_outs {
         rebase(&cluster, parents, &one.record.namespace, &mut one.subject);
     }
-    opt_outs.retain(|one| !one.missing(&cluster).is_empty());
+    opt_outs.retain(|one| {
+        let (own, missing) = (&one.record, one.missing(&cluster));
+        let tokens = std::slice::from_ref(&one.subject);
+        let loses = is_outranked(&cluster, &own.namespace, tokens, &missing, own.stated_at);
+        report.outranked += u64::from(loses);
+        !missing.is_empty()
+    });
     // Inherited opt-outs come second, because the cluster derives them if it has the same links.
     for is_inherited in [false, true] {
         let mut lists = BTreeMap::<_, Vec<_>>::new();
@@ -339,6 +345,25 @@ pub fn rebase(
         Some(((index, _), token)) => subject.clone().with_parent(index, token),
         None => subject.without_parent(),
     };
+}
+
+/// Returns whether an opt-in still allows part of `purposes` after an opt-out that is dated `at`.
+pub fn is_outranked(
+    state: &State,
+    namespace: &Namespace,
+    tokens: &[SubjectToken],
+    purposes: &[PurposeName],
+    at: Millis,
+) -> bool {
+    preferences(state, namespace, tokens).is_some_and(|stored| {
+        stored.records.iter().any(|(_, record)| {
+            record.stated_at > at
+                && purposes.iter().any(|whole| record.purpose.is_within(whole))
+                && stored.decisions.iter().any(|(_, verdict)| {
+                    verdict.decision == Decision::Allow && verdict.event_id == Some(record.event_id)
+                })
+        })
+    })
 }
 
 /// Returns the preferences of stored tokens, or `None` if the namespace does not exist.

@@ -17,7 +17,7 @@ use refrain_consensus::{
     StoppedNode,
     spool::{DAMAGED_FILE, SPOOL_FILE, Spool},
 };
-use refrain_domain::{Namespace, TokenKey};
+use refrain_domain::{Namespace, Revision, TokenKey};
 use refrain_storage::{OpenError, data_dir::DataDir, files::Files, replaced};
 
 use self::{committed::Parents, report::ReplayReport, saved::Cluster};
@@ -45,7 +45,7 @@ impl BringInArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         let (client, mut report) = (&session.client, ReplayReport::default());
         let files = self.open()?;
-        let parents = Box::pin(self.recover_committed(&files, client, &mut report)).await?;
+        let history = Box::pin(self.recover_committed(&files, client, &mut report)).await?;
         let spool =
             Spool::open(Arc::clone(&files)).map_err(|error| Failure::other(error.summary()))?;
         if spool.is_damaged() {
@@ -54,8 +54,8 @@ impl BringInArgs {
         let has_spooled = *spool.count().borrow() > 0;
         if has_spooled || self.folder.join(replaced::REPLACED_DIR).exists() {
             // Saved opt-outs need only the `opt_out` permission.
-            let (state, parents) = match parents {
-                Some(parents) => (target::state(client).await?, parents),
+            let (state, (parents, shared)) = match history {
+                Some(history) => (target::state(client).await?, history),
                 None => Default::default(),
             };
             let cluster = Box::new(Cluster {
@@ -63,7 +63,8 @@ impl BringInArgs {
                 state,
                 parents,
             });
-            self.replay_spool(&spool, &cluster, &mut report).await?;
+            self.replay_spool(&spool, shared, &cluster, &mut report)
+                .await?;
             self.replay_replaced(files, &spool, &cluster, &mut report)
                 .await?;
         }
@@ -92,7 +93,7 @@ impl BringInArgs {
         files: &Arc<dyn Files>,
         client: &Client,
         report: &mut ReplayReport,
-    ) -> Result<Option<Parents>, Failure> {
+    ) -> Result<Option<(Parents, Revision)>, Failure> {
         let Some(head) = target::head(client).await? else {
             if StoppedNode::HISTORY
                 .iter()
@@ -130,7 +131,7 @@ impl BringInArgs {
         // Free the directory's state before the cluster's is downloaded.
         drop(node);
         committed::recover(client, opt_outs, shared, &parents, report).await?;
-        Ok(Some(parents))
+        Ok(Some((parents, shared)))
     }
 
     /// Rejects a directory with another token key. Returns `false` if its key is unknown.

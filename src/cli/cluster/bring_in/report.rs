@@ -14,6 +14,8 @@ pub struct ReplayReport {
     pub replayed: u64,
     /// Number of opt-outs that the cluster rejected for some or all of their purposes.
     pub remaining: u64,
+    /// Number of opt-outs that lose against an opt-in with a later date.
+    pub outranked: u64,
     pub reasons: BTreeSet<String>,
     pub damaged_files: Vec<PathBuf>,
     /// The errors from reading the snapshot, the log and the journal.
@@ -31,7 +33,7 @@ impl ReplayReport {
         !self.is_key_verified && !self.unreadable.is_empty()
     }
 
-    fn warnings(&self) -> impl Iterator<Item = &'static str> {
+    fn warnings(&self) -> impl Iterator<Item = String> {
         let warnings = [
             self.is_replicated.then_some(
                 "the unreadable files could not be compared with the cluster. The node was a \
@@ -52,7 +54,19 @@ impl ReplayReport {
                  the node used the cluster's key",
             ),
         ];
-        warnings.into_iter().flatten()
+        let outranked = (self.outranked > 0).then(|| {
+            format!(
+                "opt-ins with a later date stay in effect despite {}. That is correct if the \
+                 clocks were right. If this node's clock was slow, resend the opt-out requests \
+                 that it received",
+                pluralize(self.outranked, "recovered opt-out")
+            )
+        });
+        warnings
+            .into_iter()
+            .flatten()
+            .map(str::to_owned)
+            .chain(outranked)
     }
 
     pub fn show(&self, directory: &Path, session: &Session) -> CommandResult {
@@ -88,9 +102,10 @@ impl ReplayReport {
             )
         }));
         lines.extend(self.unreadable.iter().cloned());
-        lines.extend(self.warnings().map(str::to_owned));
+        lines.extend(self.warnings());
         let json = json!({
             "brought_in": self.replayed,
+            "outranked": self.outranked,
             "refused": self.reasons,
             "remaining": self.remaining,
             "damaged": damaged,

@@ -7,8 +7,8 @@ use refrain::client::{Client, Error};
 use refrain_base::limits::SPOOL_REPLAY_BATCH_SIZE;
 use refrain_consensus::{StoppedNode, salvage_replaced, spool::Spool};
 use refrain_domain::{
-    AppendRows, Body, Change, Command, EventId, ImportRow, Millis, Namespace, Proposal, Signal,
-    State, SubjectToken, TokenRole,
+    AppendRows, Body, Change, Command, EventId, ImportRow, Millis, Namespace, Principal, Proposal,
+    Revision, Signal, State, SubjectToken, TokenRole,
 };
 use refrain_storage::{files::Files, replaced::ReplacedEntries};
 
@@ -32,10 +32,31 @@ pub struct Cluster<'a> {
     pub parents: Parents,
 }
 
+/// The result of replaying one opt-out.
+#[derive(Default)]
+struct Outcome {
+    /// The error messages for the purposes that the cluster rejected.
+    reasons: Vec<String>,
+    is_outranked: bool,
+}
+
+impl From<Vec<String>> for Outcome {
+    fn from(reasons: Vec<String>) -> Self {
+        Self {
+            reasons,
+            is_outranked: false,
+        }
+    }
+}
+
 impl BringInArgs {
+    /// Replays the spool, whose opt-outs override the opt-ins up to revision `shared` regardless of
+    /// the node's clock. A node replays its spool as soon as it is back in contact, so it received
+    /// those opt-ins first, or would have overridden them itself.
     pub(super) async fn replay_spool(
         &self,
         spool: &Spool,
+        shared: Revision,
         cluster: &Cluster<'_>,
         report: &mut ReplayReport,
     ) -> Result<(), Failure> {
@@ -45,10 +66,13 @@ impl BringInArgs {
         while left > 0 {
             let count = left.min(SPOOL_REPLAY_BATCH_SIZE);
             left -= count;
-            let bodies = spool
-                .next_batch(count)
-                .into_iter()
-                .map(|proposal| proposal.body);
+            let bodies = spool.next_batch(count).into_iter().map(|proposal| {
+                // A record from `replaced/` or a committed duplicate can precede those opt-ins.
+                let is_older = proposal.principal == Principal::cluster()
+                    || matches!(&proposal.body, Body::SetPreference(set)
+                        if cluster.state.has_accepted(set.request_id));
+                (proposal.body, if is_older { 0 } else { shared })
+            });
             let (mut accepted, result) = report.replay_all(cluster, bodies).await;
             if report.keeps_records() {
                 accepted.fill(false);
@@ -71,7 +95,11 @@ impl BringInArgs {
         let mut salvaged = salvage_replaced(&files).map_err(&unreadable)?;
         let commands = StoppedNode::replaced_commands(&files).map_err(unreadable)?;
         let has_imports = report.reject_imports(commands, &mut salvaged.opt_outs);
-        let bodies = salvaged.opt_outs.iter().cloned();
+        let bodies = salvaged
+            .opt_outs
+            .clone()
+            .into_iter()
+            .zip(std::iter::repeat(0));
         let (accepted, result) = report.replay_all(cluster, bodies).await;
         result?;
         if salvaged.damaged_files.is_empty() && report.unreadable.is_empty() && !has_imports {
@@ -133,18 +161,22 @@ impl ReplayReport {
     async fn replay_all(
         &mut self,
         cluster: &Cluster<'_>,
-        bodies: impl IntoIterator<Item = Body>,
+        bodies: impl IntoIterator<Item = (Body, Revision)>,
     ) -> (Vec<bool>, Result<(), Error>) {
-        let replays = stream::iter(bodies).map(|body| cluster.replay(body));
+        let replays = stream::iter(bodies).map(|(body, after)| cluster.replay(body, after));
         let (mut replays, mut accepted) = (replays.buffered(CONCURRENCY), Vec::new());
         while let Some(result) = replays.next().await {
-            let reasons = match result {
-                Ok(reasons) => reasons,
+            let Outcome {
+                reasons,
+                is_outranked,
+            } = match result {
+                Ok(outcome) => outcome,
                 Err(error) => return (accepted, Err(error)),
             };
             accepted.push(reasons.is_empty());
             self.replayed += u64::from(reasons.is_empty());
             self.remaining += u64::from(!reasons.is_empty());
+            self.outranked += u64::from(is_outranked && reasons.is_empty());
             self.reasons.extend(reasons);
         }
         (accepted, Ok(()))
@@ -152,11 +184,10 @@ impl ReplayReport {
 }
 
 impl Cluster<'_> {
-    /// Resends one saved opt-out, unless the person was erased since. If the cluster rejects it for
-    /// any of its purposes, returns the error messages.
+    /// Resends one saved opt-out that follows revision `after`, unless the person was erased since.
     ///
     /// Each identifier is sent separately, because a joint request would restore removed links.
-    async fn replay(&self, body: Body) -> Result<Vec<String>, Error> {
+    async fn replay(&self, body: Body, after: Revision) -> Result<Outcome, Error> {
         let at = match &body {
             Body::SetPreference(set) => set.request_id.timestamp(),
             Body::ReportSignal(report) => report.request_id.timestamp(),
@@ -164,20 +195,24 @@ impl Cluster<'_> {
         };
         let command = Proposal::internal(body).into_command(at, EventId::new(at, [0; 10]));
         let body = match command.body {
-            Body::AppendRows(append) => return self.replay_rows(append).await,
+            Body::AppendRows(append) => return self.replay_rows(append).await.map(Outcome::from),
             _ => command.without_erased(&self.state.erased_subjects()),
         };
         let Some(body) = body.map(|command| command.body) else {
-            return Ok(Vec::new());
+            return Ok(Outcome::default());
         };
         let (namespace, tokens, children) = match &body {
             Body::SetPreference(set) => (&set.namespace, &set.tokens, &set.children),
             Body::ReportSignal(report) => (&report.namespace, &report.tokens, &report.children),
-            _ => return Ok(vec!["the record is not an opt-out".to_owned()]),
+            _ => return Ok(vec!["the record is not an opt-out".to_owned()].into()),
         };
-        let mut reasons = Vec::new();
+        let (mut reasons, mut is_outranked) = (Vec::new(), false);
         for identifier in SubjectToken::identifiers(tokens) {
-            reasons.extend(self.replay_at(at, &body, namespace, identifier).await?);
+            let sent = self
+                .replay_at(at, after, &body, namespace, identifier)
+                .await?;
+            is_outranked |= sent.is_outranked;
+            reasons.extend(sent.reasons);
         }
         // The person may have linked identifiers in child namespaces. An opt-out submitted with
         // subject tokens does not propagate to child namespaces, so replay it in each one.
@@ -186,10 +221,14 @@ impl Cluster<'_> {
         // rejection as a failure would leave the opt-out in the spool.
         for (child, tokens) in children.iter().filter(|_| reasons.is_empty()) {
             for identifier in SubjectToken::identifiers(tokens) {
-                self.replay_at(at, &body, child, identifier).await?;
+                let sent = self.replay_at(at, after, &body, child, identifier).await?;
+                is_outranked |= sent.is_outranked;
             }
         }
-        Ok(reasons)
+        Ok(Outcome {
+            reasons,
+            is_outranked,
+        })
     }
 
     async fn replay_rows(&self, append: AppendRows) -> Result<Vec<String>, Error> {
@@ -222,27 +261,37 @@ impl Cluster<'_> {
         Ok(reasons)
     }
 
-    /// Sends an opt-out as a dated row if a new request could revoke an opt-in given after `at`.
+    /// Sends an opt-out as a dated row if a new request could revoke a later opt-in.
     async fn replay_at(
         &self,
         at: Millis,
+        after: Revision,
         body: &Body,
         namespace: &Namespace,
         tokens: &[SubjectToken],
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Outcome, Error> {
         let tokens = self.rebased(namespace, tokens);
         let linked = self
             .state
             .identifiers(namespace, &tokens)
             .unwrap_or_default();
-        let has_opted_in = linked
+        let (earlier, others): (Vec<_>, Vec<_>) = linked
             .iter()
             .chain([&tokens])
             .filter_map(|tokens| committed::preferences(&self.state, namespace, tokens))
             .flat_map(|stored| stored.records)
-            .any(|(_, record)| record.change == Change::OptIn && record.stated_at > at);
+            .map(|(_, record)| record)
+            .filter(|record| record.change == Change::OptIn)
+            .partition(|record| record.revision <= after);
+        let at = earlier
+            .iter()
+            .fold(at, |at, record| at.max(Millis(record.stated_at.0 + 1)));
+        let has_opted_in = others.iter().any(|record| record.stated_at > at);
         let purposes = match body {
-            _ if !has_opted_in => return replay_in(self.client, body, namespace, &tokens).await,
+            _ if !has_opted_in => {
+                let sent = replay_in(self.client, body, namespace, &tokens);
+                return sent.await.map(Outcome::from);
+            }
             Body::SetPreference(set) => set.denied.clone(),
             _ => self
                 .state
@@ -252,14 +301,19 @@ impl Cluster<'_> {
         let rows = purposes
             .chunks(1)
             .map(|purpose| row(&tokens, purpose, Some(at)));
-        committed::append(
+        let reasons = committed::append(
             self.client,
             namespace,
             RECOVERED_LIST,
             rows.collect(),
             false,
         )
-        .await
+        .await?;
+        let is_outranked = committed::is_outranked(&self.state, namespace, &tokens, &purposes, at);
+        Ok(Outcome {
+            reasons,
+            is_outranked,
+        })
     }
 
     fn rebased(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Vec<SubjectToken> {
