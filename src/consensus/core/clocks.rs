@@ -83,6 +83,22 @@ impl Clocks {
         Some(if now.0 < median { -distance } else { distance })
     }
 
+    /// Returns the lower and the upper median. One wrong clock can neither advance the former nor
+    /// delay the latter.
+    pub fn bounds(&self) -> Option<(Millis, Millis)> {
+        let (median, at) = (self.estimate().median?, Instant::now());
+        Some((median.lower.extrapolate(at), median.upper.extrapolate(at)))
+    }
+
+    /// Returns `own`, or the median if most clocks contradict it.
+    pub fn corrected(&self, own: Millis) -> Millis {
+        match self.bounds() {
+            Some((_, upper)) if too_far_ahead(own, upper) => upper,
+            Some((lower, _)) if too_far_behind(own, lower) => lower,
+            _ => own,
+        }
+    }
+
     fn lower(&self) -> Option<Millis> {
         let median = self.estimate().median;
         median.map(|median| median.lower.extrapolate(Instant::now()))
@@ -253,6 +269,17 @@ mod tests {
         assert_eq!(node.evaluation_time(right), fast);
         node.update(right, vec![right]);
         assert_eq!(node.evaluation_time(right), right);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clock_is_corrected_only_by_majority() {
+        let (node, right) = (Clocks::default(), Millis(500_000));
+        for wrong in [Millis(1), Millis(900_000)] {
+            node.update(wrong, vec![right, right]);
+            assert_eq!(node.corrected(wrong), right);
+            node.update(right, vec![wrong]);
+            assert_eq!(node.corrected(right), right);
+        }
     }
 
     #[tokio::test(start_paused = true)]

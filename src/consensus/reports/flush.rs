@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use refrain_base::off_thread;
-use refrain_domain::{Body, Feature, ServiceName, State, Violations};
+use refrain_domain::{Body, Feature, Millis, ServiceName, State, Violations};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
-    core::Core,
+    core::{Core, clocks::add_elapsed},
     errors::Unavailable,
     limits::{REPORT_FLUSH_INTERVAL, USAGE_REPORT_TIMEOUT, VIOLATION_FLUSH_INTERVAL},
     tasks::timer::ticks,
@@ -48,13 +48,23 @@ impl Core {
 
     /// Writes the queued processing reports to disk.
     pub(crate) async fn write_reports(&self) -> io::Result<()> {
-        self.report_store
-            .observe_members(self.member_ids(), self.now());
-        let (store, clock) = (
-            Arc::clone(&self.report_store),
-            Arc::clone(&self.parts.clock),
-        );
-        off_thread(move || store.flush(|| clock.now())).await?
+        let (store, members) = (Arc::clone(&self.report_store), self.member_ids());
+        let (now, read_at) = (self.report_time(), Instant::now());
+        let confirmed = match self.clocks.bounds() {
+            Some((lower, upper)) => {
+                store.correct_since(upper);
+                lower
+            }
+            None if members == [self.node_id()] => now,
+            None => Millis(0),
+        };
+        store.observe_members(members, now);
+        off_thread(move || store.flush(|| add_elapsed(now, read_at.elapsed()), confirmed)).await?
+    }
+
+    /// Returns the time for storing and looking up processing reports.
+    pub(super) fn report_time(&self) -> Millis {
+        self.clocks.corrected(self.now())
     }
 
     /// Commits the pending usage reports. Reports that fail are retried on the next call.
@@ -152,8 +162,11 @@ pub async fn store_reports(core: Arc<Core>) {
         }
         // After a restart, every segment needs a filter. Use at most a tenth of one CPU.
         while started_at.elapsed() < REPORT_FLUSH_INTERVAL {
-            let (store, now, read_at) =
-                (Arc::clone(&core.report_store), core.now(), Instant::now());
+            let (store, now, read_at) = (
+                Arc::clone(&core.report_store),
+                core.report_time(),
+                Instant::now(),
+            );
             if !matches!(off_thread(move || store.index_segment(now)).await, Ok(true)) {
                 break;
             }

@@ -20,7 +20,8 @@ impl Core {
         principal: &Principal,
         evaluated: impl Iterator<Item = (&'a ProcessingReport, ReportVerdict)>,
     ) {
-        self.report_store.insert(principal, evaluated, self.now());
+        self.report_store
+            .insert(principal, evaluated, self.report_time());
     }
 
     /// Returns the merged reports from all members, and the number of members that did not respond.
@@ -97,7 +98,7 @@ impl Core {
             .acquire_owned()
             .await
             .ok()?;
-        let (store, now) = (Arc::clone(&self.report_store), self.now());
+        let (store, now) = (Arc::clone(&self.report_store), self.report_time());
         store.observe_members(self.member_ids(), now);
         let erased = self.with_state(State::erased_subjects);
         let found = off_thread(move || {

@@ -27,7 +27,7 @@ use refrain_proto::peer::{Report, ReportedReply};
 use refrain_proto::persisted::{ReportBatch, StoredReport};
 use refrain_storage::{envelope::Envelope, files::Files};
 
-use crate::limits;
+use crate::{core::clocks::too_far_ahead, limits};
 
 /// The file that stores `Inner::since`.
 const SINCE_FILE: &str = "reports/since";
@@ -198,6 +198,14 @@ impl ReportStore {
         inner.members = members;
     }
 
+    /// Moves a gap that a fast clock dated in the future back to `latest`.
+    pub fn correct_since(&self, latest: Millis) {
+        let mut inner = lock(&self.inner);
+        if too_far_ahead(Millis(inner.since), latest) {
+            inner.since = latest.0;
+        }
+    }
+
     /// Records a clean shutdown, provided that everything has been flushed.
     pub fn close(&self) -> io::Result<()> {
         let stored_since = lock(&self.writing);
@@ -213,13 +221,13 @@ impl ReportStore {
     }
 
     /// Writes the queued reports and enforces the retention limits. If the write fails, the queued
-    /// reports are dropped.
-    pub fn flush(&self, now: impl Fn() -> Millis) -> io::Result<()> {
+    /// reports are dropped. Segments expire by `confirmed`, a time that the cluster has reached.
+    pub fn flush(&self, now: impl Fn() -> Millis, confirmed: Millis) -> io::Result<()> {
         let mut stored_since = lock(&self.writing);
         // The frames stay queued until they are written, so that lookups still find them.
         let queued = lock(&self.inner).queue.clone();
         let Millis(now) = now();
-        let mut written = self.make_room(queued.len() as u64, now, &mut stored_since);
+        let mut written = self.make_room(queued.len() as u64, now, confirmed.0, &mut stored_since);
         let mut segment = None;
         if written.is_ok() && !queued.is_empty() {
             written = self.append(&queued, now).map(|id| segment = Some(id));
@@ -246,7 +254,14 @@ impl ReportStore {
 
     /// Deletes expired segments, and then the oldest ones until `bytes` more bytes fit. Reports
     /// yield to the Raft log when the disk is nearly full.
-    fn make_room(&self, bytes: u64, now: u64, stored_since: &mut Option<u64>) -> io::Result<()> {
+    fn make_room(
+        &self,
+        bytes: u64,
+        now: u64,
+        confirmed: u64,
+        stored_since: &mut Option<u64>,
+    ) -> io::Result<()> {
+        let has_expired = |end: u64| confirmed.saturating_sub(end) >= self.retention.max_age_ms;
         loop {
             let (oldest, used) = {
                 let inner = lock(&self.inner);
@@ -260,7 +275,7 @@ impl ReportStore {
             let fits = used + bytes <= self.retention.max_bytes
                 && self.files.free_bytes()? >= limits::REPORT_DISK_RESERVE + bytes;
             match oldest {
-                Some((id, end)) if !fits || end + self.retention.max_age_ms <= now => {
+                Some((id, end)) if !fits || has_expired(end) => {
                     lock(&self.inner).note_loss(end);
                     // Delete the segment even if a full disk prevents the loss from being saved.
                     let saved = self.save_since(stored_since);

@@ -35,7 +35,7 @@ fn insert(store: &ReportStore, people: &[u8], at: u64) {
 
 fn write(store: &ReportStore, at: u64) -> io::Result<()> {
     insert(store, &[1], at);
-    store.flush(|| Millis(at))
+    store.flush(|| Millis(at), Millis(at))
 }
 
 fn token(person: u8) -> [u8; 16] {
@@ -80,7 +80,7 @@ fn lookup_matches_any_identifier_once_in_queue_file_and_filter() {
     insert(&store, &[1, 2], 5);
     assert_found(&store);
     assert!(files.paths().is_empty(), "`insert` must not do I/O");
-    store.flush(|| Millis(6)).unwrap();
+    store.flush(|| Millis(6), Millis(6)).unwrap();
     assert_found(&store);
     let store = open(&files, RETENTION, 7);
     assert!(store.index_segment(Millis(8)) && !store.index_segment(Millis(8)));
@@ -110,7 +110,7 @@ fn crash_is_a_gap_but_a_clean_shutdown_is_not() {
     files.crash();
     let store = open(&files, RETENTION, 40);
     assert_eq!(found(&store, 45), (vec![10], 40));
-    store.flush(|| Millis(46)).unwrap();
+    store.flush(|| Millis(46), Millis(46)).unwrap();
     assert_eq!(found(&restart(&store, &files, 50), 55), (vec![10], 40));
 }
 
@@ -154,6 +154,18 @@ fn removed_member_is_a_gap_but_an_added_one_is_not() {
 }
 
 #[test]
+fn unconfirmed_fast_clock_deletes_nothing() {
+    let files = MemoryFiles::new();
+    write(&open(&files, RETENTION, 0), 10).unwrap();
+    let store = open(&files, RETENTION, 400 * DAY_MS);
+    for confirmed in [Millis(0), Millis(20)] {
+        store.flush(|| Millis(400 * DAY_MS), confirmed).unwrap();
+    }
+    store.correct_since(Millis(20));
+    assert_eq!(found(&store, 30), (vec![10], 20));
+}
+
+#[test]
 fn expired_reports_are_hidden_and_then_deleted() {
     let files = MemoryFiles::new();
     let store = open(&files, RETENTION, 0);
@@ -163,7 +175,9 @@ fn expired_reports_are_hidden_and_then_deleted() {
     let expected = (21..=30).rev().map(|day| day * DAY_MS).collect();
     assert_eq!(found(&store, 30 * DAY_MS), (expected, 20 * DAY_MS));
     assert!(files.paths().len() <= 12, "{:?}", files.paths());
-    store.flush(|| Millis(41 * DAY_MS)).unwrap();
+    store
+        .flush(|| Millis(41 * DAY_MS), Millis(41 * DAY_MS))
+        .unwrap();
     assert_eq!(files.paths(), [Path::new(SINCE_FILE)]);
 }
 
@@ -258,7 +272,7 @@ fn erasure_hides_and_then_deletes_earlier_reports() {
     insert(&store, &[1], at - 1);
     insert(&store, &[1, 2], at - 1);
     insert(&store, &[1], at + DAY_MS / 2);
-    store.flush(|| Millis(at)).unwrap();
+    store.flush(|| Millis(at), Millis(at)).unwrap();
     let mut driven = fixtures::StateHarness::new();
     driven.erase(&[1]).unwrap();
     let (erased, none) = (driven.state.erased_subjects(), ErasedSubjects::default());
