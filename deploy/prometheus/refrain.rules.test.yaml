@@ -392,3 +392,18 @@ tests:
               summary: mailer uses the unexpected identifier type emial
               description: Checks may fail or miss opt-outs. Run `refrain doctor` for the fix.
       - {eval_time: 65m, alertname: RefrainIdentifierTypeMistake, exp_alerts: []}
+
+  - name: missing link keys and issuer keys alert, but a few invalid links do not
+    interval: 1m
+    input_series:
+      - {series: 'refrain_ready{job="refrain",instance="a"}', values: '1x60'}
+      - {series: 'refrain_link_key_uses_total{job="refrain",instance="a",kind="link"}', values: '0+20x30 600x29'}
+      - {series: 'refrain_links_rejected_total{job="refrain",instance="a",kind="link"}', values: '0+1x30 50+20x29'}
+      - {series: 'refrain_issuers_unavailable{job="refrain",instance="a"}', values: '0x30 1x29'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 30m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="RefrainLinksRejected"}', value: 1}
+          - {labels: '{alertname="RefrainIssuerUnavailable"}', value: 1}

@@ -186,6 +186,27 @@ groups:
             The node rejected its new configuration and may fail to restart, or it serves a form
             with an unknown name. See `refrain cluster status` or the node's log for the error.
 
+      - alert: RefrainLinksRejected
+        # Anyone can send invalid links, so a few of them do not raise the alert.
+        expr: >-
+          sum by (job) (increase(refrain_links_rejected_total{job="refrain"}[6h])) > 5
+          + sum by (job) (increase(refrain_link_key_uses_total{job="refrain",kind="link"}[6h])) / 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Many unsubscribe links are being rejected
+          description: >-
+            Unless the links are forged, opt-outs are being lost. Check that `link_key_file` lists
+            the keys of all sent links, including the token key for links that predate the file.
+
+      - alert: RefrainIssuerUnavailable
+        expr: refrain_issuers_unavailable{job="refrain"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot fetch the signing keys of an OIDC issuer'
+          description: The node rejects the issuer's tokens. Its log names the issuer and the cause.
+
       - alert: RefrainCertificateExpires
         expr: refrain_certificate_expiry_timestamp_seconds{job="refrain"} - time() < 14 * 86400
         labels: {severity: warning}

@@ -46,6 +46,16 @@ pub struct PrincipalStore {
 )]
 pub struct NoPrincipalsLeft;
 
+fn warn_about_scopes(principals: &Principals) {
+    for principal in principals.with_several_scopes() {
+        tracing::warn!(
+            principal,
+            "a rule with several scopes matches only tokens with exactly those scopes, in that \
+             order: name a single scope to accept tokens that also have others"
+        );
+    }
+}
+
 impl Default for PrincipalStore {
     fn default() -> Self {
         Self::new(Principals::default(), Arc::new(SystemClock))
@@ -54,6 +64,7 @@ impl Default for PrincipalStore {
 
 impl PrincipalStore {
     pub fn new(principals: Principals, clock: Arc<dyn Clock>) -> Self {
+        warn_about_scopes(&principals);
         Self {
             principals: watch::Sender::new(Arc::new(principals)),
             key_cache: IssuerKeyCache::default(),
@@ -191,6 +202,7 @@ impl PrincipalStore {
         // Keep the rate limiter state of the principals that still exist, so that a reload does not
         // reset their limits.
         self.usage().retain(|name, _| principals.contains(name));
+        warn_about_scopes(&principals);
         self.principals.send_replace(Arc::new(principals));
         Ok(())
     }

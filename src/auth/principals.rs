@@ -3,9 +3,10 @@
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, Mutex},
 };
 
+use refrain_base::ignore_poison;
 use refrain_domain::{Credential, Millis, Principal, Rejection};
 use sha2::{Digest as _, Sha256};
 
@@ -13,7 +14,7 @@ use super::{
     bearer::Bearer,
     caller::{AuthLevel, Caller},
     entry::{PrincipalEntry, PrincipalEntryError, TokenHash, certificate_credential},
-    oidc::{Issuer, JwtError, VerifiedJwt, has_claims},
+    oidc::{Claim, Issuer, JwtError, VerifiedJwt, has_claims},
     permission::{Permission, Permissions},
     requirement::Grant,
 };
@@ -214,6 +215,18 @@ impl Principals {
             .collect()
     }
 
+    /// Returns the names of the principals with a rule on `scope` or `scp` that contains a space.
+    pub(super) fn with_several_scopes(&self) -> Vec<&str> {
+        let entries = self.oidc_entries.iter().filter(|entry| {
+            let mut claims = entry.oidc.iter().flat_map(|oidc| &oidc.claims);
+            claims.any(|(name, claim)| {
+                matches!(name.as_str(), "scope" | "scp")
+                    && matches!(claim, Claim::Text(text) if text.contains(' '))
+            })
+        });
+        entries.map(|entry| entry.name.as_str()).collect()
+    }
+
     /// Returns `true` if at least two principals have the `override` permission. An override needs
     /// one principal to propose it and another to approve it.
     pub fn overrides_enabled(&self) -> bool {
@@ -261,8 +274,8 @@ impl Principals {
         let entry = found
             .next()
             .ok_or(AuthenticationError::CertificateUnknown)?;
-        if found.any(|other| other.name != entry.name) {
-            return Err(AuthenticationError::Ambiguous);
+        if let Some(other) = found.find(|other| other.name != entry.name) {
+            return Err(ambiguous(entry, other));
         }
         let caller = self.authenticated_caller(entry, certificate_credential(names));
         Ok(caller.with_expiry(expires))
@@ -291,7 +304,7 @@ impl Principals {
             Some((entry, None)) => Ok(self
                 .authenticated_caller(entry, jwt.credential)
                 .with_expiry(jwt.expires)),
-            Some(_) => Err(AuthenticationError::Ambiguous),
+            Some((entry, Some(other))) => Err(ambiguous(entry, other)),
             None => Err(AuthenticationError::ClaimsUnknown),
         }
     }
@@ -315,6 +328,19 @@ impl Principals {
             }
         }
     }
+}
+
+/// Logs each pair of overlapping principals once. The caller does not learn their names.
+fn ambiguous(first: &PrincipalEntry, second: &PrincipalEntry) -> AuthenticationError {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let names = format!("`{}` and `{}`", first.name, second.name);
+    if ignore_poison(LOGGED.lock()).insert(names.clone()) {
+        tracing::warn!(
+            "rejected credentials that match the principals {names}: fix their overlapping \
+             `certificate` or `claims` settings"
+        );
+    }
+    AuthenticationError::Ambiguous
 }
 
 /// Returns `true` if `given` has no duplicates and none of its items is a key in `known`.

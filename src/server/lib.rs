@@ -149,7 +149,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         sealing_key: keys.sealing,
         timing: timing(&config),
         meters: meters.clone(),
-        settings: active_config.settings(&link_keys),
+        settings: active_config.settings(&link_keys, &peer_keys),
         accept_loss: config.accept_loss,
         report_retention: report_retention(&config),
     })

@@ -94,15 +94,18 @@ impl ActiveConfig {
     }
 
     /// Returns a callback that produces the settings reported to other nodes.
-    pub(super) fn settings(&self, link_keys: &[[u8; 32]]) -> SettingsFn {
-        // A node that lacks a key rejects other nodes' links. The order of the keys may differ.
-        let mut fingerprints: Vec<_> = link_keys.iter().map(LinkKey::fingerprint).collect();
-        fingerprints.sort();
-        let link_keys = Setting {
-            name: "set of link keys".to_owned(),
-            value: fingerprints.join(", "),
-            own: false,
-        };
+    pub(super) fn settings(&self, link_keys: &[[u8; 32]], peer_keys: &[[u8; 32]]) -> SettingsFn {
+        // A node that lacks a key rejects other nodes' links, and one with an extra key accepts a
+        // retired secret. The order of the keys may differ.
+        let key_sets = [("link", link_keys), ("peer", peer_keys)].map(|(kind, keys)| {
+            let mut fingerprints: Vec<_> = keys.iter().map(LinkKey::fingerprint).collect();
+            fingerprints.sort();
+            Setting {
+                name: format!("set of {kind} keys"),
+                value: fingerprints.join(", "),
+                own: false,
+            }
+        });
         let this = self.clone();
         Arc::new(move || {
             let state = this.state();
@@ -119,7 +122,7 @@ impl ActiveConfig {
                     own: true,
                 })
             });
-            let settings = state.settings.iter().chain([&link_keys]);
+            let settings = state.settings.iter().chain(&key_sets);
             settings.cloned().chain(problems).collect()
         })
     }
@@ -354,7 +357,7 @@ mod tests {
 
     /// Returns the value of a setting as reported to other nodes.
     fn reported(active_config: &ActiveConfig, name: &str) -> Option<String> {
-        let settings = active_config.settings(&[])();
+        let settings = active_config.settings(&[], &[])();
         let found = settings.into_iter().find(|setting| setting.name == name);
         found.map(|setting| setting.value)
     }

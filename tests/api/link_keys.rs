@@ -68,6 +68,12 @@ async fn unsubscribe_link_works_until_its_key_is_retired() {
         .assert_status(200);
     assert_eq!(uses(&retired, "link").await, [1]);
     assert_eq!(uses(&retired, "peer").await, [0]);
+    // A truncated link does not indicate a missing key.
+    get(&retired, &sent[..sent.len() - 8])
+        .await
+        .assert_status(404);
+    let metrics = get(&retired, "/metrics").await;
+    metrics.assert_contains("refrain_links_rejected_total{kind=\"link\"} 1\n");
 }
 
 #[tokio::test]
@@ -113,15 +119,16 @@ async fn rejected_link_leads_to_the_forms() {
 }
 
 #[tokio::test]
-async fn nodes_compare_link_keys_in_any_order() {
-    let shared_settings = async |keys: &[[u8; 32]]| {
-        let node = start(keys, &[OLD]).await;
+async fn nodes_compare_link_and_peer_keys_in_any_order() {
+    let shared_settings = async |link_keys: &[[u8; 32]], peer_keys: &[[u8; 32]]| {
+        let node = start(link_keys, peer_keys).await;
         let status = node.cluster().status(StatusRequest {}).await.unwrap();
         let mut settings = status.into_inner().members.remove(0).settings;
         settings.retain(|setting| !setting.own);
         settings
     };
-    let both = shared_settings(&[OLD, NEW]).await;
-    assert_eq!(both, shared_settings(&[NEW, OLD]).await);
-    assert_ne!(both, shared_settings(&[OLD]).await);
+    let both = shared_settings(&[OLD, NEW], &[OLD, NEW]).await;
+    assert_eq!(both, shared_settings(&[NEW, OLD], &[NEW, OLD]).await);
+    assert_ne!(both, shared_settings(&[OLD], &[OLD, NEW]).await);
+    assert_ne!(both, shared_settings(&[OLD, NEW], &[NEW]).await);
 }

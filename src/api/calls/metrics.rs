@@ -13,6 +13,17 @@ impl Api {
     pub fn metrics(&self, call: &Call) -> Result<String, Failure> {
         let readings = self.authority().readings(&call.caller)?;
         let mut page = MetricsPage::with_meters(&self.parts().meters);
+        page.counters(
+            "links_rejected",
+            "Number of well-formed unsubscribe links that no link key verified",
+            "kind",
+            &[("link", self.parts().link_key.rejected.get())],
+        );
+        page.gauge(
+            "issuers_unavailable",
+            "Number of OIDC issuers whose tokens the node rejects because it lacks their keys",
+            count(self.parts().principals.keys().unavailable_issuers()),
+        );
         add_gauges(&mut page, &readings);
         add_labeled(&mut page, &readings);
         add_backups(&mut page, &readings.backups);

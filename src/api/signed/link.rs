@@ -1,8 +1,11 @@
 //! Link payloads and their signed encoding, which is compact enough for an email header.
 
+use std::{sync::Mutex, time::Duration};
+
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use prost::Message as _;
+use refrain_base::ignore_poison;
 use refrain_domain::{
     DerivedKey, IdentifierType, MAC_BYTES, Millis, Namespace, Proposal, PurposeName, SubjectToken,
     Suffix, Token,
@@ -10,6 +13,7 @@ use refrain_domain::{
 use refrain_proto::v1::GetTokensRequest;
 use refrain_telemetry::metrics::{Counter, Meters};
 use sha2::Sha256;
+use tokio::time::Instant;
 
 use crate::limits;
 
@@ -29,6 +33,8 @@ const FORMAT_SITE: u8 = 4;
 /// Like `FORMAT_UNSUBSCRIBE`, but each token is followed by the same identifier's token in the
 /// parent namespace (18 bytes).
 const FORMAT_WITH_PARENT: u8 = 5;
+
+const REJECTION_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 const KEY_CONTEXT: &[u8] = b"refrain link 1";
 
@@ -55,11 +61,24 @@ pub struct PageLink {
 
 /// A rotatable HMAC key: one or more keys, each with the number of links that it has verified. The
 /// first key signs, and all keys verify.
-pub struct LinkKey(Vec<(DerivedKey, Counter)>);
+pub struct LinkKey {
+    keys: Vec<(DerivedKey, Counter)>,
+    /// The number of well-formed unsubscribe links that no key verified.
+    pub(crate) rejected: Counter,
+    warned_at: Mutex<Option<Instant>>,
+}
 
 impl LinkKey {
+    fn new(keys: Vec<(DerivedKey, Counter)>) -> Self {
+        Self {
+            keys,
+            rejected: Counter::default(),
+            warned_at: Mutex::default(),
+        }
+    }
+
     pub fn derive(secret: &[u8; 32]) -> Self {
-        Self(vec![(
+        Self::new(vec![(
             DerivedKey::new(secret, KEY_CONTEXT),
             Counter::default(),
         )])
@@ -72,7 +91,7 @@ impl LinkKey {
             let uses = meters.link_key_uses(kind, position, Self::fingerprint(secret));
             (DerivedKey::new(secret, KEY_CONTEXT), uses)
         });
-        (!secrets.is_empty()).then(|| Self(keys.collect()))
+        (!secrets.is_empty()).then(|| Self::new(keys.collect()))
     }
 
     /// Returns a public name for a secret.
@@ -81,7 +100,7 @@ impl LinkKey {
     }
 
     pub fn mac(&self) -> Hmac<Sha256> {
-        self.0[0].0.mac()
+        self.keys[0].0.mac()
     }
 
     /// Returns a keyed hash of an evidence digest. The input is prefixed with a zero byte for
@@ -159,12 +178,30 @@ impl LinkKey {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (payload, mac) = bytes.split_last_chunk::<MAC_BYTES>()?;
         payload.first().filter(|tag| formats.contains(tag))?;
-        let (_, uses) = self.0.iter().find(|(key, _)| {
+        let found = self.keys.iter().find(|(key, _)| {
             let expected = key.mac().chain_update(payload);
             expected.verify_truncated_left(mac).is_ok()
-        })?;
+        });
+        if found.is_none() && decode(payload).is_some() {
+            self.record_rejection();
+        }
+        let (_, uses) = found?;
         uses.inc();
         Some(payload.to_vec())
+    }
+
+    fn record_rejection(&self) {
+        self.rejected.inc();
+        let mut warned_at = ignore_poison(self.warned_at.lock());
+        if warned_at.is_none_or(|at| at.elapsed() >= REJECTION_WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(
+                total = self.rejected.get(),
+                "rejected an unsubscribe link that is forged or signed with an unlisted key: check \
+                 that `link_key_file` lists the keys of all sent links, including the token key \
+                 for links that predate the file"
+            );
+        }
     }
 }
 

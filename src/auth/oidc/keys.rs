@@ -204,6 +204,17 @@ impl IssuerKeyCache {
         });
     }
 
+    /// Returns the number of issuers whose keys are missing or too old to use.
+    pub fn unavailable_issuers(&self) -> usize {
+        let entries = self.0.borrow();
+        entries
+            .values()
+            .filter(|entry| {
+                entry.keys.is_none() || entry.fetched_at.elapsed() > ISSUER_KEYS_MAX_AGE
+            })
+            .count()
+    }
+
     /// Evicts all issuers that are not in `issuers`.
     pub fn retain(&self, issuers: &BTreeSet<Arc<Issuer>>) {
         self.0

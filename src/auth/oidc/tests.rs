@@ -328,7 +328,9 @@ async fn key_fetches_are_throttled_and_cached_keys_expire() {
     store.keys().record_fetch(&issuer, None);
     store.keys().wait_for_fetch(URL).await;
     authenticate(&store, &good).unwrap();
+    assert_eq!(store.keys().unavailable_issuers(), 0);
     advance(crate::limits::ISSUER_KEYS_MAX_AGE).await;
+    assert_eq!(store.keys().unavailable_issuers(), 1);
     assert_eq!(authenticate(&store, &good).unwrap_err(), unavailable);
 }
 
@@ -401,6 +403,7 @@ async fn nested_claims_and_single_scopes_match() {
         ("writer", &[("scope", text("read write"))]),
         ("entra", &[("scp", text("read"))]),
     ]);
+    assert_eq!(store.current().with_several_scopes(), ["writer"]);
     for (name, value, expected) in [
         ("realm", json!({ "roles": ["a", "mailer"] }), Some("nested")),
         ("realm", json!({ "roles": ["a"] }), None),
@@ -411,6 +414,7 @@ async fn nested_claims_and_single_scopes_match() {
         ("scope", json!("email read.all"), None),
         ("scope", json!("read write"), Some("writer")),
         ("scope", json!("read audit"), None),
+        ("scope", json!("openid write read"), Some("reader")),
         ("scp", json!("email read"), Some("entra")),
     ] {
         let claims = with(claims("ada"), name, value);

@@ -10,7 +10,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow};
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, join3},
+};
 use refrain_net::tls::Trust;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
@@ -18,10 +21,11 @@ use tokio::{
     time::timeout,
 };
 use tokio_postgres::{
-    Client, Config, Error, NoTls, Socket,
+    Client, Config, Error, NoTls, Row, Socket, Statement,
     config::{Host, SslMode},
     error::SqlState,
     tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream},
+    types::ToSql,
 };
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
@@ -30,6 +34,9 @@ use crate::limits;
 
 /// The SQLSTATE classes whose messages describe the server or the session instead of a value.
 const SAFE_ERROR_CLASSES: [&str; 7] = ["08", "25", "28", "3D", "53", "55", "57"];
+
+/// The SQLSTATEs of a duplicate or missing prepared statement or cursor.
+const POOLER_ERRORS: [&str; 4] = ["42P05", "26000", "42P03", "34000"];
 
 pub struct Database {
     pub url: String,
@@ -44,15 +51,31 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Replaces the defaults of the role and the database with those for a read-only session.
+    /// Runs a statement in a read-only transaction. A read-only session could outlive the connector
+    /// behind a pooler. The requests are pipelined, so that no lock waits for the connector.
+    pub async fn query_read_only(
+        &self,
+        statement: &Statement,
+        parameters: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Error> {
+        let (begun, rows, committed) = join3(
+            self.client.batch_execute("BEGIN READ ONLY"),
+            self.client.query(statement, parameters),
+            self.client.batch_execute("COMMIT"),
+        )
+        .await;
+        let rows = begun.and(rows)?;
+        committed.map(|()| rows)
+    }
+
+    /// Replaces the defaults of the role and the database with those for long reads.
     async fn override_defaults(&self) -> Result<(), Error> {
         // Older versions lack some of these settings.
         let settings = format!(
             "SET statement_timeout = {}; SELECT set_config(name, value, false) FROM (VALUES \
              ('lock_timeout', '0'), ('idle_session_timeout', '0'), ('transaction_timeout', '0'), \
              ('idle_in_transaction_session_timeout', '0'), ('row_security', 'on'), ('jit', 'off'), \
-             ('default_transaction_isolation', 'read committed'), ('DateStyle', 'ISO'), \
-             ('default_transaction_read_only', 'on') \
+             ('default_transaction_isolation', 'read committed'), ('DateStyle', 'ISO') \
              ) AS settings (name, value) WHERE current_setting(name, true) IS NOT NULL",
             limits::READ_TIMEOUT.as_millis()
         );
@@ -143,15 +166,28 @@ pub async fn bounded<T>(operation: impl Future<Output = Result<T>>) -> Result<T>
 /// Converts the error of an operation that involves no row data.
 pub fn describe(error: Error) -> anyhow::Error {
     match error.as_db_error() {
+        Some(error) if POOLER_ERRORS.contains(&error.code().code()) => anyhow!(
+            "the database session changed unexpectedly (SQLSTATE {}), probably because of a pooler \
+             in transaction mode; use a direct connection or session pooling",
+            error.code().code()
+        ),
         Some(error) => anyhow!("{} (SQLSTATE {})", error.message(), error.code().code()),
         None => error.into(),
     }
+}
+
+/// Returns whether an error indicates a pooler in transaction mode.
+pub fn is_pooler_error(error: &Error) -> bool {
+    error
+        .code()
+        .is_some_and(|state| POOLER_ERRORS.contains(&state.code()))
 }
 
 /// Converts an error whose message could quote an identifier.
 pub fn redact(error: Error) -> anyhow::Error {
     let is_safe = |state: &SqlState| {
         *state == SqlState::INSUFFICIENT_PRIVILEGE
+            || POOLER_ERRORS.contains(&state.code())
             || SAFE_ERROR_CLASSES
                 .iter()
                 .any(|class| state.code().starts_with(class))

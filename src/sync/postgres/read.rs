@@ -66,7 +66,8 @@ impl Connection {
                 let query = if after.is_empty() { &first } else { &next };
                 let query = connection.client.prepare(query).await.map_err(describe)?;
                 let parameters: Vec<&(dyn ToSql + Sync)> = after.iter().map(|text| text as _).collect();
-                let rows = connection.client.query(&query, &parameters).await.map_err(unreadable)?;
+                let rows = connection.query_read_only(&query, &parameters).await;
+                let rows = rows.map_err(unreadable)?;
                 let Some(row) = rows.last() else { break };
                 after = (row.len() - key_length..row.len()).map(|at| row.get(at)).collect();
                 yield rows;
@@ -81,7 +82,7 @@ impl Connection {
             let connection = self;
             let declare = format!("DECLARE audience NO SCROLL CURSOR WITH HOLD FOR {query}");
             let declare = connection.client.prepare(&declare).await.map_err(describe)?;
-            connection.client.execute(&declare, &[]).await.map_err(unreadable)?;
+            connection.query_read_only(&declare, &[]).await.map_err(unreadable)?;
             let fetch = format!("FETCH {STEP_IDENTIFIERS} FROM audience");
             loop {
                 let rows = connection.client.query(&fetch, &[]).await.map_err(redact)?;

@@ -15,7 +15,7 @@ use tokio_postgres::{Error, Transaction, binary_copy::BinaryCopyInWriter, types:
 use super::{
     PostgresConfig, Source,
     bitmap::{Bitmap, Header},
-    connect::{Connection, bounded, describe, redact},
+    connect::{Connection, bounded, describe, is_pooler_error, redact},
     link::Linker,
     sql::relation,
 };
@@ -69,8 +69,11 @@ impl<'a> Table<'a> {
             );
             client.batch_execute(&settings).await.map_err(describe)?;
             let query = format!("SELECT scope FROM {}", table.status);
-            let row = client.query_one(&query, &[]).await.map_err(describe);
-            Ok(row.context(SETUP_HINT)?.try_get::<_, String>(0)?)
+            let row = match client.query_one(&query, &[]).await {
+                Err(error) if is_pooler_error(&error) => Err(describe(error)),
+                row => row.map_err(describe).context(SETUP_HINT),
+            };
+            Ok(row?.try_get::<_, String>(0)?)
         });
         let (scope, expected) = (scope.await?, config.scope());
         ensure!(

@@ -287,3 +287,20 @@ async fn stranded_lock_is_reported_with_its_holder() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn query_is_read_only_without_a_read_only_session() {
+    let Some(database) = Database::start() else {
+        return;
+    };
+    let cluster = Cluster::start(1, &[]).await;
+    let query = "query = \"SELECT id, email FROM customers \
+                 WHERE current_setting('transaction_read_only')::bool \
+                 AND NOT current_setting('default_transaction_read_only')::bool\"";
+    let connector = set_up(&database, &cluster.nodes, query);
+    let output = expect(&connector.run(&["--once"]), 0);
+    assert!(
+        output.contains("wrote ") && !output.contains("wrote 0 allowed"),
+        "{output}"
+    );
+}
