@@ -396,6 +396,7 @@ tests:
   - name: missing link keys and issuer keys alert, but a few invalid links do not
     interval: 1m
     input_series:
+      - {series: 'up{job="refrain",instance="a"}', values: '1x60'}
       - {series: 'refrain_ready{job="refrain",instance="a"}', values: '1x60'}
       - {series: 'refrain_link_key_uses_total{job="refrain",instance="a",kind="link"}', values: '0+20x30 600x29'}
       - {series: 'refrain_links_rejected_total{job="refrain",instance="a",kind="link"}', values: '0+1x30 50+20x29'}
