@@ -111,3 +111,6 @@ pub const CHECKS_PER_LOCK: usize = 128;
 pub const IDENTIFIERS_PER_GROUP: usize = 128;
 /// Maximum size of a check that waits in a stream, in bytes. Every valid check is smaller.
 pub const MAX_QUEUED_CHECK_BYTES: usize = 16 << 10;
+
+/// Maximum age of the opt-ins that a reset of log time redates.
+pub const MAX_REDATED_AGE_MS: u64 = 8 * 24 * 3_600_000;

@@ -3,6 +3,7 @@
 use std::{os::unix::fs::PermissionsExt as _, sync::atomic::Ordering::Relaxed};
 
 use refrain::clock::{Clock as _, DAY_MS, Millis};
+use refrain::proto::v1::{ResetTimeRequest, cluster_service_client::ClusterServiceClient};
 use test_support::{expect, refrain};
 
 use super::{principals::ADA, support::TOKEN_KEY, violated_requests::Shop};
@@ -42,4 +43,31 @@ async fn export_and_restore_include_events_from_a_fast_clock() {
         serde_json::from_str(&run(&[restore, keys].concat())).unwrap();
     let until = restored["until_revision"].as_u64().unwrap();
     assert_eq!(restored["revision"], until + 1, "no event was replayed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reset_after_a_slow_clock_spares_old_events() {
+    let shop = Shop::start().await;
+    let until = Millis(shop.clock.now().0 + 10 * DAY_MS).timestamp();
+    for (number, day) in [20, 40, 1, 41].into_iter().enumerate() {
+        shop.clock.0.store(day * DAY_MS, Relaxed);
+        shop.set("default", &format!("p{number}@example.com"), "sale", "out")
+            .await;
+    }
+    shop.clock.0.store(40 * DAY_MS, Relaxed);
+    let address = shop.node.running.client_address.to_string();
+    let mut cluster = ClusterServiceClient::connect(format!("http://{address}"))
+        .await
+        .unwrap();
+    let now = Some(shop.clock.now().timestamp());
+    assert!(
+        cluster
+            .reset_time(ResetTimeRequest { now })
+            .await
+            .unwrap()
+            .get_ref()
+            .changed
+    );
+    let early = refrain(&address, &["audit", "export", &format!("--until={until}")]);
+    assert!(!expect(&early, 0).contains("OPT_OUT"));
 }

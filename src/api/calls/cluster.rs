@@ -10,7 +10,7 @@ use refrain_proto::v1::{
     TransferLeaderResponse, UpgradeRequest, UpgradeResponse,
 };
 
-use crate::{Api, Call, convert::responses, status::Failure};
+use crate::{Api, Call, convert::responses, limits, status::Failure};
 
 /// Maximum number of overwritten opt-outs that one `replaced` response lists.
 const MAX_REPLACED_LISTED: usize = 1_000;
@@ -145,11 +145,13 @@ impl Api {
             .as_ref()
             .and_then(Millis::from_timestamp)
             .ok_or(Rejection::ClocksDiffer)?;
-        let now = caller_time.min(authority.time_for_ids()).min(skewed_since);
+        let now = caller_time.min(authority.time_for_ids());
+        // A slow clock also puts dates in doubt, and must not get years of consents redated.
+        let earliest = Millis(now.0.saturating_sub(limits::MAX_REDATED_AGE_MS));
         let last_correct = self
             .parts()
             .feed
-            .last_time_before(from, to, now)
+            .last_time_before(from, to, skewed_since.clamp(earliest, now))
             .await?
             .unwrap_or_default();
         let body = Body::ResetTime(ResetTime {
