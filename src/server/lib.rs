@@ -215,6 +215,25 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     })
 }
 
+/// Forms a single-node cluster after `delay`, unless the node has joined a cluster by then.
+async fn bootstrap(consensus: &Consensus, delay: Duration) -> anyhow::Result<()> {
+    tokio::time::sleep(delay).await;
+    if consensus.cluster_id().is_some() {
+        return Ok(());
+    }
+    let (cluster_id, _) = consensus
+        .init(Instant::now() + limits::BOOTSTRAP_TIMEOUT)
+        .await?;
+    tracing::info!(
+        cluster_id = hex::encode(cluster_id),
+        "formed a new single-node cluster with no opt-outs. To join an existing cluster \
+         instead, first stop this node. If the node has accepted any opt-outs, copy them \
+         to the existing cluster with `refrain cluster bring-in`. Keep this data \
+         directory, and restart the node with --join and a new data directory"
+    );
+    Ok(())
+}
+
 fn bootstrap_delay(peer: SocketAddr) -> Duration {
     if peer.ip().is_loopback() {
         Duration::ZERO
@@ -319,7 +338,6 @@ struct Node {
     public: Option<Incoming>,
     peers: Incoming,
     certificate: Option<Certificate>,
-    /// Whether to form a single-node cluster if the node is not a member of any cluster.
     /// The time after which a node without data forms a cluster, unless it is to join one.
     bootstrap: Option<Duration>,
     drain: CancellationToken,
@@ -360,24 +378,11 @@ impl Node {
         if let Some(delay) = self.bootstrap
             && self.consensus.cluster_id().is_none()
         {
-            let init = async {
-                tokio::time::sleep(delay).await;
-                self.consensus
-                    .init(Instant::now() + limits::BOOTSTRAP_TIMEOUT)
-                    .await
-            };
-            let (cluster_id, _) = tokio::select! {
-                formed = init => formed?,
+            tokio::select! {
+                formed = bootstrap(&self.consensus, delay) => formed?,
                 () = &mut serve => return Err(listener_closed()),
                 () = self.drain.cancelled() => return Ok(()),
-            };
-            tracing::info!(
-                cluster_id = hex::encode(cluster_id),
-                "formed a new single-node cluster with no opt-outs. To join an existing cluster \
-                 instead, first stop this node. If the node has accepted any opt-outs, copy them \
-                 to the existing cluster with `refrain cluster bring-in`. Keep this data \
-                 directory, and restart the node with --join and a new data directory"
-            );
+            }
         }
         let fatal = self.consensus.failed();
         tokio::pin!(fatal);
