@@ -6,7 +6,7 @@
 #       --from-literal=REFRAIN_PEER_KEY_FILE=/secrets/peer.key \
 #       --from-literal=REFRAIN_LINK_KEY_FILE=/secrets/link.key
 #
-# Back up both outside the cluster. Stored preferences and sent unsubscribe links depend on them.
+# Back up the Secret and the ConfigMap elsewhere. Stored preferences and sent links depend on them.
 apiVersion: v1
 kind: Secret
 metadata:

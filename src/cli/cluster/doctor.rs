@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use refrain::clock::{Clock as _, SystemClock};
+use refrain::clock::{Clock as _, Millis, SystemClock};
 use refrain::proto::v1::{Connector, StatusResponse};
 use refrain_base::SITE_AUDIT_KIND;
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
@@ -90,12 +90,18 @@ fn connector_finding(connector: &Connector) -> Option<Finding> {
         return None;
     }
     let name = &status.name;
+    let reported_at = connector
+        .reported_at
+        .as_ref()
+        .and_then(Millis::from_timestamp);
+    let is_silent =
+        reported_at.is_some_and(|at| SystemClock.now().0.saturating_sub(at.0) > status.max_lag_ms);
     Some(match (status.error.as_str(), status.lag_ms) {
-        ("", None) => (
+        ("", None) if !is_silent => (
             Severity::Note,
             format!("connector `{name}` has not finished its first run"),
         ),
-        ("", Some(_)) => (
+        ("", _) => (
             Severity::Fix,
             format!(
                 "connector `{name}` is stale: check that it is running, or run `refrain sync \
@@ -162,6 +168,16 @@ mod tests {
     use refrain::proto::v1::ConnectorStatus;
 
     use super::*;
+
+    #[test]
+    fn connector_that_died_during_its_first_run_is_stale() {
+        let finding = connector_finding(&Connector {
+            status: Some(ConnectorStatus::default()),
+            reported_at: Some(Millis(1).timestamp()),
+            ..Connector::default()
+        });
+        assert_eq!(finding.unwrap().0, Severity::Fix);
+    }
 
     #[test]
     fn only_failing_and_stale_connectors_need_a_fix() {
