@@ -36,6 +36,18 @@ impl Index {
         let bytes = location.get(INDEX).await?.unwrap_or_default();
         Ok(serde_json::from_slice(&bytes).unwrap_or_default())
     }
+
+    /// Returns an empty index for a first backup, unless it would overwrite an unrelated file.
+    pub async fn create(location: &BackupLocation) -> Result<Self, Failure> {
+        let bytes = location.get(INDEX).await?;
+        if bytes.is_some_and(|bytes| serde_json::from_slice::<Self>(&bytes).is_err()) {
+            return Err(Failure::usage(format!(
+                "{INDEX} at the destination is not part of a backup; move it, or choose a new \
+                 destination"
+            )));
+        }
+        Ok(Self::default())
+    }
 }
 
 pub struct Archive {

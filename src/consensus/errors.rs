@@ -29,6 +29,15 @@ macro_rules! unavailable {
             pub fn from_reason(reason: &str) -> Option<Self> {
                 Self::ALL.into_iter().find(|one| one.reason() == reason)
             }
+
+            /// Parses the reason with which the presumed leader rejected a request. If that node
+            /// has lost its data, this node is still a member, but has no leader.
+            pub(crate) fn from_leader(reason: &str) -> Option<Self> {
+                match Self::from_reason(reason)? {
+                    Self::WaitingForCluster => Some(Self::NoQuorum),
+                    cause => Some(cause),
+                }
+            }
         }
     };
 }
@@ -181,7 +190,8 @@ pub enum AdminError {
     #[error("there is no other voter to transfer leadership to")]
     NoOtherVoter,
     #[error(
-        "leadership was not transferred to `{id}`: check that the node is running and has caught up"
+        "leadership was not transferred to `{id}`: check that the node is running and has caught \
+         up, and that its disk is not stalled"
     )]
     TransferFailed { id: String },
     #[error("the cluster already has the maximum of 256 members: remove one first")]

@@ -310,7 +310,7 @@ async fn round(
         }),
         failed => {
             traces::fail(&span);
-            let error = failed.and_then(|result| Unavailable::from_reason(result.err()?.message()));
+            let error = failed.and_then(|result| Unavailable::from_leader(result.err()?.message()));
             Err(error.unwrap_or(Unavailable::NoQuorum))
         }
     }

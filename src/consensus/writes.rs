@@ -276,7 +276,7 @@ impl Core {
                 // command is proposed, so the write had no effect. Any other status could come from
                 // a broken connection, which leaves the outcome unknown.
                 Err(status) if status.code() == Code::FailedPrecondition => {
-                    let cause = Unavailable::from_reason(status.message()).unwrap_or_else(|| {
+                    let cause = Unavailable::from_leader(status.message()).unwrap_or_else(|| {
                         tracing::warn!(
                             why = status.message(),
                             "the leader rejected a forwarded write"

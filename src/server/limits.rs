@@ -28,6 +28,11 @@ pub const BOOTSTRAP_DELAY: Duration = Duration::from_secs(4);
 /// Timeout for forming a single-node cluster on first start.
 pub const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(60);
 
+// Shutdown
+
+/// Time for closing the storage after the drain, after which the process exits with a failure.
+pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
 // Runtime stalls
 
 /// Interval of the timer that detects stalls. A stall is underestimated by up to this much.

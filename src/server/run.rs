@@ -5,6 +5,7 @@ use std::{
     net::SocketAddr,
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
 use anyhow::Context as _;
@@ -28,7 +29,7 @@ use crate::limits;
 const OPEN_FILES: u64 = 2 * limits::MAX_CLIENT_CONNECTIONS as u64 + 1_024;
 
 /// Runs a node until SIGTERM or SIGINT, then shuts it down gracefully. A second signal stops the
-/// node immediately.
+/// node immediately. If the process outlives the shutdown timeout, it exits with status 1.
 ///
 /// `config` must have been loaded from `args`. The configuration is reloaded on SIGHUP and whenever
 /// its file changes. The exception is a process started from a terminal: there, SIGHUP means that
@@ -61,6 +62,7 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
     let disk = Disk::open(&config.data, config.join, &SystemEntropy)?;
     let traces = Traces::start(&config.traces, disk.identity.node_id)?;
     let ready_file = config.ready_file.clone();
+    let stop_timeout = config.drain_delay + config.drain_timeout + limits::CLOSE_TIMEOUT;
     let scheme = if config.tls_cert.is_some() {
         "https"
     } else {
@@ -115,10 +117,20 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
         result = &mut end => return result,
         () = stop.recv() => drain.cancel(),
     }
+    std::thread::spawn(move || exit_after(stop_timeout));
     tokio::select! {
         result = end => result,
         () = stop.recv() => anyhow::bail!("received a second shutdown signal; exiting immediately"),
     }
+}
+
+/// Ends a shutdown that hangs, which is as safe as a crash. Needs its own thread, because closing
+/// the storage can block the runtime.
+fn exit_after(timeout: Duration) {
+    std::thread::sleep(timeout);
+    tracing::error!("the shutdown timed out; exiting. Check this node's disk");
+    std::thread::sleep(limits::LOG_FLUSH_TIMEOUT);
+    std::process::exit(1);
 }
 
 /// Atomically writes the ready file. The file contains the node's addresses, and its presence

@@ -416,6 +416,13 @@ async fn bring_in_overrides_opt_ins_that_slow_node_had_applied() {
     for (name, status) in [("ada", 3), ("bo", 3), ("cy", 0), ("di", 0)] {
         run(node, &check(name), status);
     }
+    for line in output.lines().filter(|line| line.contains("--token")) {
+        let flags = line.trim().replace('\'', "");
+        run(node, &format!("opt-out {flags}"), 0);
+    }
+    for name in ["cy", "di"] {
+        run(node, &check(name), 3);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

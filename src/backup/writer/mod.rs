@@ -152,7 +152,7 @@ impl<'a> BackupWriter<'a> {
                 }
                 (JournalWriter::after(journal.full, journal.tree()?), index)
             }
-            None => Default::default(),
+            None => (JournalWriter::default(), Index::create(&location).await?),
         };
         Ok(Self {
             client,

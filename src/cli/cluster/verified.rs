@@ -74,6 +74,20 @@ pub async fn status(session: &Session) -> Result<(StatusResponse, TrialCheck), F
         status = member.clone();
         status.alarms.push(alarm);
     }
+    for (_, other) in &members {
+        // A stalled or isolated node may not know the leader that the others have elected.
+        let has_leader = other.members.iter().any(|member| {
+            member.node_id == other.leader_id
+                && member.health.as_ref().is_some_and(|health| health.ready)
+        });
+        if status.leader_id.is_empty()
+            && has_leader
+            && other.cluster_id == status.cluster_id
+            && other.term >= status.term
+        {
+            status.clone_from(other);
+        }
+    }
     for (endpoint, other) in &members {
         if other.cluster_id != status.cluster_id {
             let evidence = format!("{endpoint} belongs to cluster {}", other.cluster_id);

@@ -65,7 +65,7 @@ impl Core {
                         .await;
                     match response.ok_or(Unavailable::NoQuorum)? {
                         Ok(response) => Ok(response.into_inner()),
-                        Err(status) => Err(Unavailable::from_reason(status.message())
+                        Err(status) => Err(Unavailable::from_leader(status.message())
                             .unwrap_or(Unavailable::NoQuorum)),
                     }
                 };

@@ -289,7 +289,7 @@ pub async fn choose_successor(
         probes.push(async move {
             let status = match core.describe_member(*id, peer).await {
                 Ok(node) if node.health == "disk_stalled" => {
-                    Status::unavailable("its disk is stalled")
+                    return Err(AdminError::TransferFailed { id: format_id(*id) });
                 }
                 Ok(node) if core.is_from(*id, &node) => return Ok(*id),
                 Ok(_) => Status::not_found("another node uses this address"),

@@ -198,7 +198,7 @@ async fn forward(
         Ok(reply) => from_wire(reply.into_inner().outcome),
         // The peer service rejected the request before executing it.
         Err(status) if status.code() == Code::FailedPrecondition => {
-            match Unavailable::from_reason(status.message()) {
+            match Unavailable::from_leader(status.message()) {
                 Some(cause) => Err(cause.into()),
                 None => Err(not_leader()),
             }
@@ -246,6 +246,15 @@ fn from_wire(outcome: Option<Outcome>) -> Result<u64, AdminError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rejection_by_wiped_leader_means_no_quorum() {
+        let causes = ["WAITING_FOR_CLUSTER", "REMOVED"].map(Unavailable::from_leader);
+        assert_eq!(
+            causes,
+            [Unavailable::NoQuorum, Unavailable::Removed].map(Some)
+        );
+    }
 
     #[test]
     fn admin_result_round_trips_through_wire_format() {

@@ -19,8 +19,8 @@ async fn age(node: &Node) -> Option<f64> {
 async fn only_successful_backup_reaches_every_node_and_survives_restart() {
     let mut drill = Drill::start().await;
     let broken = drill.path("broken");
-    // A directory in place of the index makes the backup fail after it has copied the data.
-    fs::create_dir_all(broken.join("index.json")).unwrap();
+    // A directory in place of a segment makes the backup fail after it has fetched the data.
+    fs::create_dir_all(broken.join("journal/00000000000000000001.age")).unwrap();
     let first = &drill.cluster.nodes[0];
     let args = ["backup", text(&broken), "--recipient", &drill.recipient];
     assert!(!first.run(&args).status.success());

@@ -108,10 +108,16 @@ async fn backup_keeps_and_ignores_unrelated_files() {
         fs::create_dir_all(to.join(name).parent().unwrap()).unwrap();
         fs::write(to.join(name), name).unwrap();
     }
+    let args = ["backup", text(&to), "--recipient", &drill.recipient];
+    let index = to.join("index.json");
+    fs::write(&index, "{}").unwrap();
+    expect(&drill.cluster.nodes[0].run(&args), 64);
+    assert_eq!(fs::read_to_string(&index).unwrap(), "{}");
+    // An interrupted first run can leave an index without a manifest.
+    fs::write(&index, r#"{"revision":1,"objects":{}}"#).unwrap();
     drill.back_up(0, "backup");
     drill.verify("backup", &[], 0);
     fs::write(to.join("aside/notes"), "aside/notes").unwrap();
-    let args = ["backup", text(&to), "--recipient", &drill.recipient];
     expect(&drill.cluster.nodes[0].run(&args), 64);
     for name in names.into_iter().chain(["aside/notes"]) {
         assert_eq!(fs::read_to_string(to.join(name)).unwrap(), name);

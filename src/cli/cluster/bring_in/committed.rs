@@ -20,7 +20,7 @@ use refrain_domain::{
 use refrain_storage::OpenError;
 
 use super::{
-    report::ReplayReport,
+    report::{Outranked, ReplayReport},
     requests::{identifiers, rejection},
     target,
 };
@@ -110,8 +110,9 @@ pub async fn recover(
     opt_outs.retain(|one| {
         let (own, missing) = (&one.record, one.missing(&cluster));
         let tokens = std::slice::from_ref(&one.subject);
-        let loses = is_outranked(&cluster, &own.namespace, tokens, &missing, own.stated_at);
-        report.outranked += u64::from(loses);
+        let loses = outranked(&cluster, &own.namespace, tokens, &missing, own.stated_at);
+        report.outranked += u64::from(loses.is_some());
+        report.outranked_opt_outs.extend(loses);
         !missing.is_empty()
     });
     // Inherited opt-outs come second, because the cluster derives them if it has the same links.
@@ -347,22 +348,27 @@ pub fn rebase(
     };
 }
 
-/// Returns whether an opt-in still allows part of `purposes` after an opt-out that is dated `at`.
-pub fn is_outranked(
+/// Returns the opt-out that is dated `at` if a later opt-in still allows part of `purposes`.
+pub fn outranked(
     state: &State,
     namespace: &Namespace,
     tokens: &[SubjectToken],
     purposes: &[PurposeName],
     at: Millis,
-) -> bool {
-    preferences(state, namespace, tokens).is_some_and(|stored| {
-        stored.records.iter().any(|(_, record)| {
-            record.stated_at > at
-                && purposes.iter().any(|whole| record.purpose.is_within(whole))
-                && stored.decisions.iter().any(|(_, verdict)| {
-                    verdict.decision == Decision::Allow && verdict.event_id == Some(record.event_id)
-                })
-        })
+) -> Option<Outranked> {
+    let stored = preferences(state, namespace, tokens)?;
+    let kind = tokens.first()?.identifier_type.as_str();
+    let loses = stored.records.iter().any(|(_, record)| {
+        record.stated_at > at
+            && purposes.iter().any(|whole| record.purpose.is_within(whole))
+            && stored.decisions.iter().any(|(_, verdict)| {
+                verdict.decision == Decision::Allow && verdict.event_id == Some(record.event_id)
+            })
+    });
+    loses.then(|| Outranked {
+        namespace: namespace.to_string(),
+        token: format!("{kind}:{}", SubjectToken::format_group(tokens)),
+        purposes: purposes.iter().map(ToString::to_string).collect(),
     })
 }
 

@@ -5,9 +5,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::shared::{CommandResult, Session, exit, pluralize};
+
+/// One identifier's opt-out that loses against an opt-in with a later date.
+#[derive(Serialize)]
+pub struct Outranked {
+    pub namespace: String,
+    /// The value for `--token`.
+    pub token: String,
+    pub purposes: Vec<String>,
+}
 
 #[derive(Default)]
 pub struct ReplayReport {
@@ -16,6 +26,7 @@ pub struct ReplayReport {
     pub remaining: u64,
     /// Number of opt-outs that lose against an opt-in with a later date.
     pub outranked: u64,
+    pub outranked_opt_outs: Vec<Outranked>,
     pub reasons: BTreeSet<String>,
     pub damaged_files: Vec<PathBuf>,
     /// The errors from reading the snapshot, the log and the journal.
@@ -57,8 +68,9 @@ impl ReplayReport {
         let outranked = (self.outranked > 0).then(|| {
             format!(
                 "opt-ins with a later date stay in effect despite {}. That is correct if the \
-                 clocks were right. If this node's clock was slow, resend the opt-out requests \
-                 that it received",
+                 clocks were right. If this node's clock was slow, review each person with \
+                 `refrain history` (omit --purpose), and run `refrain opt-out` if the opt-out \
+                 came last. Save this output, because another run may not list them again",
                 pluralize(self.outranked, "recovered opt-out")
             )
         });
@@ -103,9 +115,18 @@ impl ReplayReport {
         }));
         lines.extend(self.unreadable.iter().cloned());
         lines.extend(self.warnings());
+        // Never truncate this list: the spool no longer has these records.
+        lines.extend(self.outranked_opt_outs.iter().map(|one| {
+            let purposes = one.purposes.join("' --purpose '");
+            format!(
+                "  --namespace {} --token {} --purpose '{purposes}'",
+                one.namespace, one.token
+            )
+        }));
         let json = json!({
             "brought_in": self.replayed,
             "outranked": self.outranked,
+            "outranked_opt_outs": self.outranked_opt_outs,
             "refused": self.reasons,
             "remaining": self.remaining,
             "damaged": damaged,

@@ -15,7 +15,7 @@ use refrain_storage::{files::Files, replaced::ReplacedEntries};
 use super::{
     BringInArgs,
     committed::{self, Parents, RECOVERED_LIST},
-    report::ReplayReport,
+    report::{Outranked, ReplayReport},
     requests::{replay_in, row},
 };
 use crate::cli::shared::Failure;
@@ -37,14 +37,14 @@ pub struct Cluster<'a> {
 struct Outcome {
     /// The error messages for the purposes that the cluster rejected.
     reasons: Vec<String>,
-    is_outranked: bool,
+    outranked: Vec<Outranked>,
 }
 
 impl From<Vec<String>> for Outcome {
     fn from(reasons: Vec<String>) -> Self {
         Self {
             reasons,
-            is_outranked: false,
+            outranked: Vec::new(),
         }
     }
 }
@@ -166,17 +166,17 @@ impl ReplayReport {
         let replays = stream::iter(bodies).map(|(body, after)| cluster.replay(body, after));
         let (mut replays, mut accepted) = (replays.buffered(CONCURRENCY), Vec::new());
         while let Some(result) = replays.next().await {
-            let Outcome {
-                reasons,
-                is_outranked,
-            } = match result {
+            let Outcome { reasons, outranked } = match result {
                 Ok(outcome) => outcome,
                 Err(error) => return (accepted, Err(error)),
             };
             accepted.push(reasons.is_empty());
             self.replayed += u64::from(reasons.is_empty());
             self.remaining += u64::from(!reasons.is_empty());
-            self.outranked += u64::from(is_outranked && reasons.is_empty());
+            if reasons.is_empty() {
+                self.outranked += u64::from(!outranked.is_empty());
+                self.outranked_opt_outs.extend(outranked);
+            }
             self.reasons.extend(reasons);
         }
         (accepted, Ok(()))
@@ -206,12 +206,12 @@ impl Cluster<'_> {
             Body::ReportSignal(report) => (&report.namespace, &report.tokens, &report.children),
             _ => return Ok(vec!["the record is not an opt-out".to_owned()].into()),
         };
-        let (mut reasons, mut is_outranked) = (Vec::new(), false);
+        let (mut reasons, mut outranked) = (Vec::new(), Vec::new());
         for identifier in SubjectToken::identifiers(tokens) {
             let sent = self
                 .replay_at(at, after, &body, namespace, identifier)
                 .await?;
-            is_outranked |= sent.is_outranked;
+            outranked.extend(sent.outranked);
             reasons.extend(sent.reasons);
         }
         // The person may have linked identifiers in child namespaces. An opt-out submitted with
@@ -222,13 +222,10 @@ impl Cluster<'_> {
         for (child, tokens) in children.iter().filter(|_| reasons.is_empty()) {
             for identifier in SubjectToken::identifiers(tokens) {
                 let sent = self.replay_at(at, after, &body, child, identifier).await?;
-                is_outranked |= sent.is_outranked;
+                outranked.extend(sent.outranked);
             }
         }
-        Ok(Outcome {
-            reasons,
-            is_outranked,
-        })
+        Ok(Outcome { reasons, outranked })
     }
 
     async fn replay_rows(&self, append: AppendRows) -> Result<Vec<String>, Error> {
@@ -309,10 +306,10 @@ impl Cluster<'_> {
             false,
         )
         .await?;
-        let is_outranked = committed::is_outranked(&self.state, namespace, &tokens, &purposes, at);
+        let outranked = committed::outranked(&self.state, namespace, &tokens, &purposes, at);
         Ok(Outcome {
             reasons,
-            is_outranked,
+            outranked: outranked.into_iter().collect(),
         })
     }
 
