@@ -137,10 +137,18 @@ async fn slow_leader_clock_does_not_block_correct_clients() {
     };
     let accepted = tokio::time::timeout(Duration::from_secs(60), accepted).await;
     accepted.expect("writes from a caller with a correct clock are still rejected");
-    assert_ne!(
-        current_leader(&nodes).consensus.node_id(),
-        behind.consensus.node_id()
-    );
+    // The slow leader uses the median, so it can accept the write before it steps down.
+    let mut metrics = good.consensus.core.raft.metrics();
+    let replaced = async {
+        while good
+            .consensus
+            .leader()
+            .is_none_or(|(id, _)| id == behind.consensus.node_id())
+        {
+            metrics.changed().await.unwrap();
+        }
+    };
+    tokio::time::timeout(minute, replaced).await.unwrap();
     // When the node with the slow clock generates IDs, it corrects their timestamps to match the
     // other nodes' clocks.
     let near = behind.consensus.time_for_ids();
