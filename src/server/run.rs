@@ -4,7 +4,7 @@ use std::{
     io::{self, IsTerminal as _},
     net::SocketAddr,
     path::Path,
-    sync::Arc,
+    sync::{Arc, mpsc},
     time::Duration,
 };
 
@@ -29,7 +29,7 @@ use crate::limits;
 const OPEN_FILES: u64 = 2 * limits::MAX_CLIENT_CONNECTIONS as u64 + 1_024;
 
 /// Runs a node until SIGTERM or SIGINT, then shuts it down gracefully. A second signal stops the
-/// node immediately. If the process outlives the shutdown timeout, it exits with status 1.
+/// node immediately. If the shutdown times out, the process exits with status 1.
 ///
 /// `config` must have been loaded from `args`. The configuration is reloaded on SIGHUP and whenever
 /// its file changes. The exception is a process started from a terminal: there, SIGHUP means that
@@ -117,7 +117,8 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
         result = &mut end => return result,
         () = stop.recv() => drain.cancel(),
     }
-    std::thread::spawn(move || exit_after(stop_timeout));
+    let (_stopping, stopped) = mpsc::channel();
+    std::thread::spawn(move || exit_unless(&stopped, stop_timeout));
     tokio::select! {
         result = end => result,
         () = stop.recv() => anyhow::bail!("received a second shutdown signal; exiting immediately"),
@@ -126,8 +127,10 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
 
 /// Ends a shutdown that hangs, which is as safe as a crash. Needs its own thread, because closing
 /// the storage can block the runtime.
-fn exit_after(timeout: Duration) {
-    std::thread::sleep(timeout);
+fn exit_unless(stopped: &mpsc::Receiver<()>, timeout: Duration) {
+    if stopped.recv_timeout(timeout) != Err(mpsc::RecvTimeoutError::Timeout) {
+        return;
+    }
     tracing::error!("the shutdown timed out; exiting. Check this node's disk");
     std::thread::sleep(limits::LOG_FLUSH_TIMEOUT);
     std::process::exit(1);
