@@ -260,7 +260,7 @@ async fn stranded_lock_is_reported_with_its_holder() {
     let cluster = Cluster::start(1, &[]).await;
     let mut connector = set_up(&database, &cluster.nodes, "");
     let mut holder = database.session("postgres");
-    let table = "'refrain.people_decisions'::regclass::oid::int";
+    let table = "'refrain_internal.people_decisions'::regclass::oid::int";
     holder.run(&format!(
         "SELECT pg_advisory_lock(x'72656672'::int, {table})"
     ));
