@@ -62,7 +62,10 @@ impl Span {
         let (mut gaps, mut reads) = (Vec::new(), 0);
         while let Some(revision) = pending.pop_last().filter(|last| *last >= within.start) {
             reads += 1;
-            let found = event(journal, revision)?;
+            let found = match journal.seek(revision).map(|leaf| Event::decode(&leaf)) {
+                Some(Ok(event)) => Some(event),
+                _ => event(journal, revision)?,
+            };
             // A device's chain breaks at an event that was removed with an erased person.
             let Some(event) = found.filter(|_| reads <= limits::MAX_EXPORT_CHAIN_EVENTS) else {
                 gaps.push(within.start..revision + 1);

@@ -1,7 +1,10 @@
 //! Reading events from the journal.
 
+use std::io::{BufReader, Read as _};
+
 use bytes::Bytes;
 use refrain_base::Revision;
+use refrain_proof::tiles;
 
 use super::{
     Journal, JournalError, bundle, checksums, path,
@@ -44,6 +47,31 @@ impl Journal {
             }
         }
         Ok(events)
+    }
+
+    /// Reads a stored bundle only as far as one event, and verifies that event against its hash.
+    /// Returns `None` if that fails or the event was removed. Use [`Self::read`] then, which also
+    /// reports damage.
+    pub fn seek(&self, revision: Revision) -> Option<Bytes> {
+        let position = revision.checked_sub(1)?;
+        let (number, index) = (position / WIDTH, as_index(position % WIDTH));
+        let expected = {
+            let view = self.view();
+            if view.recent.get(number).is_some() || view.removals.mask(number).contains(index) {
+                return None;
+            }
+            view.on_disk(number).ok()??
+        };
+        let hashes = expected.read_hashes(&*self.files, number).ok()?;
+        let mut file = BufReader::new(self.files.open(&path::entries(number)).ok()??);
+        let (mut length, mut leaf) = ([0; 2], Vec::new());
+        for _ in 0..=index {
+            file.read_exact(&mut length).ok()?;
+            leaf.resize(usize::from(u16::from_be_bytes(length)), 0);
+            file.read_exact(&mut leaf).ok()?;
+        }
+        (!tiles::is_marker(&leaf) && tiles::entry_hash(&leaf) == *hashes.get(index)?)
+            .then(|| leaf.into())
     }
 
     /// Returns whether a bundle may pass `test`, which receives its encoded entries. This is much

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{leaf, new_journal, open};
+use crate::files::Files as _;
 use crate::journal::{Journal, JournalError, MAX_LEAF, tree::WIDTH};
 
 fn revisions(journal: &Journal, from: u64, to: u64, max_bytes: usize) -> Vec<u64> {
@@ -134,4 +135,20 @@ fn damaged_frontier_is_rejected() {
     let mut long = contents.to_vec();
     long.push(0);
     assert!(super::JournalFrontier::decode(&envelope.wrap(&long)).is_err());
+}
+
+#[test]
+fn seek_verifies_one_event_and_reads_no_further() {
+    let (disk, journal) = new_journal(600);
+    let journal = open(&disk, &journal.sync().unwrap()).unwrap();
+    let path = crate::journal::path::entries(0);
+    assert_eq!(journal.seek(256).unwrap(), leaf(256));
+    let mut bytes = disk.read(&path).unwrap().unwrap();
+    bytes[2] ^= 1;
+    disk.write(&path, &bytes[..1_000]).unwrap();
+    journal.authorize_removal(&[3]);
+    assert_eq!(journal.seek(2).unwrap(), leaf(2));
+    for revision in [0, 1, 3, 256, 600, 900] {
+        assert_eq!(journal.seek(revision), None, "{revision}");
+    }
 }
