@@ -117,7 +117,7 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
         result = &mut end => return result,
         () = stop.recv() => drain.cancel(),
     }
-    let (_stopping, stopped) = mpsc::channel();
+    let (_stopping, stopped) = mpsc::sync_channel(0);
     std::thread::spawn(move || exit_unless(&stopped, stop_timeout));
     tokio::select! {
         result = end => result,
