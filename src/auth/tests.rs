@@ -459,25 +459,14 @@ fn mixed_write_requires_opt_in_and_opt_out_permissions() {
             names.iter().map(parse).collect()
         };
         Body::SetPreference(SetPreference {
-            request_id: RequestId(uuid::Uuid::now_v7()),
-            namespace: Namespace::default_namespace(),
-            tokens: Vec::new(),
-            denied: names(opt_out),
             opt_in: names(opt_in),
-            signal: Signal::User,
-            schema_version: 0,
-            service: ServiceName::none(),
-            min_revision: 0,
-            if_last_revision: None,
-            expressed_at: None,
-            evidence: None,
-            region: None,
-            valid_for_days: 0,
-            consent_text: String::new(),
-            children: Vec::new(),
-            list: None,
-            opaque_key: None,
-            channel: None,
+            ..SetPreference::new_opt_out(
+                RequestId(uuid::Uuid::now_v7()),
+                Namespace::default_namespace(),
+                Vec::new(),
+                names(opt_out),
+                Signal::User,
+            )
         })
     };
     for (opt_out, opt_in, allowed) in [

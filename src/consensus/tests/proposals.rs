@@ -2,8 +2,8 @@
 
 use refrain_base::clock::{Clock as _, Entropy as _, SystemClock, SystemEntropy};
 use refrain_domain::{
-    Body, IdentifierType, Namespace, Principal, Proposal, PurposeName, RequestId, ServiceName,
-    SetPreference, SubjectToken, Token,
+    Body, IdentifierType, Namespace, Principal, Proposal, PurposeName, RequestId, SetPreference,
+    SubjectToken, Token,
 };
 
 pub fn token(subject: u8) -> SubjectToken {
@@ -30,25 +30,11 @@ pub fn proposal(body: Body) -> Proposal {
 }
 
 pub fn opt_out(subject: u8) -> Proposal {
-    proposal(Body::SetPreference(SetPreference {
-        request_id: request_id(),
-        namespace: Namespace::default_namespace(),
-        tokens: vec![token(subject)],
-        denied: vec![PurposeName::parse("analytics").unwrap()],
-        opt_in: Vec::new(),
-        signal: refrain_domain::Signal::User,
-        schema_version: 0,
-        service: ServiceName::none(),
-        min_revision: 0,
-        if_last_revision: None,
-        expressed_at: None,
-        evidence: None,
-        region: None,
-        valid_for_days: 0,
-        consent_text: String::new(),
-        children: Vec::new(),
-        list: None,
-        opaque_key: None,
-        channel: None,
-    }))
+    proposal(Body::SetPreference(SetPreference::new_opt_out(
+        request_id(),
+        Namespace::default_namespace(),
+        vec![token(subject)],
+        vec![PurposeName::parse("analytics").unwrap()],
+        refrain_domain::Signal::User,
+    )))
 }

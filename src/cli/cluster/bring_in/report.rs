@@ -115,7 +115,7 @@ impl ReplayReport {
         }));
         lines.extend(self.unreadable.iter().cloned());
         lines.extend(self.warnings());
-        // Never truncate this list: the spool no longer has these records.
+        // Never truncate this list: a second run cannot print the spooled records.
         lines.extend(self.outranked_opt_outs.iter().map(|one| {
             let purposes = one.purposes.join("' --purpose '");
             format!(
