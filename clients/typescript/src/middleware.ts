@@ -1,3 +1,5 @@
+import { ServerResponse } from "node:http";
+import { Duplex } from "node:stream";
 import type { Client } from "./client.js";
 import { cookieDenies, splitHeader } from "./cookie.js";
 import { DeniedError, invalidAnswer, RefrainError } from "./errors.js";
@@ -21,6 +23,11 @@ export interface GuardResponse {
   end(body: string): unknown;
 }
 
+/** The socket of an `upgrade` event. */
+interface GuardSocket {
+  allowHalfOpen: boolean;
+}
+
 export interface GuardOptions<Req, Res> {
   /** Records a `Sec-GPC: 1` header before the check. Requires the `opt_out` permission. */
   forwardGpc?: boolean;
@@ -35,7 +42,10 @@ export interface GuardOptions<Req, Res> {
  * Unless the purpose is essential, an opt-out in the browser script's cookie turns an ALLOW into a
  * `DeniedError` with the reason `BROWSER_OPT_OUT`.
  */
-export function guard<Req extends GuardRequest, Res extends GuardResponse>(
+export function guard<
+  Req extends GuardRequest,
+  Res extends GuardResponse | GuardSocket = GuardResponse,
+>(
   client: Checker,
   purpose: string,
   identify: (request: Req) => Person | undefined | Promise<Person | undefined>,
@@ -77,7 +87,7 @@ export function guard<Req extends GuardRequest, Res extends GuardResponse>(
   };
 }
 
-function refuse(error: unknown, _request: unknown, response: GuardResponse): void {
+function refuse(error: unknown, _request: unknown, response: GuardResponse | GuardSocket): void {
   const isForbidden =
     error instanceof DeniedError ||
     (error instanceof RefrainError &&
@@ -85,8 +95,16 @@ function refuse(error: unknown, _request: unknown, response: GuardResponse): voi
       // An undeclared type is a mistake in the service or the settings.
       error.reason !== "IDENTIFIER_TYPE_UNDECLARED");
   if (!isForbidden) console.error("refrain: no decision:", String(error));
-  if (response.headersSent) return;
-  const headers = { "content-type": "text/plain", "cache-control": "no-store" };
-  response.writeHead(isForbidden ? 403 : 503, headers);
-  response.end(isForbidden ? "Forbidden\n" : "Service Unavailable\n");
+  const [status, text] = isForbidden ? [403, "Forbidden"] : [503, "Service Unavailable"];
+  // Fastify wraps the response, and an `upgrade` listener has only a socket.
+  const target = (response as { raw?: GuardResponse }).raw ?? (response as GuardResponse);
+  if (target instanceof Duplex) {
+    const close = () => target.destroy();
+    target.on("error", close).end(`HTTP/1.1 ${status} ${text}\r\nconnection: close\r\n\r\n`, close);
+  } else if (!target.headersSent) {
+    target.writeHead(status, { "content-type": "text/plain", "cache-control": "no-store" });
+    target.end(`${text}\n`);
+  } else if (target instanceof ServerResponse && !target.writableEnded) {
+    target.destroy();
+  }
 }

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
+import { PassThrough } from "node:stream";
 import { json } from "node:stream/consumers";
 import { test } from "node:test";
 import { StubClient } from "refrain-client/testing";
@@ -335,4 +336,26 @@ test("the guard logs an undeclared type and responds with 503", async (t) => {
   const url = await listen(t, (request, response) => guarded(request, response, assert.fail));
   assert.equal((await fetch(url)).status, 503);
   assert.match(mock.calls[0].arguments[1], /IDENTIFIER_TYPE_UNDECLARED/);
+});
+
+const denying = guard(new StubClient().deny("sale"), "sale", () => ada);
+
+test("the guard refuses a WebSocket upgrade on its socket", async () => {
+  const socket = new PassThrough();
+  const events = Promise.all([once(socket, "data"), once(socket, "close")]);
+  await denying({ headers: {} }, socket, assert.fail);
+  assert.match(String((await events)[0]), /^HTTP\/1.1 403 Forbidden\r\n/);
+});
+
+test("the guard refuses through a Fastify reply", { timeout: 30_000 }, async (t) => {
+  const url = await listen(t, (request, raw) => denying(request, { raw }, assert.fail));
+  assert.equal((await fetch(url)).status, 403);
+});
+
+test("the guard aborts a refused response that has started", { timeout: 30_000 }, async (t) => {
+  const url = await listen(t, (request, response) => {
+    response.flushHeaders();
+    denying(request, response, assert.fail);
+  });
+  await assert.rejects(fetch(url).then((response) => response.text()));
 });
