@@ -52,3 +52,8 @@ def test_guard_applies_cookie_only_to_nonessential_allow(
         except Denied as denial:
             result = denial.reason
     assert result == expected
+
+
+def test_parsed_cookies_are_rejected() -> None:
+    with pytest.raises(TypeError, match="raw Cookie header"):
+        cookie_denies({"refrain_choices": "1~sale-b-5"}, "sale")

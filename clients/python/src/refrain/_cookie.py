@@ -1,7 +1,7 @@
 """The cookie in which the browser script stores a visitor's opt-outs."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 CookieHeader = str | Iterable[str] | None
 
@@ -16,6 +16,8 @@ def cookie_denies(cookie_header: CookieHeader, purpose: str, signed_in: bool = F
     Pass the raw `Cookie` header, or a list if the request has several. A malformed cookie denies every purpose, so do
     not call this function for an essential one.
     """
+    if isinstance(cookie_header, Mapping):
+        raise TypeError('expected the raw Cookie header, not a mapping; use request.headers.get("cookie")')
     header = cookie_header if isinstance(cookie_header, str) else ";".join(cookie_header or ())
     # `http.cookies` can drop the cookies after a malformed one. Some proxies join repeated headers with commas.
     pairs = (pair.strip() for pair in re.split("[;,]", header))

@@ -2,19 +2,23 @@
 
 import asyncio
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Iterable
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, Protocol, TypeVar, Unpack, cast
 
 from ._background import run, run_async
 from ._checks import CheckOptions
 from ._cookie import CookieHeader, cookie_denies
 from ._decision import Decision, Decisions, Denied
+from ._decorator_order import check_decorator_order
 from ._identifier import Person
 from ._permit import Permit
 
 F = TypeVar("F", bound=Callable[..., Any])
 _session_checks: set[object] = set()
+# Before Python 3.12, only asyncio recognizes the mark on Django's async class-based views.
+_is_async = inspect.iscoroutinefunction if sys.version_info >= (3, 12) else asyncio.iscoroutinefunction
 
 
 class Checker(Protocol):
@@ -67,7 +71,14 @@ def requires(
             raise Denied("BROWSER_OPT_OUT")
 
     def decorate(function: F) -> F:
-        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        check_decorator_order()
+        if isinstance(function, staticmethod | classmethod):
+            return cast(F, type(function)(decorate(function.__func__)))
+        if isinstance(function, type) or not callable(function):
+            raise TypeError("can only guard a function or method; put the guard directly above its definition")
+        target = function.func if isinstance(function, partial) else function
+        bodies = target, type(target).__call__
+        if any(inspect.isgeneratorfunction(body) or inspect.isasyncgenfunction(body) for body in bodies):
             raise TypeError("cannot guard a generator, which keeps running after the check; use a permit inside it")
 
         def guarded(*args: Any, **kwargs: Any) -> Any:
@@ -79,7 +90,7 @@ def requires(
             enforce(await _check_async(checker.check, person(*args, **kwargs), purpose, options), args, kwargs)
             return await function(*args, **kwargs)
 
-        return cast(F, wraps(function)(guarded_async if inspect.iscoroutinefunction(function) else guarded))
+        return cast(F, wraps(function)(guarded_async if any(map(_is_async, bodies)) else guarded))
 
     return decorate
 
@@ -111,7 +122,7 @@ class Guarding:
         """Decorates a sync or async function so that it runs only if the check returns ALLOW.
 
         The decorated function raises `Denied` on DENY, or `Error` if the check fails. The `person` callback receives
-        the function's arguments and returns the identifiers to check.
+        the function's arguments and returns the identifiers to check. Put the guard below route and task decorators.
 
         The `cookie` callback receives the same arguments and returns the request's `Cookie` header. Unless the purpose
         is essential, an opt-out in the browser script's cookie then raises `Denied` with the reason BROWSER_OPT_OUT.
