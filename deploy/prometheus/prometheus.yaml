@@ -32,3 +32,9 @@ scrape_configs:
     static_configs:
       - targets:
           - probe.example.org:9101
+
+  # Scrapes each replica of `refrain relay --metrics-listen 0.0.0.0:7412`. If relays on different
+  # brokers have the same consumer name, give their targets different `relay` labels.
+  - job_name: refrain-relay
+    static_configs:
+      - targets: []

@@ -1,5 +1,5 @@
 # Alerts for a Refrain cluster. If one fault would trigger several alerts, only the most specific
-# one fires. The rules expect a scrape job named `refrain`, as in prometheus.yaml.
+# one fires. The rules expect the job names in prometheus.yaml.
 #
 # `promtool test rules refrain.rules.test.yaml` tests them against synthetic series. The project's
 # fault tests also trigger them in a real cluster.
@@ -415,3 +415,98 @@ groups:
             California DROP deletion lists must be downloaded within {{ $value | humanizeDuration }}
           description: >-
             Run `refrain drop download`. `refrain drop status` lists other outstanding obligations.
+
+  - name: refrain-relay
+    rules:
+      - alert: RefrainRelayDown
+        # The Helm chart extends this expression.
+        expr: up{job="refrain-relay"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The relay {{ or $labels.instance $labels.relay }} is down
+          description: Check the relay's log, or its pod's events. Messages wait in the broker.
+
+      - alert: RefrainRelayStalled
+        expr: refrain_relay_held{job="refrain-relay"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The relay {{ $labels.instance }} has stopped forwarding
+          description: Fix the error shown in the relay's log. Messages wait in the broker.
+
+      - alert: RefrainRelayAllStandby
+        expr: min by (job, relay, consumer) (refrain_relay_standby{job="refrain-relay"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: All relays for {{ $labels.consumer }} are on standby
+          description: >-
+            Another application may be reading the unfiltered messages. List the broker's consumers,
+            and check that every replica is scraped.
+
+      - alert: RefrainRelayLagging
+        # Comparing the extremes keeps a fluctuating backlog from resetting the delay. A backlog of
+        # less than a minute's messages is normal on a busy topic.
+        expr: >-
+          refrain_relay_lag_messages{job="refrain-relay"} > 1000
+          and max_over_time(refrain_relay_lag_messages{job="refrain-relay"}[5m])
+          >= min_over_time(refrain_relay_lag_messages{job="refrain-relay"}[5m] offset 10m)
+          unless refrain_relay_lag_messages{job="refrain-relay"}
+          < 60 * sum without (outcome) (rate(refrain_relay_messages_total{job="refrain-relay"}[5m]))
+          unless on (job, instance) min_over_time(refrain_relay_held{job="refrain-relay"}[2m]) == 1
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: The relay {{ $labels.instance }} is {{ $value | humanize }} messages behind
+          description: The backlog is not shrinking. Check the latency of the broker and the nodes.
+
+      - alert: RefrainRelaySelectorUnmatched
+        # The longer ranges cover quiet topics, and the totals cover messages that precede the first
+        # scrape. The alert keeps firing until the selector matches. The last two lines exclude
+        # removed selectors and former active relays.
+        expr: >-
+          (increase(refrain_relay_selector_misses_total{job="refrain-relay"}[15m]) >= 100
+          and increase(refrain_relay_selector_matches_total{job="refrain-relay"}[15m]) == 0
+          or increase(refrain_relay_selector_misses_total{job="refrain-relay"}[2h]) >= 10
+          and increase(refrain_relay_selector_matches_total{job="refrain-relay"}[2h]) == 0
+          or increase(refrain_relay_selector_misses_total{job="refrain-relay"}[1d]) >= 5
+          and increase(refrain_relay_selector_matches_total{job="refrain-relay"}[1d]) == 0
+          or increase(refrain_relay_selector_misses_total{job="refrain-relay"}[7d]) >= 3
+          and increase(refrain_relay_selector_matches_total{job="refrain-relay"}[7d]) == 0
+          or increase(refrain_relay_selector_matches_total{job="refrain-relay"}[15m]) == 0
+          and on (job, instance, selector)
+          last_over_time(ALERTS{alertname="RefrainRelaySelectorUnmatched",alertstate="firing"}[10m])
+          or refrain_relay_selector_misses_total{job="refrain-relay"} >= 3
+          and refrain_relay_selector_matches_total{job="refrain-relay"} == 0)
+          and refrain_relay_selector_misses_total{job="refrain-relay"} > 0
+          unless on (job, instance) refrain_relay_standby{job="refrain-relay"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The selector {{ $labels.selector }} of {{ $labels.instance }} matches no messages
+          description: >-
+            The relay may forward messages of people who opted out, or reorder messages. Compare the
+            selector with a recent message.
+
+      - alert: RefrainRelayUndeliverable
+        # The second part covers messages that precede the first scrape.
+        expr: >-
+          increase(refrain_relay_messages_total{job="refrain-relay",outcome="undeliverable"}[1h]) > 0
+          or (refrain_relay_messages_total{job="refrain-relay",outcome="undeliverable"} > 0
+          unless last_over_time(refrain_relay_messages_total{job="refrain-relay",outcome="undeliverable"}[1d] offset 1h))
+        labels: {severity: warning}
+        annotations:
+          summary: The relay {{ $labels.instance }} could not deliver some messages
+          description: Fix the error shown in the relay's log, and resend the messages.
+
+      - alert: RefrainRelayUnreadable
+        expr: >-
+          sum without (outcome) (increase(refrain_relay_messages_total{job="refrain-relay",outcome="unreadable"}[1h]) >= 5)
+          / sum without (outcome) (increase(refrain_relay_messages_total{job="refrain-relay"}[1h])) > 0.05
+          unless on (job, instance) ALERTS{alertname="RefrainRelaySelectorUnmatched"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The relay {{ $labels.instance }} cannot read {{ $value | humanizePercentage }} of its messages
+          description: They are not forwarded. See their `Refrain-Reason` header in the dead-letter topic.
