@@ -50,4 +50,21 @@ sync:
         purpose: marketing.email
         webhook_secret_file: /etc/refrain/secrets/WEBHOOK_SECRET
   ingress: {enabled: true, host: hooks.example.org}
+relays:
+  clicks:
+    # The test cluster has no broker.
+    replicas: 0
+    image: {tag: kafka}
+    brokerSecret: {name: broker, key: url}
+    brokerConfigSecret: {name: broker, key: kafka.properties}
+    from: clicks
+    to: allowed
+    aside: aside
+    purpose: analytics
+    person: ["email=json:email", "account=key"]
+    orderBy: "json:order"
+    passThrough: ["json:op=d"]
+    noStamp: true
+    drop: false
+    schemaVersion: 20270101
 monitoring: {serviceMonitor: true, alertRules: true, labels: {release: prometheus}}

@@ -1,5 +1,6 @@
-"""Renders the chart, and verifies the labels and service accounts of its pods."""
+"""Renders the chart, and verifies its pods, principals and monitoring."""
 
+import tomllib
 from typing import Any
 
 import pytest
@@ -9,6 +10,10 @@ from harness import ROOT, attempt, run
 RENDER = ["helm", "template", "refrain", ROOT / "deploy/helm/refrain", "--set=bringIn=0"]
 RENDER += ["--values", ROOT / "tests/deployment/all-options.yaml"]
 COMPONENT = "app.kubernetes.io/component"
+ORDERS = ",".join(
+    f"relays.orders.{value}"
+    for value in ("broker=nats://nats", "from=a", "to=b", "drop=true", "purpose=sale", "person[0]=account=key")
+)
 
 
 def render(values: str, *kinds: str) -> list[Any]:
@@ -18,17 +23,17 @@ def render(values: str, *kinds: str) -> list[Any]:
 
 def pods(values: str) -> dict[str, Any]:
     """Returns a pod or pod template of each component."""
-    owners = render(values, "StatefulSet", "Job", "Pod")
+    owners = render(values, "StatefulSet", "Deployment", "Job", "Pod")
     templates = [owner["spec"].get("template", owner) for owner in owners]
     found = {pod["metadata"]["labels"][COMPONENT]: pod for pod in templates}
-    assert set(found) == {"node", "init", "bring-in", "backup", "sync", "test"}
+    assert set(found) == {"node", "init", "bring-in", "backup", "sync", "relay", "test"}
     return found
 
 
 def test_pod_labels_reach_every_pod_and_no_selector() -> None:
     for pod in pods("podLabels.team=privacy").values():
         assert pod["metadata"]["labels"]["team"] == "privacy"
-    for one in render("podLabels.team=privacy", "StatefulSet", "Service", "PodDisruptionBudget"):
+    for one in render("podLabels.team=privacy", "StatefulSet", "Deployment", "Service", "PodDisruptionBudget"):
         assert "team" not in str(one["spec"]["selector"])
 
 
@@ -83,8 +88,56 @@ def test_service_accounts(values: str, shared: object, sync: object, created: li
         ("serviceAccount.create=false", "requires serviceAccount.create"),
         ("sync.serviceAccount.create=false", "requires sync.serviceAccount.create"),
         ("serviceAccount.name=refrain-sync", "both create"),
+        ("relays.clicks.form=clicks", "form"),
+        ("relays.clicks.person={email}", "person"),
+        ("relays.clicks.purpose=Analytics Events", "purpose"),
+        ("relays.other.from=clicks", "purpose"),
+        ("relays.clicks.broker=nats://nats", "exactly one"),
+        (f"{ORDERS},relays.orders.drop=false", "aside or drop"),
+        (f"{ORDERS},relays.orders.broker=amqp://user:password@rabbit", "use brokerSecret"),
+        (ORDERS.replace("orders", "My_Orders"), "My_Orders"),
+        ("principals[0].name=relay-clicks", "already defines"),
     ],
 )
 def test_invalid_values_are_rejected(values: str, error: str) -> None:
     result = attempt(*RENDER, f"--set={values}")
     assert result.returncode != 0 and error in result.stderr
+
+
+def test_relay_values_reach_only_their_own_container() -> None:
+    clicks, orders = (one["spec"]["template"]["spec"]["containers"][0] for one in render(ORDERS, "Deployment"))
+    assert set(clicks["args"]) > {
+        "--person=email=json:email",
+        "--person=account=key",
+        "--order-by=json:order",
+        "--pass-through=json:op=d",
+        "--no-stamp",
+        "--schema-version=20270101",
+        "--broker-config=/etc/refrain/broker/kafka.properties",
+    }
+    assert "--drop" in orders["args"] and "--drop" not in clicks["args"]
+    assert {"name": "REFRAIN_BROKER", "valueFrom": {"secretKeyRef": {"name": "broker", "key": "url"}}} in clicks["env"]
+    assert clicks["image"] == "registry.example.org/refrain:kafka" != orders["image"]
+
+
+def test_relay_principal_covers_only_its_route() -> None:
+    values = f"{ORDERS},relays.orders.gate=true,relays.orders.namespace=shop,relays.orders.service=orders"
+    (config,) = (one["data"] for one in render(values, "ConfigMap") if one["metadata"]["name"] == "refrain")
+    found = {one["name"]: one["services"] + one["grant"] for one in tomllib.loads(config["refrain.toml"])["principal"]}
+    grant = {"permissions": ["check"], "namespaces": ["default"], "purposes": ["analytics"]}
+    assert found["relay-clicks"] == ["relay-clicks", grant]
+    grant = {"permissions": ["check", "gate"], "namespaces": ["shop"], "purposes": ["sale"]}
+    assert found["relay-orders"] == ["orders", grant]
+
+
+def test_relay_alerts_cover_unready_and_missing_pods() -> None:
+    objects = {(one["kind"], one["metadata"]["name"]): one for one in render(ORDERS, "Service", "ServiceMonitor")}
+    assert objects["Service", "refrain-relay"]["spec"]["publishNotReadyAddresses"]
+    job = objects["ServiceMonitor", "refrain-relay"]["spec"]["endpoints"][0]["relabelings"][0]["replacement"]
+    nodes, relays = render(ORDERS, "PrometheusRule")[0]["spec"]["groups"]
+    assert job not in str(nodes) and all(job in rule["expr"] for rule in relays["rules"])
+    assert relays["rules"][0]["expr"] == f'up{{job="{job}"}} == 0 or absent(up{{job="{job}",relay="orders"}})'
+
+
+def test_chart_without_relays_has_no_relay_objects() -> None:
+    assert "relay" not in run(*RENDER, "--set=relays=null,monitoring.alertRules=false")

@@ -30,8 +30,8 @@ tls:
     # An issuer that provides ca.crt. Default: a CA that the chart creates through cert-manager.
     issuerRef: {}
 
-# The access tokens of the chart's own principals: admin and jobs, and also backup, metrics and
-# sync if those features are enabled.
+# The access tokens of the chart's own principals: admin and jobs, and also backup, metrics, sync
+# and relay-NAME if those features are enabled.
 tokens:
   # A Secret with one entry for each of these principals.
   existingSecret: ""
@@ -154,9 +154,38 @@ sync:
     tlsSecret: ""
     annotations: {}
 
+# Runs `refrain relay`, with one Deployment for each entry.
+relays: {}
+#  clicks:
+#    # Set either a URL without credentials, or the entry of a Secret that holds the URL.
+#    broker: nats://nats.nats.svc:4222
+#    brokerSecret: {name: broker, key: url}
+#    # The file for --broker-config. The whole Secret is mounted at /etc/refrain/broker.
+#    brokerConfigSecret: {name: broker, key: nats.creds}
+#    # Required flags. With `drop: true`, `aside` is optional.
+#    from: clicks.in
+#    to: clicks.allowed
+#    aside: clicks.aside
+#    purpose: analytics
+#    person: ["email=json:email"]
+#    # Optional flags. The others are name, namespace, region, orderBy and schemaVersion.
+#    passThrough: ["json:op=d"]
+#    noStamp: false
+#    # Also grants the `gate` permission, which reveals the token key.
+#    gate: false
+#    # Default: relay-NAME.
+#    service: clicks
+#    replicas: 1
+#    # Overrides repository, tag or pullPolicy. The release image does not support Kafka.
+#    image: {}
+#    resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 1Gi}}
+#    extraEnv: []
+#    extraVolumes: []
+#    extraVolumeMounts: []
+
 # These require the Prometheus Operator. Add Prometheus to networkPolicy.clients.
 monitoring:
   serviceMonitor: false
   alertRules: false
-  # The labels by which your Prometheus selects both objects.
+  # The labels by which your Prometheus selects these objects.
   labels: {}

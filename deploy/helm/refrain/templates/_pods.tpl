@@ -37,11 +37,12 @@ nodeSelector: {{ toJson .root.Values.nodeSelector }}
 tolerations: {{ toJson .root.Values.tolerations }}
 {{- end }}
 
-{{/* The fields that all containers share. */}}
+{{/* The fields that all containers share. Takes a map of root and optionally image. */}}
 {{- define "refrain.container" -}}
+{{- $image := merge (dict) (.image | default dict) .root.Values.image -}}
 name: refrain
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-imagePullPolicy: {{ .Values.image.pullPolicy }}
+image: "{{ $image.repository }}:{{ $image.tag | default .root.Chart.AppVersion }}"
+imagePullPolicy: {{ $image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -51,13 +52,13 @@ securityContext:
 
 {{/*
 The spec of a pod that calls the nodes. It receives the CA certificate and only its own token. Takes
-a map of root, principal and args, and optionally account, resources, env, mounts, volumes, and
-container for other container fields.
+a map of root, principal and args, and optionally account, image, resources, env, mounts, volumes,
+and container for other container fields.
 */}}
 {{- define "refrain.clientPod" -}}
 {{ include "refrain.pod" . }}
 containers:
-  - {{ include "refrain.container" .root | indent 4 | trim }}
+  - {{ include "refrain.container" . | indent 4 | trim }}
     args: {{ toJson (append .args "--token-file=/etc/refrain/client/token") }}
     env:
       - name: REFRAIN_ENDPOINT
@@ -93,4 +94,28 @@ volumes:
   {{- with .volumes }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
+{{- end }}
+
+{{/*
+Takes the health listener's address. No probe uses /healthz, because one unhealthy connector must
+not restart the others or cut off their webhooks.
+*/}}
+{{- define "refrain.probes" -}}
+ports:
+  - {name: health, containerPort: {{ splitList ":" . | last | int }}}
+# Loading a large state can take a minute.
+startupProbe:
+  httpGet: {path: /livez, port: health, scheme: HTTP}
+  periodSeconds: 2
+  timeoutSeconds: 2
+  failureThreshold: 150
+livenessProbe:
+  httpGet: {path: /livez, port: health, scheme: HTTP}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: {path: /readyz, port: health, scheme: HTTP}
+  periodSeconds: 3
+  timeoutSeconds: 5
 {{- end }}

@@ -34,6 +34,22 @@ spec:
         {{- include "refrain.allowedClients" . | nindent 8 }}
     # This port serves only the public pages.
     - ports: [{port: 7402}]
+{{- if .Values.relays }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "refrain.metadata" (list . "relay" "-relay") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "refrain.selector" (list . "relay") | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 7412}]
+      from:
+        {{- include "refrain.allowedClients" . | nindent 8 }}
+{{- end }}
 {{- if .Values.sync.enabled }}
 ---
 apiVersion: networking.k8s.io/v1

@@ -5,6 +5,11 @@
 {{- if .Values.backup.enabled }}{{ $_ := set $grants "backup" (list "backup" "evidence") }}{{ end }}
 {{- if .Values.sync.enabled }}{{ $_ := set $grants "sync" (concat (list "check" "import" "watch") .Values.sync.extraPermissions) }}{{ end }}
 {{- if .Values.monitoring.serviceMonitor }}{{ $_ := set $grants "metrics" (list "metrics") }}{{ end }}
+{{- $relays := dict }}
+{{- range $name, $relay := .Values.relays }}
+  {{- $_ := set $relays (print "relay-" $name) $relay }}
+  {{- $_ := set $grants (print "relay-" $name) (ternary (list "check") (list "check" "gate") (not .gate)) }}
+{{- end }}
 {{- $tokens := (lookup "v1" "Secret" .Release.Namespace (printf "%s-tokens" (include "refrain.name" .))).data | default dict }}
 {{- $principals := list }}
 {{- range $name, $permissions := $grants }}
@@ -16,6 +21,10 @@
     {{- $hash = get $tokens $name | b64dec | trim | sha256sum }}
   {{- end }}
   {{- $principal := dict "name" $name "token_sha256" $hash "services" (list $name) "grant" (list (dict "permissions" $permissions)) }}
+  {{- with get $relays $name }}
+    {{- $_ := set $principal "services" (list (.service | default $name)) }}
+    {{- $_ := merge (first $principal.grant) (dict "namespaces" (list (.namespace | default "default")) "purposes" (list .purpose)) }}
+  {{- end }}
   {{- $principals = append $principals $principal }}
 {{- end }}
 {{- range .Values.principals }}

@@ -65,7 +65,7 @@ spec:
               {{- include "refrain.selector" (list $ "node") | nindent 14 }}
         {{- end }}
       containers:
-        - {{ include "refrain.container" . | indent 10 | trim }}
+        - {{ include "refrain.container" (dict "root" .) | indent 10 | trim }}
           args: [serve]
           ports:
             - {name: clients, containerPort: 7400}

@@ -1,26 +1,3 @@
-{{- /*
-Takes the health listener's address. No probe uses /healthz, because one unhealthy connector must
-not restart the others or cut off their webhooks.
-*/}}
-{{- define "refrain.syncProbes" -}}
-ports:
-  - {name: health, containerPort: {{ splitList ":" . | last | int }}}
-# Loading a large state can take a minute.
-startupProbe:
-  httpGet: {path: /livez, port: health, scheme: HTTP}
-  periodSeconds: 2
-  timeoutSeconds: 2
-  failureThreshold: 150
-livenessProbe:
-  httpGet: {path: /livez, port: health, scheme: HTTP}
-  periodSeconds: 10
-  timeoutSeconds: 5
-  failureThreshold: 6
-readinessProbe:
-  httpGet: {path: /readyz, port: health, scheme: HTTP}
-  periodSeconds: 3
-  timeoutSeconds: 5
-{{- end }}
 {{- if .Values.sync.enabled }}
 {{- $sync := .Values.sync }}
 {{- $name := printf "%s-sync" (include "refrain.name" .) }}
@@ -68,7 +45,7 @@ spec:
     spec:
       {{- include "refrain.clientPod" (dict "root" . "principal" "sync" "resources" $sync.resources "mounts" $mounts "volumes" $volumes
         "account" (include "refrain.syncAccountName" .)
-        "env" $sync.extraEnv "container" (include "refrain.syncProbes" $config.health.listen | fromYaml)
+        "env" $sync.extraEnv "container" (include "refrain.probes" $config.health.listen | fromYaml)
         "args" (list "sync" "--config=/etc/refrain/config/refrain-sync.toml")) | nindent 6 }}
   volumeClaimTemplates:
     - metadata:
