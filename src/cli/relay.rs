@@ -2,10 +2,12 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
+use axum::{Router, http::StatusCode, routing::get};
 use clap::Args;
 use refrain_domain::IdentifierType;
 use refrain_relay::{
-    IdentifierExtractor, Relay, RelayOptions, Route, Selector, parse_person, parse_selector,
+    Condition, IdentifierExtractor, Relay, RelayOptions, Route, Selector, parse_condition,
+    parse_person, parse_selector,
 };
 use serde_json::json;
 
@@ -13,7 +15,7 @@ use super::shared::{
     CallerArgs, CommandResult, Session, group_digits, print_stderr, serve_metrics, shutdown_signal,
 };
 
-const SELECTOR_HELP: &str = "Selectors for --person and --order-by:
+const SELECTOR_HELP: &str = "Selectors for --person, --order-by and --pass-through:
   json:customer.email   a field of a JSON body; in an array, that field of each item
   header:X-Email        a header
   ce:subject            a CloudEvent attribute (binary or structured mode);
@@ -59,7 +61,11 @@ pub struct RelayArgs {
     #[arg(long)]
     gate: bool,
 
-    /// Serve Prometheus metrics at /metrics on this address
+    /// Add no signed stamp to forwarded messages, which makes them smaller and the relay faster
+    #[arg(long)]
+    no_stamp: bool,
+
+    /// Serve /metrics and the health endpoints /livez, /readyz and /healthz on this address
     #[arg(long, value_name = "IP:PORT")]
     metrics_listen: Option<SocketAddr>,
 }
@@ -92,7 +98,7 @@ struct RouteArgs {
     #[arg(long, value_name = "TOPIC")]
     to: String,
 
-    /// Dead-letter destination for denied and unreadable messages
+    /// Dead-letter destination for denied, unreadable and undeliverable messages
     #[arg(long, value_name = "TOPIC", required_unless_present = "drop")]
     aside: Option<String>,
 
@@ -126,6 +132,14 @@ struct PeopleArgs {
     /// Messages with the same identifier or Kafka key are always kept in order.
     #[arg(long, value_parser = parse_selector, value_name = "SELECTOR")]
     order_by: Option<Selector>,
+
+    /// Forward messages that match this condition without a check or a stamp, such as deletes with
+    /// json:op=d
+    ///
+    /// A matching message is forwarded even if the person has opted out. Repeat the flag to match
+    /// any of several conditions.
+    #[arg(long, value_parser = parse_condition, value_name = "SELECTOR=VALUE")]
+    pass_through: Vec<Condition>,
 }
 
 impl RelayArgs {
@@ -143,12 +157,14 @@ impl RelayArgs {
             extractor: IdentifierExtractor {
                 selectors: self.people.person,
                 order_by: self.people.order_by,
+                pass_through: self.people.pass_through,
             },
             purpose: self.purpose,
             region: self.region,
             service: self.caller.service.clone(),
             schema_version: self.caller.schema_version,
             gate: self.gate,
+            stamp: !self.no_stamp,
         };
         let relay = Relay::new(options, print_stderr).await?;
         let client = session
@@ -156,18 +172,46 @@ impl RelayArgs {
             .long_lived_builder()?
             .service(&self.caller.service)
             .build()?;
-        let _serving = serve_metrics(self.metrics_listen, &session.output, relay.metrics()).await?;
+        let is_healthy = relay.health();
+        let health = get(move || async move {
+            if is_healthy() {
+                (StatusCode::OK, "ok")
+            } else {
+                (StatusCode::SERVICE_UNAVAILABLE, "not ok")
+            }
+        });
+        let routes = Router::new()
+            .route("/livez", get("ok"))
+            .route("/readyz", health.clone())
+            .route("/healthz", health);
+        let _serving = serve_metrics(
+            self.metrics_listen,
+            &session.output,
+            routes,
+            relay.metrics(),
+        )
+        .await?;
         let totals = relay.run(client, shutdown_signal).await?;
-        let text = format!(
+        let mut text = format!(
             "{} forwarded, {} denied, {} unreadable",
             group_digits(totals.passed),
             group_digits(totals.denied),
             group_digits(totals.unreadable)
         );
+        for (count, name) in [
+            (totals.undeliverable, "undeliverable"),
+            (totals.pass_through, "passed through"),
+        ] {
+            if count > 0 {
+                text = format!("{text}, {} {name}", group_digits(count));
+            }
+        }
         let json = json!({
             "passed": totals.passed,
             "denied": totals.denied,
-            "unreadable": totals.unreadable
+            "unreadable": totals.unreadable,
+            "undeliverable": totals.undeliverable,
+            "pass_through": totals.pass_through
         });
         session.output.show(text, json)
     }

@@ -1,17 +1,27 @@
 //! The `Broker` trait and the route configuration.
 
-use std::{error::Error, fmt, path::PathBuf};
+use std::{
+    error::Error,
+    fmt,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
+use futures::future::LocalBoxFuture;
+use refrain_base::ignore_poison;
 use refrain_cli_support::Failure;
 
-/// Maximum number of messages that are checked and acknowledged together. The prefetch count is
-/// twice this value.
+/// Maximum number of messages that are checked and published together.
 pub const MAX_BATCH_MESSAGES: u16 = 1_000;
+/// Maximum number of unacknowledged messages, from which the relay chooses each batch.
+pub const MAX_WINDOW_MESSAGES: u16 = 5_000;
 
 pub const STAMP: &str = "Refrain-Stamp";
 pub const DECISION_ID: &str = "Refrain-Decision-Id";
 pub const REASON: &str = "Refrain-Reason";
+pub const ROUTING_KEY: &str = "Refrain-Routing-Key";
 
 /// The broker and the source and destination topics.
 #[derive(Debug, Clone)]
@@ -23,7 +33,7 @@ pub struct Route {
     pub from: String,
     /// Destination topic for allowed messages.
     pub to: String,
-    /// Dead-letter topic for denied and unreadable messages.
+    /// Dead-letter topic for denied, unreadable and undeliverable messages.
     pub dead_letter: Option<String>,
     /// Whether to discard denied messages instead of sending them to the dead-letter topic.
     pub drop: bool,
@@ -79,6 +89,16 @@ pub trait Message {
         false
     }
 
+    /// Returns the routing key or subject with which the message was published.
+    fn routing_key(&self) -> Option<&str> {
+        None
+    }
+
+    /// Returns whether the broker has reassigned the message, and will deliver it again.
+    fn is_revoked(&self) -> bool {
+        false
+    }
+
     /// Calls `visit` with the name and value of each header. The value is `None` if it cannot be
     /// read as text.
     fn headers(&self, visit: impl FnMut(&str, Option<&str>));
@@ -95,7 +115,7 @@ pub struct Outgoing<'a, M> {
 /// Returns whether `header` is reserved for the relay. Such headers are stripped from incoming
 /// messages, so that producers cannot forge them.
 pub fn is_reserved_header(header: &str) -> bool {
-    [STAMP, DECISION_ID, REASON]
+    [STAMP, DECISION_ID, REASON, ROUTING_KEY]
         .iter()
         .any(|reserved| reserved.eq_ignore_ascii_case(header))
         || header
@@ -104,21 +124,72 @@ pub fn is_reserved_header(header: &str) -> bool {
             .is_some_and(|suffix| suffix.eq_ignore_ascii_case(b"refrainstamp"))
 }
 
-/// An error from [`Broker::open`] that a retry cannot fix. It causes the relay to exit.
+/// An error from [`Broker::open`] that is not a stall.
 #[derive(Debug)]
 #[cfg_attr(
     not(feature = "rabbitmq"),
-    allow(dead_code, reason = "only the RabbitMQ broker returns this error")
+    allow(dead_code, reason = "only RabbitMQ uses every variant")
 )]
-pub struct Unsupported(pub String);
+pub enum OpenError {
+    /// A retry cannot fix the error, so the relay exits.
+    Unsupported(String),
+    Standby,
+}
 
-impl fmt::Display for Unsupported {
+impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(match self {
+            Self::Unsupported(text) => text,
+            Self::Standby => "another consumer is active; this relay is on standby until it stops",
+        })
     }
 }
 
-impl Error for Unsupported {}
+impl Error for OpenError {}
+
+/// Marks an error from [`Broker::send`] as caused by the message itself, so that a retry is futile.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rejection {
+    Unroutable,
+    TooLarge,
+    Invalid,
+}
+
+impl Rejection {
+    pub(crate) fn reason(self) -> &'static str {
+        match self {
+            Self::Unroutable => "UNROUTABLE",
+            Self::TooLarge => "MESSAGE_TOO_LARGE",
+            Self::Invalid => "MESSAGE_REJECTED",
+        }
+    }
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.reason())
+    }
+}
+
+/// The last error that a client library reported through a callback. For TLS, SASL and permission
+/// errors, the affected operation itself often reports only a timeout.
+#[derive(Clone, Default)]
+pub struct ClientErrors(Arc<Mutex<Option<(Instant, String)>>>);
+
+impl ClientErrors {
+    pub fn record(&self, text: &str) {
+        *ignore_poison(self.0.lock()) = Some((Instant::now(), text.to_owned()));
+    }
+
+    pub(crate) fn recent(&self) -> Option<String> {
+        let (time, text) = ignore_poison(self.0.lock()).clone()?;
+        (time.elapsed() < Duration::from_secs(30)).then_some(text)
+    }
+}
+
+/// Asks the broker how many messages it has yet to deliver. The result is `None` if the broker has
+/// assigned nothing to this relay.
+pub type BacklogProbe = Box<dyn Fn() -> LocalBoxFuture<'static, Result<Option<u64>>>>;
 
 /// A connection to a message broker.
 ///
@@ -136,7 +207,10 @@ pub trait Broker: Sized {
     /// this broker.
     async fn settings(route: &Route) -> Result<Self::Settings>;
 
-    async fn open(route: &Route, settings: &Self::Settings) -> Result<Self>;
+    async fn open(route: &Route, settings: &Self::Settings, errors: &ClientErrors) -> Result<Self>;
+
+    /// Returns a probe that can run concurrently with the other methods.
+    fn backlog_probe(&self) -> BacklogProbe;
 
     /// Returns a warning for the operator if this connection provides weaker guarantees than usual.
     fn warning(&self) -> Option<&str> {
@@ -146,9 +220,15 @@ pub trait Broker: Sized {
     /// Receives the next message. Must be cancel safe.
     async fn next(&mut self) -> Result<Self::Message>;
 
-    /// Publishes each message once and waits until the broker has stored all of them. After an
-    /// error, any subset may have been stored.
-    async fn send(&mut self, messages: Vec<Outgoing<'_, Self::Message>>) -> Result<()>;
+    /// Prepares for [`Self::send`]. Runs before the check, so that a delay cannot age a decision.
+    async fn prepare(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Publishes each message once, and returns for each whether the broker has stored it. A failed
+    /// message may have been stored too.
+    async fn send(&mut self, messages: Vec<Outgoing<'_, Self::Message>>)
+    -> Result<Vec<Result<()>>>;
 
     /// Returns whether the connection is still usable after an error.
     fn is_open(&self) -> bool;

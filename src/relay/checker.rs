@@ -1,6 +1,6 @@
 //! Runs a check for each message in a batch and decides how to handle the message.
 
-use std::time::Duration;
+use std::{iter::repeat, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::join_all;
@@ -13,7 +13,7 @@ use refrain_client::{
 use refrain_proto::v1::{CheckRequest, Identifier};
 use tokio::time::Instant;
 
-use super::extract::ExtractedIds;
+use super::extract::{Bypass, Extracted};
 
 /// Maximum time between a decision and the moment that the relay starts sending the message.
 pub const MAX_DECISION_AGE: Duration = Duration::from_millis(100);
@@ -33,11 +33,11 @@ const UNREADABLE_REASONS: [&str; 3] = [
 
 pub enum Disposition {
     Allowed(Allowed),
-    /// A tombstone is forwarded without a check, so that the record is also deleted from a
-    /// compacted destination topic.
-    Tombstone,
+    Bypassed(Bypass),
     Denied(&'static str),
     Unreadable(&'static str),
+    /// The message may be forwarded, but the broker rejects it.
+    Undeliverable(&'static str),
 }
 
 pub struct MessageChecker {
@@ -99,18 +99,48 @@ impl MessageChecker {
     /// oldest decision. If this method fails, the caller must retry the batch.
     pub async fn check_batch(
         &self,
-        extracted: &[Result<ExtractedIds, &'static str>],
+        messages: &[&Extracted],
     ) -> Result<(Vec<Disposition>, Instant)> {
-        let to_check: Vec<&ExtractedIds> = extracted
+        let known = |message: &Extracted| {
+            let bypassed = message.bypass.map(Disposition::Bypassed);
+            bypassed.or(message.problem.map(Disposition::Unreadable))
+        };
+        let to_check = messages.iter().filter(|message| known(message).is_none());
+        let to_check: Vec<_> = to_check.map(|message| &*message.identifiers).collect();
+        let (results, decided_at) = self.check(&to_check).await?;
+        let mut results = results.into_iter();
+        let dispositions = messages
             .iter()
-            .flatten()
-            .filter(|extracted| !extracted.tombstone)
-            .collect();
+            .map(|message| known(message).or_else(|| results.next()));
+        let mut dispositions = dispositions
+            .collect::<Option<Vec<_>>>()
+            .context("the cluster returned too few results")?;
+
+        // An opt-out takes precedence over any problem, so check the identifiers of unreadable
+        // messages one by one.
+        let (owners, singles): (Vec<_>, Vec<_>) = (0..messages.len())
+            .filter(|index| matches!(dispositions[*index], Disposition::Unreadable(_)))
+            .flat_map(|index| repeat(index).zip(messages[index].identifiers.chunks(1)))
+            .unzip();
+        for (owners, singles) in owners
+            .chunks(CHECKS_PER_CALL)
+            .zip(singles.chunks(CHECKS_PER_CALL))
+        {
+            for (index, result) in owners.iter().zip(self.check(singles).await?.0) {
+                if matches!(result, Disposition::Denied("OPTED_OUT")) {
+                    dispositions[*index] = result;
+                }
+            }
+        }
+        Ok((dispositions, decided_at))
+    }
+
+    async fn check(&self, to_check: &[&[Identifier]]) -> Result<(Vec<Disposition>, Instant)> {
         let calls = to_check.chunks(CHECKS_PER_CALL).map(async |chunk| {
             let requests = || {
                 chunk
                     .iter()
-                    .map(|message| self.request_for(&message.identifiers))
+                    .map(|identifiers| self.request_for(identifiers))
                     .collect()
             };
             if let Some(gate) = &self.gate {
@@ -127,18 +157,11 @@ impl MessageChecker {
         });
         let (times, results): (Vec<_>, Vec<_>) = join_all(calls).await.into_iter().unzip();
         let decided_at = times.into_iter().min().unwrap_or_else(Instant::now);
-        let mut results = results.into_iter().flatten();
-        let classify = |extracted: &Result<ExtractedIds, &'static str>| match extracted {
-            Err(reason) => Ok(Disposition::Unreadable(reason)),
-            Ok(extracted) if extracted.tombstone => Ok(Disposition::Tombstone),
-            Ok(_) => self.classify(results.next().context(
-                "the batch response has fewer results than the number of checks requested",
-            )?),
-        };
-        Ok((
-            extracted.iter().map(classify).collect::<Result<_>>()?,
-            decided_at,
-        ))
+        let results = results
+            .into_iter()
+            .flatten()
+            .map(|result| self.classify(result));
+        Ok((results.collect::<Result<_>>()?, decided_at))
     }
 
     fn classify(&self, result: Result<Allowed, Denied>) -> Result<Disposition> {

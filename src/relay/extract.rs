@@ -1,26 +1,24 @@
 //! Extracts the identifiers and ordering keys from a message.
 
-use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::{
+    collections::HashSet,
+    hash::{DefaultHasher, Hash, Hasher as _},
+};
 
-use percent_encoding::percent_decode_str;
 use refrain_base::limits;
 use refrain_client::identifier;
 use refrain_domain::{IdentifierType, normalize, spellings};
 use refrain_proto::v1::Identifier;
 
-use super::{broker::Message, json_path};
+use super::{
+    broker::Message,
+    selector::{Condition, Selector},
+};
 
-const UNREADABLE: &str = "MESSAGE_UNREADABLE";
+pub const UNREADABLE: &str = "MESSAGE_UNREADABLE";
 
-/// Header names for a binary-mode `CloudEvent` in the NATS, Kafka and AMQP protocol bindings. Each
-/// entry contains the prefix of the attribute headers and the full name of the header that carries
-/// the stamp.
-const BINDINGS: [(&str, &str); 4] = [
-    ("ce-", "ce-refrainstamp"),
-    ("ce_", "ce_refrainstamp"),
-    ("cloudEvents_", "cloudEvents_refrainstamp"),
-    ("cloudEvents:", "cloudEvents:refrainstamp"),
-];
+/// Maximum number of identifiers in an unreadable message that are searched for an opt-out.
+const MAX_SEARCHED_IDENTIFIERS: usize = 10_000;
 
 /// Selectors for the identifiers and the ordering key in a message.
 #[derive(Debug)]
@@ -29,136 +27,138 @@ pub struct IdentifierExtractor {
     /// Selector for an additional ordering key. Messages with the same value for this key are kept
     /// in order.
     pub order_by: Option<Selector>,
-}
-
-/// Location of a value in a message.
-#[derive(Debug, Clone)]
-pub enum Selector {
-    Json(Vec<String>),
-    Header(String),
-    CloudEvent(Vec<String>),
-    Key,
-    /// A path into the message key, which is parsed as JSON. An empty path selects the whole key.
-    JsonKey(Vec<String>),
+    /// A message that matches any of these conditions is forwarded without a check.
+    pub pass_through: Vec<Condition>,
 }
 
 /// Identifiers and ordering keys extracted from one message.
-#[derive(Debug)]
-pub struct ExtractedIds {
+#[derive(Debug, Default)]
+pub struct Extracted {
     pub identifiers: Vec<Identifier>,
-    /// Hashes of the ordering keys. A hash collision only reduces concurrency.
+    /// Distinct hashes of the ordering keys. A hash collision only reduces concurrency.
     pub keys: Vec<u64>,
-    /// Whether the message is a tombstone (a deletion marker for its key). A tombstone has no
-    /// identifiers and is not checked.
-    pub tombstone: bool,
+    pub bypass: Option<Bypass>,
+    /// The reason code if the message is unreadable. `identifiers` is then possibly incomplete.
+    pub problem: Option<&'static str>,
+    /// One result for each of [`IdentifierExtractor::selector_names`].
+    pub matches: Vec<Match>,
 }
 
-/// Parses `TYPE=SELECTOR`, such as `email=json:customer.email`.
-pub fn parse_person(text: &str) -> Result<(IdentifierType, Selector), String> {
-    let (kind, selector) = text
-        .split_once('=')
-        .ok_or("expected TYPE=SELECTOR, such as email=json:customer.email")?;
-    Ok((
-        IdentifierType::parse(kind).map_err(|error| error.to_string())?,
-        parse_selector(selector)?,
-    ))
+/// The reason to forward a message without a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bypass {
+    /// The record must also be deleted from a compacted destination topic.
+    Tombstone,
+    /// The message matches the condition at this position.
+    Condition(usize),
 }
 
-/// Parses `json:PATH`, `header:NAME`, `ce:ATTRIBUTE`, `ce:data.PATH`, `key`, `key:PATH` or `key:$`.
-pub fn parse_selector(text: &str) -> Result<Selector, String> {
-    let (kind, name) = text.split_once(':').unwrap_or((text, ""));
-    let path: Vec<String> = name
-        .strip_prefix("$.")
-        .unwrap_or(name)
-        .split('.')
-        .map(str::to_owned)
-        .collect();
-    match kind {
-        "key" if name.is_empty() => Ok(Selector::Key),
-        "key" if name == "$" => Ok(Selector::JsonKey(Vec::new())),
-        "json" | "ce" | "key"
-            if path.iter().any(|segment| {
-                segment.is_empty() || segment.starts_with('/') || segment.contains(['[', '*'])
-            }) =>
-        {
-            Err(
-                "a path must consist of field names separated by dots, such as json:to.email; \
-                 arrays are traversed automatically and need no index or wildcard"
-                    .into(),
-            )
-        }
-        "json" => Ok(Selector::Json(path)),
-        "ce" => Ok(Selector::CloudEvent(path)),
-        "header" if !name.is_empty() => Ok(Selector::Header(name.to_owned())),
-        "key" => Ok(Selector::JsonKey(path)),
-        _ => Err(
-            "expected one of json:PATH, header:NAME, ce:ATTRIBUTE, ce:data.PATH, key or \
-             key:PATH"
-                .into(),
-        ),
-    }
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Match {
+    Missing,
+    Found,
+    Malformed,
 }
 
 impl IdentifierExtractor {
-    /// Extracts the identifiers and ordering keys from `message`. On failure, returns the reason
-    /// code to attach to the message when it is dead-lettered.
-    pub(crate) fn extract<M: Message>(&self, message: &M) -> Result<ExtractedIds, &'static str> {
-        if message.is_tombstone() {
-            return Ok(ExtractedIds {
-                identifiers: Vec::new(),
-                keys: vec![hash(message.key())],
-                tombstone: true,
+    pub(crate) fn selector_names(&self) -> impl Iterator<Item = String> {
+        let people = self.selectors.iter();
+        people
+            .map(|(kind, selector)| format!("{}={selector}", kind.as_str()))
+            .chain(self.order_by.iter().map(ToString::to_string))
+    }
+
+    pub(crate) fn extract<M: Message>(&self, message: &M) -> Extracted {
+        let mut extracted = self.people(message);
+        if M::ORDERED_BY_KEY && !message.key().is_empty() {
+            extracted.keys.push(hash(message.key()));
+        }
+        if let Some(selector) = self.order_by.as_ref().filter(|_| !message.is_tombstone()) {
+            let found = selector.find(message);
+            extracted.keys.extend(found.values.iter().map(hash));
+            extracted.matches.push(if found.malformed {
+                // The unreadable values may be equal.
+                extracted.keys.push(0);
+                Match::Malformed
+            } else if found.values.is_empty() {
+                Match::Missing
+            } else {
+                Match::Found
             });
         }
-        let (mut identifiers, mut seen) = (Vec::new(), Vec::new());
+        extracted.keys.sort_unstable();
+        extracted.keys.dedup();
+        let condition = self
+            .pass_through
+            .iter()
+            .position(|condition| condition.matches(message));
+        let tombstone = message.is_tombstone().then_some(Bypass::Tombstone);
+        extracted.bypass = tombstone.or(condition.map(Bypass::Condition));
+        extracted
+    }
+
+    /// Returns the routing key, unless it may contain an identifier.
+    pub(crate) fn loggable_key<'a>(&self, message: &'a impl Message) -> Option<&'a str> {
+        let key = message.routing_key()?;
+        let mut values = self
+            .selectors
+            .iter()
+            .flat_map(|(_, selector)| selector.find(message).values);
+        let lowercase = key.to_lowercase();
+        values
+            .all(|value| value.is_empty() || !lowercase.contains(&value.to_lowercase()))
+            .then_some(key)
+    }
+
+    fn people(&self, message: &impl Message) -> Extracted {
+        let (mut extracted, mut seen) = (Extracted::default(), HashSet::new());
         for (kind, selector) in &self.selectors {
-            for value in selector.values(message).ok_or(UNREADABLE)? {
-                if matches!(
-                    selector,
-                    Selector::Key | Selector::JsonKey(_) | Selector::Header(_)
-                ) && is_serialized(&value)
-                {
-                    return Err(UNREADABLE);
+            let found = selector.find(message);
+            let in_body = matches!(selector, Selector::Json(_) | Selector::CloudEvent(_));
+            let mut result = if found.malformed || found.has_boolean {
+                Match::Malformed
+            } else {
+                Match::Missing
+            };
+            for value in found
+                .values
+                .into_iter()
+                .filter(|value| !value.trim().is_empty())
+            {
+                if !in_body && is_serialized(&value) {
+                    result = Match::Malformed;
+                    continue;
                 }
+                result = result.max(Match::Found);
                 if value.len() > limits::MAX_IDENTIFIER_BYTES {
-                    return Err("IDENTIFIER_INVALID");
+                    extracted.problem = Some("IDENTIFIER_INVALID");
+                    continue;
                 }
                 // A node rejects a request that repeats a primary token, so deduplicate by that
                 // token's source. `normalize` would also drop another spelling of a UUID, which can
                 // have an opt-out of its own. Pass an invalid value on unchanged, because the node
                 // may accept it, for example by applying a default country to a phone number.
                 let primary = spellings(kind, &value, None).map(|all| all.value);
-                let primary = (kind, primary.as_deref().unwrap_or(&value).clone());
-                if !value.trim().is_empty() && !seen.contains(&primary) {
-                    seen.push(primary);
-                    identifiers.push(identifier::value(kind.as_str(), value));
-                }
-                if seen.len() > limits::MAX_IDENTIFIERS {
-                    return Err("TOO_MANY_IDENTIFIERS");
+                let primary = primary.as_deref().unwrap_or(&value);
+                if seen.len() < MAX_SEARCHED_IDENTIFIERS && seen.insert((kind, primary.clone())) {
+                    let normalized = normalize(kind, primary, None);
+                    extracted
+                        .keys
+                        .push(hash((kind, normalized.as_deref().unwrap_or(primary))));
+                    extracted
+                        .identifiers
+                        .push(identifier::value(kind.as_str(), value));
                 }
             }
+            extracted.matches.push(result);
         }
-        if identifiers.is_empty() {
-            return Err("PERSON_MISSING");
-        }
-        let key = |(kind, value): &(&IdentifierType, String)| {
-            hash((
-                kind,
-                normalize(kind, value, None).as_deref().unwrap_or(value),
-            ))
+        extracted.problem = match seen.len() {
+            _ if extracted.matches.contains(&Match::Malformed) => Some(UNREADABLE),
+            0 => extracted.problem.or(Some("PERSON_MISSING")),
+            1..=limits::MAX_IDENTIFIERS => extracted.problem,
+            _ => Some("TOO_MANY_IDENTIFIERS"),
         };
-        let mut keys: Vec<u64> = seen.iter().map(key).collect();
-        keys.extend((M::ORDERED_BY_KEY && !message.key().is_empty()).then(|| hash(message.key())));
-        keys.extend(
-            self.order_by
-                .as_ref()
-                .map(|selector| hash(selector.values(message))),
-        );
-        Ok(ExtractedIds {
-            identifiers,
-            keys,
-            tombstone: false,
-        })
+        extracted
     }
 }
 
@@ -200,90 +200,23 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Returns the matching entry of [`BINDINGS`] if the message is a binary-mode `CloudEvent`.
-pub fn binding(message: &impl Message) -> Option<(&'static str, &'static str)> {
-    let mut found = None;
-    message.headers(|name, _| {
-        let is_specversion = |(prefix, _): &(&str, &str)| {
-            name.split_at_checked(prefix.len())
-                .is_some_and(|(first, rest)| {
-                    first.eq_ignore_ascii_case(prefix) && rest.eq_ignore_ascii_case("specversion")
-                })
-        };
-        found = found.or(BINDINGS.into_iter().find(is_specversion));
-    });
-    found
-}
-
-impl Selector {
-    /// Returns the selected values, or `None` if that part of the message is unreadable.
-    fn values(&self, message: &impl Message) -> Option<Vec<String>> {
-        let mut found = Vec::new();
-        match self {
-            Self::Json(path) => json_path::find(message.body(), path, &mut found)?,
-            Self::Header(name) => found = header(message, name)?,
-            Self::Key => found.push(str::from_utf8(message.key()).ok()?.to_owned()),
-            // A missing message key is not an error. It just yields no values.
-            Self::JsonKey(_) if message.key().is_empty() => {}
-            Self::JsonKey(path) => json_path::find(message.key(), path, &mut found)?,
-            Self::CloudEvent(path) => found = cloud_event_values(message, path)?,
-        }
-        Some(found)
-    }
-}
-
-/// Returns the values at `path` in a `CloudEvent`. In structured mode, an attribute can appear both
-/// in the body and in a header. Both values are then returned.
-fn cloud_event_values(message: &impl Message, path: &[String]) -> Option<Vec<String>> {
-    let (body, mut found) = (message.body(), Vec::new());
-    let in_data = path.split_first().filter(|(first, _)| *first == "data");
-    let has = |name: &str| {
-        let mut found = Vec::new();
-        json_path::find(body, &[name.to_owned()], &mut found).is_some() && !found.is_empty()
-    };
-    if let Some((prefix, _)) = binding(message) {
-        if in_data.is_none() {
-            found = attribute(message, prefix, &path.join("."))?;
-        }
-        // In binary mode, the body is the event's `data`.
-        if !has("specversion") {
-            in_data.map_or(Some(()), |(_, path)| {
-                json_path::find(body, path, &mut found)
-            })?;
-            return Some(found);
-        }
-    }
-    if in_data.is_some() && has("data_base64") {
-        return None;
-    }
-    json_path::find(body, path, &mut found)?;
-    Some(found)
-}
-
-/// Reads a `CloudEvent` attribute from the message headers.
-fn attribute(message: &impl Message, prefix: &str, name: &str) -> Option<Vec<String>> {
-    let values = header(message, &format!("{prefix}{name}"))?;
-    // Only the NATS binding (`ce-`) percent-encodes attribute values.
-    if prefix != "ce-" {
-        return Some(values);
-    }
-    let decoded = |value: &String| Some(percent_decode_str(value).decode_utf8().ok()?.into_owned());
-    values.iter().map(decoded).collect()
-}
-
-fn header(message: &impl Message, header_name: &str) -> Option<Vec<String>> {
-    let mut found = Vec::new();
-    message.headers(|name, value| {
-        if name.eq_ignore_ascii_case(header_name) {
-            found.push(value.map(str::to_owned));
-        }
-    });
-    found.into_iter().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::selector::{parse_condition, parse_person, parse_selector};
+
+    fn extractor(person: &str) -> IdentifierExtractor {
+        IdentifierExtractor {
+            selectors: vec![parse_person(person).unwrap()],
+            order_by: None,
+            pass_through: Vec::new(),
+        }
+    }
+
+    fn accounts(selector: &str, message: &impl Message) -> Result<Vec<Identifier>, &'static str> {
+        let extracted = extractor(&format!("account={selector}")).extract(message);
+        extracted.problem.map_or(Ok(extracted.identifiers), Err)
+    }
 
     impl Message for (&str, &[(&str, &str)]) {
         fn body(&self) -> &[u8] {
@@ -306,13 +239,7 @@ mod tests {
         body: &str,
         headers: &[(&str, &str)],
     ) -> Result<Vec<Identifier>, &'static str> {
-        let extractor = IdentifierExtractor {
-            selectors: vec![parse_person(&format!("account={selector}")).unwrap()],
-            order_by: None,
-        };
-        extractor
-            .extract(&(body, headers))
-            .map(|extracted| extracted.identifiers)
+        accounts(selector, &(body, headers))
     }
 
     #[test]
@@ -338,6 +265,19 @@ mod tests {
             ),
             ("header:x-id", "no JSON", &binary, &["1", "2"]),
             ("key", "", &[], &["7"]),
+            ("json:id", "\0\0\0\0*{\"id\":1}", &[], &["1"]),
+            (
+                "json:a.b.c",
+                r#"{"a.b":{"c":1},"a":{"b.c":2,"b":{"c":3}},"a.":{"c":4}}"#,
+                &[],
+                &["1", "2", "3"],
+            ),
+            (
+                r"json:user\.id",
+                r#"{"user":"ada","user.id":1}"#,
+                &[],
+                &["1"],
+            ),
             ("ce:subject", r#"{"subject":"other"}"#, &binary, &["a b"]),
             ("ce:subject", r#"{"subject":"a"}"#, &[], &["a"]),
             ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &binary, &["1"]),
@@ -370,15 +310,12 @@ mod tests {
             ),
             ("email", "o'neil@example.com", "o\u{2bc}neil@example.com"),
         ] {
-            let extractor = IdentifierExtractor {
-                selectors: vec![parse_person(&format!("{kind}=json:id")).unwrap()],
-                order_by: None,
-            };
+            let extractor = extractor(&format!("{kind}=json:id"));
             let body = format!(r#"{{"id":["{first}","{second}"," {first}"]}}"#);
-            let extracted = extractor.extract(&(&*body, &[][..])).unwrap();
+            let extracted = extractor.extract(&(&*body, &[][..]));
             let expected = [first, second].map(|value| identifier::value(kind, value));
             assert_eq!(extracted.identifiers, expected);
-            assert_eq!(extracted.keys[0], extracted.keys[1]);
+            assert_eq!(extracted.keys.len(), 1);
         }
     }
 
@@ -397,13 +334,7 @@ mod tests {
     }
 
     fn extract_from_key(selector: &str, key: &str) -> Result<Vec<Identifier>, &'static str> {
-        let extractor = IdentifierExtractor {
-            selectors: vec![parse_person(&format!("account={selector}")).unwrap()],
-            order_by: None,
-        };
-        extractor
-            .extract(&Keyed(key))
-            .map(|extracted| extracted.identifiers)
+        accounts(selector, &Keyed(key))
     }
 
     #[test]
@@ -460,7 +391,9 @@ mod tests {
             ("key:id", "", Err("PERSON_MISSING")),
             ("key:$", envelope, Err(UNREADABLE)),
             ("key:$", r#""{\"id\":4711}""#, Err(UNREADABLE)),
-            ("key:id", "\0\0\0\0\x01{\"id\":4711}", Err(UNREADABLE)),
+            ("key:id", "\0\0\0\0\x01{\"id\":4711}", Ok("4711")),
+            // The integer 25 in Avro.
+            ("key:$", "\0\0\0\0\x012", Err(UNREADABLE)),
         ] {
             let expected = expected.map(|value| vec![identifier::value("account", value)]);
             assert_eq!(
@@ -473,6 +406,66 @@ mod tests {
     }
 
     #[test]
+    fn unreadable_message_keeps_its_valid_identifiers() {
+        let long = format!(r#"{{"id":["{}",99]}}"#, "x".repeat(5_000));
+        let many = format!(r#"{{"id":{:?}}}"#, (0..100).collect::<Vec<_>>());
+        for body in [
+            r#"{"id":[{"n":2},false,1.5,99]}"#,
+            r#"["text",{"id":99}]"#,
+            r#"{"id":99,"text":"trunc"#,
+            r#"{"id":1} {"id":99}"#,
+            r#"{"id":99.0}"#,
+            r#"{"score": NaN, "id": 99}"#,
+            &long,
+            &many,
+        ] {
+            let extracted = extractor("account=json:id").extract(&(body, &[][..]));
+            assert!(extracted.problem.is_some(), "{body}");
+            assert!(
+                extracted
+                    .identifiers
+                    .contains(&identifier::value("account", "99")),
+                "{body}"
+            );
+        }
+    }
+
+    #[test]
+    fn condition_matches_only_an_unambiguous_value() {
+        let mut extractor = extractor("account=json:id");
+        extractor.pass_through = ["json:op=d", "json:__deleted=true"]
+            .map(|text| parse_condition(text).unwrap())
+            .into();
+        for (body, condition) in [
+            (r#"{"op":"d","id":{}}"#, Some(0)),
+            (r#"{"__deleted":true}"#, Some(1)),
+            (r#"{"__deleted":"true"}"#, Some(1)),
+            (r#"{"op":"D"}"#, None),
+            (r#"{"op":null}"#, None),
+            (r#"{"op":"d","OP":"u"}"#, None),
+            (r#"[{"op":"d"},{"id":1}]"#, None),
+            (r#"{"op":"d"} {"id":1}"#, None),
+        ] {
+            assert_eq!(
+                extractor.extract(&(body, &[][..])).bypass,
+                condition.map(Bypass::Condition),
+                "{body}"
+            );
+        }
+        for text in [
+            "json:op",
+            "json:op=",
+            "json:op==d",
+            "json:op!=d",
+            "json:op='d'",
+            "json:after=null",
+            "op=d",
+        ] {
+            assert!(parse_condition(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
     fn malformed_or_ambiguous_body_is_rejected() {
         let (deep, many) = (
             "[".repeat(100_000),
@@ -481,6 +474,7 @@ mod tests {
         for (body, reason) in [
             (r#"{"id":1}{"id":2}"#, UNREADABLE),
             (r#"{"id":7.0}"#, UNREADABLE),
+            (r#"{"id":true}"#, UNREADABLE),
             (r#"{"id":[1,{"n":2}]}"#, UNREADABLE),
             (r#"[{"id":1},"2"]"#, UNREADABLE),
             (&deep, UNREADABLE),

@@ -4,10 +4,10 @@
 use std::{
     collections::HashMap,
     panic::{AssertUnwindSafe, catch_unwind},
-    time::Duration,
+    sync::{Arc, Mutex, Weak},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Error, Result, ensure};
 use futures::future::join_all;
 use rdkafka::{
     Message as _, Offset, TopicPartitionList,
@@ -16,18 +16,24 @@ use rdkafka::{
     message::{Header, Headers as _, OwnedHeaders, OwnedMessage},
     producer::{FutureProducer, FutureRecord, Producer as _},
 };
+use refrain_base::ignore_poison;
 use tokio::task::{block_in_place, spawn_blocking};
 
 use super::{
-    broker::{Broker, Message, Outgoing, Route, is_reserved_header},
+    broker::{
+        BacklogProbe, Broker, ClientErrors, Message, Outgoing, Rejection, Route, is_reserved_header,
+    },
+    kafka_group::{Callbacks, REQUEST_TIMEOUT, backlog},
     kafka_settings::Settings,
 };
 
 pub struct Kafka {
-    /// Declared before `consumer` so that it is dropped first. Dropping the producer discards
-    /// unsent messages, which must happen before the consumer's destructor blocks on the broker.
-    producer: FutureProducer,
-    consumer: StreamConsumer,
+    producer: FutureProducer<Callbacks>,
+    consumer: Arc<StreamConsumer<Callbacks>>,
+    /// Locked while a backlog probe holds a reference to the consumer.
+    probing: Arc<Mutex<()>>,
+    from: String,
+
     /// Set while `send` is running. If `send` is canceled, the flag stays set and forces a
     /// reconnect, which discards the queued messages. Otherwise, with a long `message.timeout.ms`,
     /// they could be published long after they were checked.
@@ -36,62 +42,94 @@ pub struct Kafka {
     partitions: HashMap<String, i32>,
 }
 
+pub struct Record {
+    message: OwnedMessage,
+    assignment: Weak<()>,
+}
+
 impl Broker for Kafka {
     type Settings = Settings;
-    type Message = OwnedMessage;
+    type Message = Record;
 
     async fn settings(route: &Route) -> Result<Settings> {
         Settings::read(route)
     }
 
-    async fn open(route: &Route, settings: &Settings) -> Result<Self> {
-        let (producer, mut partitions) = (
-            settings.producer.create::<FutureProducer>()?,
-            HashMap::new(),
-        );
+    async fn open(route: &Route, settings: &Settings, errors: &ClientErrors) -> Result<Self> {
+        let producer: FutureProducer<_> = settings
+            .producer
+            .create_with_context(Callbacks::new(errors))?;
+        let mut partitions = HashMap::new();
         for topic in route.dead_letter.iter().chain([&route.from, &route.to]) {
             let metadata = block_in_place(|| {
                 producer
                     .client()
-                    .fetch_metadata(Some(topic), Duration::from_secs(5))
+                    .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
             })
             .context("cannot connect to Kafka")?;
-            let count = metadata
+            let found = metadata
                 .topics()
                 .first()
-                .map_or(0, |topic| topic.partitions().len());
-            ensure!(
-                count > 0,
-                "topic `{topic}` does not exist, or this user is not authorized to access it"
-            );
+                .context("Kafka returned no topic metadata")?;
+            let count = found.partitions().len();
+            let error = found
+                .error()
+                .map_or(RDKafkaErrorCode::UnknownTopic, RDKafkaErrorCode::from);
+            ensure!(count > 0, "cannot use topic `{topic}`: {error}");
             partitions.insert(topic.clone(), count.try_into()?);
         }
-        let consumer: StreamConsumer = settings.consumer.create()?;
+        let consumer: StreamConsumer<_> = settings
+            .consumer
+            .create_with_context(Callbacks::new(errors))?;
         consumer.subscribe(&[&route.from])?;
         Ok(Self {
             producer,
-            consumer,
+            consumer: Arc::new(consumer),
+            probing: Arc::default(),
+            from: route.from.clone(),
             sending: false,
             partitions,
         })
     }
 
-    async fn next(&mut self) -> Result<OwnedMessage> {
+    fn backlog_probe(&self) -> BacklogProbe {
+        let (consumer, probing) = (Arc::downgrade(&self.consumer), Arc::clone(&self.probing));
+        let topic = self.from.clone();
+        let probe = move || {
+            let _probing = ignore_poison(probing.lock());
+            let consumer = consumer.upgrade().context("the consumer is closed")?;
+            backlog(&consumer, &topic)
+        };
+        Box::new(move || {
+            let task = spawn_blocking(probe.clone());
+            Box::pin(async { task.await? })
+        })
+    }
+
+    async fn next(&mut self) -> Result<Record> {
         loop {
             match self.consumer.recv().await {
-                // Neither error is fatal. After a transport failure, librdkafka switches to another
-                // broker (it reports a different error when all brokers are down). `PartitionEOF`
-                // is only a notification, enabled by `enable.partition.eof`.
-                Err(
-                    KafkaError::MessageConsumption(RDKafkaErrorCode::BrokerTransportFailure)
-                    | KafkaError::PartitionEOF(_),
-                ) => {}
-                read => return Ok(read.context("cannot read from Kafka")?.detach()),
+                // librdkafka switches to another broker. It reports a different error when all
+                // brokers are down.
+                Err(KafkaError::MessageConsumption(
+                    RDKafkaErrorCode::BrokerTransportFailure | RDKafkaErrorCode::Resolve,
+                )) => {}
+                Err(KafkaError::PartitionEOF(partition)) => {
+                    self.consumer.context().reached_end(partition)
+                }
+                read => {
+                    let message = read.context("cannot read from Kafka")?.detach();
+                    let assignment = self.consumer.context().received(message.partition());
+                    return Ok(Record {
+                        message,
+                        assignment,
+                    });
+                }
             }
         }
     }
 
-    async fn send(&mut self, messages: Vec<Outgoing<'_, OwnedMessage>>) -> Result<()> {
+    async fn send(&mut self, messages: Vec<Outgoing<'_, Record>>) -> Result<Vec<Result<()>>> {
         self.sending = true;
         let sent = messages.into_iter().map(
             |Outgoing {
@@ -99,15 +137,16 @@ impl Broker for Kafka {
                  topic,
                  headers,
              }| {
+                let (is_tombstone, message) = (message.is_tombstone(), &message.message);
                 // Tombstones are forwarded without a check, so strip their headers, which may
                 // contain personal data.
                 let original = valid_headers(message)
-                    .filter(|header| !message.is_tombstone() && !is_reserved_header(header.key));
+                    .filter(|header| !is_tombstone && !is_reserved_header(header.key));
                 let added = headers.into_iter().map(|(key, value)| Header {
                     key,
                     value: Some(value.as_bytes()),
                 });
-                let key = rdkafka::Message::key(message);
+                let key = message.key();
                 let record = FutureRecord {
                     topic,
                     // Send keyless messages from the same source partition to the same destination
@@ -130,16 +169,12 @@ impl Broker for Kafka {
                 let queued = self
                     .producer
                     .send_result(record)
-                    .map_err(|(error, _)| error);
+                    .map_err(|(error, _)| classify(error));
                 async move {
-                    let not_stored =
-                        || format!("failed to publish a message to Kafka topic `{topic}`");
-                    queued
-                        .with_context(not_stored)?
+                    queued?
                         .await?
                         .map(drop)
-                        .map_err(|(error, _)| error)
-                        .with_context(not_stored)
+                        .map_err(|(error, _)| classify(error))
                 }
             },
         );
@@ -147,17 +182,17 @@ impl Broker for Kafka {
         // be published after its decision has expired.
         let results = join_all(sent).await;
         self.sending = false;
-        results.into_iter().collect()
+        Ok(results)
     }
 
     fn is_open(&self) -> bool {
         !self.sending && self.producer.client().fatal_error().is_none()
     }
 
-    async fn acknowledge(&mut self, messages: &[OwnedMessage]) -> Result<()> {
-        let next = messages
-            .iter()
-            .map(|message| ((message.topic(), message.partition()), message.offset() + 1));
+    async fn acknowledge(&mut self, messages: &[Record]) -> Result<()> {
+        let next = messages.iter().map(|Record { message, .. }| {
+            ((message.topic(), message.partition()), message.offset() + 1)
+        });
         for ((topic, partition), offset) in next.collect::<HashMap<_, _>>() {
             let mut list = TopicPartitionList::new();
             list.add_partition_offset(topic, partition, Offset::Offset(offset))?;
@@ -172,41 +207,60 @@ impl Broker for Kafka {
     }
 
     async fn close(self) -> Result<()> {
-        // Dropping the consumer commits the offsets and leaves the group, both of which are
-        // blocking operations.
-        Ok(spawn_blocking(|| drop(self)).await?)
+        let close = move || {
+            // Discard unsent messages before blocking on the broker.
+            drop(self.producer);
+            // Dropping the consumer commits the offsets and leaves the group.
+            let _probing = ignore_poison(self.probing.lock());
+            drop(self.consumer);
+        };
+        Ok(spawn_blocking(close).await?)
     }
+}
+
+fn classify(error: KafkaError) -> Error {
+    use RDKafkaErrorCode::{
+        InvalidRecord, InvalidTimestamp, MessageBatchTooLarge, MessageSizeTooLarge,
+    };
+    let rejection = match error.rdkafka_error_code() {
+        Some(MessageSizeTooLarge | MessageBatchTooLarge) => Rejection::TooLarge,
+        Some(InvalidRecord | InvalidTimestamp) => Rejection::Invalid,
+        _ => return error.into(),
+    };
+    Error::new(error).context(rejection)
 }
 
 /// Returns the message's headers, skipping any header whose name is not valid UTF-8.
 ///
 /// The Kafka protocol forbids such names, but brokers accept them and `rdkafka` panics on them.
 fn valid_headers(message: &OwnedMessage) -> impl Iterator<Item = Header<'_, &[u8]>> {
-    rdkafka::Message::headers(message)
-        .into_iter()
-        .flat_map(|headers| {
-            (0..headers.count())
-                .filter_map(|index| catch_unwind(AssertUnwindSafe(|| headers.get(index))).ok())
-        })
+    message.headers().into_iter().flat_map(|headers| {
+        (0..headers.count())
+            .filter_map(|index| catch_unwind(AssertUnwindSafe(|| headers.get(index))).ok())
+    })
 }
 
-impl Message for OwnedMessage {
+impl Message for Record {
     const ORDERED_BY_KEY: bool = true;
 
     fn body(&self) -> &[u8] {
-        self.payload().unwrap_or_default()
+        self.message.payload().unwrap_or_default()
     }
 
     fn key(&self) -> &[u8] {
-        rdkafka::Message::key(self).unwrap_or_default()
+        self.message.key().unwrap_or_default()
     }
 
     fn is_tombstone(&self) -> bool {
-        self.payload().is_none() && rdkafka::Message::key(self).is_some()
+        self.message.payload().is_none() && self.message.key().is_some()
+    }
+
+    fn is_revoked(&self) -> bool {
+        self.assignment.strong_count() == 0
     }
 
     fn headers(&self, mut visit: impl FnMut(&str, Option<&str>)) {
-        for header in valid_headers(self) {
+        for header in valid_headers(&self.message) {
             visit(
                 header.key,
                 str::from_utf8(header.value.unwrap_or_default()).ok(),

@@ -4,14 +4,18 @@ use std::fs;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use rdkafka::{
-    ClientConfig, config::FromClientConfig, consumer::BaseConsumer, error::KafkaError,
+    ClientConfig,
+    config::{FromClientConfig, RDKafkaLogLevel},
+    consumer::BaseConsumer,
+    error::KafkaError,
     producer::BaseProducer,
 };
 
 use super::broker::Route;
 
 /// Defaults that are safe to apply regardless of which other properties the user sets.
-const DEFAULTS: [(&str, &str); 7] = [
+const DEFAULTS: [(&str, &str); 8] = [
+    ("enable.partition.eof", "true"),
     ("allow.auto.create.topics", "false"),
     ("compression.type", "lz4"),
     ("auto.offset.reset", "earliest"),
@@ -78,6 +82,8 @@ impl Settings {
     pub fn read(route: &Route) -> Result<Self> {
         let mut shared = ClientConfig::new();
         shared
+            // Some connection failures are logged only at this level.
+            .set_log_level(RDKafkaLogLevel::Info)
             .set("bootstrap.servers", route.broker.replace("kafka://", ""))
             .set("group.id", route.name());
         let fixed = FIXED.map(|(name, values)| (name, values[0]));

@@ -2,9 +2,9 @@
 //! person's data may be used for a given purpose. It forwards the message if every check returns
 //! ALLOW, and otherwise sends the message to a dead-letter topic.
 //!
-//! The `pipeline` module processes each batch in four steps: it receives the messages (`broker`),
-//! finds their identifiers (`extract`), gets the decisions (`checker`), and then publishes and
-//! acknowledges the messages.
+//! The `pipeline` module receives messages (`broker`), finds their identifiers (`extract`), chooses
+//! a batch that preserves the order per key (`window`), gets the decisions (`checker`), and then
+//! publishes and acknowledges the messages.
 
 #![cfg_attr(
     not(any(feature = "nats", feature = "rabbitmq", feature = "kafka")),
@@ -23,6 +23,8 @@ mod json_path;
 #[cfg(feature = "kafka")]
 mod kafka;
 #[cfg(feature = "kafka")]
+mod kafka_group;
+#[cfg(feature = "kafka")]
 mod kafka_settings;
 #[cfg(feature = "nats")]
 mod nats;
@@ -34,13 +36,17 @@ mod rabbitmq;
 #[cfg(feature = "rabbitmq")]
 mod rabbitmq_source;
 mod relay;
+mod selector;
 mod stats;
+mod status;
+mod window;
 
 #[doc(hidden)]
-pub use self::broker::{Broker, Message, Outgoing};
+pub use self::broker::{BacklogProbe, Broker, ClientErrors, Message, Outgoing, Rejection};
 pub use self::{
     broker::Route,
-    extract::{IdentifierExtractor, Selector, parse_person, parse_selector},
+    extract::IdentifierExtractor,
     relay::{Relay, RelayOptions, built_without},
+    selector::{Condition, Selector, parse_condition, parse_person, parse_selector},
     stats::RelayTotals,
 };

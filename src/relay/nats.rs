@@ -5,21 +5,26 @@
 //! buffers all messages until the redelivery is complete. It also closes the connection if it
 //! detects a gap in the delivery sequence.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, error::Error as _, time::Duration};
 
-use anyhow::{Context as _, Error, Result, ensure};
+use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
 use async_nats::{
-    ConnectOptions, HeaderMap, ServerAddr,
+    ConnectOptions, Event, HeaderMap, ServerAddr,
     connection::State,
     jetstream::{
-        self,
+        self, ErrorCode,
         consumer::{AckPolicy, pull},
+        context::{PublishError, PublishErrorKind},
     },
 };
+use futures::future::join_all;
 use percent_encoding::percent_decode_str;
 
 use super::{
-    broker::{Broker, MAX_BATCH_MESSAGES, Message, Outgoing, Route, is_reserved_header},
+    broker::{
+        BacklogProbe, Broker, ClientErrors, MAX_BATCH_MESSAGES, MAX_WINDOW_MESSAGES, Message,
+        OpenError, Outgoing, Rejection, Route, is_reserved_header,
+    },
     nats_pull::Pull,
 };
 
@@ -95,38 +100,40 @@ impl Broker for Nats {
         Ok((options, servers))
     }
 
-    async fn open(route: &Route, (options, servers): &Self::Settings) -> Result<Self> {
+    async fn open(
+        route: &Route,
+        (options, servers): &Self::Settings,
+        errors: &ClientErrors,
+    ) -> Result<Self> {
+        let (errors, topics) = (errors.clone(), route.clone());
+        let options = options.clone().event_callback(move |event| {
+            if let Event::ServerError(error) = event {
+                errors.record(&redact(&error.to_string(), &topics));
+            }
+            async {}
+        });
         let context = jetstream::new(
             options
-                .clone()
                 .connect(servers)
                 .await
                 .context("cannot connect to NATS")?,
         );
         let from = route.from.clone();
-        let response: serde_json::Value = context
-            .request("STREAM.NAMES", &serde_json::json!({ "subject": from }))
-            .await
-            .context("JetStream is not responding")?;
-        let stream = response["streams"][0].as_str().with_context(|| {
-            format!(
-                "no stream contains subject `{from}`; create a JetStream stream for this subject"
-            )
-        })?;
-        ensure!(
-            response["streams"][1].is_null(),
-            "subject `{from}` matches several streams; run one relay per stream"
-        );
+        let stream = match &*streams(&context, &from).await? {
+            [stream] => stream.clone(),
+            [] => bail!("no stream contains subject `{from}`; create a JetStream stream for it"),
+            _ => bail!("subject `{from}` matches several streams; run one relay per stream"),
+        };
         let config = pull::Config {
             durable_name: Some(route.name()),
             filter_subject: from.clone(),
             ack_policy: AckPolicy::All,
             ack_wait: ACK_WAIT,
-            max_ack_pending: (3 * MAX_BATCH_MESSAGES).into(),
+            max_ack_pending: (MAX_WINDOW_MESSAGES + MAX_BATCH_MESSAGES).into(),
             ..Default::default()
         };
         let mut consumer = context
-            .get_stream(stream)
+            .get_stream(&stream)
             .await?
             .get_or_create_consumer(&route.name(), config)
             .await
@@ -148,11 +155,7 @@ impl Broker for Nats {
                 && after.delivered.consumer_sequence == before.delivered.consumer_sequence
                 && after.ack_floor.consumer_sequence == before.ack_floor.consumer_sequence;
         }
-        ensure!(
-            idle,
-            "another relay is using this consumer name; this relay is on standby until the other \
-             relay stops"
-        );
+        ensure!(idle, OpenError::Standby);
         let mut nats = Self {
             deliveries: Pull::new(&context.client(), consumer).await?,
             context,
@@ -183,6 +186,14 @@ impl Broker for Nats {
         Ok(nats)
     }
 
+    fn backlog_probe(&self) -> BacklogProbe {
+        let consumer = self.deliveries.consumer.clone();
+        Box::new(move || {
+            let consumer = consumer.clone();
+            Box::pin(async move { Ok(Some(consumer.get_info().await?.num_pending)) })
+        })
+    }
+
     async fn next(&mut self) -> Result<jetstream::Message> {
         loop {
             if let Some((sequence, message)) = self.buffered.pop_first() {
@@ -193,13 +204,12 @@ impl Broker for Nats {
         }
     }
 
-    async fn send(&mut self, messages: Vec<Outgoing<'_, jetstream::Message>>) -> Result<()> {
+    async fn send(
+        &mut self,
+        messages: Vec<Outgoing<'_, jetstream::Message>>,
+    ) -> Result<Vec<Result<()>>> {
         ensure!(self.is_open(), "lost the connection to NATS");
-        let not_stored = |topic| format!("failed to publish a message to NATS subject `{topic}`");
-        let (max_payload, line_len) = (
-            self.context.client().max_payload(),
-            |name: &str, value: &str| name.len() + value.len() + 4,
-        );
+        let context = &self.context;
         let mut stored = Vec::with_capacity(messages.len());
         for Outgoing {
             message,
@@ -217,20 +227,8 @@ impl Broker for Nats {
                 _ if is_reserved_header(name) || name.starts_with("Nats-") => {}
                 _ => header_map.append(name, value.unwrap_or_default()),
             });
-            // Omit the relay's headers if they would push the message over the server's maximum
-            // payload size. An oversized message could never be published and would block all later
-            // messages.
-            let lines = header_map.iter().flat_map(|(name, values)| {
-                values
-                    .iter()
-                    .map(|value| line_len(name.as_ref(), value.as_str()))
-            });
-            let mut size = "NATS/1.0\r\n\r\n".len() + lines.sum::<usize>() + message.payload.len();
             for (name, value) in headers {
-                size += line_len(name, value);
-                if size <= max_payload {
-                    header_map.insert(name, value);
-                }
+                header_map.insert(name, value);
             }
             let subject = match topic.strip_suffix('>') {
                 Some(head) => [
@@ -244,15 +242,17 @@ impl Broker for Nats {
                 .concat(),
                 None => topic.to_owned(),
             };
-            let sent =
-                self.context
-                    .publish_with_headers(subject, header_map, message.payload.clone());
-            stored.push((topic, sent.await.with_context(|| not_stored(topic))?));
+            let sent = context
+                .publish_with_headers(subject.clone(), header_map, message.payload.clone())
+                .await;
+            stored.push(async move {
+                match async { sent?.await }.await {
+                    Ok(_) => Ok(()),
+                    Err(error) => Err(Box::pin(classify(context, error, topic, &subject)).await),
+                }
+            });
         }
-        for (topic, stored) in stored {
-            stored.await.with_context(|| not_stored(topic))?;
-        }
-        Ok(())
+        Ok(join_all(stored).await)
     }
 
     fn is_open(&self) -> bool {
@@ -295,6 +295,64 @@ impl Nats {
     }
 }
 
+/// Returns the names of the streams that store `subject`.
+async fn streams(context: &jetstream::Context, subject: &str) -> Result<Vec<String>> {
+    let mut response: serde_json::Value = context
+        .request("STREAM.NAMES", &serde_json::json!({ "subject": subject }))
+        .await
+        .context("JetStream is not responding")?;
+    ensure!(
+        response["total"].is_u64() && response["error"].is_null(),
+        "JetStream cannot list streams: {}",
+        response["error"]["description"]
+    );
+    Ok(serde_json::from_value::<Option<_>>(response["streams"].take())?.unwrap_or_default())
+}
+
+async fn classify(
+    context: &jetstream::Context,
+    error: PublishError,
+    topic: &str,
+    subject: &str,
+) -> Error {
+    let code = error
+        .source()
+        .and_then(|source| source.downcast_ref())
+        .map(jetstream::Error::error_code);
+    if error.kind() == PublishErrorKind::MaxPayloadExceeded
+        || matches!(
+            code,
+            Some(
+                ErrorCode::STREAM_MESSAGE_EXCEEDS_MAXIMUM
+                    | ErrorCode::STREAM_HEADER_EXCEEDS_MAXIMUM
+            )
+        )
+    {
+        return Error::new(error).context(Rejection::TooLarge);
+    }
+    // A stream that is electing a leader causes the same error as a missing one, so ask the server.
+    // If no stream matches the whole pattern, the configuration is wrong and the relay stalls.
+    let is_stored = async |subject| Some(!streams(context, subject).await.ok()?.is_empty());
+    if subject != topic
+        && is_stored(subject).await == Some(false)
+        && is_stored(topic).await == Some(true)
+    {
+        return anyhow!("no stream contains the subject").context(Rejection::Unroutable);
+    }
+    error.into()
+}
+
+/// Replaces each quoted output subject with its pattern, because it may contain an identifier.
+fn redact(error: &str, route: &Route) -> String {
+    let parts = error.split('"').map(|part| {
+        let mut topics = route.dead_letter.iter().chain([&route.to]);
+        topics
+            .find(|topic| overlap(topic, part))
+            .map_or(part, String::as_str)
+    });
+    parts.collect::<Vec<_>>().join("\"")
+}
+
 /// Returns whether any subject matches both patterns.
 fn overlap(one: &str, other: &str) -> bool {
     let (mut one, mut other) = (one.split('.'), other.split('.'));
@@ -318,6 +376,10 @@ impl Message for jetstream::Message {
             .next()
             .unwrap_or_default()
             .as_bytes()
+    }
+
+    fn routing_key(&self) -> Option<&str> {
+        Some(&self.subject)
     }
 
     fn headers(&self, mut visit: impl FnMut(&str, Option<&str>)) {

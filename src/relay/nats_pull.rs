@@ -24,7 +24,7 @@ const MAX_MESSAGES: usize = 2 * MAX_BATCH_MESSAGES as usize;
 const EXPIRY: Duration = Duration::from_secs(3);
 
 pub struct Pull {
-    consumer: PullConsumer,
+    pub consumer: PullConsumer,
     inbox: Subject,
     replies: Subscriber,
     /// Number of messages and bytes that the outstanding pull request can still deliver. The

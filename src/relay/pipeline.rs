@@ -1,9 +1,9 @@
 //! The relay's main loop, which receives, checks, publishes and then acknowledges each batch.
 //! Messages are checked again before every retry.
 
-use std::{collections::HashSet, time::Duration};
+use std::{convert::Infallible, time::Duration};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Error, Result};
 use futures::FutureExt as _;
 use refrain_cli_support::Failure;
 use tokio::{
@@ -14,20 +14,21 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     broker::{
-        Broker, DECISION_ID, MAX_BATCH_MESSAGES, Message, Outgoing, REASON, Route, STAMP,
-        Unsupported,
+        BacklogProbe, Broker, DECISION_ID, MAX_BATCH_MESSAGES, Message, OpenError, Outgoing,
+        REASON, ROUTING_KEY, Rejection, Route, STAMP,
     },
     checker::{Disposition, MAX_DECISION_AGE, MessageChecker},
-    extract::{ExtractedIds, IdentifierExtractor, binding},
+    extract::IdentifierExtractor,
+    selector::binding,
     stats::RelayStats,
+    window::{Entry, Window},
 };
 
-const MAX_BATCH_BYTES: usize = 16 << 20;
 /// Timeout for every broker operation except waiting for the next message.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time after which an idle relay clears its stalled status. The relay is idle while it receives
-/// neither messages nor errors.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a stopping relay keeps publishing the messages that others have overtaken.
+const DRAIN_TIME: Duration = Duration::from_secs(10);
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 /// Maximum backoff after a failed connection attempt. This also limits how long a standby relay
 /// takes to replace the active relay.
@@ -47,195 +48,260 @@ pub struct Pipeline<'a> {
 
 impl Pipeline<'_> {
     /// Runs the pipeline until it is stopped, reconnecting with exponential backoff after errors.
-    /// Fails if opening the broker returns [`Unsupported`].
+    /// Fails if opening the broker returns [`OpenError::Unsupported`].
     pub async fn run<B: Broker>(&self, settings: &B::Settings) -> Result<(), Failure> {
-        let mut backoff = MIN_BACKOFF;
-        while let Some(opened) = self
-            .stop
-            .run_until_cancelled(with_timeout(B::open(self.route, settings)))
-            .await
-        {
-            let result = match opened {
-                Ok(mut broker) => {
-                    if let Some(warning) = broker.warning() {
-                        self.stats.notify(warning);
-                    }
-                    self.stats.notify(&format!("reading `{}`", self.route.from));
+        let (status, mut backoff) = (&self.stats.status, MIN_BACKOFF);
+        loop {
+            status.connecting();
+            let open = with_timeout(B::open(self.route, settings, &status.client_errors));
+            match self.stop.run_until_cancelled(open).await {
+                None => return Ok(()),
+                Some(Ok(broker)) => {
                     let (started, totals) = (Instant::now(), self.stats.totals());
-                    let result = self.consume(&mut broker).await;
+                    self.serve(broker).await;
                     if self.stats.totals() != totals || started.elapsed() > MAX_BACKOFF {
                         backoff = MIN_BACKOFF;
                     }
-                    result.and(with_timeout(broker.close()).await)
                 }
-                Err(error) if error.is::<Unsupported>() => {
-                    return Err(Failure::usage(error.to_string()));
-                }
-                Err(error) => {
+                Some(Err(error)) => {
                     backoff = backoff.min(MAX_CONNECT_BACKOFF);
-                    Err(error)
+                    match error.downcast_ref() {
+                        Some(OpenError::Unsupported(text)) => {
+                            return Err(Failure::usage(text.clone()));
+                        }
+                        Some(OpenError::Standby) => status.standby(&error),
+                        None => status.failed(&error),
+                    }
                 }
-            };
-            if let Err(error) = result {
-                self.back_off(&error, backoff).await;
-                backoff = (backoff * 2).min(MAX_BACKOFF);
             }
+            self.stop.run_until_cancelled(sleep(backoff)).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
-        Ok(())
+    }
+
+    /// Relays messages until the connection fails or the relay is stopped.
+    async fn serve(&self, mut broker: impl Broker) {
+        let (status, probe) = (&self.stats.status, broker.backlog_probe());
+        if let Some(warning) = broker.warning() {
+            status.notify(warning);
+        }
+        status.connected();
+        status.notify(&format!("reading `{}`", self.route.from));
+        let result = tokio::select! {
+            result = self.consume(&mut broker) => result,
+            never = self.watch_backlog(probe) => match never {},
+        };
+        let result = result.inspect_err(|error| status.failed(error));
+        // Closing a failed connection is expected to fail too.
+        if let (Ok(()), Err(error)) = (result, with_timeout(broker.close()).await) {
+            status.failed(&error);
+        }
+    }
+
+    async fn watch_backlog(&self, probe: BacklogProbe) -> Infallible {
+        loop {
+            let backlog = with_timeout(probe()).await;
+            self.stats
+                .status
+                .probed(backlog.context("cannot query the backlog"));
+            sleep(PROBE_INTERVAL).await;
+        }
     }
 
     async fn consume<B: Broker>(&self, broker: &mut B) -> Result<()> {
-        // Start by forwarding one message at a time. If the previous connection ended with an
-        // error, the same error may occur again.
-        let mut window = 1;
-        while let Some(batch) = self
+        // Start with one message at a time. If the previous connection ended with an error, the
+        // same error may occur again.
+        let (mut window, mut limit) = (Window::new(), 1);
+        while let Some(received) = self
             .stop
-            .run_until_cancelled(next_batch(broker, self.stats))
+            .run_until_cancelled(self.receive(broker, &mut window))
             .await
         {
-            let batch = batch?;
-            let extracted: Vec<_> = batch
-                .iter()
-                .map(|message| self.extractor.extract(message))
-                .collect();
-            let mut done = 0;
-            while done < batch.len() && !self.stop.is_cancelled() {
-                let (range, mut sent) = (done..batch.len().min(done + window), 0);
-                let result = self
-                    .forward(
-                        broker,
-                        &batch[range.clone()],
-                        &extracted[range.clone()],
-                        &mut sent,
-                    )
-                    .await;
-                with_timeout(broker.acknowledge(&batch[done..done + sent])).await?;
-                done += sent;
-                match result {
-                    Ok(()) => {
-                        self.stats.clear_stall();
-                        // Adjust the window so that the relay checks only as many messages as it
-                        // can publish before their decisions expire.
-                        window = if sent == 0 {
-                            range.len() / 2
-                        } else if done < range.end {
-                            sent
-                        } else {
-                            (window * 2).min(MAX_BATCH_MESSAGES.into())
-                        };
-                    }
-                    Err(error) if broker.is_open() => {
-                        // Retry one message at a time. If the broker keeps rejecting one message,
-                        // retrying the whole batch would publish the other messages repeatedly.
-                        window = 1;
-                        self.back_off(&error, MIN_BACKOFF).await;
-                    }
-                    Err(error) => return Err(error),
+            received?;
+            match self.step(broker, &mut window, limit).await? {
+                Ok(next) => limit = next,
+                Err(error) if broker.is_open() => {
+                    // A failed message may have been stored, so retry only the oldest one.
+                    limit = 1;
+                    self.stats.status.failed(&error);
+                    self.stop.run_until_cancelled(sleep(MIN_BACKOFF)).await;
                 }
+                Err(error) => return Err(error),
             }
+        }
+        window.drop_tail();
+        let stopped = Instant::now();
+        while !window.entries.is_empty() && stopped.elapsed() < DRAIN_TIME {
+            limit = self.step(broker, &mut window, limit).await??;
         }
         Ok(())
     }
 
-    /// Checks `messages` and publishes them in order, stopping early if the decisions expire.
-    ///
-    /// On return, the first `sent` messages are safe to acknowledge. This is also true after an
-    /// error.
+    /// Adds the available messages to `window`. Waits for one only if the window is empty.
+    async fn receive<B: Broker>(
+        &self,
+        broker: &mut B,
+        window: &mut Window<B::Message>,
+    ) -> Result<()> {
+        while window.has_room() {
+            let message = if window.entries.is_empty() {
+                self.stats.status.holding(0);
+                broker.next().await?
+            } else if let Some(message) = unconstrained(broker.next()).now_or_never() {
+                message?
+            } else {
+                break;
+            };
+            let extracted = self.extractor.extract(&message);
+            window.push(message, extracted);
+        }
+        window.drop_revoked();
+        self.stats.status.holding(window.entries.len());
+        Ok(())
+    }
+
+    /// Returns the result of [`Self::forward`] after acknowledging the finished messages. The outer
+    /// error ends the connection.
+    async fn step<B: Broker>(
+        &self,
+        broker: &mut B,
+        window: &mut Window<B::Message>,
+        limit: usize,
+    ) -> Result<Result<usize>> {
+        let result = self.forward(broker, window, limit).await;
+        with_timeout(broker.acknowledge(&window.pop_done())).await?;
+        Ok(result)
+    }
+
+    /// Checks and publishes a batch of up to `limit` messages. Returns the limit for the next one.
     async fn forward<B: Broker>(
         &self,
         broker: &mut B,
-        messages: &[B::Message],
-        extracted: &[Result<ExtractedIds, &'static str>],
-        sent: &mut usize,
-    ) -> Result<()> {
-        let (dispositions, decided_at) = self.checker.check_batch(extracted).await?;
-        // Skip the age limit for a single-message batch. The message has not waited behind any
-        // others, so checking it again would not produce a fresher decision.
-        while *sent < messages.len()
-            && (messages.len() == 1 || decided_at.elapsed() < MAX_DECISION_AGE)
-        {
-            let run = *sent..*sent + distinct_key_prefix_len(&extracted[*sent..]);
-            let outgoing = run
-                .clone()
-                .filter_map(|index| self.outgoing(&messages[index], &dispositions[index]));
-            with_timeout(broker.send(outgoing.collect())).await?;
-            *sent = run.end;
-            self.stats.count(&dispositions[run]);
+        window: &mut Window<B::Message>,
+        limit: usize,
+    ) -> Result<usize> {
+        with_timeout(broker.prepare()).await?;
+        let (batch, entries) = (window.ready(limit), &mut window.entries);
+        let extracted: Vec<_> = batch
+            .iter()
+            .map(|index| &entries[*index].extracted)
+            .collect();
+        let (mut dispositions, decided_at) = self.checker.check_batch(&extracted).await?;
+        // A single message has not waited for any others, so checking it again would not produce a
+        // fresher decision.
+        if batch.len() > 1 && decided_at.elapsed() >= MAX_DECISION_AGE {
+            return Ok(batch.len() / 2);
         }
+        let mut outgoing = Vec::new();
+        for (index, disposition) in batch.iter().zip(&mut dispositions) {
+            let entry = &entries[*index];
+            if let Some(reason) = entry.rejected
+                && self.destination(disposition) == Some(&self.route.to)
+            {
+                *disposition = Disposition::Undeliverable(reason);
+            }
+            outgoing.extend(self.outgoing(entry, disposition));
+        }
+        let mut results = with_timeout(broker.send(outgoing)).await?.into_iter();
+        let mut next = Ok((limit * 2).min(MAX_BATCH_MESSAGES.into()));
+        for (index, disposition) in batch.iter().zip(&dispositions) {
+            let entry = &mut entries[*index];
+            if let Some(topic) = self.destination(disposition)
+                && let Err(error) = results
+                    .next()
+                    .context("the broker returned too few results")?
+            {
+                next = match error.downcast_ref() {
+                    // Kafka rejects a whole batch because of one message, so isolate that message.
+                    Some(Rejection::TooLarge | Rejection::Invalid) if batch.len() > 1 => {
+                        next.map(|_| batch.len() / 2)
+                    }
+                    _ => self.recover(entry, topic, error).and(next),
+                };
+            } else {
+                entry.done = true;
+                self.stats.count(&entry.extracted, disposition);
+            }
+        }
+        if next.is_ok() && batch.iter().any(|index| entries[*index].done) {
+            self.stats.status.progressed();
+        }
+        next
+    }
+
+    /// Changes how a rejected message is sent next time. Fails if it can only be retried as it is.
+    fn recover(&self, entry: &mut Entry<impl Message>, topic: &str, error: Error) -> Result<()> {
+        let mut subject = format!("cannot publish a message to `{topic}`");
+        let Some(&rejection) = error.downcast_ref::<Rejection>() else {
+            return Err(error.context(subject));
+        };
+        if rejection == Rejection::Unroutable
+            && let Some(key) = self.extractor.loggable_key(&entry.message)
+        {
+            subject = format!("{subject} (routing key `{}`)", key.escape_debug());
+        }
+        let action = if rejection == Rejection::TooLarge && !entry.omit_headers {
+            entry.omit_headers = true;
+            format!("{rejection}; retrying without the stamp and the relay's other headers")
+        } else if topic != self.route.to {
+            return Err(error.context(subject));
+        } else if self.route.dead_letter.is_none() {
+            return Err(error.context(format!("{subject}; set --aside to dead-letter it")));
+        } else {
+            (entry.rejected, entry.omit_headers) = (Some(rejection.reason()), false);
+            format!(
+                "{rejection}: {}; sending such messages to --aside",
+                error.root_cause()
+            )
+        };
+        self.stats
+            .log_rejection(format!("warning: {subject}: {action}"));
         Ok(())
+    }
+
+    /// Returns the topic for a message, or `None` to discard it.
+    fn destination(&self, disposition: &Disposition) -> Option<&String> {
+        match disposition {
+            Disposition::Allowed(_) | Disposition::Bypassed(_) => Some(&self.route.to),
+            Disposition::Denied(_) if self.route.drop => None,
+            _ => self.route.dead_letter.as_ref(),
+        }
     }
 
     fn outgoing<'a, M: Message>(
         &'a self,
-        message: &'a M,
+        entry: &'a Entry<M>,
         disposition: &'a Disposition,
     ) -> Option<Outgoing<'a, M>> {
-        let (topic, mut headers) = match disposition {
+        let (message, topic) = (&entry.message, self.destination(disposition)?);
+        let mut headers = match disposition {
             Disposition::Allowed(allowed) => {
-                let response = allowed.answer();
-                let stamp = binding(message).map_or(STAMP, |(_, stamp)| stamp);
-                (
-                    &self.route.to,
-                    vec![
-                        (DECISION_ID, &*response.decision_id),
-                        (stamp, &*response.stamp),
-                    ],
-                )
+                let (response, stamp) = (
+                    allowed.answer(),
+                    binding(message).map_or(STAMP, |(_, stamp)| stamp),
+                );
+                vec![
+                    (DECISION_ID, &*response.decision_id),
+                    (stamp, &*response.stamp),
+                ]
             }
-            Disposition::Tombstone => (&self.route.to, Vec::new()),
-            Disposition::Denied(_) if self.route.drop => return None,
-            Disposition::Denied(reason) | Disposition::Unreadable(reason) => {
-                (self.route.dead_letter.as_ref()?, vec![(REASON, *reason)])
+            Disposition::Bypassed(_) => Vec::new(),
+            Disposition::Denied(reason)
+            | Disposition::Unreadable(reason)
+            | Disposition::Undeliverable(reason) => {
+                vec![
+                    (REASON, *reason),
+                    (ROUTING_KEY, message.routing_key().unwrap_or_default()),
+                ]
             }
         };
-        headers.retain(|(_, value)| !value.is_empty());
+        headers.retain(|(_, value)| !value.is_empty() && !entry.omit_headers);
         Some(Outgoing {
             message,
             topic,
             headers,
         })
     }
-
-    async fn back_off(&self, error: &anyhow::Error, backoff: Duration) {
-        self.stats.mark_stalled(error);
-        self.stop.run_until_cancelled(sleep(backoff)).await;
-    }
-}
-
-/// Waits for one message, then adds any others that are immediately available, up to the batch
-/// limits.
-async fn next_batch<B: Broker>(broker: &mut B, stats: &RelayStats) -> Result<Vec<B::Message>> {
-    let first = loop {
-        match timeout(IDLE_TIMEOUT, broker.next()).await {
-            Ok(first) => break first?,
-            Err(_) => stats.clear_stall(),
-        }
-    };
-    let (mut batch, mut bytes) = (vec![first], 0);
-    while batch.len() < MAX_BATCH_MESSAGES.into()
-        && bytes < MAX_BATCH_BYTES
-        && let Some(message) = unconstrained(broker.next()).now_or_never()
-    {
-        let message = message?;
-        bytes += message.body().len();
-        batch.push(message);
-    }
-    Ok(batch)
-}
-
-/// Returns the length of the longest prefix in which no two messages share an ordering key.
-///
-/// Messages that share a key must not be in flight together. The broker could reject the first and
-/// store the second, and the retry would then reorder them.
-fn distinct_key_prefix_len(extracted: &[Result<ExtractedIds, &'static str>]) -> usize {
-    let mut keys = HashSet::<u64>::new();
-    let prefix = extracted.iter().take_while(|extracted| {
-        let message_keys = extracted.as_ref().map_or(&[][..], |message| &message.keys);
-        let distinct = !message_keys.iter().any(|key| keys.contains(key));
-        keys.extend(message_keys);
-        distinct
-    });
-    prefix.count()
 }
 
 async fn with_timeout<T>(operation: impl Future<Output = Result<T>>) -> Result<T> {

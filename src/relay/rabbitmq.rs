@@ -1,9 +1,13 @@
 //! `RabbitMQ` backend. The relay is the source queue's only consumer, and publishes with publisher
 //! confirms.
 
-use std::collections::BTreeMap;
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, HashSet},
+    rc::Rc,
+};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use lapin::{
     BasicProperties, Channel, Confirmation, Connection, ConnectionProperties,
     message::Delivery,
@@ -13,13 +17,15 @@ use lapin::{
 };
 
 use super::{
-    broker::{Broker, Message, Outgoing, Route, is_reserved_header},
-    rabbitmq_source::QueueConsumer,
+    broker::{
+        BacklogProbe, Broker, ClientErrors, Message, Outgoing, Rejection, Route, is_reserved_header,
+    },
+    rabbitmq_source::{QueueConsumer, describe},
 };
 
 pub struct RabbitMq {
     uri: AMQPUri,
-    consumer_connection: Connection,
+    consumer_connection: Rc<Connection>,
     source: QueueConsumer,
     /// A separate connection for publishing.
     ///
@@ -28,6 +34,9 @@ pub struct RabbitMq {
     /// connection can also be reopened without restarting the consumer. That matters because a
     /// consumer restart counts against a quorum queue's delivery limit.
     publisher: Option<(Connection, Channel)>,
+    /// Whether confirms of an earlier batch are outstanding. They could take the returned messages
+    /// of the next batch, so the publisher must be replaced.
+    unconfirmed: bool,
 }
 
 async fn connect(uri: &AMQPUri) -> Result<Connection> {
@@ -54,6 +63,17 @@ impl Broker for RabbitMq {
             "--from, --to, --aside and the consumer name are limited to 255 bytes each; if the \
              default consumer name is too long, set --name"
         );
+        // `QUEUE` and `/QUEUE` are the same destination.
+        let source = ("", route.from.as_str());
+        let to = destination(&route.to, source.1);
+        let aside = route
+            .dead_letter
+            .as_ref()
+            .map(|topic| destination(topic, source.1));
+        ensure!(
+            to != source && aside.is_none_or(|aside| aside != source && aside != to),
+            "--from, --to and --aside must be three different queues or destinations"
+        );
         // Two rustls crypto providers are compiled in, so select one explicitly. The call fails
         // only if a provider is already installed, which is harmless.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
@@ -70,16 +90,40 @@ impl Broker for RabbitMq {
         Ok(uri)
     }
 
-    async fn open(route: &Route, uri: &AMQPUri) -> Result<Self> {
+    async fn open(route: &Route, uri: &AMQPUri, _: &ClientErrors) -> Result<Self> {
         // Connect the publisher before the consumer. If this step failed after the consumer had
         // prefetched messages, each of those messages would use up a delivery attempt.
         let publisher = open_publisher(uri).await?;
-        let consumer_connection = connect(uri).await?;
+        let consumer_connection = Rc::new(connect(uri).await?);
         Ok(Self {
             uri: uri.clone(),
+            unconfirmed: false,
+
             source: QueueConsumer::open(&consumer_connection, route).await?,
             consumer_connection,
             publisher: Some(publisher),
+        })
+    }
+
+    fn backlog_probe(&self) -> BacklogProbe {
+        let shared = Rc::new((
+            Rc::clone(&self.consumer_connection),
+            self.source.queue.clone(),
+            Cell::new(None),
+        ));
+        Box::new(move || {
+            let shared = Rc::clone(&shared);
+            Box::pin(async move {
+                let (connection, queue, reusable) = &*shared;
+                let channel = match reusable.take() {
+                    Some(channel) => channel,
+                    None => connection.create_channel().await?,
+                };
+                // An error closes the channel.
+                let count = describe(&channel, queue).await?.message_count();
+                reusable.set(Some(channel));
+                Ok(Some(count.into()))
+            })
         })
     }
 
@@ -91,63 +135,96 @@ impl Broker for RabbitMq {
         self.source.next().await
     }
 
-    async fn send(&mut self, messages: Vec<Outgoing<'_, Delivery>>) -> Result<()> {
-        let Some((connection, channel)) = self
-            .publisher
-            .as_ref()
-            .filter(|(_, channel)| channel.status().connected())
-        else {
-            self.publisher = None;
-            self.publisher = Some(open_publisher(&self.uri).await?);
-            // The decisions may have expired during the reconnect. Return an error so that the
-            // caller checks the messages again.
-            bail!("RabbitMQ closed the publishing channel");
-        };
-        ensure!(
-            !connection.status().blocked(),
-            "RabbitMQ is blocking publishers because it is low on disk space or memory"
-        );
+    async fn prepare(&mut self) -> Result<()> {
+        if let Some((connection, channel)) = &self.publisher
+            && channel.status().connected()
+        {
+            ensure!(
+                !connection.status().blocked(),
+                "RabbitMQ is blocking publishers because it is low on disk space or memory"
+            );
+            if !self.unconfirmed {
+                return Ok(());
+            }
+        }
+        self.publisher = None;
+        self.publisher = Some(open_publisher(&self.uri).await?);
+        self.unconfirmed = false;
+        Ok(())
+    }
+
+    async fn send(&mut self, messages: Vec<Outgoing<'_, Delivery>>) -> Result<Vec<Result<()>>> {
+        let (_, channel) = self.publisher.as_ref().context("the publisher is closed")?;
+        let mut copies = Vec::new();
+        for Outgoing { message, topic, .. } in &messages {
+            let (origin, body) = identity(message);
+            let target = destination(topic, origin.1);
+            ensure!(
+                target != origin,
+                "refusing to publish to `{topic}`, which routes messages back to the source queue \
+                 in a loop; use a separate exchange for --to and --aside. Removing the binding is \
+                 not enough while the queue holds messages that came through it"
+            );
+            copies.push((target, body));
+        }
         let options = BasicPublishOptions {
             mandatory: true,
             immediate: false,
         };
-        let sent = messages.iter().map(async |outgoing| {
-            let Outgoing { message, topic, .. } = outgoing;
-            let (exchange, key) = match topic.split_once('/') {
-                Some((exchange, "")) => (exchange, message.routing_key.as_str()),
-                named => named.unwrap_or(("", topic)),
-            };
-            match channel
-                .basic_publish(
-                    exchange.into(),
-                    key.into(),
-                    options,
-                    &message.data,
-                    properties(outgoing),
-                )
-                .await?
-                .await?
-            {
-                Confirmation::Ack(None) => Ok(()),
-                Confirmation::Ack(Some(_)) => {
-                    bail!(
-                        "a message could not be routed to any queue; make sure that the --to and \
-                         --aside destinations each have a queue declared or bound"
-                    )
-                }
-                _ => bail!(
-                    "RabbitMQ rejected a message published to `{topic}`; the destination queue may \
-                     be full"
-                ),
+        let sent =
+            messages
+                .iter()
+                .zip(&copies)
+                .map(async |(outgoing, &((exchange, key), body))| {
+                    channel
+                        .basic_publish(
+                            exchange.into(),
+                            key.into(),
+                            options,
+                            body,
+                            properties(outgoing),
+                        )
+                        .await?
+                        .await
+                });
+        self.unconfirmed = true;
+        let confirms = futures::future::join_all(sent)
+            .await
+            .into_iter()
+            .collect::<Result<Vec<_>, _>>()
+            .context("cannot publish to RabbitMQ")?;
+        self.unconfirmed = false;
+
+        // `lapin` may attach a returned message to the confirm of a different message.
+        let returned = confirms.iter().filter_map(|confirm| match confirm {
+            Confirmation::Ack(Some(returned)) | Confirmation::Nack(Some(returned)) => {
+                Some(identity(returned))
             }
+            _ => None,
         });
-        // On its first poll, `join_all` polls the futures in order, so `lapin` queues the messages
-        // in order.
-        //
-        // Wait for all publisher confirms before reporting success. If the broker sends back a
-        // message as unroutable, that failure may be reported with the confirm of a different
-        // message.
-        futures::future::join_all(sent).await.into_iter().collect()
+        let returned: HashSet<_> = returned.collect();
+        ensure!(
+            returned.iter().all(|copy| copies.contains(copy)),
+            "RabbitMQ returned an unknown message"
+        );
+        let result = |index: usize| {
+            if returned.contains(&copies[index]) {
+                // With a fixed routing key, every other message would be returned too.
+                ensure!(
+                    messages[index].topic.ends_with('/'),
+                    "no queue is declared or bound for this destination"
+                );
+                let error =
+                    anyhow!("no queue is bound to the key, and there is no alternate exchange");
+                return Err(error.context(Rejection::Unroutable));
+            }
+            ensure!(
+                confirms[index].is_ack(),
+                "RabbitMQ rejected the message; the destination queue may be full"
+            );
+            Ok(())
+        };
+        Ok((0..messages.len()).map(result).collect())
     }
 
     fn is_open(&self) -> bool {
@@ -164,6 +241,22 @@ impl Broker for RabbitMq {
     async fn close(self) -> Result<()> {
         Ok(self.consumer_connection.close(200, "done".into()).await?)
     }
+}
+
+/// Returns the exchange and routing key for publishing a message with `key` to `topic`.
+fn destination<'a>(topic: &'a str, key: &'a str) -> (&'a str, &'a str) {
+    match topic.split_once('/') {
+        Some((exchange, "")) => (exchange, key),
+        named => named.unwrap_or(("", topic)),
+    }
+}
+
+/// Returns the exchange, routing key and body with which a message was published.
+fn identity(message: &Delivery) -> ((&str, &str), &[u8]) {
+    (
+        (message.exchange.as_str(), message.routing_key.as_str()),
+        &message.data,
+    )
 }
 
 async fn open_publisher(uri: &AMQPUri) -> Result<(Connection, Channel)> {
@@ -222,6 +315,10 @@ impl Message for Delivery {
 
     fn key(&self) -> &[u8] {
         self.routing_key.as_str().as_bytes()
+    }
+
+    fn routing_key(&self) -> Option<&str> {
+        Some(self.routing_key.as_str())
     }
 
     fn headers(&self, mut visit: impl FnMut(&str, Option<&str>)) {

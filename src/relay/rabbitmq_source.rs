@@ -1,10 +1,10 @@
 //! Consumes a `RabbitMQ` queue as its only consumer. The mechanism for locking out other consumers
 //! depends on the queue type.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use futures::StreamExt as _;
 use lapin::{
-    Channel, Connection, Consumer, ErrorKind,
+    Channel, Connection, Consumer, ErrorKind, Queue,
     message::Delivery,
     options::{
         BasicAckOptions, BasicCancelOptions, BasicConsumeOptions, BasicQosOptions,
@@ -14,7 +14,7 @@ use lapin::{
     types::{AMQPValue, FieldTable},
 };
 
-use super::broker::{MAX_BATCH_MESSAGES, Route, Unsupported};
+use super::broker::{MAX_BATCH_MESSAGES, OpenError, Route};
 
 const PREFETCH: u16 = 2 * MAX_BATCH_MESSAGES;
 
@@ -32,7 +32,7 @@ const MAX_REQUEUES: i64 = 1;
 
 pub struct QueueConsumer {
     channel: Channel,
-    queue: String,
+    pub queue: String,
     name: String,
     deliveries: Consumer,
     /// Whether the prefetch count is still 1.
@@ -48,14 +48,21 @@ pub struct QueueConsumer {
 impl QueueConsumer {
     pub async fn open(connection: &Connection, route: &Route) -> Result<Self> {
         let (queue, name) = (route.from.as_str(), route.name());
-        let in_use = || {
-            format!(
-                "queue `{queue}` has another consumer; this relay is on standby until that \
-                 consumer stops"
-            )
+        // Quorum queues ignore `exclusive`, so relays use a lock queue for mutual exclusion. The
+        // lock also tells another relay from an application that reads unchecked messages.
+        let warning = lock(connection, queue).await?;
+        let in_use = || match warning {
+            Some(_) => OpenError::Standby.into(),
+            None => anyhow::anyhow!(
+                "queue `{queue}` has another consumer, which may be reading unchecked messages; \
+                 move that consumer to the output queue"
+            ),
         };
         let channel = connection.create_channel().await?;
-        ensure!(consumer_count(&channel, queue).await? == 0, in_use());
+        ensure!(
+            describe(&channel, queue).await?.consumer_count() == 0,
+            in_use()
+        );
         let source = |channel, deliveries, slow_start, warning| Self {
             channel,
             queue: queue.to_owned(),
@@ -70,15 +77,13 @@ impl QueueConsumer {
             let channel = connection.create_channel().await?;
             match consume(&channel, queue, &name, PREFETCH, true).await {
                 Ok(deliveries) => return Ok(source(channel, deliveries, false, None)),
-                // Queues in single-active-consumer mode reject exclusive consumers. Fall back to
-                // the lock queue below.
+                // Queues in single-active-consumer mode reject exclusive consumers. Rely on the
+                // lock queue.
                 Err(error) if is_error(&error, &AMQPSoftError::ACCESSREFUSED) => {}
                 Err(error) => return Err(error.into()),
             }
         }
 
-        // Quorum queues ignore `exclusive`, so relays use a lock queue for mutual exclusion.
-        let warning = lock(connection, queue).await?;
         let (tag, prefetch) = if classic {
             (name.as_str(), PREFETCH)
         } else {
@@ -86,7 +91,10 @@ impl QueueConsumer {
         };
         let deliveries = consume(&channel, queue, tag, prefetch, false).await?;
         // Detect a concurrent consumer that does not use the lock.
-        ensure!(consumer_count(&channel, queue).await? <= 1, in_use());
+        ensure!(
+            describe(&channel, queue).await?.consumer_count() <= 1,
+            in_use()
+        );
         Ok(source(channel, deliveries, !classic, warning))
     }
 
@@ -130,16 +138,15 @@ fn requeue_count(delivery: &Delivery) -> i64 {
         .unwrap_or_default()
 }
 
-async fn consumer_count(channel: &Channel, queue: &str) -> Result<u32> {
+pub async fn describe(channel: &Channel, queue: &str) -> Result<Queue> {
     let passive = QueueDeclareOptions {
         passive: true,
         ..Default::default()
     };
-    let declared = channel
+    channel
         .queue_declare(queue.into(), passive, FieldTable::default())
         .await
-        .with_context(|| format!("cannot read `{queue}`"))?;
-    Ok(declared.consumer_count())
+        .with_context(|| format!("cannot read `{queue}`"))
 }
 
 async fn consume(
@@ -191,8 +198,8 @@ async fn is_classic(connection: &Connection, queue: &str) -> Result<bool> {
             // cases: a stream reports zero consumers, whereas an ordinary queue's count includes
             // the consumer that we just created.
             ensure!(
-                consumer_count(&channel, queue).await? > 0,
-                Unsupported(format!(
+                describe(&channel, queue).await?.consumer_count() > 0,
+                OpenError::Unsupported(format!(
                     "`{queue}` is a RabbitMQ stream. Streams are not supported because they do \
                      not track the relay's position, so the relay would skip messages. Bind a \
                      quorum queue or a classic queue to the same exchange, and pass that queue to \
@@ -239,10 +246,7 @@ async fn lock(connection: &Connection, queue: &str) -> Result<Option<String>> {
             Ok(warning("the RabbitMQ user lacks the configure permission"))
         }
         Err(error) if is_error(&error, &AMQPSoftError::RESOURCELOCKED) => {
-            bail!(
-                "another relay is consuming `{queue}`; this relay is on standby until the other \
-                 relay stops"
-            )
+            Err(OpenError::Standby.into())
         }
         Err(error) => Err(error).with_context(|| format!("cannot declare the lock queue `{name}`")),
     }

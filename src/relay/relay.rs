@@ -30,6 +30,8 @@ pub struct RelayOptions {
     /// Whether to evaluate checks locally with a gate (an in-memory replica) instead of calling the
     /// cluster. If set, forwarded messages carry a decision ID but no stamp.
     pub gate: bool,
+    /// Whether to add a signed stamp to allowed messages.
+    pub stamp: bool,
 }
 
 /// A relay with validated options that has not connected yet.
@@ -71,9 +73,9 @@ impl Relay {
             _ => Err(built_without(feature)),
         };
         Ok(Self {
+            stats: Arc::new(RelayStats::new(&options, notify)),
             options,
             runner: runner?,
-            stats: Arc::new(RelayStats::new(notify)),
         })
     }
 
@@ -86,9 +88,9 @@ impl Relay {
     ) -> Result<Self, Failure> {
         options.route.check()?;
         Ok(Self {
+            stats: Arc::new(RelayStats::new(&options, notify)),
             options,
             runner: runner_with::<B>(settings),
-            stats: Arc::new(RelayStats::new(notify)),
         })
     }
 
@@ -96,6 +98,12 @@ impl Relay {
     pub fn metrics(&self) -> impl Fn() -> MetricsPage + Clone + Send + Sync + use<> {
         let stats = Arc::clone(&self.stats);
         move || stats.page()
+    }
+
+    /// Returns a function that tells whether the relay is working or on standby.
+    pub fn health(&self) -> impl Fn() -> bool + Clone + Send + Sync + use<> {
+        let stats = Arc::clone(&self.stats);
+        move || stats.status.is_healthy()
     }
 
     /// Relays messages until the future returned by `shutdown` completes. Kafka requires a
@@ -121,7 +129,7 @@ impl Relay {
             region: options.region,
             service: options.service,
             schema_version: options.schema_version,
-            want_stamp: !options.gate,
+            want_stamp: options.stamp && !options.gate,
             ..Default::default()
         };
         let checker = MessageChecker::new(client, request, options.gate).await?;
@@ -140,6 +148,7 @@ impl Relay {
         };
         let result = runner(&pipeline).await;
         pipeline.checker.close().await;
+        stats.log_unmatched();
         result.map(|()| stats.totals())
     }
 }

@@ -73,3 +73,22 @@ async fn kafka_example_works() {
     }
     .run();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/run full relay"]
+async fn debezium_example_works() {
+    let dir = tempfile::tempdir().unwrap();
+    let kafka = Kafka::start(dir.path()).await.unwrap();
+    Guide {
+        page: "relay.md",
+        variables: &[("KAFKA", &kafka.cluster.bootstrap_servers())],
+        setup: r#"start
+            refrain opt-out --id account:2 --all
+            printf '{"id":2}|{"op":"%s"}\n' u d | kcat -b $KAFKA -P -t customers -K '|'"#,
+        only: &["--pass-through"],
+        finish: "kcat -b $KAFKA -C -c 1 -t allowed",
+        expect: &[r#"{"op":"d"}"#],
+        ..Guide::default()
+    }
+    .run();
+}

@@ -18,7 +18,11 @@ use rdkafka::{
 use test_support::TEST_TIMEOUT;
 use tokio::time::timeout;
 
-use crate::scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker};
+use crate::{
+    payloads,
+    scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker},
+    speed,
+};
 
 const PARTITIONS: i32 = 24;
 
@@ -69,6 +73,13 @@ impl TestBroker for Kafka {
 
     fn url(&self) -> String {
         format!("kafka://{}", self.cluster.bootstrap_servers())
+    }
+
+    async fn distant_url(&self) -> String {
+        self.cluster
+            .broker_round_trip_time(1, speed::ROUND_TRIP)
+            .unwrap();
+        self.url()
     }
 
     async fn publish(&self, messages: Vec<(String, String)>) {
@@ -158,5 +169,31 @@ async fn faults_cause_no_loss_reordering_or_leak() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "benchmark: run in a release build on an idle machine"]
 async fn speed() {
-    scenarios::speed::<Kafka>(300_000).await;
+    speed::local::<Kafka>(300_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn runs_of_ten() {
+    speed::runs::<Kafka>(100_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kills_with_three_nodes() {
+    scenarios::kills_with_three_nodes::<Kafka>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_shows_lag_and_stalls() {
+    scenarios::status_shows_lag_and_stalls::<Kafka>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn graceful_stop_causes_no_duplicates() {
+    scenarios::graceful_stop_causes_no_duplicates::<Kafka>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_takes_the_right_route() {
+    payloads::each_message_takes_the_right_route::<Kafka>().await;
 }

@@ -143,3 +143,22 @@ async fn keyed_tombstone_is_forwarded_without_headers() {
         ["OPTED_OUT", "PERSON_MISSING"]
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_record_is_dead_lettered() {
+    let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
+    let records = [b"1", b"2"].map(|key| (Some(&key[..]), Some(&b"{}"[..])));
+    let (kafka, node) = start(&dir, &records).await;
+    let too_large = rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE;
+    // The broker refuses the first record with and without the stamp.
+    kafka
+        .cluster
+        .request_errors(rdkafka::types::RDKafkaApiKey::Produce, &[too_large; 2]);
+    let flags = format!("{ROUTE} --person account=key --order-by header:Name");
+    let _relay = start_relay(&kafka.url(), &node, &flags);
+    assert_eq!(kafka.read("passed", 1).await[0].key(), records[1].0);
+    assert_eq!(
+        reason(&kafka.read("rejected", 1).await[0]),
+        "MESSAGE_TOO_LARGE"
+    );
+}

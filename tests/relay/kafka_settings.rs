@@ -110,3 +110,17 @@ async fn long_delivery_timeout_does_not_forward_on_stale_decision() {
     let records = kafka.read("out-0", 1).await;
     assert_eq!(records[0].payload(), Some(&b"fresh"[..]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_error_names_its_cause() {
+    let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
+    let kafka = Kafka::start(dir.path()).await.unwrap();
+    let node = Node::start_single(&dir).await;
+    let sasl = "security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=relay \
+                sasl.password=hunter2";
+    let tls = start(&kafka, &node, 0, "security.protocol=SSL");
+    for (relay, cause) in [(tls, "SSL"), (start(&kafka, &node, 1, sasl), "SASL")] {
+        let line = relay.wait_for_log(0, "relay stalled").await;
+        assert!(line.contains(cause) && !line.contains("hunter2"), "{line}");
+    }
+}

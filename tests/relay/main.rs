@@ -22,12 +22,14 @@ mod kafka_records;
 mod kafka_settings;
 #[cfg(feature = "nats")]
 mod nats;
+mod payloads;
 mod process;
 #[cfg(feature = "rabbitmq")]
 mod rabbitmq;
 #[cfg(feature = "rabbitmq")]
 mod rabbitmq_queues;
 mod scenarios;
+mod speed;
 
 use test_support::{Node, expect};
 
@@ -65,6 +67,10 @@ async fn invalid_flags_are_rejected_with_hint() {
             "the brokers are tested by `cargo test --all-features --test relay`",
         );
         cases.push(("nats", "--from a --to b --drop", 64, "--features nats"));
+    }
+    if cfg!(feature = "rabbitmq") {
+        cases.push(("amqp", "--from a --to /a --drop", 64, "three different"));
+        cases.push(("amqp", "--from a --to b --aside /b", 64, "three different"));
     }
     for (scheme, flags, status, expected) in cases {
         let line = format!(

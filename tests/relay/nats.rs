@@ -17,8 +17,10 @@ use rustix::process::Signal;
 use test_support::{Node, TEST_TIMEOUT, binary, eventually, expect, free_port, skip};
 
 use crate::{
+    payloads,
     process::Process,
     scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker},
+    speed,
 };
 
 struct Nats {
@@ -102,6 +104,11 @@ impl TestBroker for Nats {
 
     fn url(&self) -> String {
         format!("nats://me:a%2Fb@127.0.0.1:{}", self.port)
+    }
+
+    async fn distant_url(&self) -> String {
+        self.url()
+            .replace(&self.port, &speed::delayed_port(&self.port).await)
     }
 
     async fn publish(&self, messages: Vec<(String, String)>) {
@@ -198,7 +205,7 @@ async fn faults_cause_no_loss_reordering_or_leak() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "benchmark: run in a release build on an idle machine"]
 async fn speed() {
-    scenarios::speed::<Nats>(300_000).await;
+    speed::local::<Nats>(300_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -284,4 +291,98 @@ async fn large_message_backlog_drains_without_disconnect() {
     .await;
     let largest = allowed.get_raw_message(601).await.unwrap();
     assert_eq!(largest.payload.len(), sizes[600]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn runs_of_ten() {
+    speed::runs::<Nats>(100_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kills_with_three_nodes() {
+    scenarios::kills_with_three_nodes::<Nats>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_shows_lag_and_stalls() {
+    scenarios::status_shows_lag_and_stalls::<Nats>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn graceful_stop_causes_no_duplicates() {
+    scenarios::graceful_stop_causes_no_duplicates::<Nats>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_takes_the_right_route() {
+    payloads::each_message_takes_the_right_route::<Nats>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_messages_do_not_stop_the_rest() {
+    let (_serial, dir) = (
+        scenarios::TEST_LOCK.lock().await,
+        tempfile::tempdir().unwrap(),
+    );
+    let Some(mut nats) = Nats::start(dir.path()).await else {
+        return;
+    };
+    let (node, context) = (Node::start_single(&dir).await, nats.connect().await);
+    for (name, subject, max_message_size) in
+        [("events", "events.>", -1), ("orders", "out.order", 1_000)]
+    {
+        let config = Config {
+            name: name.into(),
+            subjects: vec![subject.into()],
+            max_message_size,
+            ..Default::default()
+        };
+        context.create_stream(config).await.unwrap();
+    }
+    for (kind, size) in [
+        ("page", 10),
+        ("order", 2_000),
+        ("order", 990),
+        ("order", 10),
+    ] {
+        let body = format!("{:size$}", r#"{"id":1}"#);
+        context
+            .publish(format!("events.{kind}"), body.into())
+            .await
+            .unwrap()
+            .await
+            .unwrap();
+    }
+    let flags = "--from events.> --to out.> --aside aside --person account=json:id";
+    let relay = scenarios::start_relay(&nats.url(), &node, flags);
+    let orders = scenarios::receive(&mut nats, "orders", 2).await;
+    assert!(orders[0].headers.is_empty() && orders[1].headers.contains_key("Refrain-Stamp"));
+    let aside = scenarios::receive(&mut nats, "aside", 2).await;
+    assert_eq!(aside[0].headers["Refrain-Reason"], "UNROUTABLE");
+    assert_eq!(aside[0].headers["Refrain-Routing-Key"], "events.page");
+    assert_eq!(aside[1].headers["Refrain-Reason"], "MESSAGE_TOO_LARGE");
+    assert!(relay.log().contains("events.page") && !relay.log().contains("stalled"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_consumer_is_a_stall() {
+    let (_serial, dir) = (
+        scenarios::TEST_LOCK.lock().await,
+        tempfile::tempdir().unwrap(),
+    );
+    let Some(nats) = Nats::start(dir.path()).await else {
+        return;
+    };
+    let (node, context) = (Node::start_single(&dir).await, nats.connect().await);
+    let relay = scenarios::relay(&nats, &node, "--name relay");
+    relay.wait_for_log(0, "reading").await;
+    let until = serde_json::json!({ "pause_until": "2200-01-01T00:00:00Z" });
+    let reply: serde_json::Value = context
+        .request("CONSUMER.PAUSE.in.relay", &until)
+        .await
+        .unwrap();
+    assert_eq!(reply["paused"], true);
+    nats.publish(vec![scenarios::message(0, 0)]).await;
+    relay.wait_for_metric("held", 1..).await;
 }

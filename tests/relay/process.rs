@@ -3,13 +3,14 @@
 use std::{
     fs::{self, File},
     io,
+    ops::RangeBounds,
     os::unix::process::CommandExt as _,
     path::PathBuf,
     process::{Child, Command, Stdio},
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use test_support::eventually;
+use test_support::{eventually, get_page};
 
 pub struct Process {
     child: Child,
@@ -39,6 +40,34 @@ impl Process {
         })
         .await
         .code()
+    }
+
+    /// Fetches a page from a relay's metrics listener.
+    pub async fn get(&self, path: &str) -> Result<String, String> {
+        get_page(
+            &self
+                .wait_for_log(0, "metrics at ")
+                .await
+                .replace("/metrics", path),
+        )
+    }
+
+    /// Waits until the metric `refrain_relay_{name}` is in `range`, and returns its value.
+    pub async fn wait_for_metric(&self, name: &str, range: impl RangeBounds<u32>) -> u32 {
+        eventually(name, || async {
+            let page = self.get("/metrics").await.unwrap();
+            let line = page
+                .lines()
+                .find(|line| line.starts_with(&format!("refrain_relay_{name}")))?;
+            let value = line
+                .rsplit(' ')
+                .next()?
+                .trim_end_matches(".0")
+                .parse()
+                .unwrap();
+            range.contains(&value).then_some(value)
+        })
+        .await
     }
 
     pub fn log(&self) -> String {

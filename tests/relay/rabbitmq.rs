@@ -12,16 +12,18 @@ use lapin::{
     BasicProperties, Channel, Connection, ConnectionProperties,
     options::{
         BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, ConfirmSelectOptions,
-        QueueDeclareOptions,
+        QueueBindOptions, QueueDeclareOptions,
     },
     types::{AMQPValue, FieldTable},
 };
 use rustix::process::Signal;
-use test_support::{eventually, expect, free_port, skip};
+use test_support::{Node, eventually, expect, free_port, skip};
 
 use crate::{
+    payloads,
     process::Process,
     scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker},
+    speed,
 };
 
 /// Returns the directory of the server's own scripts. The tests bypass Debian's wrappers on the
@@ -132,6 +134,11 @@ impl TestBroker for Rabbit {
         format!("amqp://127.0.0.1:{}/%2f?heartbeat=3", self.ports[0])
     }
 
+    async fn distant_url(&self) -> String {
+        self.url()
+            .replace(&self.ports[0], &speed::delayed_port(&self.ports[0]).await)
+    }
+
     async fn publish(&self, messages: Vec<(String, String)>) {
         let ((_connection, channel), mut headers) = (self.connect().await, FieldTable::default());
         for (name, value) in HEADERS {
@@ -148,7 +155,7 @@ impl TestBroker for Rabbit {
                 "in".into(),
                 "amq.direct".into(),
                 "in".into(),
-                lapin::options::QueueBindOptions::default(),
+                QueueBindOptions::default(),
                 FieldTable::default(),
             )
             .await
@@ -243,10 +250,121 @@ async fn faults_cause_no_loss_reordering_or_leak() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "benchmark: run in a release build on an idle machine"]
 async fn speed() {
-    scenarios::speed::<Rabbit>(50_000).await;
+    speed::local::<Rabbit>(50_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standby_relay_takes_over() {
     scenarios::standby_relay_takes_over::<Rabbit>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn runs_of_ten() {
+    speed::runs::<Rabbit>(30_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kills_with_three_nodes() {
+    scenarios::kills_with_three_nodes::<Rabbit>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_shows_lag_and_stalls() {
+    scenarios::status_shows_lag_and_stalls::<Rabbit>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn graceful_stop_causes_no_duplicates() {
+    scenarios::graceful_stop_causes_no_duplicates::<Rabbit>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_message_takes_the_right_route() {
+    payloads::each_message_takes_the_right_route::<Rabbit>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn misrouting_loses_nothing_and_is_reported() {
+    let (_serial, dir) = (
+        scenarios::TEST_LOCK.lock().await,
+        tempfile::tempdir().unwrap(),
+    );
+    let Some(mut rabbit) = Rabbit::start(dir.path()).await else {
+        return;
+    };
+    let (node, (_connection, channel)) = (Node::start_single(&dir).await, rabbit.connect().await);
+    for (queue, exchange) in [("in", "amq.fanout"), ("allowed", "amq.topic")] {
+        channel
+            .queue_bind(
+                queue.into(),
+                exchange.into(),
+                "order.*".into(),
+                QueueBindOptions::default(),
+                FieldTable::default(),
+            )
+            .await
+            .unwrap();
+    }
+    for (number, key) in ["page.viewed", "order.paid"]
+        .repeat(200)
+        .into_iter()
+        .enumerate()
+    {
+        let body = format!(r#"{{"id":{number},"type":"{key}"}}"#);
+        channel
+            .basic_publish(
+                "amq.fanout".into(),
+                key.into(),
+                BasicPublishOptions::default(),
+                body.as_bytes(),
+                BasicProperties::default(),
+            )
+            .await
+            .unwrap();
+    }
+    let url = rabbit.url();
+    let start = |route: &str| {
+        scenarios::start_relay(
+            &url,
+            &node,
+            &format!("--from in --person account=json:id {route}"),
+        )
+    };
+    for (route, cause) in [
+        ("--to amq.fanout/ --drop", "in a loop"),
+        ("--to missing --aside aside", "no queue is declared"),
+        ("--to missing/ --aside aside", "NOT_FOUND"),
+        ("--to amq.topic/ --drop", "`page.viewed`); set --aside"),
+    ] {
+        let relay = start(route);
+        relay.wait_for_log(0, cause).await;
+        relay.wait_for_metric("held", 1..).await;
+    }
+    let relay = start("--to amq.topic/ --aside aside");
+    for (queue, key) in [("allowed", "order.paid"), ("aside", "page.viewed")] {
+        for message in scenarios::receive(&mut rabbit, queue, 200).await {
+            assert!(str::from_utf8(&message.body).unwrap().contains(key));
+        }
+    }
+    assert_eq!(relay.log().matches("page.viewed").count(), 1);
+
+    println!("phase: an application still reads the source queue");
+    let _consumer = channel
+        .basic_consume(
+            "aside".into(),
+            "".into(),
+            BasicConsumeOptions::default(),
+            FieldTable::default(),
+        )
+        .await
+        .unwrap();
+    let relay = scenarios::start_relay(
+        &url,
+        &node,
+        "--from aside --to allowed --drop --person account=key",
+    );
+    relay
+        .wait_for_log(0, "stalled: queue `aside` has another consumer")
+        .await;
 }

@@ -35,14 +35,14 @@ use crate::{
     scenarios::{TEST_LOCK, TestBroker as _, start_relay},
 };
 
-/// Forwards connections to the broker, with a connection limit and a way to delay `basic.consume`.
+/// Forwards connections to the broker, with a connection limit and a way to delay `queue.declare`.
 struct Proxy {
     url: String,
     connections: Semaphore,
     refused: AtomicUsize,
-    /// The proxy delays `basic.consume` requests until this many have arrived.
+    /// The proxy delays `queue.declare` requests until this many have arrived.
     simultaneous: usize,
-    consumes: AtomicUsize,
+    declares: AtomicUsize,
 }
 
 impl Proxy {
@@ -53,7 +53,7 @@ impl Proxy {
             connections: Semaphore::new(connections),
             refused: AtomicUsize::new(0),
             simultaneous,
-            consumes: AtomicUsize::new(0),
+            declares: AtomicUsize::new(0),
         });
         let (shared, broker) = (Arc::clone(&proxy), rabbit.address());
         tokio::spawn(async move {
@@ -65,7 +65,7 @@ impl Proxy {
     }
 
     async fn forward(self: Arc<Self>, mut client: TcpStream, broker: String) -> io::Result<()> {
-        const BASIC_CONSUME: [u8; 4] = [0, 60, 0, 20];
+        const QUEUE_DECLARE: [u8; 4] = [0, 50, 0, 10];
         let Ok(_permit) = self.connections.try_acquire() else {
             self.refused.fetch_add(1, SeqCst);
             return Ok(());
@@ -79,10 +79,10 @@ impl Proxy {
             let mut buffer = vec![0; 1 << 16];
             while let length @ 1.. = from_client.read(&mut buffer).await? {
                 let bytes = &buffer[..length];
-                if bytes.windows(4).any(|method| method == BASIC_CONSUME) {
-                    self.consumes.fetch_add(1, SeqCst);
-                    eventually("every relay sends basic.consume", || async {
-                        (self.consumes.load(SeqCst) >= self.simultaneous).then_some(())
+                if bytes.windows(4).any(|method| method == QUEUE_DECLARE) {
+                    self.declares.fetch_add(1, SeqCst);
+                    eventually("every relay sends queue.declare", || async {
+                        (self.declares.load(SeqCst) >= self.simultaneous).then_some(())
                     })
                     .await;
                 }
@@ -286,7 +286,7 @@ async fn one_of_two_simultaneous_relays_reads(harness: &Harness, name: &str, arg
         let active = relays.iter().position(reads)?;
         let standby = &relays[1 - active];
         assert!(!reads(standby), "both relays read");
-        standby.log().contains("relay stalled").then_some(active)
+        standby.log().contains("on standby").then_some(active)
     })
     .await;
     harness.publish(name, 0..30).await;

@@ -12,7 +12,7 @@ use refrain::node::auth::Permission;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use test_support::{
-    Node, TEST_TIMEOUT, binary, eventually, expect, fetch, gated::Gated, get_page, http_client,
+    Cluster, Node, TEST_TIMEOUT, binary, eventually, expect, fetch, gated::Gated, http_client,
     principal, token_key,
 };
 use tokio::sync::Mutex;
@@ -22,7 +22,11 @@ use crate::process::Process;
 pub const TOPICS: [&str; 3] = ["in", "allowed", "aside"];
 /// Headers attached to every test message.
 pub const HEADERS: [(&str, &str); 2] = [("Trace", "kept"), ("refrain-stamp", "forged")];
+pub const ROUTE: &str = "--from in --to allowed --aside aside --person email=json:to.email";
+pub const PASSED: &str = r#"messages_total{outcome="passed"}"#;
 const PEOPLE: u64 = 50;
+/// Number of consecutive messages about one person.
+const RUN: u64 = 10;
 const NO_DECISION: &str = "the cluster returned no decision";
 
 /// Serializes the tests, because brokers detect dead clients with timeouts that are sensitive to
@@ -47,6 +51,8 @@ pub trait TestBroker: Sized {
     /// Starts the broker, or returns `None` if it is not installed.
     async fn start(dir: &Path) -> Option<Self>;
     fn url(&self) -> String;
+    /// Returns a URL with a round-trip time of 10 ms.
+    async fn distant_url(&self) -> String;
     /// Publishes `(key, body)` pairs to the topic `in`.
     async fn publish(&self, messages: Vec<(String, String)>);
     /// Returns messages that arrived on `topic` since the last call. The result may be incomplete,
@@ -57,9 +63,21 @@ pub trait TestBroker: Sized {
 }
 
 pub fn relay(broker: &impl TestBroker, node: &Node, extra_flags: &str) -> Process {
-    let flags =
-        format!("--from in --to allowed --aside aside --person email=json:to.email {extra_flags}");
-    start_relay(&broker.url(), node, &flags)
+    start_relay(&broker.url(), node, &format!("{ROUTE} {extra_flags}"))
+}
+
+/// Waits for exactly `count` more messages on `topic`.
+pub async fn receive(
+    broker: &mut impl TestBroker,
+    topic: &str,
+    count: usize,
+) -> Vec<ReceivedMessage> {
+    let (started, mut all) = (Instant::now(), Vec::new());
+    while all.len() < count && started.elapsed() < TEST_TIMEOUT {
+        all.extend(broker.receive(topic).await);
+    }
+    assert_eq!(all.len(), count, "messages on `{topic}`");
+    all
 }
 
 /// Starts a relay for the purpose `analytics`. `flags` must include the route and `--person`.
@@ -67,11 +85,16 @@ pub fn start_relay(broker: &str, node: &Node, flags: &str) -> Process {
     let mut command = Command::new(binary());
     command
         .args(["relay", "--purpose", "analytics", "--broker", broker])
+        .args(["--metrics-listen", "127.0.0.1:0"])
         .args(flags.split_whitespace())
         .env("REFRAIN_ENDPOINT", &node.client);
     let logs = (0..).map(|index| node.data.with_file_name(format!("relay-{index}.log")));
     let log = logs.take(100).find(|path| !path.exists()).unwrap();
     Process::start(&mut command, log).unwrap()
+}
+
+fn person(number: u64) -> u64 {
+    number / RUN % PEOPLE
 }
 
 fn address(person: u64) -> String {
@@ -82,18 +105,17 @@ fn address(person: u64) -> String {
 ///
 /// Every seventh message is large. A nearly full broker may reject a large message but accept the
 /// small one after it.
-fn message(number: u64, people: u64) -> (String, String) {
+pub fn message(number: u64, person: u64) -> (String, String) {
     let text = "x".repeat(if number.is_multiple_of(7) { 1_000 } else { 10 });
     (
-        (number % people).to_string(),
-        json!({ "to": { "email": address(number % people) }, "number": number, "text": text })
-            .to_string(),
+        person.to_string(),
+        json!({ "to": { "email": address(person) }, "number": number, "text": text }).to_string(),
     )
 }
 
-struct Scenario<S> {
+struct Scenario<S, N = Node> {
     broker: S,
-    node: Node,
+    node: N,
     sent: u64,
     /// For each person with an opt-out, the number of the first message that the opt-out applies
     /// to.
@@ -104,8 +126,20 @@ struct Scenario<S> {
     stamp: String,
 }
 
-impl<S: TestBroker> Scenario<S> {
-    fn new(broker: S, node: Node) -> Self {
+impl<S> Scenario<S> {
+    fn opt_out(&mut self, person: u64, from: u64) {
+        expect(
+            &self
+                .node
+                .run(&["opt-out", "--email", &address(person), "--all"]),
+            0,
+        );
+        self.opted_out.insert(person, from);
+    }
+}
+
+impl<S: TestBroker, N> Scenario<S, N> {
+    fn new(broker: S, node: N) -> Self {
         Self {
             broker,
             node,
@@ -121,21 +155,11 @@ impl<S: TestBroker> Scenario<S> {
         self.broker
             .publish(
                 (self.sent..self.sent + count)
-                    .map(|number| message(number, PEOPLE))
+                    .map(|number| message(number, person(number)))
                     .collect(),
             )
             .await;
         self.sent += count;
-    }
-
-    fn opt_out(&mut self, person: u64, from: u64) {
-        expect(
-            &self
-                .node
-                .run(&["opt-out", "--email", &address(person), "--all"]),
-            0,
-        );
-        self.opted_out.insert(person, from);
     }
 
     /// Waits until `count` distinct messages have arrived. Asserts that each message is on the
@@ -158,15 +182,16 @@ impl<S: TestBroker> Scenario<S> {
                         self.unreadable.insert(headers["Refrain-Reason"].clone());
                         continue;
                     };
-                    assert_eq!(body, message(number, PEOPLE).1.as_bytes());
-                    let opted_out_from = self.opted_out.get(&(number % PEOPLE));
+                    assert_eq!(body, message(number, person(number)).1.as_bytes());
+                    let opted_out_from = self.opted_out.get(&person(number));
+                    let previous = (0..number).rfind(|other| person(*other) == person(number));
                     if *topic == "allowed" {
                         assert!(
                             opted_out_from.is_none_or(|from| number < *from),
                             "message {number} was forwarded despite an opt-out"
                         );
                         assert!(
-                            number < PEOPLE || self.arrived.contains(&(number - PEOPLE)),
+                            previous.is_none_or(|previous| self.arrived.contains(&previous)),
                             "message {number} arrived out of order"
                         );
                     } else {
@@ -279,7 +304,7 @@ pub async fn faults_cause_no_loss_reordering_or_leak<S: TestBroker>() {
     relay
         .wait_for_log(relay.log().find("reading").unwrap(), "relay stalled")
         .await;
-    scenario.opt_out((before + PEOPLE - 1) % PEOPLE, before);
+    scenario.opt_out(person(before + (PEOPLE - 1) * RUN), before);
     scenario.broker.clear_fault(BrokerFault::Full).await;
     scenario.wait_for_messages(scenario.sent).await;
     assert_eq!(
@@ -303,7 +328,10 @@ pub async fn standby_relay_takes_over<S: TestBroker>() {
     let first = relay(&scenario.broker, &scenario.node, "");
     scenario.send(100).await;
     scenario.wait_for_messages(100).await;
-    let _second = relay(&scenario.broker, &scenario.node, "");
+    let second = relay(&scenario.broker, &scenario.node, "");
+    second.wait_for_metric("standby", 1..).await;
+    assert_eq!(second.wait_for_metric("held", ..).await, 0);
+    second.get("/readyz").await.unwrap();
     scenario.send(1_000).await;
     scenario.wait_for_messages(200).await;
     drop(first);
@@ -319,14 +347,14 @@ pub async fn drop_flag_counts_and_discards_denied_messages<S: TestBroker>() {
     let mut scenario = Scenario::new(broker, Node::start_single(&dir).await);
     scenario.opt_out(3, 0);
     let relay = relay(&scenario.broker, &scenario.node, "--drop");
-    scenario.send(PEOPLE).await;
-    scenario.wait_for_messages(PEOPLE - 1).await;
+    scenario.send(5 * RUN).await;
+    scenario.wait_for_messages(4 * RUN).await;
     relay.signal(Signal::TERM);
     assert_eq!(
-        relay.wait_for_log(0, "49 forwarded,").await,
-        " 1 denied, 0 unreadable"
+        relay.wait_for_log(0, "40 forwarded,").await,
+        " 10 denied, 0 unreadable"
     );
-    assert!(!scenario.arrived.contains(&3) && scenario.broker.receive("aside").await.is_empty());
+    assert!(!scenario.arrived.contains(&30) && scenario.broker.receive("aside").await.is_empty());
 }
 
 /// Rate-limits the relay so that the check calls for a single batch finish half a second apart. By
@@ -345,19 +373,20 @@ pub async fn stale_decisions_are_rechecked<S: TestBroker>() {
     std::fs::set_permissions(&token, PermissionsExt::from_mode(0o600)).unwrap();
     let (data, key) = (dir.path().join("node"), token_key(dir.path()));
     let node = Node::start(&data, &key, &["--config", config.to_str().unwrap()]).await;
-    let mut scenario = Scenario::new(broker, node);
-    scenario.send(2_000).await;
+    broker
+        .publish((0..2_000).map(|number| message(number, number)).collect())
+        .await;
     let flags = format!("--timeout 30s --token-file {}", token.display());
-    let _relay = relay(&scenario.broker, &scenario.node, &flags);
-    scenario.wait_for_messages(scenario.sent).await;
-    let request = http_client().get(format!("http://{}/metrics", scenario.node.client));
+    let relay = relay(&broker, &node, &flags);
+    relay.wait_for_metric(PASSED, 2_000..).await;
+    let request = http_client().get(format!("http://{}/metrics", node.client));
     let (status, page) = fetch(request.bearer_auth("relay")).unwrap();
     assert_eq!(status, 200, "{page}");
     let counts = page
         .lines()
         .filter(|line| line.starts_with("refrain_decisions_total"));
     let counts = counts.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap());
-    assert!(counts.sum::<u64>() > scenario.sent + 250, "{page}");
+    assert!(counts.sum::<u64>() > 2_250, "{page}");
 }
 
 pub async fn gate_decides_while_cluster_is_down<S: TestBroker>() {
@@ -377,49 +406,107 @@ pub async fn gate_decides_while_cluster_is_down<S: TestBroker>() {
     scenario.wait_for_messages(100).await;
 }
 
-/// Prints the throughput of one relay against a three-node cluster. Set `RELAY_FLAGS` to pass extra
-/// flags to the relay.
-pub async fn speed<S: TestBroker>(count: u32) {
+/// Kills the relay, the broker and the leader while messages are being forwarded.
+pub async fn kills_with_three_nodes<S: TestBroker>() {
     let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let Some(broker) = S::start(dir.path()).await else {
         return;
     };
-    let gated = Gated::start(3).await;
+    let mut cluster = Cluster::start(3, &[]).await;
+    let endpoints: Vec<_> = cluster.nodes.iter().map(|node| &*node.client).collect();
+    let flags = format!("{ROUTE} --endpoint {}", endpoints.join(","));
+    let url = broker.distant_url().await;
+    let mut scenario = Scenario::new(broker, ());
+    let mut relay = start_relay(&url, &cluster.nodes[0], &flags);
+    for (person, victim) in (0..).zip(["leader", "relay", "broker"].repeat(2)) {
+        let leader = cluster.leader().await;
+        expect(
+            &cluster.nodes[leader].run(&["opt-out", "--email", &address(person), "--all"]),
+            0,
+        );
+        scenario.opted_out.insert(person, scenario.sent);
+        let before = relay.wait_for_metric(PASSED, ..).await;
+        scenario.send(4_000).await;
+        let passed = relay.wait_for_metric(PASSED, before + 100..).await - before;
+        println!("killing the {victim} after {passed} messages");
+        match victim {
+            "leader" => cluster.nodes[leader].kill(),
+            "relay" => {
+                drop(relay);
+                relay = start_relay(&url, &cluster.nodes[0], &flags);
+            }
+            _ => {
+                scenario.broker.inject_fault(BrokerFault::Killed).await;
+                relay.wait_for_metric("held", 1..).await;
+                scenario.broker.clear_fault(BrokerFault::Killed).await;
+            }
+        }
+        scenario.wait_for_messages(scenario.sent).await;
+        if victim == "leader" {
+            cluster.nodes[leader].restart().await;
+        }
+    }
+}
+
+pub async fn status_shows_lag_and_stalls<S: TestBroker>() {
+    let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
+    let Some(broker) = S::start(dir.path()).await else {
+        return;
+    };
+    let mut scenario = Scenario::new(broker, Node::start_single(&dir).await);
+    let relay = relay(&scenario.broker, &scenario.node, "--timeout 2s");
+    relay.wait_for_metric("lag_messages", 0..=0).await;
+    relay.get("/readyz").await.unwrap();
+
+    scenario.node.kill();
+    scenario.send(300).await;
+    relay.wait_for_metric("held", 1..).await;
+    relay.wait_for_metric("lag_messages", 300..=300).await;
+    assert!(relay.get("/healthz").await.unwrap_err().contains("503"));
+    relay.get("/livez").await.unwrap();
+    scenario.node.restart().await;
+    relay.wait_for_metric("lag_messages", 0..=0).await;
+    relay.wait_for_metric("held", 0..=0).await;
+
+    println!("phase: the broker freezes while the relay is idle");
+    scenario
+        .broker
+        .inject_fault(BrokerFault::Unresponsive)
+        .await;
+    relay.wait_for_metric("held", 1..).await;
+    scenario.broker.clear_fault(BrokerFault::Unresponsive).await;
+    relay.wait_for_metric("held", 0..=0).await;
+}
+
+pub async fn graceful_stop_causes_no_duplicates<S: TestBroker>() {
+    let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
+    let Some(broker) = S::start(dir.path()).await else {
+        return;
+    };
+    let (node, url) = (Node::start_single(&dir).await, broker.distant_url().await);
     broker
         .publish(
-            (0..count.into())
-                .map(|number| message(number, u64::MAX))
+            (0..3_000)
+                .map(|number| message(number, number / 100))
                 .collect(),
         )
         .await;
-    let flags = format!(
-        "--metrics-listen 127.0.0.1:0 {}",
-        std::env::var("RELAY_FLAGS").unwrap_or_default()
+    let mut first = start_relay(&url, &node, ROUTE);
+    first.wait_for_metric(PASSED, 100..).await;
+    first.signal(Signal::TERM);
+    assert_eq!(first.exit_code().await, Some(0));
+    let log = first.log().replace(',', "");
+    let count = log
+        .lines()
+        .find_map(|line| line.split_once(" forwarded"))
+        .unwrap()
+        .0;
+    broker.publish(vec![message(3_000, 0)]).await;
+    let (second, rest) = (
+        start_relay(&url, &node, ROUTE),
+        3_001 - count.parse::<u32>().unwrap(),
     );
-    let relay = relay(
-        &broker,
-        &gated.cluster.nodes[0],
-        &format!("{flags} {}", gated.flags().join(" ")),
-    );
-    let metrics = relay.wait_for_log(0, "metrics at ").await;
-    let reached = |count: u32| {
-        let metrics = &metrics;
-        eventually("messages are forwarded", move || async move {
-            let page = get_page(metrics).ok()?;
-            let passed: u32 = page
-                .split_once("\"passed\"} ")?
-                .1
-                .lines()
-                .next()?
-                .parse()
-                .ok()?;
-            (passed >= count).then(|| (passed, Instant::now()))
-        })
-    };
-    let ((first, started), (last, ended)) = (reached(1).await, reached(count).await);
-    assert_eq!(last, count);
-    println!(
-        "{:.0} messages per second",
-        f64::from(last - first) / (ended - started).as_secs_f64()
-    );
+    second.wait_for_metric(PASSED, rest..).await;
+    second.wait_for_metric("lag_messages", 0..=0).await;
+    assert_eq!(second.wait_for_metric(PASSED, ..).await, rest);
 }

@@ -71,8 +71,13 @@ impl ProbeArgs {
         };
         let metrics = ProbeMetrics::default();
         let served_metrics = metrics.clone();
-        let _serving =
-            serve_metrics(self.metrics_listen, output, move || served_metrics.page()).await?;
+        let _serving = serve_metrics(
+            self.metrics_listen,
+            output,
+            axum::Router::new(),
+            move || served_metrics.page(),
+        )
+        .await?;
         let mut tick = interval(every);
         // After a slow pass, delay the next pass instead of catching up on missed ticks. Passes
         // never overlap.

@@ -12,10 +12,11 @@ use super::{
     output::{Output, print_stderr},
 };
 
-/// Serves `/metrics` at `address`, if given, until the returned handle is dropped.
+/// Serves `/metrics` and `routes` at `address`, if given, until the returned handle is dropped.
 pub async fn serve_metrics(
     address: Option<SocketAddr>,
     output: &Output,
+    routes: Router,
     page: impl Fn() -> MetricsPage + Clone + Send + Sync + 'static,
 ) -> Result<Option<AbortOnDropHandle<()>>, Failure> {
     let Some(address) = address else {
@@ -36,7 +37,7 @@ pub async fn serve_metrics(
             page().text().unwrap_or_default(),
         )
     };
-    let routes = Router::new().route("/metrics", get(page));
+    let routes = routes.route("/metrics", get(page));
     Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, routes).await {
             print_stderr(&format!("the metrics server stopped: {error}"));

@@ -45,11 +45,13 @@ impl MetricsPage {
         name: &str,
         help: &str,
         label: &'static str,
-        values: &[(&'static str, u64)],
+        values: &[(impl ToString, u64)],
     ) {
-        let counters = Family::<[(&'static str, &'static str); 1], Counter>::default();
+        let counters = Family::<[(&'static str, String); 1], Counter>::default();
         for (value, count) in values {
-            counters.get_or_create(&[(label, value)]).inc_by(*count);
+            counters
+                .get_or_create(&[(label, value.to_string())])
+                .inc_by(*count);
         }
         self.0.register(name, help, counters);
     }

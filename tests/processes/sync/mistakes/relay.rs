@@ -4,7 +4,8 @@ use std::{cell::RefCell, future::pending, rc::Rc, sync::mpsc};
 
 use anyhow::Result;
 use refrain_relay::{
-    Broker, IdentifierExtractor, Message, Outgoing, Relay, RelayOptions, Route, parse_person,
+    BacklogProbe, Broker, ClientErrors, IdentifierExtractor, Message, Outgoing, Relay,
+    RelayOptions, Route, parse_person,
 };
 use test_support::{TEST_TIMEOUT, gated::Gated};
 use tokio_util::sync::CancellationToken;
@@ -43,8 +44,12 @@ impl Broker for InMemory {
         Ok(Rc::default())
     }
 
-    async fn open(_: &Route, queue: &Self::Settings) -> Result<Self> {
+    async fn open(_: &Route, queue: &Self::Settings, _: &ClientErrors) -> Result<Self> {
         Ok(Self(Rc::clone(queue)))
+    }
+
+    fn backlog_probe(&self) -> BacklogProbe {
+        Box::new(|| Box::pin(pending()))
     }
 
     async fn next(&mut self) -> Result<Body> {
@@ -55,11 +60,11 @@ impl Broker for InMemory {
         }
     }
 
-    async fn send(&mut self, messages: Vec<Outgoing<'_, Body>>) -> Result<()> {
+    async fn send(&mut self, messages: Vec<Outgoing<'_, Body>>) -> Result<Vec<Result<()>>> {
         let mut queue = self.0.borrow_mut();
         queue.destination = messages.first().map(|message| message.topic.to_owned());
         queue.stop.cancel();
-        Ok(())
+        Ok(messages.iter().map(|_| Ok(())).collect())
     }
 
     fn is_open(&self) -> bool {
@@ -93,12 +98,14 @@ pub async fn run(gated: &Gated, case: &Case, gate: bool) -> Observed {
         extractor: IdentifierExtractor {
             selectors: case.person.iter().map(selector).collect(),
             order_by: None,
+            pass_through: Vec::new(),
         },
         purpose: PURPOSE.to_owned(),
         region: String::new(),
         service: "relay".to_owned(),
         schema_version: 0,
         gate,
+        stamp: true,
     };
     let stop = CancellationToken::new();
     let queue = Rc::new(RefCell::new(Queue {
