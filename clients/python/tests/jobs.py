@@ -13,7 +13,7 @@ from refrain import account, email
 from refrain.celery import current_permit, guarded
 
 directory = Path(os.environ["JOBS_FOLDER"])
-app = Celery("jobs", broker=f"redis+socket://{directory}/redis", backend=f"file://{directory}")
+app = Celery("jobs")
 # Disable prefetching, so that the tests know which messages are still in Redis.
 app.conf.worker_prefetch_multiplier = 1
 app.conf.worker_proc_alive_timeout = TIMEOUT
@@ -52,7 +52,7 @@ app.task(
     name="twice", base=guarded(client, "sale", lambda person: [email(f"{person}@{domain}.example") for domain in "aAa"])
 )(work)
 app.task(name="steady", base=guarded(new_client(os.environ["JOBS_STAND_IN"]), "sale", account, retry_after=0.1))(work)
-app.task(name="hasty", base=guarded(short_timeout_client, "sale", account, retry_after=0.1), max_retries=0)(work)
+app.task(name="hasty", base=guarded(short_timeout_client, "sale", account, retry_after=0.1), max_retries=1)(work)
 
 
 @app.task(name="careful", base=guarded(client, "sale", account, interrupt=False), autoretry_for=(Exception,))

@@ -1,7 +1,3 @@
-import os
-import shutil
-import sys
-import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -14,78 +10,28 @@ from celery import Celery
 from celery.exceptions import Reject
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
-from harness import ROOT, Node, running, wait_until
+from harness import Node, wait_until
 from kombu.exceptions import OperationalError
-from stand_in import MockNode, allow, responding_with, unavailable
+from stand_in import allow, responding_with, unavailable
 from support import TIMEOUT
+from workers import Jobs
 
 from refrain import Client, account
-from refrain._background import run
 from refrain.celery import guarded
 from refrain.v1.decision_pb2 import CheckResponse
 from refrain.v1.types_pb2 import DECISION_DENY, REASON_UNCONFIRMED
 
 
-class Jobs:
-    """A Redis server and a worker that runs one task at a time."""
-
-    def __init__(self, stack: ExitStack, node: Node, *flags: str) -> None:
-        if shutil.which("redis-server") is None:
-            required = "redis" in map(str.strip, os.environ.get("TEST_REQUIRE", "").split(","))
-            (pytest.fail if required else pytest.skip)("redis-server is not installed")
-        self._stack = stack
-        # The path of a Unix socket must be short.
-        self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        self.stand_in = MockNode()
-        run(self.stand_in.start())
-        stack.callback(lambda: run(self.stand_in.stop()))
-        self.start_redis()
-        self.app = Celery(broker=f"redis+socket://{self.directory}/redis", backend=f"file://{self.directory}")
-        args = ["-m", "celery", "-A", "jobs", "worker", "-c", "1", "--without-mingle", "--without-gossip"]
-        stack.enter_context(
-            running(
-                sys.executable,
-                *args,
-                *flags,
-                process_group=0,
-                PYTHONPATH=f"{Path(__file__).parent}:{ROOT}/tests/python",
-                JOBS_FOLDER=str(self.directory),
-                JOBS_NODE=node.address,
-                JOBS_STAND_IN=self.stand_in.address,
-            )
-        )
-
-    def start_redis(self) -> None:
-        path = self.directory / "redis"
-        path.unlink(missing_ok=True)
-        flags = ["--port", "0", "--unixsocket", str(path), "--dir", str(self.directory)]
-        self.redis = self._stack.enter_context(
-            running("redis-server", *flags, "--appendonly", "yes", "--appendfsync", "always", process_group=0)
-        )
-        wait_until(path.exists)
-
-    def send(self, task: str, person: object, **options: Any) -> Any:
-        return self.app.send_task(task, [person], **options)
-
-    def let_finish(self, person: str) -> None:
-        (self.directory / f"{person}.go").touch()
-
-    def wait_for_step(self, person: object, step: str, times: int = 1) -> list[str]:
-        file = self.directory / f"{person}.log"
-        wait_until(lambda: file.exists() and file.read_text().count(step) >= times)
-        return file.read_text().split()
-
-
 @pytest.fixture(scope="module")
 def jobs(node: Node) -> Iterator[Jobs]:
     with ExitStack() as stack:
-        yield Jobs(stack, node)
+        yield Jobs(stack, node=node.address)
 
 
 @pytest.fixture(scope="module", params=["prefork", "threads"])
 def prefetching(node: Node, request: pytest.FixtureRequest) -> Iterator[Jobs]:
     with ExitStack() as stack:
-        yield Jobs(stack, node, "--prefetch-multiplier", "4", "--pool", request.param)
+        yield Jobs(stack, "--prefetch-multiplier", "4", "--pool", request.param, node=node.address)
 
 
 def test_opt_out_revokes_running_and_waiting_tasks(jobs: Jobs, client: Client) -> None:
@@ -183,7 +129,7 @@ def test_failed_requeue_returns_task_to_broker(dead: str) -> None:
     def never(person: str) -> None:
         pytest.fail("the task must not run")
 
-    task = app.task(base=base, shared=False)(never)
+    task = app.task(base=base, shared=False, autoretry_for=(Exception,))(never)
     task.push_request(called_directly=False, args=["ada"], kwargs={})
     with pytest.raises(Reject) as raised:
         task("ada")
@@ -220,7 +166,7 @@ def full_disk(server: Any, directory: Path) -> Iterator[None]:
 def test_full_redis_preserves_tasks_and_opt_outs(node: Node, client: Client) -> None:
     leaves = uuid4().hex
     with ExitStack() as stack:
-        jobs = Jobs(stack, node)
+        jobs = Jobs(stack, node=node.address)
         server: Any = stack.enter_context(redis.Redis(unix_socket_path=str(jobs.directory / "redis")))
         jobs.send("steady", "stopped")
         jobs.wait_for_step("stopped", "began")

@@ -4,22 +4,21 @@ This module is an optimization that revokes tasks early. Correctness does not de
 checked when it starts.
 """
 
+import sys
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from celery import states
-from celery.app.task import Context
-from celery.exceptions import TaskRevokedError
+from celery.signals import task_received
 
-from ._background import log
-from ._decision import Decisions
-from ._identifier import Person
+from .._background import log
+from .._identifier import Person
+from . import canvas
+from .attempt import Guard
+from .restarts import context
 
 # Key that marks a message as revoked. Celery's `revoke` works by task ID, so it would also drop a later task that
 # reuses the ID.
@@ -27,24 +26,18 @@ REVOKED = "refrain_revoked"
 _INTERVAL_MIN = 1.0
 
 
-@dataclass(frozen=True, eq=False)
-class Guard:
-    person: Callable[..., Person]
-    check_many: Callable[[list[Person]], Decisions]
-
-
 class Waiting:
     def __init__(self) -> None:
         # Weak keys, so that requests are freed when the worker drops them.
-        self._requests = WeakKeyDictionary[Any, Guard]()
+        self._requests = WeakKeyDictionary[Any, list[Guard]]()
         self._lock = threading.Lock()
         self._thread = threading.Thread(target=self._run, name="refrain-waiting", daemon=True)
 
-    def add(self, request: Any, guard: Guard) -> None:
+    def add(self, request: Any, guards: list[Guard]) -> None:
         # Insert the key now. Adding it later could race with the thread that passes the task to the pool.
         request.request_dict[REVOKED] = ""
         with self._lock:
-            self._requests[request] = guard
+            self._requests[request] = guards
             if self._thread.ident is None:
                 self._thread.start()
 
@@ -58,14 +51,19 @@ class Waiting:
         with self._lock:
             pending = list(self._requests.items())
         by_guard = defaultdict[Guard, dict[Any, Person]](dict)
-        for request, guard in pending:
-            if _is_waiting(request):
-                # If `person` raises, skip the task here. It will fail when it starts.
+        for request, guards in pending:
+            for guard in guards if _is_waiting(request) else ():
+                # `person` may need a context that the task's class provides only when the task starts.
                 with suppress(Exception):
                     by_guard[guard][request] = guard.person(*request.args, **request.kwargs)
+        # Celery closes Django's connections only around tasks, so those of this thread would go stale.
+        if database := sys.modules.get("django.db"):
+            with suppress(Exception):
+                database.connections.close_all()
         for guard, people in by_guard.items():
             try:
-                for request, decision in zip(people, guard.check_many(list(people.values())), strict=True):
+                decisions = guard.client.check_many(list(people.values()), guard.purpose, **guard.options)
+                for request, decision in zip(people, decisions, strict=True):
                     # Other denials, such as an unconfirmed opt-in, may be resolved before the task starts.
                     if decision.reason == "OPTED_OUT" and _is_waiting(request):
                         _revoke(request, decision.reason)
@@ -80,7 +78,15 @@ def _is_waiting(request: Any) -> bool:
 def _revoke(request: Any, reason: str) -> None:
     request.request_dict[REVOKED] = reason
     log.info("revoked waiting task %s: %s", request.name, reason)
-    if not request.task.ignore_result:
-        # `mark_as_revoked` is called when the task starts. Calling it here too would make a chord count the task twice.
-        context = Context(request.request_dict)
-        request.task.backend.store_result(request.id, TaskRevokedError(reason), states.REVOKED, request=context)
+    # The task is dropped again when it starts, and a chord must count it only once.
+    if not canvas.in_group(revoked := context(request)):
+        canvas.drop(request.task, revoked, reason)
+
+
+def _received(request: Any, **_: object) -> None:
+    if guards := getattr(request.task, "refrain_guards", None):
+        _waiting.add(request, guards)
+
+
+_waiting = Waiting()
+task_received.connect(_received)
