@@ -111,7 +111,8 @@ full_clients() {
     local tool
     for tool in python node go openapi; do require "$tool"; done
     step "build" cargo build --locked --bin refrain --example conformance
-    step "Python client" env REFRAIN_BIN="$target/debug/refrain" clients/python/check "$target/python-client"
+    apt_install rabbitmq-server redis-server
+    step "Python client" env REFRAIN_BIN="$target/debug/refrain" clients/python/check "$target/python-client" -m ""
     test_clients
     step "conformance" conformance tests/conformance/test_cases.py tests/conformance/test_readmes.py
     step "OpenAPI document" cargo test --locked --test processes rest_api_conforms_to_openapi_document

@@ -65,10 +65,14 @@ def test_guard_below_route_is_enforced() -> None:
     assert_guarded(guard(view))
 
 
-@pytest.mark.parametrize("target", [View, property()])
-def test_class_or_property_is_rejected(target: Any) -> None:
+def test_property_is_rejected() -> None:
+    target: Any = property()
     with pytest.raises(TypeError, match="function or method"):
         guard(target)
+
+
+def test_guarded_class_checks_its_construction() -> None:
+    assert_guarded(lambda user: guard(View)(user=user).user)
 
 
 def test_static_and_class_methods_keep_their_binding() -> None:

@@ -74,7 +74,7 @@ def requires(
         check_decorator_order()
         if isinstance(function, staticmethod | classmethod):
             return cast(F, type(function)(decorate(function.__func__)))
-        if isinstance(function, type) or not callable(function):
+        if not callable(function):
             raise TypeError("can only guard a function or method; put the guard directly above its definition")
         target = function.func if isinstance(function, partial) else function
         bodies = target, type(target).__call__
