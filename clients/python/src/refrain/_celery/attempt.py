@@ -42,7 +42,13 @@ class Attempt:
     def permit(self) -> Permit:
         return next((permit for permit in self._permits if not permit), self._permits[0])
 
-    def run(self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    def run(
+        self,
+        function: Callable[..., Any],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        on_allowed: Callable[[], None] = lambda: None,
+    ) -> Any:
         def begin() -> Any:
             self.permit.require()
             self.began = True
@@ -58,6 +64,7 @@ class Attempt:
             for permit in self._permits[1:]:
                 permit.on_end(self._end_first)
             stack.callback(current.reset, current.set(self))
+            on_allowed()
             return work()
 
     def _end_first(self, decision: Decision) -> None:

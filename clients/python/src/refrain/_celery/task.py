@@ -13,8 +13,9 @@ from celery.utils.imports import symbol_by_name
 from .._background import log
 from .._decision import Denied
 from .._error import Error
-from . import canvas, maps
+from . import canvas, maps, outcome
 from .attempt import Attempt, current
+from .redelivery import Starts
 from .restarts import EXHAUSTED, CountingRequest, exhausted, process_lost, requeue
 from .waiting import REVOKED
 
@@ -33,6 +34,7 @@ class GuardedTask(Task):  # type: ignore[misc]
         if "refrain_guard" in vars(cls):
             raise TypeError("guarded(...) is a base class, not a decorator; use @app.task(base=guarded(...))")
         _inherit_application_class(cls)
+        outcome.enforce(cls)
         task: Self = super().__new__(cls)
         task.refrain_guards = [vars(base)["refrain_guard"] for base in cls.__mro__ if "refrain_guard" in vars(base)]
         task.refrain_retry_after = min(guard.retry_after for guard in task.refrain_guards)
@@ -79,30 +81,35 @@ def _guard(task: Any, function: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(function)
     def run(*args: Any, **kwargs: Any) -> Any:
+        outcome.raise_if_settled()
         request, attempt = task.request, Attempt(task.refrain_guards)
         request.get(maps.ATTEMPTS, []).append(attempt)
         # A task that calls itself still has the worker's request, which belongs to the outer call.
         if request.called_directly or request.is_eager or current.get(None):
-            return attempt.run(function, args, kwargs)
+            try:
+                return attempt.run(function, args, kwargs)
+            except (Denied, Error) as error:
+                if request.get(maps.ATTEMPTS) and not current.get(None):
+                    outcome.settle(error)
+                raise
         try:
             if reason := request.get(REVOKED):
                 raise Denied(reason)
-            if request.get(EXHAUSTED):
-                raise process_lost()
-            return attempt.run(function, args, kwargs)
+            with Starts(task, request) as starts:
+                if request.get(EXHAUSTED) or (starts.count and exhausted(task, request.retries - 1)):
+                    raise outcome.settle(process_lost())
+                return attempt.run(function, args, kwargs, starts.add)
         except Denied as denied:
             if not (attempt.denied_by_guard() or canvas.in_group(request)):
                 raise
             log.info("dropped task %s: %s", task.name, denied.reason)
             canvas.drop(task, request, denied.reason)
-            # Stop the chain even if the task's class suppresses the exception.
-            request.chain = request.callbacks = request.chord = None
-            raise Ignore from None
+            raise outcome.settle(Ignore()) from None
         except Error as error:
             if not attempt.can_recover(error) or (attempt.began and exhausted(task, request.retries)):
                 raise
             if requeue(task, request, countdown=task.refrain_retry_after, retries=request.retries + attempt.began):
-                raise Retry(exc=error, when=task.refrain_retry_after) from None
-            raise _Redeliver("cannot requeue the task", requeue=True) from None
+                raise outcome.settle(Retry(exc=error, when=task.refrain_retry_after)) from None
+            raise outcome.settle(_Redeliver("cannot requeue the task", requeue=True)) from None
 
     return run
