@@ -108,6 +108,7 @@ pub trait Message {
 pub struct Outgoing<'a, M> {
     pub message: &'a M,
     pub topic: &'a str,
+    pub is_dead_letter: bool,
     /// Headers to add. They replace all original headers that are reserved for the relay.
     pub headers: Vec<(&'static str, &'a str)>,
 }
@@ -212,7 +213,7 @@ pub trait Broker: Sized {
     /// Returns a probe that can run concurrently with the other methods.
     fn backlog_probe(&self) -> BacklogProbe;
 
-    /// Returns a warning for the operator if this connection provides weaker guarantees than usual.
+    /// Returns a warning about this connection for the operator.
     fn warning(&self) -> Option<&str> {
         None
     }

@@ -136,6 +136,7 @@ impl Broker for Kafka {
                  message,
                  topic,
                  headers,
+                 ..
              }| {
                 let (is_tombstone, message) = (message.is_tombstone(), &message.message);
                 // Tombstones are forwarded without a check, so strip their headers, which may

@@ -44,6 +44,7 @@ pub struct Nats {
     /// Stream sequence numbers of the last returned message and the last acknowledged message.
     returned: u64,
     acknowledged: u64,
+    warning: Option<String>,
 }
 
 impl Broker for Nats {
@@ -156,7 +157,16 @@ impl Broker for Nats {
                 && after.ack_floor.consumer_sequence == before.ack_floor.consumer_sequence;
         }
         ensure!(idle, OpenError::Standby);
+        let warning =
+            (before.delivered.consumer_sequence == 0 && before.num_pending > 0).then(|| {
+                format!(
+                    "the consumer `{}` is new, so it starts with the {} messages that are already \
+                 stored",
+                    before.name, before.num_pending
+                )
+            });
         let mut nats = Self {
+            warning,
             deliveries: Pull::new(&context.client(), consumer).await?,
             context,
             from,
@@ -184,6 +194,10 @@ impl Broker for Nats {
             })?;
         }
         Ok(nats)
+    }
+
+    fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
     }
 
     fn backlog_probe(&self) -> BacklogProbe {
@@ -215,6 +229,7 @@ impl Broker for Nats {
             message,
             topic,
             headers,
+            ..
         } in messages
         {
             let mut header_map = HeaderMap::new();
@@ -261,8 +276,14 @@ impl Broker for Nats {
 
     async fn acknowledge(&mut self, messages: &[jetstream::Message]) -> Result<()> {
         if let Some(last) = messages.last() {
+            // The server discards an unauthorized acknowledgment, so have it confirm the first one.
+            let sent = match self.acknowledged {
+                0 => last.double_ack().await,
+                _ => last.ack().await,
+            };
+            sent.map_err(Error::from_boxed)
+                .context("cannot acknowledge a message")?;
             self.acknowledged = last.info().map_err(Error::from_boxed)?.stream_sequence;
-            last.ack().await.map_err(Error::from_boxed)?;
         }
         Ok(())
     }

@@ -33,9 +33,8 @@ const MIN_BACKOFF: Duration = Duration::from_millis(500);
 /// Maximum backoff after a failed connection attempt. This also limits how long a standby relay
 /// takes to replace the active relay.
 const MAX_CONNECT_BACKOFF: Duration = Duration::from_secs(4);
-/// Maximum backoff when a connection opens successfully but fails before relaying any message. The
-/// broker limits the number of delivery attempts per message, and each such failure may use up one
-/// attempt.
+/// Maximum backoff when the relay can connect but not forward. Each failure may use up one of a
+/// message's delivery attempts, or leave a duplicate in some of the output queues.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 pub struct Pipeline<'a> {
@@ -103,7 +102,7 @@ impl Pipeline<'_> {
             let backlog = with_timeout(probe()).await;
             self.stats
                 .status
-                .probed(backlog.context("cannot query the backlog"));
+                .probed(backlog.context("the periodic check of --from failed"));
             sleep(PROBE_INTERVAL).await;
         }
     }
@@ -111,7 +110,7 @@ impl Pipeline<'_> {
     async fn consume<B: Broker>(&self, broker: &mut B) -> Result<()> {
         // Start with one message at a time. If the previous connection ended with an error, the
         // same error may occur again.
-        let (mut window, mut limit) = (Window::new(), 1);
+        let (mut window, mut limit, mut backoff) = (Window::new(), 1, MIN_BACKOFF);
         while let Some(received) = self
             .stop
             .run_until_cancelled(self.receive(broker, &mut window))
@@ -119,12 +118,13 @@ impl Pipeline<'_> {
         {
             received?;
             match self.step(broker, &mut window, limit).await? {
-                Ok(next) => limit = next,
+                Ok(next) => (limit, backoff) = (next, MIN_BACKOFF),
                 Err(error) if broker.is_open() => {
                     // A failed message may have been stored, so retry only the oldest one.
                     limit = 1;
                     self.stats.status.failed(&error);
-                    self.stop.run_until_cancelled(sleep(MIN_BACKOFF)).await;
+                    self.stop.run_until_cancelled(sleep(backoff)).await;
+                    backoff = (backoff * 5 / 4).min(MAX_BACKOFF);
                 }
                 Err(error) => return Err(error),
             }
@@ -299,6 +299,7 @@ impl Pipeline<'_> {
         Some(Outgoing {
             message,
             topic,
+            is_dead_letter: *topic != self.route.to,
             headers,
         })
     }

@@ -20,7 +20,7 @@ use super::{
     broker::{
         BacklogProbe, Broker, ClientErrors, Message, Outgoing, Rejection, Route, is_reserved_header,
     },
-    rabbitmq_source::{QueueConsumer, describe},
+    rabbitmq_source::{QueueConsumer, describe, other_consumer},
 };
 
 pub struct RabbitMq {
@@ -120,9 +120,15 @@ impl Broker for RabbitMq {
                     None => connection.create_channel().await?,
                 };
                 // An error closes the channel.
-                let count = describe(&channel, queue).await?.message_count();
+                let mut state = describe(&channel, queue).await?;
+                if state.consumer_count() > 1 {
+                    // The relay briefly has two consumers when it raises the prefetch count.
+                    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+                    state = describe(&channel, queue).await?;
+                }
                 reusable.set(Some(channel));
-                Ok(Some(count.into()))
+                ensure!(state.consumer_count() <= 1, other_consumer(queue));
+                Ok(Some(state.message_count().into()))
             })
         })
     }
@@ -302,9 +308,13 @@ fn properties(outgoing: &Outgoing<'_, Delivery>) -> BasicProperties {
     keep!(
         content_type with_content_type, content_encoding with_content_encoding,
         priority with_priority, correlation_id with_correlation_id,
-        reply_to with_reply_to, expiration with_expiration, message_id with_message_id,
+        reply_to with_reply_to, message_id with_message_id,
         timestamp with_timestamp, kind with_type, app_id with_app_id
     );
+    // Like the broker's own dead-lettering, do not let a dead letter expire.
+    if !outgoing.is_dead_letter {
+        keep!(expiration with_expiration);
+    }
     copy
 }
 

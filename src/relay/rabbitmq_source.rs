@@ -1,7 +1,7 @@
 //! Consumes a `RabbitMQ` queue as its only consumer. The mechanism for locking out other consumers
 //! depends on the queue type.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Error, Result, anyhow, ensure};
 use futures::StreamExt as _;
 use lapin::{
     Channel, Connection, Consumer, ErrorKind, Queue,
@@ -53,10 +53,7 @@ impl QueueConsumer {
         let warning = lock(connection, queue).await?;
         let in_use = || match warning {
             Some(_) => OpenError::Standby.into(),
-            None => anyhow::anyhow!(
-                "queue `{queue}` has another consumer, which may be reading unchecked messages; \
-                 move that consumer to the output queue"
-            ),
+            None => other_consumer(queue),
         };
         let channel = connection.create_channel().await?;
         ensure!(
@@ -136,6 +133,13 @@ fn requeue_count(delivery: &Delivery) -> i64 {
         .filter(|_| delivery.redelivered)
         .and_then(|headers| headers.inner().get("x-delivery-count")?.as_long_long_int())
         .unwrap_or_default()
+}
+
+pub fn other_consumer(queue: &str) -> Error {
+    anyhow!(
+        "queue `{queue}` has another consumer, which may be reading unchecked messages; move that \
+         consumer to the output queue"
+    )
 }
 
 pub async fn describe(channel: &Channel, queue: &str) -> Result<Queue> {

@@ -44,7 +44,7 @@ async fn user_properties_override_conflicting_defaults() {
         .map(|(number, properties)| start(&kafka, &node, number, properties))
         .collect();
     for (number, relay) in relays.iter().enumerate() {
-        let started = || async { Some(relay.log()).filter(|log| log.contains('\n')) };
+        let started = || async { Some(relay.log()).filter(|log| log.matches('\n').count() > 1) };
         let log = eventually("the relay starts", started).await;
         assert!(log.contains("reading"), "{}: {log}", cases[number]);
         let records = kafka.read(&format!("out-{number}"), 1).await;
@@ -119,7 +119,7 @@ async fn connection_error_names_its_cause() {
     let sasl = "security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=relay \
                 sasl.password=hunter2";
     let tls = start(&kafka, &node, 0, "security.protocol=SSL");
-    for (relay, cause) in [(tls, "SSL"), (start(&kafka, &node, 1, sasl), "SASL")] {
+    for (relay, cause) in [(tls, "ssl://"), (start(&kafka, &node, 1, sasl), "SASL")] {
         let line = relay.wait_for_log(0, "relay stalled").await;
         assert!(line.contains(cause) && !line.contains("hunter2"), "{line}");
     }

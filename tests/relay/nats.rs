@@ -23,6 +23,12 @@ use crate::{
     speed,
 };
 
+const USERS: &str = r#"authorization { users = [
+    { user: me, password: "a/b" }
+    { user: noack, password: "a/b", permissions: { publish: { deny: "$JS.ACK.>" } } }
+] }
+"#;
+
 struct Nats {
     process: Option<Process>,
     dir: PathBuf,
@@ -34,23 +40,12 @@ impl Nats {
     async fn run(&mut self) -> Option<()> {
         let mut command = Command::new("nats-server");
         command
-            .args([
-                "-js",
-                "-a",
-                "127.0.0.1",
-                "--user",
-                "me",
-                "--pass",
-                "a/b",
-                "-p",
-                &self.port,
-                "-sd",
-            ])
+            .args(["-js", "-a", "127.0.0.1", "-p", &self.port, "-sd"])
             .arg(&self.dir);
         let config = self.dir.join("nats.conf");
-        if config.exists() {
-            command.arg("-c").arg(config);
-        }
+        let extra = std::fs::read_to_string(self.dir.join("extra.conf")).unwrap_or_default();
+        std::fs::write(&config, extra + USERS).unwrap();
+        command.arg("-c").arg(config);
         let started = Process::start(&mut command, self.dir.join("nats.log"));
         let process = started
             .inspect_err(|_| skip("brokers", "nats-server is not installed"))
@@ -266,7 +261,7 @@ async fn large_message_backlog_drains_without_disconnect() {
         scenarios::TEST_LOCK.lock().await,
         tempfile::tempdir().unwrap(),
     );
-    std::fs::write(dir.path().join("nats.conf"), "max_payload: 64MB\n").unwrap();
+    std::fs::write(dir.path().join("extra.conf"), "max_payload: 64MB\n").unwrap();
     let Some(nats) = Nats::start(dir.path()).await else {
         return;
     };
@@ -385,4 +380,26 @@ async fn paused_consumer_is_a_stall() {
     assert_eq!(reply["paused"], true);
     nats.publish(vec![scenarios::message(0, 0)]).await;
     relay.wait_for_metric("held", 1..).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_permission_to_acknowledge_is_a_stall() {
+    let (_serial, dir) = (
+        scenarios::TEST_LOCK.lock().await,
+        tempfile::tempdir().unwrap(),
+    );
+    let Some(nats) = Nats::start(dir.path()).await else {
+        return;
+    };
+    nats.publish(vec![scenarios::message(0, 0)]).await;
+    let (node, url) = (
+        Node::start_single(&dir).await,
+        nats.url().replace("me:", "noack:"),
+    );
+    let relay = scenarios::start_relay(&url, &node, scenarios::ROUTE);
+    relay
+        .wait_for_log(0, "is new, so it starts with the 1 ")
+        .await;
+    let cause = relay.wait_for_log(0, "stalled: cannot acknowledge").await;
+    assert!(cause.contains("Permissions Violation"), "{cause}");
 }

@@ -296,6 +296,40 @@ async fn one_of_two_simultaneous_relays_reads(harness: &Harness, name: &str, arg
     expect_in_order(&mut out, 10..40).await;
 }
 
+async fn later_consumer_is_reported(harness: &Harness) {
+    let _out = harness
+        .route("shared", json!({ "x-queue-type": "quorum" }))
+        .await;
+    let relay = harness.relay(&harness.rabbit.url(), "shared");
+    relay.wait_for_log(0, "reading").await;
+    let _application = consume(&harness.channel, "shared", true).await;
+    relay.wait_for_log(0, "has another consumer").await;
+}
+
+async fn dead_letter_does_not_expire(harness: &Harness) {
+    let mut out = harness.route("ttl", json!({})).await;
+    let properties = BasicProperties::default().with_expiration("600000".into());
+    harness
+        .channel
+        .basic_publish(
+            "".into(),
+            "ttl".into(),
+            BasicPublishOptions::default(),
+            b"{}",
+            properties,
+        )
+        .await
+        .unwrap();
+    let flags = "--from ttl --to allowed --aside ttl.out --person account=json:id";
+    let _relay = start_relay(&harness.rabbit.url(), &harness.node, flags);
+    let letter = timeout(TEST_TIMEOUT, out.next())
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    assert!(letter.properties.expiration().is_none());
+}
+
 async fn missing_lock_permission_is_reported(harness: &Harness) {
     let mut out = harness
         .route("restricted", json!({ "x-queue-type": "quorum" }))
@@ -347,6 +381,8 @@ async fn each_queue_type_is_relayed_in_order_or_rejected() {
             "restricted",
             missing_lock_permission_is_reported(harness).boxed_local(),
         ),
+        ("shared", later_consumer_is_reported(harness).boxed_local()),
+        ("ttl", dead_letter_does_not_expire(harness).boxed_local()),
         two_relays("quorum", "quorum", false),
         two_relays("single-quorum", "quorum", true),
         two_relays("single-classic", "classic", true),
