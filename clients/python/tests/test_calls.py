@@ -224,3 +224,15 @@ def test_opt_out_survives_caller_cancellation(node: Node, client: Client) -> Non
             wait_until(lambda: client.check(person, "sale").reason == "OPTED_OUT")
 
     asyncio.run(hang_up())
+
+
+@pytest.mark.parametrize(
+    ("person", "text"),
+    [
+        ([account(number) for number in range(1, 18)], "TOO_MANY_IDENTIFIERS"),
+        (account(7.0), "str, int or UUID"),  # type: ignore[arg-type]
+    ],
+)
+def test_identifier_error_names_cause(client: Client, person: Any, text: str) -> None:
+    for decision in (client.check(person, "sale"), *client.check_many([person], "sale")):
+        assert text in str(decision.error)

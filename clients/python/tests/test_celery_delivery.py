@@ -10,7 +10,8 @@ import pytest
 from celery import Celery, Task
 from celery.app.trace import build_tracer
 
-from refrain import Denied, Error, account
+from refrain import Client, Denied, Error, account
+from refrain._celery import waiting
 from refrain.celery import guarded
 from refrain.testing import StubClient
 
@@ -94,3 +95,34 @@ def test_redelivered_task_runs_if_backend_fails(app: Any) -> None:
     task = new_task(app, account, Mock(return_value=None))
     task.backend.get_task_meta = task.backend.forget = Mock(side_effect=OSError)
     assert deliver(task, "ada") == "SUCCESS"
+
+
+def test_requeue_for_unknown_purpose_warns_once(app: Any, client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    @app.task(base=guarded(client, "sael", account), shared=False, lazy=False)  # type: ignore[untyped-decorator]
+    def task(_: str) -> None: ...
+
+    assert [deliver(task, "ada") for _ in range(2)] == ["RETRY"] * 2
+    (warning,) = (record.message for record in caplog.records if record.levelname == "WARNING")
+    assert "PURPOSE_UNKNOWN" in warning
+
+
+def test_waiting_task_caches_identifiers_until_expiry_or_opt_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "_revoke", revoke := Mock())
+    monkeypatch.setattr(waiting, "time", clock := Mock())
+    stub = StubClient().allow("sale")
+    person = Mock(side_effect=[LookupError, account("old"), account("new"), account("new")])
+    request = Mock(args=(), kwargs={}, request_dict={}, time_start=None, acknowledged=False)
+    tasks = waiting.Waiting()
+    tasks._thread = Mock()
+    tasks.add(request, [guarded(stub, "sale", person).refrain_guard])
+
+    def calls_at(now: float) -> tuple[int, int]:
+        clock.monotonic.return_value = now
+        tasks._round()
+        return person.call_count, revoke.call_count
+
+    assert [calls_at(now) for now in (0, 299, 300, 301)] == [(1, 0), (1, 0), (2, 0), (2, 0)]
+    stub.deny("sale", account("old"))
+    assert calls_at(302) == calls_at(303) == (3, 0)
+    stub.deny("sale", account("new"))
+    assert calls_at(304) == (4, 1)

@@ -31,11 +31,9 @@ class CheckOptions(TypedDict, total=False):
 
 
 def check_request(settings: Settings, person: Person, purpose: str, options: CheckOptions) -> CheckRequest:
-    identifiers = messages(person)
     return CheckRequest(
-        # Send an empty list if there are too many identifiers. The server rejects the item either way, but an oversized
-        # item could fail the whole batch.
-        identifiers=identifiers if len(identifiers) <= _IDENTIFIERS_MAX else [],
+        # One excess identifier makes the server reject the item. An oversized item could fail the whole batch.
+        identifiers=messages(person)[: _IDENTIFIERS_MAX + 1],
         purpose=purpose,
         namespace=settings.namespace,
         service=settings.service,

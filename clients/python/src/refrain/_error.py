@@ -58,9 +58,17 @@ def invalid_response(message: str) -> Error:
     return Error("ANSWER_INVALID", message, "INTERNAL")
 
 
+def _explain(message: str) -> str:
+    """Rewords the server's error for an empty identifier, which the client sends in place of an invalid value."""
+    return message.replace(
+        "one of `value`, `sha256` or `token` is required",
+        "expected a str, int or UUID of at most 512 bytes, not a float or None",
+    )
+
+
 def from_item(item: ItemError) -> Error:
     code = next((status.name for status in Status if status.value == item.code), "UNKNOWN")
-    return Error(item.reason, item.message, code)
+    return Error(item.reason, _explain(item.message), code)
 
 
 def connect_failure(cause: OSError, *, uses_tls: bool) -> str:
@@ -92,7 +100,7 @@ def from_transport(cause: Exception, *, needs_tls: bool = False) -> Error:
         error = Error(code, "the response did not come from a Refrain client port", code, "unknown")
         error.temporary |= code in ("UNKNOWN", "INTERNAL")
         return error
-    error = Error(info.reason, cause.message or code, code, info.metadata.get("outcome", "unknown"))
+    error = Error(info.reason, _explain(cause.message or code), code, info.metadata.get("outcome", "unknown"))
     error.metadata = dict(info.metadata)
     if RetryInfo in details:
         error.retry_after = details[RetryInfo].retry_delay.ToMilliseconds() / 1000

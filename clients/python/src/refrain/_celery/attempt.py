@@ -11,12 +11,14 @@ from .._background import loop
 from .._checks import CheckOptions
 from .._decision import Decision
 from .._error import Error
+from .._failure_log import FailureLog
 from .._guard import PermitSource
 from .._identifier import Person
 from .._interrupt import run_while
 from .._permit import Permit
 
 current: ContextVar["Attempt"] = ContextVar("the running guarded task")
+_failures = FailureLog()
 
 
 @dataclass(frozen=True, eq=False)
@@ -27,6 +29,15 @@ class Guard:
     interrupt: bool
     retry_after: float
     options: CheckOptions
+
+    def permit(self, person: Person) -> Permit:
+        try:
+            return self.client.permit(person, self.purpose, **self.options)
+        except Error as error:
+            # The task is requeued until an operator fixes the cause, and Celery logs retries only at INFO.
+            if not (error.temporary or error.bad_identifier):
+                _failures.record(self.purpose, [Decision(error=error)])
+            raise
 
 
 class Attempt:
@@ -57,7 +68,7 @@ class Attempt:
         work: Callable[[], Any] = begin
         with ExitStack() as stack:
             for guard in self._guards:
-                permit = guard.client.permit(guard.person(*args, **kwargs), guard.purpose, **guard.options)
+                permit = guard.permit(guard.person(*args, **kwargs))
                 self._permits.append(stack.enter_context(permit))
                 if guard.interrupt:
                     work = partial(run_while, permit, work)

@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -24,12 +25,30 @@ from .restarts import context
 # reuses the ID.
 REVOKED = "refrain_revoked"
 _INTERVAL_MIN = 1.0
+_LOOKUP_TTL = 300.0
+
+
+class _Lookup:
+    """The cached result of a guard's `person` callback, which may query a database."""
+
+    def __init__(self, guard: Guard) -> None:
+        self.guard = guard
+        self._person: Person | None = None
+        self._expires = 0.0
+
+    def get(self, request: Any, refresh: bool) -> Person | None:
+        if refresh or time.monotonic() >= self._expires:
+            self._person, self._expires = None, time.monotonic() + _LOOKUP_TTL
+            # `person` may need a context that the task's class provides only when the task starts.
+            with suppress(Exception):
+                self._person = self.guard.person(*request.args, **request.kwargs)
+        return self._person
 
 
 class Waiting:
     def __init__(self) -> None:
         # Weak keys, so that requests are freed when the worker drops them.
-        self._requests = WeakKeyDictionary[Any, list[Guard]]()
+        self._requests = WeakKeyDictionary[Any, list[_Lookup]]()
         self._lock = threading.Lock()
         self._thread = threading.Thread(target=self._run, name="refrain-waiting", daemon=True)
 
@@ -37,7 +56,7 @@ class Waiting:
         # Insert the key now. Adding it later could race with the thread that passes the task to the pool.
         request.request_dict[REVOKED] = ""
         with self._lock:
-            self._requests[request] = guards
+            self._requests[request] = [_Lookup(guard) for guard in guards]
             if self._thread.ident is None:
                 self._thread.start()
 
@@ -49,26 +68,32 @@ class Waiting:
 
     def _round(self) -> None:
         with self._lock:
-            pending = list(self._requests.items())
-        by_guard = defaultdict[Guard, dict[Any, Person]](dict)
-        for request, guards in pending:
-            for guard in guards if _is_waiting(request) else ():
-                # `person` may need a context that the task's class provides only when the task starts.
-                with suppress(Exception):
-                    by_guard[guard][request] = guard.person(*request.args, **request.kwargs)
-        # Celery closes Django's connections only around tasks, so those of this thread would go stale.
-        if database := sys.modules.get("django.db"):
-            with suppress(Exception):
-                database.connections.close_all()
-        for guard, people in by_guard.items():
-            try:
-                decisions = guard.client.check_many(list(people.values()), guard.purpose, **guard.options)
-                for request, decision in zip(people, decisions, strict=True):
-                    # Other denials, such as an unconfirmed opt-in, may be resolved before the task starts.
-                    if decision.reason == "OPTED_OUT" and _is_waiting(request):
-                        _revoke(request, decision.reason)
-            except Exception as error:  # noqa: BLE001
-                log.warning("waiting tasks could not be revoked: %s", type(error).__name__)
+            pending = [(request, lookup) for request, lookups in self._requests.items() for lookup in lookups]
+        try:
+            # Cached identifiers may no longer be the person's, so confirm each opt-out with current ones.
+            for request, _ in _opted_out(list(_opted_out(pending, refresh=False)), refresh=True):
+                if _is_waiting(request):
+                    _revoke(request, "OPTED_OUT")
+        except Exception as error:  # noqa: BLE001
+            log.warning("waiting tasks could not be revoked: %s", type(error).__name__)
+
+
+def _opted_out(pending: list[tuple[Any, _Lookup]], *, refresh: bool) -> Iterator[tuple[Any, _Lookup]]:
+    by_guard = defaultdict[Guard, dict[tuple[Any, _Lookup], Person]](dict)
+    for request, lookup in pending:
+        if _is_waiting(request) and (person := lookup.get(request, refresh)) is not None:
+            by_guard[lookup.guard][request, lookup] = person
+    # Celery closes Django's connections only around tasks, so those of this thread would go stale.
+    if database := sys.modules.get("django.db"):
+        with suppress(Exception):
+            database.connections.close_all()
+    for guard, people in by_guard.items():
+        try:
+            decisions = guard.client.check_many(list(people.values()), guard.purpose, **guard.options)
+            # Other denials, such as an unconfirmed opt-in, may be resolved before the task starts.
+            yield from (entry for entry, one in zip(people, decisions, strict=True) if one.reason == "OPTED_OUT")
+        except Exception as error:  # noqa: BLE001
+            log.warning("waiting tasks could not be checked: %s", type(error).__name__)
 
 
 def _is_waiting(request: Any) -> bool:
