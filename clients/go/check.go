@@ -105,9 +105,9 @@ func (c *Client) checkBatch(ctx context.Context, checks []CheckRequest) ([]Resul
 	var items []json.RawMessage
 	for size := 0; len(items) < min(len(checks), maxBatchItems) && size < maxBatchBytes; {
 		check := checks[len(items)]
-		// Too many identifiers could fail the whole batch, whereas none fail only this item.
+		// One identifier too many fails this item, whereas more could fail the whole batch.
 		if len(check.Person) > maxIdentifiers {
-			check.Person = nil
+			check.Person = check.Person[:maxIdentifiers+1]
 		}
 		item, err := json.Marshal(checkBody{check, c.caller()})
 		if err != nil {

@@ -58,9 +58,9 @@ export class Client {
   ): Promise<api.Result[]> {
     const { abortSignal, ...fields } = options;
     const checks = Array.from(people, (person) => {
-      // Too many identifiers could fail the whole batch, whereas none fail only this item.
-      const isValid = identifiers(person).length <= MAX_IDENTIFIERS;
-      return { ...this.#body(isValid ? person : [], fields), purpose };
+      // One identifier too many fails this item, whereas more could fail the whole batch.
+      const capped = identifiers(person).slice(0, MAX_IDENTIFIERS + 1);
+      return { ...this.#body(capped, fields), purpose };
     });
     const results: api.Result[] = [];
     try {
