@@ -42,6 +42,8 @@ pub struct Extracted {
     pub problem: Option<&'static str>,
     /// One result for each of [`IdentifierExtractor::selector_names`].
     pub matches: Vec<Match>,
+    /// The result of [`Condition::matches`] for each condition.
+    pub conditions: Vec<Option<bool>>,
 }
 
 /// The reason to forward a message without a check.
@@ -88,10 +90,12 @@ impl IdentifierExtractor {
         }
         extracted.keys.sort_unstable();
         extracted.keys.dedup();
-        let condition = self
-            .pass_through
+        let conditions = self.pass_through.iter();
+        extracted.conditions = conditions.map(|one| one.matches(message)).collect();
+        let condition = extracted
+            .conditions
             .iter()
-            .position(|condition| condition.matches(message));
+            .position(|result| *result == Some(true));
         let tombstone = message.is_tombstone().then_some(Bypass::Tombstone);
         extracted.bypass = tombstone.or(condition.map(Bypass::Condition));
         extracted

@@ -2,7 +2,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -19,10 +22,15 @@ use super::broker::ClientErrors;
 
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Requests to the group coordinator wait during a rebalance, so this many may time out.
+const REBALANCE_TIMEOUTS: u32 = 4;
+
 /// Receives librdkafka's callbacks.
 pub struct Callbacks {
     errors: ClientErrors,
     assignments: Mutex<HashMap<i32, Assignment>>,
+    /// Consecutive offset requests that timed out.
+    timeouts: AtomicU32,
 }
 
 #[derive(Default)]
@@ -40,6 +48,7 @@ impl Callbacks {
         Self {
             errors: errors.clone(),
             assignments: Mutex::default(),
+            timeouts: AtomicU32::new(0),
         }
     }
 
@@ -105,18 +114,30 @@ impl ConsumerContext for Callbacks {
 /// Returns the number of unread offsets in the assigned partitions, or `None` if there is no such
 /// partition. Blocks.
 pub fn backlog(consumer: &StreamConsumer<Callbacks>, topic: &str) -> Result<Option<u64>> {
-    let committed = |partitions| {
-        consumer
-            .committed_offsets(partitions, REQUEST_TIMEOUT)
-            .context("cannot read the offsets of the consumer group")
+    let timeouts = &consumer.context().timeouts;
+    // This also distinguishes a standby from a relay that cannot reach the group coordinator.
+    let mut queried = consumer.assignment()?;
+    let assigned = queried.count();
+    if assigned == 0 {
+        queried.add_partition(topic, 0);
+    }
+    let committed = match consumer.committed_offsets(queried, REQUEST_TIMEOUT) {
+        Ok(committed) => {
+            timeouts.store(0, Relaxed);
+            committed
+        }
+        Err(error)
+            if error.rdkafka_error_code() == Some(RDKafkaErrorCode::OperationTimedOut)
+                && timeouts.fetch_add(1, Relaxed) < REBALANCE_TIMEOUTS =>
+        {
+            TopicPartitionList::new()
+        }
+        Err(error) => return Err(error).context("cannot read the offsets of the consumer group"),
     };
     let mut partitions = consumer.assignment()?;
-    if partitions.count() == 0 {
-        // Distinguish a standby from a relay that cannot reach the group coordinator.
-        partitions.add_partition(topic, 0);
-        return committed(partitions).map(|_| None);
+    if assigned == 0 || partitions.count() == 0 {
+        return Ok(None);
     }
-    let committed = committed(partitions.clone())?;
     let mut watermarks = |which| {
         partitions.set_all_offsets(which)?;
         consumer.offsets_for_times(partitions.clone(), REQUEST_TIMEOUT)

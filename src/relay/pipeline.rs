@@ -155,7 +155,9 @@ impl Pipeline<'_> {
             let extracted = self.extractor.extract(&message);
             window.push(message, extracted);
         }
-        window.drop_revoked();
+        if window.drop_revoked() {
+            self.stats.status.forget_backlog();
+        }
         self.stats.status.holding(window.entries.len());
         Ok(())
     }
@@ -169,7 +171,11 @@ impl Pipeline<'_> {
         limit: usize,
     ) -> Result<Result<usize>> {
         let result = self.forward(broker, window, limit).await;
-        with_timeout(broker.acknowledge(&window.pop_done())).await?;
+        let done = window.pop_done();
+        with_timeout(broker.acknowledge(&done)).await?;
+        if result.is_ok() && !done.is_empty() {
+            self.stats.status.progressed();
+        }
         Ok(result)
     }
 
@@ -222,9 +228,6 @@ impl Pipeline<'_> {
                 entry.done = true;
                 self.stats.count(&entry.extracted, disposition);
             }
-        }
-        if next.is_ok() && batch.iter().any(|index| entries[*index].done) {
-            self.stats.status.progressed();
         }
         next
     }

@@ -120,11 +120,12 @@ impl fmt::Display for Condition {
 }
 
 impl Condition {
-    /// A value in an array never matches, so that one delete cannot exempt a batch of events.
-    pub(crate) fn matches(&self, message: &impl Message) -> bool {
+    /// Returns `None` if the message lacks the field. A value in an array never matches, so that
+    /// one delete cannot exempt a batch of events.
+    pub(crate) fn matches(&self, message: &impl Message) -> Option<bool> {
         let found = self.selector.find(message);
-        !(found.malformed || found.in_array || found.values.is_empty())
-            && found.values.iter().all(|value| *value == self.value)
+        let is_usable = !(found.malformed || found.in_array || found.values.is_empty());
+        is_usable.then(|| found.values.iter().all(|value| *value == self.value))
     }
 }
 

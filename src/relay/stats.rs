@@ -40,6 +40,8 @@ struct Counts {
     totals: RelayTotals,
     selectors: Vec<SelectorCounts>,
     conditions: Vec<(String, u64)>,
+    /// For each condition, the number of messages so far, until one has the condition's field.
+    condition_misses: Vec<Option<u64>>,
     logged_reasons: BTreeSet<&'static str>,
     logged_rejections: BTreeSet<String>,
 }
@@ -101,6 +103,7 @@ impl RelayStats {
                         ..Default::default()
                     })
                     .collect(),
+                condition_misses: vec![Some(0); conditions.len()],
                 conditions: conditions
                     .map(|condition| (condition.to_string(), 0))
                     .collect(),
@@ -122,6 +125,17 @@ impl RelayStats {
                 && let Some(warning) = selector.count(*result)
             {
                 self.status.notify(&warning);
+            }
+        }
+        for (index, result) in extracted.conditions.iter().enumerate() {
+            let misses = &mut counts.condition_misses[index];
+            *misses = misses.filter(|_| result.is_none()).map(|count| count + 1);
+            if *misses == Some(MIN_MISSES) {
+                self.status.notify(&format!(
+                    "warning: the condition `{}` selects a field that none of the first \
+                     {MIN_MISSES} messages has; check its path unless the field is rare",
+                    counts.conditions[index].0
+                ));
             }
         }
         match *disposition {

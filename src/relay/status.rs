@@ -66,6 +66,10 @@ impl Status {
         (state.backlog, state.unacknowledged) = (None, 0);
     }
 
+    pub fn forget_backlog(&self) {
+        self.state().backlog = None;
+    }
+
     pub fn connected(&self) {
         let mut state = self.state();
         *state = State {

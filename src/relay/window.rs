@@ -88,13 +88,15 @@ impl<M: Message> Window<M> {
         done
     }
 
-    /// Drops the messages that the broker has reassigned.
-    pub fn drop_revoked(&mut self) {
+    /// Drops the messages that the broker has reassigned, and returns whether there were any.
+    pub fn drop_revoked(&mut self) -> bool {
+        let before = self.entries.len();
         self.entries.retain(|Entry { message, .. }| {
             let revoked = message.is_revoked();
             self.bytes -= if revoked { message.body().len() } else { 0 };
             !revoked
         });
+        self.entries.len() < before
     }
 
     /// Drops all messages after the last published one. Finishing the rest avoids duplicates.

@@ -197,3 +197,19 @@ async fn graceful_stop_causes_no_duplicates() {
 async fn each_message_takes_the_right_route() {
     payloads::each_message_takes_the_right_route::<Kafka>().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebalance_is_not_a_stall() {
+    let (_serial, dir) = (
+        scenarios::TEST_LOCK.lock().await,
+        tempfile::tempdir().unwrap(),
+    );
+    let kafka = Kafka::start(dir.path()).await.unwrap();
+    let (node, mut relays) = (test_support::Node::start_single(&dir).await, Vec::new());
+    for _ in 0..2 {
+        let relay = scenarios::relay(&kafka, &node, "");
+        relay.wait_for_metric("lag_messages", 0..=0).await;
+        relays.push(relay);
+    }
+    assert!(relays.iter().all(|relay| !relay.log().contains("stalled")));
+}

@@ -402,4 +402,6 @@ async fn missing_permission_to_acknowledge_is_a_stall() {
         .await;
     let cause = relay.wait_for_log(0, "stalled: cannot acknowledge").await;
     assert!(cause.contains("Permissions Violation"), "{cause}");
+    relay.wait_for_metric(scenarios::PASSED, 2..).await;
+    assert!(!relay.log().contains("resumed"));
 }

@@ -24,7 +24,7 @@ pub async fn each_message_takes_the_right_route<S: TestBroker>() {
     let relay = relay(
         &broker,
         &node,
-        "--person account=json:id --pass-through json:op=d --no-stamp",
+        "--person account=json:id --pass-through json:op=d --no-stamp --pass-through json:a.op=d",
     );
 
     println!("phase: an opt-out takes precedence over other problems");
@@ -72,6 +72,8 @@ pub async fn each_message_takes_the_right_route<S: TestBroker>() {
         let metric = format!(r#"selector_{name}_total{{selector="account=json:id"}}"#);
         relay.wait_for_metric(&metric, count..=count).await;
     }
+    relay.wait_for_log(0, "`json:a.op=d` selects a field").await;
+    assert_eq!(relay.log().matches("selects a field").count(), 1);
     relay.wait_for_metric(PASSED, 100..=100).await;
     assert_eq!(relay.log().matches("matched none").count(), 1);
 }
