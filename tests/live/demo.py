@@ -64,7 +64,7 @@ with chromium() as browser:
     assert not window.errors, window.errors
     window.page.goto(os.environ["SHOP"])
     expect(window.page.locator("#state")).to_have_text("running")
-    window.press("Your privacy choices")
+    window.press("Do not sell or share my personal information")
     window.expect_text("Your opt-out request is honored")
     expect(window.page.locator("#state")).to_have_text("stopped")
     window.screenshot("shop")
