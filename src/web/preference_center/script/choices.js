@@ -20,6 +20,12 @@ let optOutCalls = 0;
 /** @type {((value?: unknown) => void)[]} */
 export const waitingForRules = [];
 
+/** @type {typeof source.account} The account's state when the latest hand-off succeeded. */
+let outdatedAccount;
+
+/** Returns whether the account has an opt-in that this page has not read yet. */
+export const isAccountOutdated = () => source.account && source.account === outdatedAccount;
+
 /** Firefox keeps the user activation of the click that opened the page. */
 let isActivationInherited = navigator.userActivation?.isActive;
 
@@ -92,6 +98,7 @@ const handOff = async (purposes) => {
     if (response instanceof Response && !response.ok) {
       throw new Error(`Refrain: onOptIn failed with status ${response.status}`);
     }
+    outdatedAccount = source.account;
   } finally {
     // A backend that ignores the time may have revoked a later opt-out, so repeat that opt-out.
     const repeated = [...overtaken];
