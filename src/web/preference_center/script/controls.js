@@ -5,6 +5,7 @@ import { currentEntries, session } from "./decisions.js";
 import { currentName, optOutsOf, rules, within } from "./rules.js";
 import { settings, warnOnce, words } from "./settings.js";
 import { source } from "./source.js";
+import { running } from "./tags.js";
 import { hasUnsaved } from "./uploads.js";
 
 /** @type {WeakSet<Element>} The controls without a label of their own. */
@@ -27,7 +28,7 @@ const translate = (element, name) => {
 /** @type {(attribute: string | undefined) => string[]} */
 const purposesOrSignal = (attribute) => (words(attribute).length ? words(attribute) : rules.gpc);
 
-/** @type {(purposes: string[]) => "none" | "partial" | "unsaved" | "signal" | "opted-out"} */
+/** @type {(purposes: string[]) => "none" | "partial" | "unsaved" | "pending" | "signal" | "opted-out"} */
 const statusOf = (purposes) => {
   const entries = currentEntries();
   const known = [...rules.purposes].filter(([, rule]) => !rule.essential).map(([name]) => name);
@@ -38,10 +39,12 @@ const statusOf = (purposes) => {
   const causes = parts.map((purpose) => optOutsOf(entries, purpose));
   for (const purpose of purposes) session.used.add(purpose);
   if (!causes.flat().length) return "none";
-  if (causes.some((optOuts) => !optOuts.length)) return "partial";
+  const isPending = [...running].some((name) => optOutsOf(causes.flat(), currentName(name)).length);
+  if (causes.some((optOuts) => !optOuts.length)) return isPending ? "pending" : "partial";
   // The opt-out may be another account's.
   if (hasUnsaved() || source.account?.allowed.some((name) => parts.includes(name)))
     return "unsaved";
+  if (isPending) return "pending";
   return causes.flat().some((entry) => entry.origin === "g") ? "signal" : "opted-out";
 };
 

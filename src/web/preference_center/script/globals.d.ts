@@ -9,6 +9,7 @@ interface RefrainApi {
     choices: Record<string, boolean> | Map<string, boolean>,
     options?: { overrideGpc?: boolean },
   ): Promise<{ ignored: string[] }>;
+  connectBanner: typeof import("./banner.js").connectBanner;
   setLink(link?: string | null): void;
   onOptIn?: (purposes: string[], expressedAt: string) => unknown;
 }

@@ -36,13 +36,13 @@ export const useLink = (link, isCached) => {
   forgetAccount(!!(isCached && link && !unstored));
   source.link = link;
   const latest = link && isValidLink(link) ? link : "";
-  // A frame without a link does not mean that the visitor has signed out.
-  if (!isCached && (latest || window === top)) writeLink(latest);
+  // Neither a frame without a link nor a page that waits for one means a sign-out.
+  if (!isCached && (latest || (window === top && link !== ""))) writeLink(latest);
   connect();
 };
 
 export const followLatestLink = () => {
-  if (source.link === undefined || unstored) return;
+  if (!source.link || unstored) return;
   const [link, namespace] = readLink();
   if (link === source.link) {
     session.isInDoubt = false;

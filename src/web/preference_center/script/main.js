@@ -1,8 +1,8 @@
 // Starts the script and updates the page after every change.
 
+import { connectBanner, updateBanner } from "./banner.js";
 import {
   choose,
-  inFlight,
   optOutOf,
   storeOptOuts,
   tabs,
@@ -10,7 +10,7 @@ import {
   watchActivation,
 } from "./choices.js";
 import { onClick, onFormMessage, updateControls } from "./controls.js";
-import { allCookies, changeEntries, deleteCookies, probeStorage, unstored } from "./cookie.js";
+import { allCookies, changeEntries, deleteCookies, probeStorage } from "./cookie.js";
 import {
   allows,
   currentEntries,
@@ -23,21 +23,22 @@ import {
   storeSignal,
   withoutConsents,
 } from "./decisions.js";
-import { MAX_FUTURE_MS, POLL_MS, RELOAD_DELAY_MS, RELOAD_TIMEOUT_MS } from "./limits.js";
+import { MAX_FUTURE_MS, POLL_MS } from "./limits.js";
 import { followLatestLink, isLatestLink, useLink } from "./link.js";
+import { reload } from "./reload.js";
 import { currentName, optOutsOf, rules } from "./rules.js";
-import { settings, warnOnce, words } from "./settings.js";
+import { navigation, settings, words } from "./settings.js";
 import { connect, isFresh, source } from "./source.js";
+import { readSwappedLink, watchHtmx } from "./swaps.js";
 import { started, updateTags } from "./tags.js";
-import { hasUnsaved, uploadPending } from "./uploads.js";
-import { updateVendors } from "./vendors.js";
+import { uploadPending } from "./uploads.js";
+import { mustStopManager, updateVendors } from "./vendors.js";
 
 const WATCHED = "script, [data-refrain], [data-refrain-status], [data-refrain-opt-out]";
 
 /** @type {string | undefined} The purposes in the latest `refrain` event. */
 let announced;
 let polled = "";
-let isReloading = false;
 
 /** @type {(purpose: string) => boolean} */
 const isDenied = (purpose) => decide(purpose) === false;
@@ -60,20 +61,6 @@ const deleteDeniedCookies = () => {
   }
 };
 
-/** Reloads the page, which is the only way to stop a script that has run. */
-const reload = async () => {
-  if (!settings.reload || isReloading) return;
-  isReloading = true;
-  /** @type {(ms: number) => Promise<void>} */
-  const delay = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-  await delay(0);
-  await Promise.race([Promise.allSettled(inFlight), delay(RELOAD_TIMEOUT_MS)]);
-  await delay(RELOAD_DELAY_MS);
-  // A reload must not lose the only copy of an opt-out.
-  if (unstored && hasUnsaved()) isReloading = false;
-  else location.reload();
-};
-
 const announce = () => {
   const entries = currentEntries();
   const published = [...rules.purposes].filter(([, rule]) => rule.allow !== undefined);
@@ -86,12 +73,18 @@ const announce = () => {
 
 const upload = () => uploadPending(isLatestLink() ? source.link : undefined);
 
+const followSwap = (page = document) => {
+  if (readSwappedLink(page)) switchAccount(settings.link);
+};
+
 const update = () => {
+  followSwap();
   followLatestLink();
   removeEndedOptIns();
   storeSignal();
   storeAccount();
   if (source.isSettled) for (const resume of waitingForRules.splice(0)) resume();
+  updateBanner();
   updateVendors();
   updateTags(isDenied);
   deleteDeniedCookies();
@@ -100,7 +93,7 @@ const update = () => {
   updateControls();
   announce();
   upload();
-  if ([...started].some(mustStop)) reload();
+  if ([...started].some(mustStop) || mustStopManager()) reload();
 };
 
 /** @type {(link: string | null | undefined, isCached?: boolean) => void} */
@@ -141,6 +134,7 @@ const listen = () => {
   source.onChange = update;
   tabs.onmessage = onTabMessage;
   watchActivation();
+  watchHtmx(followSwap);
   addEventListener("click", onClick, true);
   addEventListener("message", onFormMessage);
   addEventListener("pagehide", deleteDeniedCookies);
@@ -159,29 +153,27 @@ const listen = () => {
     }
   }).observe(document, { childList: true, subtree: true, attributeFilter: ["data-refrain"] });
   setInterval(() => {
-    const current = `${isFresh()} ${session.used.size} ${allCookies()}`;
+    const current = `${isFresh()} ${session.used.size} ${window.dataLayer?.length} ${allCookies()}`;
     if (current === polled) upload();
     else update();
     polled = current;
   }, POLL_MS);
 };
 
-if (window.refrain?.allows) warnOnce("included twice");
-else {
+if (!window.refrain?.allows) {
   window.refrain = {
     allows,
     choose,
+    connectBanner,
     optOut: (purpose = "*", ...more) => optOutOf([purpose, ...more].flat()),
     setLink: (link = "") => {
+      followSwap();
       if (link === null) tabs.postMessage({ signedOut: true });
       switchAccount(link);
     },
   };
   openCookie();
   listen();
-  const [navigation] = /** @type {PerformanceNavigationTiming[]} */ (
-    performance.getEntriesByType("navigation")
-  );
   switchAccount(
     settings.link,
     navigation?.type === "back_forward" ||

@@ -5,6 +5,10 @@ const { dataset, src, nonce } = /** @type {HTMLScriptElement} */ (document.curre
 /** @type {(text: string | undefined) => string[]} */
 export const words = (text) => text?.match(/[^\s,]+/g) ?? [];
 
+export const [navigation] = /** @type {PerformanceNavigationTiming[]} */ (
+  performance.getEntriesByType("navigation")
+);
+
 const warnings = new Set();
 
 /** @type {(message: string) => void} */

@@ -1,15 +1,20 @@
 // Shows, hides and activates the elements that have a `data-refrain` attribute.
 
 import { allows } from "./decisions.js";
+import { deliverMissedEvents, loadingModules, tagScripts, watchTags } from "./late.js";
 import { LOAD_TIMEOUT_MS } from "./limits.js";
 import { settings, warnOnce, words } from "./settings.js";
 import { source } from "./source.js";
 
 /** @type {Map<string, string | undefined>} The purposes whose tags have run, and with which link. */
 export const started = new Map();
+/** @type {Set<string>} The purposes of the tags that only a reload can stop. */
+export const running = new Set();
+/** @type {Map<string, WeakSet<Element>>} The marked elements at the time each script first ran. */
+const firstRuns = new Map();
 /** @type {WeakSet<Element>} */
 const activated = new WeakSet();
-let isRunning = false;
+let isBlocked = false;
 /** @type {TrustedTypePolicy | undefined} */
 let policy;
 
@@ -22,7 +27,8 @@ const runScript = (marked) => {
   if (settings.nonce && marked.nonce !== settings.nonce) throw new Error("it lacks the nonce");
   const script = document.createElement("script");
   for (const { name, value } of marked.attributes) {
-    if (!/^(type|src|hidden|data-refrain)$/.test(name)) script.setAttribute(name, value);
+    if (!/^(type|src|hidden|data-refrain|data-turbo-track)$/.test(name))
+      script.setAttribute(name, value);
   }
   const { type, refrainSrc, src: dataSrc } = marked.dataset;
   const url = marked.src || refrainSrc || dataSrc;
@@ -34,18 +40,31 @@ const runScript = (marked) => {
   if (url) script.src = policy.createScriptURL(url);
   else script.text = policy.createScript(marked.text);
   const blocks = !!url && !marked.hasAttribute("async");
-  if (blocks) {
-    new Promise((resolve) => {
-      script.addEventListener("load", resolve);
-      script.addEventListener("error", resolve);
-      setTimeout(resolve, LOAD_TIMEOUT_MS);
-    }).then(() => {
-      isRunning = false;
-      source.onChange();
-    });
-  }
+  if (!tagScripts.size) watchTags();
+  tagScripts.add(script);
+  if (type === "module") loadingModules.add(script);
+  new Promise((resolve) => {
+    script.addEventListener("load", resolve);
+    script.addEventListener("error", resolve);
+    setTimeout(resolve, LOAD_TIMEOUT_MS);
+  }).then(() => {
+    loadingModules.delete(script);
+    if (blocks) isBlocked = false;
+    source.onChange();
+  });
   marked.after(script);
   return blocks;
+};
+
+/**
+ * Returns whether a script is a later copy of one that has run. Equal tags on one page all run.
+ * @type {(script: HTMLScriptElement) => boolean}
+ */
+const isRepeat = (script) => {
+  const key = JSON.stringify([script.src, script.dataset, script.text]);
+  const originals = firstRuns.get(key) ?? new WeakSet(document.querySelectorAll("[data-refrain]"));
+  firstRuns.set(key, originals);
+  return !originals.has(script);
 };
 
 /** @type {(element: HTMLElement, purposes: string[]) => void} */
@@ -53,20 +72,25 @@ const activate = (element, purposes) => {
   const isScript = element instanceof HTMLScriptElement;
   // The parser may not have reached the end of a script yet, and Chromium ignores a `src` that is
   // set while the parser inserts a frame.
-  if (document.readyState === "loading" || (isScript && isRunning)) return;
+  if (document.readyState === "loading" || (isScript && isBlocked)) return;
   activated.add(element);
+  if (isScript && isRepeat(element)) return;
   for (const purpose of purposes) started.set(purpose, source.link);
   try {
     if (isScript) {
-      isRunning = true;
-      isRunning = runScript(element);
+      for (const purpose of purposes) running.add(purpose);
+      isBlocked = true;
+      isBlocked = runScript(element);
     } else {
       const url = new URL(element.dataset.refrainSrc ?? "", document.baseURI);
       if (!/^https?:$/.test(url.protocol)) throw new Error("invalid URL");
       element.setAttribute("src", url.href);
+      // This element has begun to load by then. Its copy in a snapshot waits for `updateTags`.
+      element.dataset.refrainSeen = "";
+      queueMicrotask(() => element.setAttribute("loading", "lazy"));
     }
   } catch (error) {
-    if (isScript) isRunning = false;
+    if (isScript) isBlocked = false;
     warnOnce(`cannot load a tag for ${purposes}: ${error}`);
   }
 };
@@ -80,7 +104,8 @@ export const updateTags = (isDenied) => {
     const marked = /** @type {HTMLElement} */ (element);
     const purposes = words(marked.dataset.refrain);
     const isAllowed = purposes.length > 0 && purposes.map(allows).every(Boolean);
-    marked.toggleAttribute("hidden", !isAllowed);
+    // Turbo would take a changed script for another one.
+    if (!marked.matches("script")) marked.toggleAttribute("hidden", !isAllowed);
     const isTag =
       marked instanceof HTMLScriptElement
         ? marked.type.toLowerCase() === "text/plain"
@@ -91,9 +116,16 @@ export const updateTags = (isDenied) => {
     if (!isTag) continue;
     if (!activated.has(marked)) {
       if (isAllowed) activate(marked, purposes);
+      else if (marked.matches('[data-refrain-seen][src^="http"]')) marked.removeAttribute("src");
     } else if (marked.matches("iframe") && purposes.some(isDenied)) {
       marked.setAttribute("src", "about:blank");
       activated.delete(marked);
     }
   }
+  // The browser has read the type of an inserted script, so this disables only copies in snapshots.
+  for (const script of tagScripts) {
+    const hasStarted = script.isConnected && (script.src || script.text);
+    if (hasStarted && /^$|script|module/.test(script.type)) script.type = "text/plain";
+  }
+  setTimeout(() => isBlocked || deliverMissedEvents());
 };

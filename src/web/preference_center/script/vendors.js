@@ -1,8 +1,14 @@
 // Drives Google Consent Mode v2 and the Meta pixel's consent call.
 
-import { isGranted, session } from "./decisions.js";
+import { unstored } from "./cookie.js";
+import { currentEntries, isCoveredBySignal, isGranted, session } from "./decisions.js";
+import { currentName, optOutsOf } from "./rules.js";
 import { settings, words } from "./settings.js";
 import { source } from "./source.js";
+import { running, started } from "./tags.js";
+
+/** @typedef {import("./rules.js").Entry} Entry */
+/** @typedef {Record<string, string>} Consents */
 
 const { meta: metaPurposes, ...googleTypes } = settings.consentTypes;
 
@@ -10,15 +16,38 @@ const { meta: metaPurposes, ...googleTypes } = settings.consentTypes;
 let googleState;
 /** @type {string | undefined} The command that the pixel received last. */
 let metaState;
+/** @type {Consents[]} The updates that the tag manager may not have read, and the latest one. */
+let updates = [];
+/** @type {[entries: Entry[], link?: string | undefined] | undefined} As of the previous call. */
+let previous;
+/** @type {Map<string, Entry[]>} The purposes that a tag manager could use, and the choices then. */
+const managed = new Map();
+
+/** A tag manager replaces `push` when it has loaded. */
+const hasManager = () => window.dataLayer && window.dataLayer.push !== [].push;
+
+/** @type {(entries: Entry[], purpose: string) => boolean} */
+const hasOptOut = (entries, purpose) => optOutsOf(entries, currentName(purpose)).length > 0;
+
+/**
+ * Returns the latest value that any script has set for a consent type.
+ * @type {(type: string, command?: string) => string | undefined}
+ */
+const latestValue = (type, command) =>
+  /** @type {[string, string, Consents?][]} */ (Array.from(window.dataLayer ?? []))
+    .filter(
+      (item) => item?.[0] === "consent" && item[2]?.[type] && (!command || item[1] === command),
+    )
+    .pop()?.[2]?.[type];
 
 /**
  * Queues a command for Google's tag, which accepts only `arguments` objects.
- * @param {unknown[]} _command
+ * @param {unknown[]} command
  */
-function gtag(..._command) {
+function gtag(...command) {
   window.dataLayer ??= [];
-  // The defaults must precede the page's commands. Google's tag replaces `push` when it has loaded.
-  const isFirst = !googleState && window.dataLayer.push === [].push;
+  // The defaults must precede the page's commands.
+  const isFirst = command[1] === "default" && !hasManager();
   // biome-ignore lint/complexity/noArguments: see above
   window.dataLayer[isFirst ? "unshift" : "push"](arguments);
 }
@@ -38,6 +67,59 @@ const consentTypes = (isAllowed) =>
     ]),
   );
 
+/** @type {(types: Consents) => void} */
+const sendUpdate = (types) => {
+  if (hasManager()) updates = [];
+  // A manager that loads later must not start tags on a queued grant that has ended.
+  for (const queued of updates) {
+    for (const type in types) if (types[type] === "denied") queued[type] = "denied";
+  }
+  updates.push(types);
+  gtag("consent", "update", types);
+  window.dataLayer?.push({ event: "refrain_consent" });
+};
+
+/** Counts every type that a loaded manager has not seen denied as a started tag. */
+const countGrants = () => {
+  const [entries, link] = previous ?? [currentEntries()];
+  previous = [currentEntries(), source.link];
+  if (!hasManager()) return;
+  for (const [type, purposes] of Object.entries(googleTypes)) {
+    if ((latestValue(type, "update") ?? latestValue(type)) === "denied") continue;
+    for (const purpose of words(purposes)) {
+      running.add(purpose);
+      if (updates.at(-1)?.[type] === "granted") started.set(purpose, link);
+      else if (!managed.has(purpose)) managed.set(purpose, entries);
+    }
+  }
+};
+
+/**
+ * Returns whether a reload would stop tags that started without our grant. That takes a new opt-out
+ * in the cookie, or else the next page would start them again.
+ */
+export const mustStopManager = () =>
+  !unstored &&
+  [...managed].some(
+    ([purpose, entries]) => hasOptOut(currentEntries(), purpose) && !hasOptOut(entries, purpose),
+  );
+
+/** Sends opt-outs without waiting for a node, and repeats them after another script's grant. */
+const sendDenials = () => {
+  const entries = currentEntries();
+  const isSignalNew =
+    navigator.globalPrivacyControl &&
+    !source.isSettled &&
+    !entries.some((entry) => entry.origin === "g");
+  const isRefused = (/** @type {string} */ purpose) =>
+    session.used.add(purpose) &&
+    (hasOptOut(entries, purpose) || (isSignalNew && isCoveredBySignal(purpose)));
+  const denials = Object.entries(googleTypes)
+    .filter(([type, purposes]) => words(purposes).some(isRefused) && latestValue(type) !== "denied")
+    .map(([type]) => [type, "denied"]);
+  if (denials.length) sendUpdate(Object.fromEntries(denials));
+};
+
 const updateGoogle = () => {
   if (googleState === undefined) {
     googleState = "";
@@ -48,7 +130,7 @@ const updateGoogle = () => {
   const types = consentTypes(areGranted);
   if (googleState === JSON.stringify(types)) return;
   googleState = JSON.stringify(types);
-  gtag("consent", "update", types);
+  sendUpdate(types);
 };
 
 const updateMeta = () => {
@@ -70,7 +152,11 @@ export const updateVendors = () => {
     settings.link === undefined ||
     settings.consentMode !== undefined ||
     document.querySelector('[data-refrain][type="text/plain" i], [data-refrain-src]');
-  if (settings.consentMode === "off" || !isEnabled) return;
-  updateGoogle();
-  updateMeta();
+  if (settings.consentMode === "off") return;
+  countGrants();
+  if (isEnabled) {
+    updateGoogle();
+    updateMeta();
+  }
+  sendDenials();
 };

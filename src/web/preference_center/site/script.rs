@@ -23,11 +23,12 @@ use crate::WebState;
 const BUNDLE: &str = include_str!("../refrain.min.js");
 
 /// The script's name for each text, and its key in the pages file.
-const TEXTS: [(&str, &str); 5] = [
+const TEXTS: [(&str, &str); 6] = [
     ("button", "site_button"),
     ("signal", "site_signal"),
     ("opted-out", "site_opted_out"),
     ("partial", "site_partial"),
+    ("pending", "site_pending"),
     ("unsaved", "site_unsaved"),
 ];
 
@@ -85,7 +86,10 @@ pub async fn serve(State(web): State<WebState>, request: HeaderMap) -> Response 
     let script = web.shared.script.get(&web.parts().pages.current());
     let headers = [
         (header::CONTENT_TYPE, "text/javascript; charset=utf-8"),
-        (header::CACHE_CONTROL, "public, max-age=3600"),
+        (
+            header::CACHE_CONTROL,
+            "public, max-age=3600, stale-while-revalidate=604800",
+        ),
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
         (header::VARY, "accept-encoding"),
     ];
@@ -106,8 +110,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn script_is_under_8_kb_compressed() {
+    fn script_is_under_10_kb_compressed() {
         let size = Script::new(&Pages::default()).gzip.unwrap().len();
-        assert!(size < 8_000, "{size} bytes");
+        assert!(size < 10_000, "{size} bytes");
     }
 }
