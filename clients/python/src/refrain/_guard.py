@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial, wraps
 from typing import Any, Protocol, TypeVar, Unpack, cast
 
@@ -15,6 +15,7 @@ from ._decorator_order import check_decorator_order
 from ._identifier import Person
 from ._permit import Permit
 
+GpcHeader = str | Sequence[str] | None
 F = TypeVar("F", bound=Callable[..., Any])
 _session_checks: set[object] = set()
 # Before Python 3.12, only asyncio recognizes the mark on Django's async class-based views.
@@ -56,9 +57,15 @@ def requires(
     person: Callable[..., Person],
     *,
     cookie: Callable[..., CookieHeader] | None = None,
+    forward_gpc: Callable[..., GpcHeader] | None = None,
     **options: Unpack[CheckOptions],
 ) -> Callable[[F], F]:
     """Decorates a function as `Client.requires` does, with decisions from any object that has a `check` method."""
+    if forward_gpc is not None and not callable(forward_gpc):
+        raise TypeError("forward_gpc must be a function that returns the request's Sec-GPC header")
+    if forward_gpc and not hasattr(checker, "report_signal"):
+        raise TypeError("forward_gpc needs a checker with a report_signal method")
+    reporter: Any = checker
 
     def enforce(decision: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         # The `require` method of an unconfigured mock would allow everyone.
@@ -82,12 +89,18 @@ def requires(
             raise TypeError("cannot guard a generator, which keeps running after the check; use a permit inside it")
 
         def guarded(*args: Any, **kwargs: Any) -> Any:
-            result = checker.check(person(*args, **kwargs), purpose, **options)
-            enforce(run(_resolve(result)) if inspect.isawaitable(result) else result, args, kwargs)
+            identifiers = person(*args, **kwargs)
+            if forward_gpc and _has_signal(forward_gpc(*args, **kwargs)):
+                _wait(reporter.report_signal(identifiers))
+            enforce(_wait(checker.check(identifiers, purpose, **options)), args, kwargs)
             return function(*args, **kwargs)
 
         async def guarded_async(*args: Any, **kwargs: Any) -> Any:
-            enforce(await _check_async(checker.check, person(*args, **kwargs), purpose, options), args, kwargs)
+            identifiers = person(*args, **kwargs)
+            if forward_gpc and _has_signal(forward_gpc(*args, **kwargs)):
+                # The signal is recorded even if the request is canceled while it waits for a thread.
+                await asyncio.shield(_call_async(reporter.report_signal, identifiers))
+            enforce(await _check_async(checker.check, identifiers, purpose, options), args, kwargs)
             return await function(*args, **kwargs)
 
         return cast(F, wraps(function)(guarded_async if any(map(_is_async, bodies)) else guarded))
@@ -95,13 +108,29 @@ def requires(
     return decorate
 
 
+def _has_signal(header: object) -> bool:
+    values = [header or ""] if isinstance(header, str | None) else header
+    if not isinstance(values, Sequence) or not all(isinstance(value, str) for value in values):
+        raise TypeError('expected the Sec-GPC header as a string; use request.headers.get("sec-gpc")')
+    # Some proxies join repeated headers with commas.
+    return any(item.strip() == "1" for value in values for item in value.split(","))
+
+
+def _wait(result: object) -> object:
+    return run(_resolve(result)) if inspect.isawaitable(result) else result
+
+
 async def _check_async(check: Any, person: Person, purpose: str, options: CheckOptions) -> object:
     """Calls a blocking or async `check` without blocking the event loop."""
     if getattr(check, "__func__", None) in _session_checks:
         return await run_async(check.__self__._session.check(person, purpose, options))
-    if inspect.iscoroutinefunction(check):
-        return await check(person, purpose, **options)
-    return await _resolve(await asyncio.to_thread(check, person, purpose, **options))
+    return await _call_async(check, person, purpose, **options)
+
+
+async def _call_async(method: Any, *args: object, **kwargs: object) -> object:
+    if inspect.iscoroutinefunction(method):
+        return await method(*args, **kwargs)
+    return await _resolve(await asyncio.to_thread(method, *args, **kwargs))
 
 
 async def _resolve(result: object) -> object:
@@ -117,6 +146,7 @@ class Guarding:
         person: Callable[..., Person],
         *,
         cookie: Callable[..., CookieHeader] | None = None,
+        forward_gpc: Callable[..., GpcHeader] | None = None,
         **options: Unpack[CheckOptions],
     ) -> Callable[[F], F]:
         """Decorates a sync or async function so that it runs only if the check returns ALLOW.
@@ -126,5 +156,9 @@ class Guarding:
 
         The `cookie` callback receives the same arguments and returns the request's `Cookie` header. Unless the purpose
         is essential, an opt-out in the browser script's cookie then raises `Denied` with the reason BROWSER_OPT_OUT.
+
+        The `forward_gpc` callback returns the request's `Sec-GPC` header. If it is `1`, the signal is recorded before
+        the check, which requires the `opt_out` permission. If that fails, the function raises `Error`.
         """
-        return requires(cast(Checker | AsyncChecker, self), purpose, person, cookie=cookie, **options)
+        checker = cast(Checker | AsyncChecker, self)
+        return requires(checker, purpose, person, cookie=cookie, forward_gpc=forward_gpc, **options)
