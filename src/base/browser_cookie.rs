@@ -17,6 +17,8 @@ pub struct Entry {
     /// The purpose, which may be `*`.
     pub purpose: String,
     pub is_opt_in: bool,
+    /// Whether the opt-out comes from Global Privacy Control.
+    pub is_signal: bool,
     /// The time of the choice on the visitor's device, in milliseconds.
     pub time: u64,
 }
@@ -40,6 +42,7 @@ pub fn read<'a>(headers: impl IntoIterator<Item = &'a [u8]>, signed_in: bool) ->
         Choices(vec![Entry {
             purpose: "*".to_owned(),
             is_opt_in: false,
+            is_signal: false,
             time: u64::MAX,
         }])
     };
@@ -75,6 +78,7 @@ fn parse(value: &[u8], signed_in: bool) -> Option<Choices> {
         entries.push(Entry {
             purpose: purpose.to_owned(),
             is_opt_in,
+            is_signal: origin == "g",
             time: time.parse().unwrap_or(u64::MAX),
         });
     }

@@ -209,6 +209,48 @@ async fn proxy_follows_renames_and_related_purposes() {
 }
 
 #[tokio::test]
+async fn proxy_honors_gpc_unless_cookie_has_later_opt_in() {
+    let node = start("").await;
+    put_purpose(&node, "sale.brokers", json!({})).await;
+    put_purpose(
+        &node,
+        "marketing.sms",
+        json!({ "also_denied_by": ["sale"] }),
+    )
+    .await;
+    let rename = json!({ "new_name": "data_sale" });
+    call(&node, "POST", "/admin/v1/purposes/sale/rename", &rename)
+        .await
+        .ok();
+    for (signal, entries, purpose, status) in [
+        ("1", "", "sale", 403),
+        ("0, 1", "", "data_sale.brokers", 403),
+        ("1", "", "marketing.sms", 403),
+        ("1", "", "marketing.email", 200),
+        ("1", "", "service.legal", 200),
+        ("1", "~sale-i-6-0", "sale", 403),
+        ("1", "~sale-b-5~sale-i-6-0", "sale", 403),
+        ("1", "~sale-g-5~sale-i-4-0", "sale", 403),
+        ("1", "~sale-g-5~sale-i-6-0", "data_sale", 200),
+        ("1", "~sale-g-5~sale-i-6-0", "sharing", 403),
+        // The earlier requests have recorded nothing.
+        ("0", "", "sale", 200),
+    ] {
+        let cookie = format!("refrain_choices=1{entries}");
+        for person in [None, Some(("x-email", ADA))] {
+            let mut headers = vec![
+                ("sec-gpc", signal),
+                ("cookie", &*cookie),
+                ("x-for", purpose),
+            ];
+            headers.extend(person);
+            let response = send(&node, "GET", "/authorize/shop", &headers, "").await;
+            assert_eq!(response.status, status, "{headers:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn guard_uses_cookie_only_to_deny_nonessential_purposes() {
     let node = start("").await;
     let endpoint = format!("http://{}", node.running.client_address);

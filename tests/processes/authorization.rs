@@ -37,7 +37,8 @@ async fn send(address: &str, method: &str, path: &str, headers: &str) -> Option<
 async fn assert_forwards_only_allowed(program: &str, example: &str, outage_status: &str) {
     let dir = tempfile::tempdir().unwrap();
     let file = |name| dir.path().join(name).display().to_string();
-    let mut rules = include_str!("../../deploy/proxies/rules.toml").to_owned();
+    let mut rules =
+        include_str!("../../deploy/proxies/rules.toml").replace("personalization", "sale");
     let mut settings = String::new();
     // Caddy and Traefik add forwarding headers, and the node never authenticates such requests as
     // the `local` principal. These two proxies therefore need an access token.
@@ -112,6 +113,7 @@ async fn assert_forwards_only_allowed(program: &str, example: &str, outage_statu
             "OPTED_OUT",
         ),
         ("/users/7.json", "", "OPTED_OUT"),
+        ("/users/8", "Sec-GPC: 1\r\n", "BROWSER_OPT_OUT"),
         ("/", "", "PERSON_MISSING"),
         ("/", "X-Email: ada\r\n", "IDENTIFIER_INVALID"),
         (

@@ -190,6 +190,35 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sidecar_honors_gpc_until_later_opt_in() {
+    let (gated, node) = start().await;
+    let rules = gated.cluster.dir.path().join("rules.toml");
+    let rule = "[shop]\nprincipal = 'local'\npurpose = 'header:X-For'\n\
+         person.email = 'header:X-Email'\nallow_anonymous = true";
+    std::fs::write(&rules, rule).unwrap();
+    let sidecar = gated.sidecar(&["--proxies", rules.to_str().unwrap()]);
+    let http = http_client();
+    let status = |purpose: &str, email: &str| {
+        let request = http.get(format!("http://{}/authorize/shop", sidecar.address));
+        let request = request.header("x-for", purpose).header("x-email", email);
+        fetch(request.header("sec-gpc", "1")).unwrap().0
+    };
+    let opt_in = "opt-in --email ada@example.com --purpose sale --evidence form";
+    assert_eq!(status("sale", ""), 403);
+    assert_eq!(status("analytics", ""), 200);
+    run(&node, opt_in, 0);
+    assert_eq!(status("sale", "ada@example.com"), 403);
+    let signal = http
+        .post(format!("http://{node}/v1/default/signals"))
+        .header("content-type", "application/json")
+        .header("sec-gpc", "1")
+        .body(r#"{"identifiers":[{"type":"email","value":"ada@example.com"}]}"#);
+    assert_eq!(fetch(signal).unwrap().0, 200);
+    run(&node, opt_in, 0);
+    assert_eq!(status("sale", "ada@example.com"), 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sidecar_serves_same_api_as_node() {
     let (gated, node) = start().await;
     let socket = gated

@@ -5,6 +5,7 @@ pub mod envoy;
 pub mod http;
 mod readings;
 mod request;
+mod signal;
 mod subjects;
 
 use std::sync::Arc;
@@ -14,13 +15,13 @@ use futures::future::join_all;
 use refrain_base::browser_cookie;
 use refrain_client::SeenWarnings;
 use refrain_config::proxies::{Rule, Source};
-use refrain_domain::{IdentifierRef, Placeholder, Registry};
+use refrain_domain::{IdentifierRef, Placeholder, PurposeName, Registry};
 use refrain_formats::labels;
 use refrain_proto::v1::{CheckRequest, CheckResponse, Decision, Identifier, Reason};
 use serde_json::json;
 
 use self::{request::ProxiedRequest, subjects::Subjects};
-use super::{Api, Call, status::Failure};
+use super::{Api, Call, convert, status::Failure};
 
 /// The header that carries the decision ID of an allowed request. Denials carry `REASON` instead.
 const DECISION_ID: &str = "refrain-decision-id";
@@ -114,6 +115,9 @@ impl From<Failure> for ProxyDenial {
     }
 }
 
+/// The purposes to which a signal applies, and the registry that defines them.
+pub type SignalScope = (Vec<PurposeName>, Arc<Registry>);
+
 /// Provides the rules and decisions for proxy requests. Implemented by a gate, and by a node on
 /// behalf of an authenticated caller.
 pub trait Decider {
@@ -121,6 +125,14 @@ pub trait Decider {
 
     /// Returns the local purpose registry. A gate without a lease has none.
     fn registry(&self) -> Option<Arc<Registry>>;
+
+    /// Returns the GPC purposes for which the person had no signal on record at `revision`.
+    fn signal_scope(
+        &self,
+        namespace: &str,
+        identifiers: &[Identifier],
+        revision: u64,
+    ) -> Result<SignalScope, Failure>;
 
     /// Logs a warning for the operator.
     fn warn(&self, message: &str) {
@@ -143,12 +155,29 @@ impl Decider for (&Api, Call) {
         Some(self.0.authority().registry())
     }
 
+    fn signal_scope(
+        &self,
+        namespace: &str,
+        identifiers: &[Identifier],
+        revision: u64,
+    ) -> Result<SignalScope, Failure> {
+        let namespace = convert::namespace(namespace)?;
+        // For an identified request, the preceding check has brought the local state up to date.
+        self.0.authority().with_local_state(|state| {
+            let settings = state.read_settings(&namespace);
+            let tokenizer = settings.tokenizer(&self.0.parts().token_key);
+            let tokens = tokenizer.tokens(identifiers).unwrap_or_default();
+            let purposes = state.unrecorded_signal_purposes(&namespace, &tokens, revision)?;
+            Ok((purposes, state.shared_registry()))
+        })
+    }
+
     async fn decide(&self, request: CheckRequest) -> Result<CheckResponse, Failure> {
         self.0.check(self.1.clone(), request).await
     }
 }
 
-/// Authorizes a proxied request. An opt-out in the browser's cookie denies it, even if it has no
+/// Authorizes a proxied request. The browser's cookie or signal can deny it, even if it has no
 /// identifier and the rule permits anonymous requests.
 async fn authorize(
     decider: &impl Decider,
@@ -161,12 +190,15 @@ async fn authorize(
     ))?;
     let subjects = Subjects::of(rule, original)?;
     let is_identified = !(subjects.values.is_empty() && subjects.variants.is_empty());
+    let signal_sender = signal::is_sent(original.headers).then(|| subjects.values.clone());
+    let mut revision = 0;
     let approval = if is_identified {
         let allowed = check_subjects(decider, (name, rule), original, subjects).await?;
         // A gate without a lease has no registry that says which purposes are essential.
         if allowed.reason() == Reason::Essential {
             return Ok(allowed.into());
         }
+        revision = allowed.revision;
         allowed.into()
     } else {
         ProxyApproval {
@@ -175,7 +207,19 @@ async fn authorize(
         }
     };
     let cookies = original.headers.get_all(header::COOKIE).into_iter();
-    for choices in browser_cookie::read(cookies.map(HeaderValue::as_bytes), is_identified) {
+    let cookies = browser_cookie::read(cookies.map(HeaderValue::as_bytes), is_identified);
+    if let Some(identifiers) = signal_sender {
+        let namespace = rule.namespace.as_deref().unwrap_or_default();
+        let (covered, registry) = decider.signal_scope(namespace, &identifiers, revision)?;
+        let purpose = purpose(rule, original)?;
+        let denies =
+            |name: &PurposeName| signal::denies(name.as_str(), &cookies, &purpose, &registry);
+        if covered.iter().any(denies) {
+            let detail = "the visitor's browser sends Global Privacy Control";
+            return Err(ProxyDenial::new(browser_cookie::REASON, detail));
+        }
+    }
+    for choices in cookies {
         let has_opt_out = choices.0.iter().any(|entry| !entry.is_opt_in);
         if has_opt_out
             && cookie::denies(
@@ -312,6 +356,10 @@ mod tests {
 
         fn registry(&self) -> Option<Arc<Registry>> {
             None
+        }
+
+        fn signal_scope(&self, _: &str, _: &[Identifier], _: u64) -> Result<SignalScope, Failure> {
+            Err(refrain_authority::Unavailable::NoQuorum.into())
         }
 
         async fn decide(&self, _: CheckRequest) -> Result<CheckResponse, Failure> {

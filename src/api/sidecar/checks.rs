@@ -17,7 +17,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::Sidecar;
 use crate::{
     limits,
-    proxy::{self, Decider},
+    proxy::{self, Decider, SignalScope},
     status::{Failure, Input},
 };
 
@@ -28,6 +28,16 @@ impl Decider for Sidecar {
 
     fn registry(&self) -> Option<Arc<Registry>> {
         self.gate.registry()
+    }
+
+    fn signal_scope(
+        &self,
+        namespace: &str,
+        identifiers: &[v1::Identifier],
+        revision: u64,
+    ) -> Result<SignalScope, Failure> {
+        let scope = self.gate.signal_scope(namespace, identifiers, revision);
+        scope.ok_or(Failure::Unavailable(Unavailable::NoQuorum))
     }
 
     fn warn(&self, message: &str) {

@@ -229,6 +229,22 @@ impl Gate {
         self.0.shared.registry()
     }
 
+    /// Returns the GPC purposes for which the person had no signal on record at `revision`, and
+    /// their registry. Without a lease, uses the last known settings and no records.
+    #[cfg(feature = "sidecar")]
+    #[doc(hidden)]
+    pub fn signal_scope(
+        &self,
+        namespace: &str,
+        identifiers: &[Identifier],
+        revision: u64,
+    ) -> Option<(
+        Vec<refrain_domain::PurposeName>,
+        Arc<refrain_domain::Registry>,
+    )> {
+        self.0.shared.signal_scope(namespace, identifiers, revision)
+    }
+
     pub(super) fn shared(&self) -> &Shared {
         &self.0.shared
     }

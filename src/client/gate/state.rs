@@ -1,4 +1,4 @@
-//! A gate's partial replica. Every read first verifies that the lease is valid.
+//! A gate's partial replica. Every check first verifies that the lease is valid.
 
 use std::{
     collections::BTreeMap,
@@ -143,6 +143,28 @@ impl Shared {
     #[cfg(feature = "sidecar")]
     pub fn registry(&self) -> Option<std::sync::Arc<refrain_domain::Registry>> {
         self.with_lease(|replica, _| Some(replica.registry()))
+    }
+
+    #[cfg(feature = "sidecar")]
+    pub fn signal_scope(
+        &self,
+        namespace: &str,
+        identifiers: &[Identifier],
+        revision: u64,
+    ) -> Option<(Vec<PurposeName>, std::sync::Arc<refrain_domain::Registry>)> {
+        let tokens =
+            self.with_lease(|replica, _| self.naming(replica, namespace)?.tokens(identifiers).ok());
+        let names = [namespace, self.client.0.settings.namespace.as_str()];
+        let name = names.into_iter().find(|name| !name.is_empty());
+        let namespace = Namespace::parse(name.unwrap_or("default")).ok()?;
+        let state = self.state.read().ok()?;
+        let replica = state.replica.as_ref()?;
+        let purposes = replica.unrecorded_signal_purposes(
+            &namespace,
+            &tokens.unwrap_or_default(),
+            revision,
+        )?;
+        Some((purposes, replica.registry()))
     }
 
     pub fn lease(&self) -> Result<Duration, Error> {

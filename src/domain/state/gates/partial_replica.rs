@@ -188,6 +188,19 @@ impl PartialReplica {
         self.rules.shared_registry()
     }
 
+    /// Like [`State::unrecorded_signal_purposes`]. Without exact records, no signal is known.
+    pub fn unrecorded_signal_purposes(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+        revision: u64,
+    ) -> Option<Vec<PurposeName>> {
+        let state = self.exact.as_ref().unwrap_or(&self.rules);
+        state
+            .unrecorded_signal_purposes(namespace, tokens, revision)
+            .ok()
+    }
+
     /// Returns `name` if it is a current or former name of a subscribed purpose.
     pub fn purpose(&self, name: &str) -> Option<Cow<'_, PurposeName>> {
         self.resolve(name).map(|(name, _)| name)

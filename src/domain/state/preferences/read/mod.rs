@@ -7,3 +7,4 @@ pub mod event_decisions;
 pub mod merge;
 pub mod precedence;
 pub mod query;
+pub mod signals;
