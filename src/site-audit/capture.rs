@@ -1,9 +1,11 @@
 //! The traffic of a scenario, as recorded by the browser or read from a HAR file. URLs and names
 //! are not redacted yet.
 
+use std::collections::HashSet;
+
 use url::Url;
 
-use crate::{limits::MAX_URL_BYTES, scenario::Scenario};
+use crate::{limits::MAX_URL_BYTES, payload::Payload, scenario::Scenario};
 
 /// The recording of one scenario.
 #[derive(Debug)]
@@ -52,6 +54,8 @@ pub struct Visit {
     /// The requests of the grace period after an opt-out.
     pub excused: Vec<Url>,
     pub cookies: Vec<Cookie>,
+    /// The possible IDs in cookies and storage. They are only compared, and never reported.
+    pub stored_ids: HashSet<String>,
     /// The redacted reasons that the visit is incomplete.
     pub problems: Vec<String>,
     /// A JPEG image in base64.
@@ -72,6 +76,7 @@ impl Visit {
             requests: Vec::new(),
             excused: Vec::new(),
             cookies: Vec::new(),
+            stored_ids: HashSet::new(),
             problems: Vec::new(),
             screenshot: None,
         }
@@ -82,6 +87,7 @@ impl Visit {
 pub struct Request {
     pub url: Url,
     pub source: Source,
+    pub payload: Payload,
     pub role: Role,
     pub failure: Option<LoadFailure>,
 }

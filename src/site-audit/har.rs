@@ -18,6 +18,7 @@ use crate::{
         parse_set_cookie, parse_url,
     },
     limits::{MAX_HAR_BYTES, MAX_PAGES, MAX_REQUESTS},
+    payload::{Payload, id_tokens},
     plan::Plan,
     scenario::Scenario,
     site::host,
@@ -65,6 +66,8 @@ struct Message {
     status: i64,
     headers: Vec<Field>,
     cookies: Vec<Field>,
+    #[serde(rename = "postData")]
+    body: Value,
     #[serde(rename = "_error", alias = "_failureText")]
     error: Option<String>,
 }
@@ -277,7 +280,17 @@ fn read_visit(
             .or_else(|| {
                 parse_url(entry.request.headers("referer").next()?).filter(|url| url.path() != "/")
             });
+        let values: Vec<_> = entry
+            .request
+            .sent_cookies()
+            .map(|(_, value)| value)
+            .collect();
+        visit.stored_ids.extend(id_tokens(&values.join(" ")));
+        let body = entry.request.body["text"].as_str().unwrap_or_default();
+        let mut payload = Payload::parse(&url, body, !values.is_empty());
+        payload.is_report |= kind == Some("ping");
         visit.requests.push(Request {
+            payload,
             role: match kind {
                 Some("document") if visit.url.as_ref() != Some(&url) => Role::Code,
                 Some("xhr" | "fetch") => Role::Data,

@@ -11,6 +11,7 @@ mod har;
 mod inventory;
 mod known;
 mod limits;
+mod payload;
 mod plan;
 mod purposes;
 mod redact;

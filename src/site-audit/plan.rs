@@ -151,7 +151,7 @@ impl Plan {
     pub(crate) fn denied_purposes(&self, scenario: Scenario) -> &[String] {
         match scenario {
             Scenario::Control | Scenario::AccountControl => &[],
-            Scenario::Gpc | Scenario::GpcAfterConsent => &self.gpc_purposes,
+            _ if scenario.sends_gpc() => &self.gpc_purposes,
             _ => &self.opt_out_purposes,
         }
     }
@@ -198,10 +198,12 @@ impl Plan {
             (Scenario::Control, opt_in.clone()),
             (Scenario::Gpc, Vec::new()),
         ];
-        if !opt_in.is_empty() {
-            self.scenarios
-                .push((Scenario::GpcAfterConsent, opt_in.clone()));
-        }
+        let returning = if opt_in.is_empty() {
+            Scenario::GpcReturning
+        } else {
+            Scenario::GpcAfterConsent
+        };
+        self.scenarios.push((returning, opt_in.clone()));
         if sign_in.is_empty() {
             ensure!(
                 account_opt_in.is_empty() && account_opt_out.is_empty(),
@@ -211,17 +213,21 @@ impl Plan {
             let steps = [&account_opt_out, &opt_out]
                 .into_iter()
                 .find(|steps| !steps.is_empty());
-            let steps =
-                steps.context("steps.sign_in requires steps.opt_out or steps.account_opt_out")?;
             let sign_in = [&*opt_in, &sign_in].concat();
-            self.scenarios.extend([
-                (
-                    Scenario::AccountControl,
-                    [&*sign_in, &account_opt_in].concat(),
-                ),
-                (Scenario::AccountOptOut, [&*sign_in, steps].concat()),
-                (Scenario::SecondDevice, sign_in),
-            ]);
+            let opted_in = [&*sign_in, &account_opt_in].concat();
+            self.scenarios
+                .push((Scenario::AccountControl, opted_in.clone()));
+            let mut tests = vec![(Scenario::AccountGpc, opted_in)];
+            if let Some(steps) = steps {
+                tests.push((Scenario::AccountOptOut, [&*sign_in, steps].concat()));
+                tests.push((Scenario::SecondDevice, sign_in));
+            }
+            // A site may store the signal as the account's opt-out, which would hide a broken form.
+            // The signal therefore comes last, provided that the form's opt-out can be revoked.
+            if !account_opt_in.is_empty() {
+                tests.rotate_left(1);
+            }
+            self.scenarios.extend(tests);
         }
         if !opt_out.is_empty() {
             self.scenarios

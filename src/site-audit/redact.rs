@@ -88,6 +88,11 @@ impl Redactor {
         format!("{}/{}", host(url), self.segments(url).join("/"))
     }
 
+    /// Describes a URL that is known to contain no user name, with every segment of its path.
+    pub fn endpoint(&self, url: &Url) -> String {
+        format!("{}/{}", self.host(host(url)), self.segments(url).join("/"))
+    }
+
     /// Describes a URL that the site has chosen. Of its path, only the first segment and a file
     /// name are kept, because any other segment could be a user name.
     pub fn url(&self, url: &Url) -> String {

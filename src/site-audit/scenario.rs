@@ -10,20 +10,24 @@ use serde::Serialize;
 pub enum Scenario {
     Control,
     Gpc,
+    GpcReturning,
     GpcAfterConsent,
     OptOut,
     AccountControl,
+    AccountGpc,
     AccountOptOut,
     SecondDevice,
 }
 
 impl Scenario {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 9] = [
         Self::Control,
         Self::Gpc,
+        Self::GpcReturning,
         Self::GpcAfterConsent,
         Self::OptOut,
         Self::AccountControl,
+        Self::AccountGpc,
         Self::AccountOptOut,
         Self::SecondDevice,
     ];
@@ -32,9 +36,11 @@ impl Scenario {
         match self {
             Self::Control => "control",
             Self::Gpc => "gpc",
+            Self::GpcReturning => "gpc-returning",
             Self::GpcAfterConsent => "gpc-after-consent",
             Self::OptOut => "opt-out",
             Self::AccountControl => "account-control",
+            Self::AccountGpc => "account-gpc",
             Self::AccountOptOut => "account-opt-out",
             Self::SecondDevice => "second-device",
         }
@@ -44,9 +50,11 @@ impl Scenario {
         match self {
             Self::Control => "No opt-out",
             Self::Gpc => "Privacy signal",
+            Self::GpcReturning => "Signal on a return visit",
             Self::GpcAfterConsent => "Signal after consent",
             Self::OptOut => "Opted out",
             Self::AccountControl => "Signed in, no opt-out",
+            Self::AccountGpc => "Signed in, with signal",
             Self::AccountOptOut => "Signed in, opted out",
             Self::SecondDevice => "Second device",
         }
@@ -57,18 +65,23 @@ impl Scenario {
         match self {
             Self::Control => "a visitor who has not opted out",
             Self::Gpc => "a visitor whose browser sends the Global Privacy Control signal",
+            Self::GpcReturning => "a returning visitor who has turned on Global Privacy Control",
             Self::GpcAfterConsent => {
                 "a visitor who gave consent and then turned on Global Privacy Control"
             }
             Self::OptOut => "a visitor who has opted out on the site",
             Self::AccountControl => "a signed-in visitor who has not opted out",
+            Self::AccountGpc => "a signed-in visitor who has turned on Global Privacy Control",
             Self::AccountOptOut => "a signed-in visitor who has opted out on the site",
             Self::SecondDevice => "a signed-in visitor who has opted out on another device",
         }
     }
 
     pub(crate) fn sends_gpc(self) -> bool {
-        matches!(self, Self::Gpc | Self::GpcAfterConsent)
+        matches!(
+            self,
+            Self::Gpc | Self::GpcReturning | Self::GpcAfterConsent | Self::AccountGpc
+        )
     }
 
     /// Returns whether the scenario's steps end with a visitor who has opted out.
@@ -80,8 +93,12 @@ impl Scenario {
     pub(crate) fn control(self) -> Option<Self> {
         match self {
             Self::Control | Self::AccountControl => None,
-            Self::Gpc | Self::GpcAfterConsent | Self::OptOut => Some(Self::Control),
-            Self::AccountOptOut | Self::SecondDevice => Some(Self::AccountControl),
+            Self::Gpc | Self::GpcReturning | Self::GpcAfterConsent | Self::OptOut => {
+                Some(Self::Control)
+            }
+            Self::AccountGpc | Self::AccountOptOut | Self::SecondDevice => {
+                Some(Self::AccountControl)
+            }
         }
     }
 }

@@ -29,6 +29,8 @@ pub fn text(report: &Report, paint: Paint) -> String {
         .map(|note| paint.text(Dim, format_args!("Note: {note}")));
     let lines: Vec<_> = problems.chain(notes).collect();
     blocks.extend((!lines.is_empty()).then(|| lines.join("\n")));
+    let limitations = report.limitations.join("\n- ");
+    blocks.push(paint.text(Dim, format_args!("This audit cannot see:\n- {limitations}")));
     let tone = if report.result == Verdict::Pass {
         Good
     } else {

@@ -29,19 +29,33 @@ export function traceCookies(report) {
   });
 }
 
-/** On request, runs the timers that would be due within a minute, to expose delayed trackers. */
+/** On request, makes the document report that it is hidden. */
+export function allowHiding() {
+  addEventListener("refrain-hide", () => {
+    Reflect.defineProperty(document, "visibilityState", { value: "hidden" });
+    Reflect.defineProperty(document, "hidden", { value: true });
+  });
+}
+
+/**
+ * On request, runs the timers that would be due within a minute, to expose delayed trackers, and
+ * reports whether the timeouts of less than a second have run.
+ */
 export function trackTimers() {
   /** @type {Map<number, { due: number, run: () => void }>} */
   const pending = new Map();
   const { setTimeout: start, clearTimeout: stop } = window;
   const now = performance.now.bind(performance);
+  let lastShortDue = 0;
+  let marks = 0;
   for (const name of /** @type {const} */ (["setTimeout", "setInterval"])) {
     window[name] = new Proxy(window[name], {
       apply(original, _, [handler, delay, ...rest]) {
         const id = original.call(window, handler, delay, ...rest);
-        if (typeof handler === "function" && delay >= 1000) {
-          const repeats = name === "setInterval";
-          const due = now() + Number(delay);
+        const repeats = name === "setInterval";
+        const due = now() + (Number(delay) || 0);
+        if (!repeats && delay < 1000) lastShortDue = Math.max(lastShortDue, due);
+        if (typeof handler === "function" && (repeats || delay >= 1000)) {
           const run = () => {
             if (!pending.delete(id) || (!repeats && due <= now())) return;
             if (!repeats) stop(id);
@@ -61,6 +75,12 @@ export function trackTimers() {
       },
     });
   }
+  // Timers run in order, so this one follows those that are pending.
+  addEventListener("refrain-mark-timers", () => {
+    marks++;
+    start(() => marks--, Math.max(lastShortDue - now(), 0) + 5);
+  });
+  addEventListener("refrain-check-timers", (event) => marks > 0 && event.preventDefault());
   addEventListener("refrain-fast-forward", () => {
     const timers = [...pending.values()].filter((timer) => timer.due < now() + 60_000);
     for (const timer of timers.sort((a, b) => a.due - b.due)) start(timer.run);

@@ -2,6 +2,7 @@
 
 mod connection;
 mod process;
+mod settle;
 mod steps;
 mod tab;
 mod targets;
@@ -78,10 +79,10 @@ impl Browser {
             next_load: Cell::new(Instant::now()),
             deadline: Instant::now() + self.timing.time_limit,
         };
-        // The first two scenarios change nothing on the server. The others run in order, because
+        // The first three scenarios change nothing on the server. The others run in order, because
         // an opt-out in one can affect the account of another.
         let (control, rest) = plan.scenarios.split_at(1);
-        let (gpc, rest) = rest.split_at(1);
+        let (gpc, rest) = rest.split_at(if rest.len() > 2 { 2 } else { 1 });
         let sequences = [control, gpc, rest].map(|sequence| audit.play_in_order(sequence));
         Ok(try_join_all(sequences)
             .await?

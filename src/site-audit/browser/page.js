@@ -66,7 +66,8 @@ export function prepareField(element, text) {
 
 /** Scrolls through the page and back, which loads lazy frames and pixels. */
 export async function scrollThrough() {
-  const pause = () => new Promise((resolve) => setTimeout(resolve, 40));
+  // Observers are notified after a frame has been rendered.
+  const rendered = () => new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
   const panes = [...document.querySelectorAll("*")].filter(
     (element) =>
       element.scrollHeight > element.clientHeight &&
@@ -81,7 +82,7 @@ export async function scrollThrough() {
       pane.scrollTo({ top, behavior: "instant" });
     }
     if (!hasMoved) break;
-    await pause();
+    await rendered();
   }
   for (const element of visible("[loading=lazy]")) element.setAttribute("loading", "eager");
   for (const pane of panes) pane.scrollTo({ top: 0, behavior: "instant" });
@@ -91,8 +92,25 @@ export function fastForward() {
   dispatchEvent(new Event("refrain-fast-forward"));
 }
 
+export function markTimers() {
+  dispatchEvent(new Event("refrain-mark-timers"));
+}
+
+/** Returns whether the short timers from before `markTimers` have run. */
+export function haveTimersRun() {
+  return dispatchEvent(new Event("refrain-check-timers", { cancelable: true }));
+}
+
 export function announceClosing() {
-  setTimeout(() => dispatchEvent(new PageTransitionEvent("pagehide")), 200);
+  dispatchEvent(new Event("refrain-hide"));
+  document.dispatchEvent(new Event("visibilitychange", { bubbles: true }));
+  dispatchEvent(new PageTransitionEvent("pagehide"));
+}
+
+/** Returns the start of each value in local and session storage. */
+export function storedValues() {
+  const values = [localStorage, sessionStorage].flatMap(Object.values).slice(0, 500);
+  return values.map((value) => value.slice(0, 2000)).join(" ");
 }
 
 /**

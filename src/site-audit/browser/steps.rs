@@ -17,7 +17,7 @@ use crate::{
     site::{Site, host},
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An element in one of the tab's frames.
 struct Element {

@@ -217,9 +217,13 @@ impl Tab {
     }
 
     /// Evaluates an expression in every frame. Returns whether that succeeded in each frame that is
-    /// still open.
-    pub async fn evaluate_everywhere(&mut self, expression: &str) -> anyhow::Result<bool> {
-        let deadline = Instant::now() + FRAME_TIMEOUT;
+    /// still open. The value `false` counts as a failure.
+    pub async fn evaluate_everywhere(
+        &mut self,
+        expression: &str,
+        timeout: Duration,
+    ) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + timeout;
         let mut pending = Vec::new();
         for world in self.targets.worlds.clone() {
             let params = json!({ "expression": expression, "contextId": world.id });
@@ -227,21 +231,22 @@ impl Tab {
             pending.push((self.connection.send(command).await?, world));
         }
         let mut failed = Vec::new();
-        while !pending.is_empty()
+        while pending
+            .iter()
+            .any(|(_, world)| self.targets.worlds.contains(world))
             && let Some(message) = self.next(deadline).await?
         {
             if let Some(index) = pending.iter().position(|(id, _)| message.id == Some(*id)) {
                 let call = pending.swap_remove(index);
-                if message.error.is_some() || message.result["exceptionDetails"].is_object() {
+                if message.error.is_some()
+                    || message.result["exceptionDetails"].is_object()
+                    || message.result["result"]["value"] == false
+                {
                     failed.push(call);
                 }
             }
         }
-        let is_open = |(_, world): &(u64, World)| {
-            self.targets
-                .contexts
-                .contains_key(&(world.session.clone(), world.id))
-        };
+        let is_open = |(_, world): &(u64, World)| self.targets.worlds.contains(world);
         Ok(!pending.iter().chain(&failed).any(is_open))
     }
 

@@ -17,10 +17,12 @@ const WORLD: &str = "refrain";
 pub const COOKIE_BINDING: &str = "refrainCookieWritten";
 
 /// The isolated world of one frame.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct World {
     pub session: String,
     pub id: u64,
+    /// Unlike `id`, not reused by another process.
+    unique_id: String,
     pub frame: String,
 }
 
@@ -91,6 +93,7 @@ impl Targets {
                 let world = World {
                     session: session.to_owned(),
                     id: context["id"].as_u64().unwrap_or_default(),
+                    unique_id: text(&context["uniqueId"]).to_owned(),
                     frame: text(&context["auxData"]["frameId"]).to_owned(),
                 };
                 self.contexts
@@ -169,7 +172,7 @@ impl Targets {
             ));
         } else {
             let hooks = hooks(&format!(
-                "{calls} trackTimers(); traceCookies({COOKIE_BINDING});"
+                "{calls} trackTimers(); allowHiding(); traceCookies({COOKIE_BINDING});"
             ));
             let page = include_str!("page.js").replace("export ", "");
             let inject = |params| command("Page.addScriptToEvaluateOnNewDocument", params);

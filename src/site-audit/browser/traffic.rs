@@ -22,9 +22,13 @@ use crate::{
         parse_url,
     },
     limits::{MAX_PAGE_BYTES, MAX_REQUESTS},
+    payload::Payload,
     redact::Redactor,
     site::host,
 };
+
+/// The time after which the audit stops waiting for a script, a frame or data.
+const LOADING: Duration = Duration::from_secs(10);
 
 /// The moment just before a step's action.
 #[derive(Clone, Copy)]
@@ -46,6 +50,18 @@ struct Entry {
     is_excused: bool,
     /// Whether the request contains a typed email address.
     discloses: bool,
+}
+
+impl Entry {
+    /// Reads the URL and body of an intercepted request.
+    fn read_contents(&mut self, params: &Value, redactor: &Redactor) {
+        let request = &params["request"];
+        let [url, body] = ["url", "postData"].map(|part| text(&request[part]));
+        self.discloses |= redactor.is_disclosed_by(url) || redactor.is_disclosed_by(body);
+        let has_cookies = request["headers"]["Cookie"].is_string();
+        self.request.payload = Payload::parse(&self.request.url, body, has_cookies);
+        self.request.payload.is_report |= self.discloses || params["resourceType"] == "Ping";
+    }
 }
 
 #[derive(Default)]
@@ -87,8 +103,7 @@ impl Traffic {
                 let id = params["networkId"].as_str().unwrap_or(id);
                 if let Some(entry) = self.entry(id, &params["request"]["url"]) {
                     entry.is_ignored |= is_page("resourceType");
-                    let parts = ["url", "postData"].map(|part| text(&params["request"][part]));
-                    entry.discloses |= parts.iter().any(|part| redactor.is_disclosed_by(part));
+                    entry.read_contents(params, redactor);
                 }
             }
             "Network.requestWillBeSent" => {
@@ -214,6 +229,7 @@ impl Traffic {
         hops.push(self.entries.len());
         self.entries.push(Entry {
             request: Request {
+                payload: Payload::parse(&url, "", false),
                 url,
                 source: Source::default(),
                 role: Role::Other,
@@ -302,11 +318,24 @@ impl Traffic {
             .retain(|_, (own, _)| *own > action.navigations);
     }
 
-    /// Returns whether a script or frame is loading.
-    pub fn is_loading(&self) -> bool {
+    /// Returns the time until which to wait for the scripts, frames and data that the open page
+    /// had requested at a moment, or `None` if there is nothing to wait for.
+    pub fn loading_until(&self, moment: Moment) -> Option<Instant> {
         self.entries
             .iter()
-            .any(|entry| entry.request.role == Role::Code && entry.pending_since.is_some())
+            .filter(|entry| entry.request.role != Role::Other && entry.started_at <= moment.at)
+            .filter(|entry| entry.navigation == 0 || entry.navigation >= moment.navigations)
+            .filter_map(|entry| Some(entry.pending_since? + LOADING))
+            .max()
+            .filter(|deadline| *deadline > Instant::now())
+    }
+
+    /// Returns the number of distinct URLs, without queries, that each document has requested.
+    pub fn endpoints(&self) -> usize {
+        let entries = self.entries.iter();
+        let urls =
+            entries.map(|entry| (entry.navigation, &entry.request.url[..Position::AfterPath]));
+        urls.collect::<HashSet<_>>().len()
     }
 
     /// Marks the requests that have been pending for more than a second as failed.

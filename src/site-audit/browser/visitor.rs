@@ -1,6 +1,6 @@
 //! Plays one scenario: performs its steps, then opens and watches each page.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use url::Url;
 
 use super::{
     Audit,
-    connection::{BROWSER, Command},
+    connection::Command,
     tab::Tab,
     targets::text,
     traffic::{Moment, Traffic},
@@ -17,15 +17,10 @@ use super::{
 use crate::{
     capture::{LoadFailure, Place, Role, Run, Visit, is_network},
     limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT, GRACE, MAX_SCREENSHOT_BYTES},
+    payload::id_tokens,
     plan::{Action, Plan, Step},
     scenario::Scenario,
 };
-
-/// The time for a page to react to a step, a timer or its own closing.
-const REACTION: Duration = Duration::from_millis(500);
-
-/// The extra time for which a page stays open while a script or frame is loading.
-const LOADING: Duration = Duration::from_secs(5);
 
 /// Maximum number of times that a page may reload or redirect itself while it is watched.
 const MAX_RELOADS: u32 = 3;
@@ -42,14 +37,30 @@ impl Visitor<'_> {
         if !steps.is_empty() {
             self.perform(steps).await?;
         }
+        self.tab.targets.main.confined_to = Some(plan.site.clone());
+        let mut earlier_problems = Vec::new();
+        if scenario == Scenario::GpcReturning {
+            for url in &plan.pages {
+                earlier_problems.push(
+                    self.visit_unrecorded(url)
+                        .await
+                        .as_ref()
+                        .err()
+                        .map(sentence),
+                );
+                self.discard_page().await?;
+            }
+        }
         // The signal follows any consent, which it must override.
         if scenario.sends_gpc() {
             self.tab.enable_gpc().await?;
         }
-        self.tab.targets.main.confined_to = Some(plan.site.clone());
         for (index, url) in plan.pages.iter().enumerate() {
             let cookies = self.tab.cookies().await?;
             let mut visit = Visit::new(Place::Listed(index));
+            visit
+                .problems
+                .extend(earlier_problems.get_mut(index).and_then(Option::take));
             let opened = self.open(url).await;
             visit.problems.extend(opened.as_ref().err().map(sentence));
             // A page that has not finished loading may still have started trackers.
@@ -61,6 +72,20 @@ impl Visitor<'_> {
             self.finish(visit, &cookies).await?;
             (self.audit.progress)(scenario, &plan.page_label(index));
         }
+        Ok(())
+    }
+
+    /// Opens a page so that the site can store its cookies and its decision about the visitor.
+    async fn visit_unrecorded(&mut self, url: &Url) -> anyhow::Result<()> {
+        self.open(url).await?;
+        self.interact().await?;
+        self.tab.settle().await?;
+        self.tab.trigger("fastForward()").await
+    }
+
+    async fn discard_page(&mut self) -> anyhow::Result<()> {
+        self.tab.leave().await?;
+        self.tab.traffic = Traffic::default();
         Ok(())
     }
 
@@ -77,14 +102,16 @@ impl Visitor<'_> {
             }
             action = self.step(step).await?.unwrap_or(action);
         }
-        self.tab.pause(GRACE).await?;
+        let is_opted_out = self.run.scenario.steps_opt_out();
+        if is_opted_out {
+            self.tab.pause(GRACE).await?;
+        }
         // Requests of the old page may have been under way. A new page has no such excuse.
         // A sign-in without a new page must not send anything new for an account that opted out.
         let is_same_page = action.navigations == self.tab.targets.main.navigations;
         let keeps_new_urls = is_same_page && self.run.scenario == Scenario::SecondDevice;
         self.tab.traffic.keep_after(action, keeps_new_urls);
         let cookies = self.tab.cookies().await?;
-        let is_opted_out = self.run.scenario.steps_opt_out();
         let mut visit = Visit::new(Place::AfterSteps);
         visit.excused = self.tab.traffic.excused();
         for step in &steps[confirmed..] {
@@ -96,10 +123,12 @@ impl Visitor<'_> {
             }
         }
         if !is_opted_out {
-            self.tab.pause(REACTION).await?;
-            self.leave().await?;
-            self.tab.traffic = Traffic::default();
-            return Ok(());
+            // The site may store the consent or sign-in after a delay.
+            self.tab
+                .evaluate_everywhere("fastForward()", BROWSER_TIMEOUT)
+                .await?;
+            self.tab.settle().await?;
+            return self.discard_page().await;
         }
         let watched = self.watch(&mut visit).await;
         visit.problems.extend(watched.as_ref().err().map(sentence));
@@ -133,8 +162,6 @@ impl Visitor<'_> {
             Action::Open(url) => {
                 let moment = self.tab.now();
                 self.open(url).await?;
-                // Lets the page's tags start, so that an opt-out has to stop them.
-                self.tab.pause(REACTION).await?;
                 moment
             }
             Action::Click(selector) => self.tab.click(selector, timeout).await?,
@@ -152,7 +179,8 @@ impl Visitor<'_> {
             }
             Action::Pause(time) => return self.tab.pause(*time).await.map(|()| None),
         };
-        self.tab.pause(REACTION).await?;
+        // Lets the page's tags start, so that a later opt-out has to stop them.
+        self.tab.settle().await?;
         Ok(Some(moment))
     }
 
@@ -202,7 +230,7 @@ impl Visitor<'_> {
             .as_ref()
             .is_some_and(Url::has_host)
         {
-            self.leave().await?;
+            self.tab.leave().await?;
         }
         let timeout = self.audit.browser.timing.page_timeout;
         let main = &mut self.tab.targets.main;
@@ -286,16 +314,13 @@ impl Visitor<'_> {
         self.photograph(visit).await?;
         // The second round runs the timers that the first one starts. Announcing the page's end
         // early attributes its last beacons, which have no stack once it really closes.
-        for expression in ["fastForward()", "fastForward(); announceClosing()"] {
-            let has_run = self.tab.evaluate_everywhere(expression).await?;
-            ensure!(has_run, "the page or one of its frames stopped responding");
-            self.tab.pause(REACTION).await?;
-            if self.tab.traffic.is_loading() {
-                self.tab
-                    .wait_until(Instant::now() + LOADING, |tab| !tab.traffic.is_loading())
-                    .await?;
-                self.tab.pause(REACTION).await?;
-            }
+        self.tab.settle().await?;
+        for expression in ["fastForward()", "fastForward()", "announceClosing()"] {
+            self.tab.trigger(expression).await?;
+        }
+        if let Some(world) = self.tab.targets.worlds.first().cloned() {
+            let stored = self.tab.evaluate(&world, "storedValues()").await?;
+            visit.stored_ids = id_tokens(text(&stored.unwrap_or_default()["result"]["value"]));
         }
         Ok(())
     }
@@ -322,7 +347,7 @@ impl Visitor<'_> {
         }
         // The site's scripts cannot read the secrets in the isolated world.
         let mask = format!("mask({})", json!(self.audit.plan.redactor.secrets()));
-        if self.tab.evaluate_everywhere(&mask).await? {
+        if self.tab.evaluate_everywhere(&mask, FRAME_TIMEOUT).await? {
             let params = json!({ "format": "jpeg", "quality": 35 });
             let command = Command::new(
                 &self.tab.targets.main.session,
@@ -342,23 +367,18 @@ impl Visitor<'_> {
         Ok(())
     }
 
-    /// Closes the page, and waits for the beacons that it sends as it closes.
-    async fn leave(&mut self) -> anyhow::Result<()> {
-        for popup in std::mem::take(&mut self.tab.targets.popups) {
-            let command = Command::new(BROWSER, "Target.closeTarget", json!({ "targetId": popup }));
-            self.tab.try_call(command, BROWSER_TIMEOUT).await?;
-        }
-        self.tab
-            .call_page("Page.navigate", json!({ "url": "about:blank" }))
-            .await?;
-        self.tab.pause(REACTION).await
-    }
-
     /// Closes the page and adds the visit to the run. `before` lists the cookies at its start.
     async fn finish(&mut self, mut visit: Visit, before: &[Value]) -> anyhow::Result<()> {
         self.tab.traffic.fail_stalled();
-        let after = match self.leave().await {
-            Ok(()) => self.tab.cookies().await,
+        let after = match self.tab.leave().await {
+            Ok(has_closed) => {
+                let problem =
+                    "The page did not close in time, so its last beacons were not tested.";
+                visit
+                    .problems
+                    .extend((!has_closed).then(|| problem.to_owned()));
+                self.tab.cookies().await
+            }
             Err(error) => Err(error),
         };
         let traffic = std::mem::take(&mut self.tab.traffic);
@@ -367,6 +387,9 @@ impl Visitor<'_> {
             visit.problems.push(sentence(&error));
         }
         visit.cookies = traffic.cookies(before, after.as_deref().unwrap_or_default());
+        for cookie in before.iter().chain(after.iter().flatten()) {
+            visit.stored_ids.extend(id_tokens(text(&cookie["value"])));
+        }
         visit.requests = traffic.requests();
         self.run.visits.push(visit);
         after.map(drop)

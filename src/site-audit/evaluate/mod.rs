@@ -1,5 +1,6 @@
 //! Compares the runs of an audit with the inventory and with each other.
 
+mod collectors;
 mod notes;
 mod problems;
 mod sightings;
@@ -17,6 +18,7 @@ use crate::{
     plan::Plan,
     purposes::ESSENTIAL,
     report::{Finding, FindingKind, Method, Report, Screenshot, Status, Subject, Tracker},
+    scenario::Scenario,
 };
 
 pub fn evaluate(plan: &Plan, inventory: &Inventory, runs: &[Run], method: Method) -> Report {
@@ -35,10 +37,13 @@ pub fn evaluate(plan: &Plan, inventory: &Inventory, runs: &[Run], method: Method
         problems: problems::collect(plan, inventory, runs, &sightings),
         notes: Vec::new(),
         trackers: Vec::new(),
+        collectors: collectors::collect(plan, inventory, runs),
+        limitations: Vec::new(),
         screenshots: screenshots(plan, runs),
     };
     report.trackers = trackers(&report, &sightings);
     report.notes = notes::collect(&report, plan, inventory, runs, &sightings);
+    report.limitations = notes::limitations(&report);
     report.conclude();
     report
 }
@@ -51,6 +56,21 @@ fn page_label(plan: &Plan, visit: &Visit) -> String {
         Place::AfterSteps => format!("{url} (after the last step)"),
         Place::FailedStep => format!("{url} (when the step failed)"),
     }
+}
+
+/// Returns a tracker's restricted mode, unless it sent any data without one. Loading its script
+/// does not count.
+fn restricted_mode(
+    sightings: &[Sighting<'_>],
+    subject: &Subject,
+    scenario: Scenario,
+) -> Option<&'static str> {
+    sightings
+        .iter()
+        .filter(|sighting| sighting.scenario == scenario && sighting.subject == *subject)
+        .filter(|sighting| !sighting.is_code || sighting.restricted_mode.is_some())
+        .map(|sighting| sighting.restricted_mode)
+        .min()?
 }
 
 fn findings(plan: &Plan, sightings: &[Sighting<'_>]) -> Vec<Finding> {
@@ -76,6 +96,7 @@ fn findings(plan: &Plan, sightings: &[Sighting<'_>]) -> Vec<Finding> {
             initiator: None,
             frame: None,
             consent_mode: None,
+            restricted_mode: restricted_mode(sightings, &sighting.subject, sighting.scenario),
         });
         if finding.scenario != sighting.scenario {
             continue;
@@ -131,6 +152,13 @@ fn trackers(report: &Report, sightings: &[Sighting<'_>]) -> Vec<Tracker> {
                 purposes: sighting.listed_purposes.to_vec(),
                 scenarios: unseen.clone(),
                 consent_mode: BTreeMap::new(),
+                restricted_mode: unseen
+                    .keys()
+                    .filter_map(|scenario| {
+                        let mode = restricted_mode(sightings, &sighting.subject, *scenario)?;
+                        Some((*scenario, mode))
+                    })
+                    .collect(),
                 is_listable: !sighting.is_inferred,
             });
         if sighting.is_inferred {

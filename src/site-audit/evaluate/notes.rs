@@ -9,6 +9,7 @@ use crate::{
     plan::Plan,
     purposes::{self, ESSENTIAL},
     report::{Report, Status, Subject},
+    scenario::Scenario,
     site::host,
 };
 
@@ -21,9 +22,34 @@ pub fn collect(
 ) -> Vec<String> {
     let mut notes = Vec::new();
     note_trackers(&mut notes, report, plan, inventory);
+    note(
+        &mut notes,
+        "These addresses on your own site received a visitor ID or a beacon after an opt-out. They \
+         may be harmless, or may pass data on. Give each host or path a purpose in the inventory",
+        report.collectors_to_review().map(str::to_owned).collect(),
+    );
     note_visits(&mut notes, plan, inventory, runs, sightings);
     note_method(&mut notes, report, plan, runs);
     notes
+}
+
+/// Lists the kinds of tracking that the audit cannot see.
+pub fn limitations(report: &Report) -> Vec<&'static str> {
+    let mut limitations = vec![
+        "Data that the site's servers send to others, such as conversions and customer lists.",
+        "How a recipient uses data, even in a restricted mode.",
+        "Tracking that looks like an ordinary request to the site, or that uses WebRTC.",
+        "Trackers that start only after a click, a purchase or a long delay.",
+        "Other pages, browsers, apps and regions, and whether an opt-out expires later.",
+    ];
+    let lacks = |scenario| !report.scenarios.contains_key(&scenario);
+    if lacks(Scenario::GpcReturning) && lacks(Scenario::GpcAfterConsent) {
+        limitations.push("Whether the privacy signal is honored for returning visitors.");
+    }
+    if lacks(Scenario::AccountGpc) {
+        limitations.push("Whether the privacy signal is honored for signed-in visitors.");
+    }
+    limitations
 }
 
 /// Adds a note that lists up to ten items, unless there are none.
@@ -201,6 +227,16 @@ fn note_method(notes: &mut Vec<String>, report: &Report, plan: &Plan, runs: &[Ru
     let mut visits = runs.iter().flat_map(|run| &run.visits);
     if report.method.browser.is_none() && visits.all(|visit| visit.cookies.is_empty()) {
         notes.push("The recordings contain no cookies, so cookies were not tested.".to_owned());
+    }
+    let mut after_signal = runs
+        .iter()
+        .skip_while(|run| run.scenario != Scenario::AccountGpc);
+    if report.method.browser.is_some()
+        && after_signal.any(|run| run.scenario == Scenario::AccountOptOut)
+    {
+        let text = "The privacy signal may have opted the account out before its own opt-out was \
+                    tested. Add `account_opt_in` steps to test them separately.";
+        notes.push(text.to_owned());
     }
     if report.tests_only_gpc() {
         notes.push("The site's own opt-out form or banner was not tested.".to_owned());

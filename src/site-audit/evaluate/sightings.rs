@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use crate::{
-    capture::{Cookie, Request, Run, Source, Visit},
+    capture::{Cookie, Request, Role, Run, Source, Visit},
     consent_mode::ConsentMode,
     inventory::Inventory,
     plan::Plan,
@@ -30,6 +30,9 @@ pub struct Sighting<'a> {
     pub status: Status,
     pub source: &'a Source,
     pub consent_mode: Option<ConsentMode>,
+    pub restricted_mode: Option<&'static str>,
+    /// Whether it is a request for a script or frame.
+    pub is_code: bool,
 }
 
 struct Classifier<'a, 'b> {
@@ -119,6 +122,8 @@ impl<'a> Classifier<'a, '_> {
             is_current: true,
             status,
             source: &request.source,
+            restricted_mode: request.payload.restricted_mode,
+            is_code: request.role == Role::Code,
             consent_mode,
         })
     }
@@ -164,6 +169,8 @@ impl<'a> Classifier<'a, '_> {
             is_current: cookie.is_new,
             status,
             source: &cookie.source,
+            restricted_mode: None,
+            is_code: false,
             consent_mode: None,
         }
     }

@@ -283,6 +283,42 @@ fn cookie_fails_only_if_it_is_set_after_the_opt_out() {
 }
 
 #[test]
+fn restricted_mode_is_reported_only_if_all_data_has_it() {
+    let limited = "https://www.facebook.com/tr?dpo=LDU&dpoco=0";
+    let unlimited = "https://www.facebook.com/tr?dpo=&dpoco=0";
+    let google = "https://ad.doubleclick.net/activity;rdp=1";
+    for (urls, mode) in [
+        (&[limited][..], Some("Limited Data Use")),
+        (&[limited, unlimited], None),
+        (&[google], Some("restricted data processing")),
+        (&["https://ad.doubleclick.net/?rdp=0&npa=0"], None),
+    ] {
+        let report = audit(&[control(&[AD]), gpc(urls)]);
+        assert_eq!(report.result, Verdict::Fail);
+        assert_eq!(report.findings[0].restricted_mode, mode, "{urls:?}");
+        assert_eq!(report.html().contains("Restricted mode"), mode.is_some());
+    }
+}
+
+#[test]
+fn own_collector_is_listed_until_it_is_classified() {
+    let urls = [
+        "https://www.shop.example/api/e?visitor_id=f00d4711",
+        "https://www.shop.example/api/products?page=2",
+    ];
+    let recordings = [control(&[AD]), gpc(&urls)];
+    let report = audit(&recordings);
+    assert_eq!(report.result, Verdict::Pass);
+    let expected = json!([{ "endpoint": "www.shop.example/api/e", "scenarios": ["gpc"] }]);
+    assert_eq!(json!(report.collectors), expected);
+    for (purpose, result) in [("sale", Verdict::Fail), ("essential", Verdict::Pass)] {
+        let inventory = format!("hosts = {{ 'www.shop.example/api/e' = ['{purpose}'] }}");
+        let report = try_audit("", &inventory, &recordings).unwrap();
+        assert_eq!((report.result, report.collectors.len()), (result, 0));
+    }
+}
+
+#[test]
 fn invalid_settings_are_rejected() {
     let mut many_pages = "pages = [".to_owned();
     (0..100).for_each(|page| write!(many_pages, "'/{page}',").unwrap());
@@ -316,7 +352,7 @@ fn invalid_settings_are_rejected() {
             "",
             "is not set",
         ),
-        ("steps.sign_in = [{ click = 'a' }]", "", "requires"),
+        ("steps.account_opt_in = [{ click = 'a' }]", "", "requires"),
         (
             "",
             "hosts = { 'a.example' = ['advertising.targetd'] }",

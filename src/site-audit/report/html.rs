@@ -55,6 +55,11 @@ impl Report {
                     (self.table())
                     (self.findings_of(FindingKind::OptOutIgnored))
                     (self.findings_of(FindingKind::Unclassified))
+                    (self.own_collectors())
+                    section {
+                        h2 { "This audit cannot see" }
+                        ul { @for limitation in &self.limitations { li { (limitation) } } }
+                    }
                     (self.scope())
                     (self.gallery())
                 } }
@@ -112,6 +117,17 @@ impl Report {
         } } }
     }
 
+    fn own_collectors(&self) -> Markup {
+        html! { @if !self.collectors.is_empty() { section {
+            h2 { "Possible collectors on your own site" }
+            p.soft { "These addresses received a visitor ID or a beacon in the tests listed." }
+            ul { @for collector in &self.collectors { li {
+                @let tests: Vec<_> = collector.scenarios.iter().map(|test| test.title()).collect();
+                strong { (collector.endpoint) } ": " (tests.join("; "))
+            } } }
+        } } }
+    }
+
     fn scope(&self) -> Markup {
         html! { section {
             h2 { "Scope of the audit" }
@@ -132,9 +148,7 @@ impl Report {
                     "The audit read recordings of browser traffic (HAR files), and cannot confirm \
                     how they were made. "
                 }
-                "It cannot see data that the site's servers send to others. The site may behave \
-                differently on other pages and for visitors in other places. An asterisk (*) \
-                replaces text that could identify a person."
+                "An asterisk (*) replaces text that could identify a person."
             }
             @for note in &self.notes { p { (note) } }
             details {
@@ -180,6 +194,9 @@ fn row(tracker: &Tracker) -> Markup {
             .and_then(|control| tracker.scenarios.get(&control));
         match status {
             Status::Violation if is_cookie => ("bad", "Still set"),
+            Status::Violation if tracker.restricted_mode.contains_key(&scenario) => {
+                ("bad", "Restricted mode")
+            }
             Status::Violation => ("bad", "Still running"),
             Status::Active if control.is_some() && !tracker.purposes.is_empty() => ("", "Allowed"),
             Status::Active if is_cookie => ("", "Set"),

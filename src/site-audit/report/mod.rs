@@ -3,7 +3,7 @@
 mod html;
 mod wording;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use refrain_formats::site_audit::Verdict;
 use serde::Serialize;
@@ -39,16 +39,35 @@ pub struct Report {
     /// Observations that do not affect the result.
     pub notes: Vec<String>,
     pub trackers: Vec<Tracker>,
+    pub collectors: Vec<Collector>,
+    /// The kinds of tracking that the audit cannot see.
+    pub limitations: Vec<&'static str>,
     #[serde(skip)]
     pub(crate) screenshots: Vec<Screenshot>,
 }
 
 impl Report {
+    /// Returns the endpoints of the collectors that were active after an opt-out.
+    pub(crate) fn collectors_to_review(&self) -> impl Iterator<Item = &str> {
+        let is_opted_out = |scenario: &Scenario| scenario.control().is_some();
+        self.collectors
+            .iter()
+            .filter(move |collector| collector.scenarios.iter().any(is_opted_out))
+            .map(|collector| &*collector.endpoint)
+    }
+
     pub(crate) fn tests_only_gpc(&self) -> bool {
         self.scenarios
             .keys()
             .all(|scenario| !scenario.steps_opt_out())
     }
+}
+
+/// An endpoint of the site that received a visitor ID or a beacon, and is not in the inventory.
+#[derive(Debug, Serialize)]
+pub struct Collector {
+    pub endpoint: String,
+    pub scenarios: BTreeSet<Scenario>,
 }
 
 /// A host or cookie, or an inventory pattern for either.
@@ -90,6 +109,8 @@ pub struct Finding {
     /// The frame or worker in which that happened.
     pub frame: Option<String>,
     pub consent_mode: Option<ConsentMode>,
+    /// The mode, such as Limited Data Use, if all data was sent in a restricted mode.
+    pub restricted_mode: Option<&'static str>,
 }
 
 /// A reason that part of the audit proves nothing.
@@ -112,6 +133,9 @@ pub struct Tracker {
     /// The distinct Consent Mode parameters of the tracker's requests in each scenario.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub consent_mode: BTreeMap<Scenario, Vec<ConsentMode>>,
+    /// The mode of each scenario in which all data was sent in a restricted mode.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub restricted_mode: BTreeMap<Scenario, &'static str>,
     /// Whether the row belongs in a draft inventory. Otherwise, its purposes are inferred.
     #[serde(skip)]
     pub(crate) is_listable: bool,

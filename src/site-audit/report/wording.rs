@@ -11,14 +11,18 @@ impl Finding {
     /// Describes the finding in one sentence for a reader without technical knowledge.
     pub fn sentence(&self) -> String {
         let (name, visitor) = (self.subject.name(), self.scenario.visitor());
+        let mode = self
+            .restricted_mode
+            .map(|mode| format!(" in restricted mode ({mode})"))
+            .unwrap_or_default();
         match (self.kind, &self.subject, self.vendor) {
             (FindingKind::Unclassified, ..) => {
                 format!("The site contacts {name}, and its purpose has not been recorded.")
             }
             (_, Subject::Host(_), Some(vendor)) => {
-                format!("{vendor} ({name}) was contacted for {visitor}.")
+                format!("{vendor} ({name}) was contacted{mode} for {visitor}.")
             }
-            (_, Subject::Host(_), None) => format!("{name} was contacted for {visitor}."),
+            (_, Subject::Host(_), None) => format!("{name} was contacted{mode} for {visitor}."),
             (_, Subject::Cookie(_), Some(vendor)) => {
                 format!("The {vendor} cookie {name} was set for {visitor}.")
             }
@@ -43,6 +47,10 @@ impl Finding {
         let consent = self.consent_mode.map(ConsentMode::describe);
         details
             .extend(consent.map(|consent| ("Consent", format!("reported to Google as {consent}"))));
+        if self.restricted_mode.is_some() {
+            let effect = "the recipient still gets the data, but is asked to limit its use";
+            details.push(("Restricted", effect.to_owned()));
+        }
         details
     }
 }
@@ -93,9 +101,16 @@ impl Report {
             (Verdict::Fail, failures.join(" "))
         } else if self.problems.is_empty() {
             let pages = pluralize(self.pages.len() as u64, "page");
+            let review = match self.collectors_to_review().count() as u64 {
+                0 => String::new(),
+                count => format!(
+                    " Review {} on your own site.",
+                    pluralize(count, "possible collector")
+                ),
+            };
             (
                 Verdict::Pass,
-                format!("On {pages}, the trackers that an opt-out must stop did stop."),
+                format!("On {pages}, the trackers that an opt-out must stop did stop.{review}"),
             )
         } else {
             let summary = "The audit could not confirm that opt-outs work.";

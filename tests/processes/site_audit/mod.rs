@@ -178,6 +178,10 @@ async fn each_fault_is_found_and_attributed() {
         &format!("gpc {in_frame}"),
         "gpc late.ads.test sharing shop.test/late.js",
         "gpc _ad sale ads.test/tag.js",
+        "gpc-returning ads.test sale shop.test/tags.js",
+        &format!("gpc-returning {in_frame}"),
+        "gpc-returning late.ads.test sharing shop.test/late.js",
+        "gpc-returning _ad sale ads.test/tag.js",
         "opt-out ads.test sale ads.test/tag.js",
         &format!("opt-out {in_frame}"),
         "opt-out late.ads.test sharing shop.test/late.js",
@@ -185,7 +189,7 @@ async fn each_fault_is_found_and_attributed() {
     assert_eq!(findings(&report), expected);
     assert_eq!(report["findings"][0]["pages"], json!(["shop.test/"]));
     assert_eq!(
-        report["findings"][4]["pages"],
+        report["findings"][8]["pages"],
         json!(["shop.test/ (after the last step)"])
     );
     assert_eq!(report["problems"], json!([]));
@@ -245,7 +249,7 @@ async fn corrected_site_passes_twenty_times() {
     let shop = Shop::start(&[]).await;
     for _ in 0..20 {
         let report = auditor.run(&shop.url(), &QUICK, 0).await;
-        assert_eq!(report["scenarios"].as_object().unwrap().len(), 6);
+        assert_eq!(report["scenarios"].as_object().unwrap().len(), 8);
     }
 }
 
@@ -258,11 +262,11 @@ async fn ten_pages_pass_with_default_timing() {
     };
     let (shop, start) = (Shop::start(&[]).await, Instant::now());
     let report = auditor.run(&shop.url(), &[], 0).await;
-    println!("ten pages in three scenarios: {:.0?}", start.elapsed());
+    println!("ten pages in four scenarios: {:.0?}", start.elapsed());
     assert_eq!(report["pages"].as_array().unwrap().len(), 10);
     assert_eq!(
         shop.state.lock().unwrap().requests["shop.test/page9"].len(),
-        3
+        5
     );
 }
 
@@ -400,6 +404,61 @@ async fn sign_in_without_a_new_page_has_no_grace_period() {
     let shop = Shop::start(&[Fault::Markup(markup)]).await;
     let found = findings(&auditor.run(&shop.url(), &QUICK, 3).await).join("\n");
     assert_contains(&found, &["second-device late.ads.test"]);
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/run full site-audit"]
+async fn signal_is_tested_for_returning_and_signed_in_visitors() {
+    let Some(auditor) = Auditor::new(&["[steps]", SIGN_IN]) else {
+        return;
+    };
+    let markup = "<script>
+        if (document.cookie.includes('session=')) fetch('http://frame.ads.test:{port}/');
+        else if (localStorage.ads ??= denied ? '' : 'on') fetch('http://late.ads.test:{port}/');
+        </script>";
+    let shop = Shop::start(&[Fault::Markup(markup)]).await;
+    let expected = [
+        "gpc-returning late.ads.test sharing the page itself",
+        "account-gpc frame.ads.test advertising.targeted the page itself",
+    ];
+    assert_eq!(
+        findings(&auditor.run(&shop.url(), &QUICK, 3).await),
+        expected
+    );
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/run full site-audit"]
+async fn slow_closing_handlers_and_own_collectors_are_listed() {
+    let Some(auditor) = Auditor::new(&[]) else {
+        return;
+    };
+    let markup = "<script>
+        const id = localStorage.id ??= 'visitor-f00d';
+        const work = () => { for (const end = Date.now() + 900; Date.now() < end; ); };
+        fetch('/api/products?page=2');
+        new Image().src = '/logo.png?v=3f2a1b9c';
+        document.onvisibilitychange = () => {
+            work();
+            if (document.hidden) new Image().src = '/image?v=' + id;
+        };
+        onpagehide = (event) => {
+            if (!event.isTrusted) return;
+            work();
+            fetch('/api/last', { method: 'POST', body: id, keepalive: true });
+            navigator.sendBeacon('http://m.shop.test:{port}/end');
+        };
+        </script>";
+    let shop = Shop::start(&[Fault::Markup(markup)]).await;
+    let report = auditor.run(&shop.url(), &QUICK, 0).await;
+    let scenarios = ["control", "gpc", "gpc-returning"];
+    let expected = ["m.shop.test/end", "shop.test/api/last", "shop.test/image"]
+        .map(|endpoint| json!({ "endpoint": endpoint, "scenarios": scenarios }));
+    assert_eq!(report["collectors"], json!(expected));
+    assert_contains(
+        &report["limitations"].to_string(),
+        &["servers", "signed-in"],
+    );
 }
 
 #[tokio::test]
