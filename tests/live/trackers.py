@@ -9,7 +9,7 @@ import urllib.request
 from datetime import UTC, datetime, timedelta
 
 from browser import PID, URL, assert_accessible, call, expect
-from website import SITE, Device, hits, launch, new_account, prefer, reason, site_link, until
+from website import SITE, Device, hits, new_account, prefer, reason, run_tests, site_link, until
 
 BOTH = ["sale", "analytics"]
 COOKIE = "refrain_choices"
@@ -100,7 +100,7 @@ def test_control_stops_all_tabs_and_deletes_cookies(browser):
         device.page.evaluate("document.cookie = 'other=1; path=/shop'")
         device.page.evaluate("document.cookie = '_sale_2=1; path=/; secure; partitioned'")
         device.page.bring_to_front()
-        device.page.get_by_role("button", name="Ihre Datenschutzoptionen").press("Enter")
+        device.page.locator("[data-refrain-opt-out]").press("Enter")
         device.wait("window.isDone && ran.length === 1", other)
         device.expect_running(["analytics"])
         expect(device.page.get_by_role("status")).to_have_text("Ihr Widerspruch wird beachtet.")
@@ -200,7 +200,7 @@ def test_shared_device_keeps_accounts_apart(browser):
         assert reason(second, "sale") == "default_allow"
         # The first account's opt-out applies in this browser, but the status must not claim more.
         device.expect_status("unsaved")
-        device.page.get_by_role("button", name="Your privacy choices").click()
+        device.page.locator("[data-refrain-opt-out]").click()
         device.expect_status("opted-out")
         assert reason(second, "sale") == "opted_out"
 
@@ -489,7 +489,7 @@ def test_vendor_consent_follows_choices_but_not_tab_switches(browser):
         assert device.page.evaluate(CONSENT_STATE) == ["default denied", "update granted"]
         device.click("refrain.optOut('sharing')")
         assert device.page.evaluate(CONSENT_STATE)[2:] == ["update denied"]
-        assert device.page.evaluate("[last, dataLayer.at(-1)[2].analytics_storage]") == [
+        assert device.page.evaluate("[last, dataLayer.at(-2)[2].analytics_storage]") == [
             ["consent", "revoke"],
             "granted",
         ]
@@ -499,7 +499,10 @@ def test_consent_default_precedes_an_unmarked_google_tag(browser):
     with Device(browser) as device:
         device.visit("<script>(window.dataLayer ??= []).push(['config', 'G-1'])</script>", new_account())
         device.running()
-        assert device.page.evaluate("dataLayer.map(entry => entry[1])") == ["default", "G-1", "update"]
+        assert (
+            device.page.evaluate("dataLayer.map(entry => entry.event ?? entry[1]).join()")
+            == "default,G-1,update,refrain_consent"
+        )
 
 
 def test_corrupt_cookie_denies_until_the_visitor_opts_in(browser):
@@ -553,12 +556,8 @@ def test_nothing_runs_with_the_node_down(browser):
             device.expect_status(status)
             time.sleep(0.3)
             assert not device.hits
-            device.page.get_by_role("button", name="Your privacy choices").click()
+            device.page.locator("[data-refrain-opt-out]").click()
             device.wait("/sale-[ab]-/.test(document.cookie)")
 
 
-with launch() as instance:
-    for name, test in list(globals().items()):
-        if name.startswith("test_") and re.search(os.environ.get("TEST_ONLY", ""), name):
-            print(name, flush=True)
-            test(instance)
+run_tests(globals())

@@ -68,7 +68,7 @@ class Site(BaseHTTPRequestHandler):
             body = SCRIPT
         elif url.path in pages:
             headers, body = pages[url.path]
-        self.send_response(200)
+        self.send_response(405 if self.command == "GET" and url.path.endswith("/post-only") else 200)
         for name, value in {"cache-control": "no-store", **headers}.items():
             self.send_header(name, value)
         self.end_headers()
@@ -76,7 +76,13 @@ class Site(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def do_POST(self):
-        request = json.loads(self.rfile.read(int(self.headers["content-length"])))
+        body = self.rfile.read(int(self.headers["content-length"]))
+        url = urlsplit(self.path)
+        if url.path in pages:
+            hits[parse_qs(url.query)["visitor"][0]]["posts"] += 1
+            self.do_GET()
+            return
+        request = json.loads(body)
         time.sleep(request.get("delay", 0))
         try:
             prefer(request["account"], dict.fromkeys(request["purposes"], "in"), expressed_at=request.get("at"))
@@ -253,3 +259,11 @@ def launch():
     options = {"executable_path": os.environ["TEST_FIREFOX"], "channel": "moz-firefox"}
     with sync_playwright() as playwright, playwright.firefox.launch(**options) as browser:
         yield browser
+
+
+def run_tests(members):
+    with launch() as browser:
+        for name, test in members.items():
+            if name.startswith("test_") and re.search(os.environ.get("TEST_ONLY", ""), name):
+                print(name, flush=True)
+                test(browser)

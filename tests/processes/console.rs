@@ -69,6 +69,11 @@ async fn opt_out_stops_trackers() {
 }
 
 #[tokio::test]
+async fn script_works_with_checkouts_tag_managers_and_page_swaps() {
+    browse(&["tracker_sites.py"]).await;
+}
+
+#[tokio::test]
 async fn script_agrees_with_node_and_follows_latest_choice() {
     browse(&["tracker_properties.py"]).await;
 }

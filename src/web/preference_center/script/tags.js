@@ -84,6 +84,8 @@ const activate = (element, purposes) => {
     } else {
       const url = new URL(element.dataset.refrainSrc ?? "", document.baseURI);
       if (!/^https?:$/.test(url.protocol)) throw new Error("invalid URL");
+      // Back would restore the URL of a frame that the parser inserted, even after an opt-out.
+      if (element.matches("iframe")) element.replaceWith(element);
       element.setAttribute("src", url.href);
       // This element has begun to load by then. Its copy in a snapshot waits for `updateTags`.
       element.dataset.refrainSeen = "";
@@ -119,6 +121,8 @@ export const updateTags = (isDenied) => {
       else if (marked.matches('[data-refrain-seen][src^="http"]')) marked.removeAttribute("src");
     } else if (marked.matches("iframe") && purposes.some(isDenied)) {
       marked.setAttribute("src", "about:blank");
+      // Inserting the frame again unloads it at once, and adds no entry to the history.
+      marked.replaceWith(marked);
       activated.delete(marked);
     }
   }
