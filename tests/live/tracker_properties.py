@@ -8,12 +8,16 @@ import os
 import random
 from pathlib import Path
 
+from banners import stand_in
 from browser import call
-from website import Device, launch, new_account, prefer, reason, until
+from website import Device, launch, new_account, prefer, reason, site_link, until
 
 VECTORS = json.loads((Path(__file__).parent.parent / "browser/choices.json").read_text())
 PURPOSES = ["sale", "analytics", "profiling"]
 SIGNALED, DEFAULT_DENY = "sale", "profiling"
+BANNER = stand_in({purpose: purpose for purpose in PURPOSES})
+ACTIONS = ["signal", "remote choice", "sign-in", "sign-out", "reload", "cached page", "form post"]
+ACTIONS += ["choice", "banner"] * 2
 
 
 class Model:
@@ -28,6 +32,9 @@ class Model:
         self.anonymous_opt_outs = {}
         # The step at which each account first sent the signal.
         self.first_signal = {}
+        # The latest consents of any account since the last sign-out.
+        self.consents = {}
+        self.has_answered = False
 
     def choose(self, account, purpose, is_opt_in):
         (self.accounts[account] if account else self.device)[purpose] = self.step, is_opt_in
@@ -35,10 +42,12 @@ class Model:
             self.anonymous_opt_outs[purpose] = self.step
 
     def observe(self):
-        if self.account:
+        if not self.account:
+            self.consents.clear()
+        else:
             for purpose, choice in self.accounts[self.account].items():
-                if not choice[1]:
-                    self.device[purpose] = max(choice, self.device.get(purpose, choice))
+                copies = self.consents if choice[1] else self.device
+                copies[purpose] = max(choice, copies.get(purpose, choice))
             if self.signal_since and self.account not in self.first_signal:
                 self.first_signal[self.account] = self.step
                 self.choose(self.account, SIGNALED, False)
@@ -46,6 +55,9 @@ class Model:
 
     def must_deny(self, purpose):
         own = self.accounts[self.account].get(purpose) if self.account else None
+        if own and own[1]:
+            # Without a sign-out, the script cannot distinguish the previous account's consent from a repeated one.
+            own = max(own, self.consents.get(purpose, own))
         device = self.device.get(purpose)
         if self.account and device and device[1]:
             # An anonymous consent does not apply to an account.
@@ -59,11 +71,72 @@ class Model:
         return choice == (self.step, True)
 
 
+def visit(model, device, tags):
+    device.visit(BANNER.markup(model.account) + tags, model.account)
+
+
+def toggle_switch(model, device, purpose):
+    """Saves the banner with one switch changed. An unanswered banner shows every switch on."""
+    shown = device.page.evaluate("switches()") if model.has_answered else PURPOSES
+    accepted = sorted(set(shown) ^ {purpose})
+    device.click(f"answer({accepted})")
+    for name in [purpose] if model.has_answered else PURPOSES:
+        if name in accepted and device.gpc and name == SIGNALED:
+            continue
+        model.choose(model.account, name, name in accepted)
+        if model.account:
+            state = "opted_in" if name in accepted else "opted_out"
+            until(lambda name=name, state=state: reason(model.account, name) == state, f"{name} is {state}")
+    model.has_answered = True
+    return f"banner from {shown} to {accepted}"
+
+
+def open_cached_page(model, device):
+    """Opens a tab that gets its link later. The first tab must keep its document and its decisions."""
+    state = f"[performance.timeOrigin, {PURPOSES}.map(refrain.allows)]"
+    before, link = device.page.evaluate(state), device.cookies().get("refrain_link")
+    with device.new_tab() as tab:
+        device.visit("", attributes='data-link=""', page=tab)
+        assert device.cookies().get("refrain_link") == link, "the cached page signed the visitor out"
+        tab.evaluate("link => refrain.setLink(link)", model.account and site_link(model.account))
+        device.running(tab)
+    outlast_reload(device)
+    until(lambda: device.page.evaluate(state) == before, "the first tab is unchanged")
+    return "cached page"
+
+
+def outlast_reload(device):
+    """Waits for a timer that fires after the timer of any pending reload."""
+    until(lambda: device.page.evaluate("new Promise((done) => setTimeout(done, 300, true))"), "a timer fires")
+
+
+def opt_out_after_post(model, device, purpose):
+    """Opts out on the response to a form, if possible of a running tag. The form must be sent only once."""
+    before = device.hits["posts"]
+    form = f"<form method=post action='?visitor={device.name}'><button id=order>Order</button></form>"
+    device.page.evaluate("form => act.insertAdjacentHTML('afterend', form)", form)
+    device.page.click("#order")
+    device.wait("!window.order")
+    running = device.running()
+    purpose = running[0] if running and purpose not in running else purpose
+    device.choose({purpose: False}, model.account)
+    model.choose(model.account, purpose, False)
+    until(lambda: purpose not in device.running(), f"{purpose} stops")
+    assert device.hits["posts"] == before + 1, "the form was sent again"
+    return f"form post, then choose {purpose} False"
+
+
 def act(random_source, model, device, tags):
     """Performs a random action and returns its description."""
-    action = random_source.choice(["signal", "choice", "choice", "remote choice", "sign-in", "sign-out", "reload"])
+    action = random_source.choice(ACTIONS)
     purpose, is_opt_in = random_source.choice(PURPOSES), random_source.random() < 0.5
     account = random_source.choice(list(model.accounts))
+    if action == "banner":
+        return toggle_switch(model, device, purpose)
+    if action == "cached page":
+        return open_cached_page(model, device)
+    if action == "form post":
+        return opt_out_after_post(model, device, purpose)
     if action == "choice":
         result = device.choose({purpose: is_opt_in}, model.account)
         is_ignored = is_opt_in and device.gpc and purpose == SIGNALED
@@ -84,7 +157,7 @@ def act(random_source, model, device, tags):
             model.choose(None, SIGNALED, False)
     model.account = {"sign-in": account, "sign-out": None}.get(action, model.account)
     model.observe()
-    device.visit(tags, model.account)
+    visit(model, device, tags)
     # Nothing may run even briefly on a new page.
     wrong = [name for name in device.running() if model.must_deny(name)]
     assert not wrong, f"{wrong} ran after {action}"
@@ -98,7 +171,7 @@ def no_tag_runs_against_latest_choice(browser, seed):
     random_source, model, history, runs = random.Random(seed), Model(), [], 0
     with Device(browser) as device:
         tags = "".join(map(device.tag, PURPOSES))
-        device.visit(tags)
+        visit(model, device, tags)
         device.running()
         try:
             for model.step in range(1, 16):
@@ -108,9 +181,11 @@ def no_tag_runs_against_latest_choice(browser, seed):
 
                 def is_consistent(denied=denied, allowed=allowed):
                     running = set(device.running())
-                    return allowed <= running and not running & denied
+                    switches = device.page.evaluate("switches()")
+                    is_current = set(switches) == running if model.has_answered else switches is False
+                    return allowed <= running and not running & denied and is_current
 
-                until(is_consistent, f"{allowed} run and {denied} do not")
+                until(is_consistent, f"{allowed} run, {denied} do not, and the banner agrees")
                 runs += len(device.running())
                 check_cluster(model)
         except AssertionError as error:
