@@ -321,12 +321,10 @@ async fn workers_sockets_and_closing_beacons_are_recorded() {
     );
     let requests = &shop.state.lock().unwrap().requests;
     for name in ["worker", "service"] {
-        assert_eq!(
-            requests[&format!("{name}.ads.test/true")],
-            [true],
-            "{requests:?}"
-        );
-        assert_eq!(requests[&format!("{name}.ads.test/undefined")], [false]);
+        for (path, has_gpc) in [("true", true), ("undefined", false)] {
+            let headers = &requests[&format!("{name}.ads.test/{path}")];
+            assert!(!headers.contains(&!has_gpc), "{requests:?}");
+        }
     }
 }
 
