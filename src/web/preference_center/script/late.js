@@ -32,9 +32,9 @@ const hasTagMissed = (target, type) =>
 const watch = (target, name, observe) => {
   const own = Object.getOwnPropertyDescriptor(target, name)?.value;
   Object.assign(target, {
-    [name](/** @type {unknown[]} */ ...values) {
+    [name](/** @type {never[]} */ ...values) {
       const result = (own ?? Object.getPrototypeOf(target)[name]).apply(this, values);
-      Reflect.apply(observe, this, [result, ...values]);
+      observe(/** @type {never} */ (result), ...values);
       return result;
     },
   });
@@ -60,7 +60,7 @@ export const watchTags = () => {
     if (element instanceof HTMLScriptElement && isCalledByTag()) tagScripts.add(element);
   });
   const onload = Object.getOwnPropertyDescriptor(window, "onload");
-  Reflect.defineProperty(window, "onload", {
+  Object.defineProperty(window, "onload", {
     // Tags often call the handler that they replace.
     get: () => (hasTagMissed(window, "load") ? null : onload?.get?.call(window)),
     set: (handler) =>

@@ -29,14 +29,14 @@ export const reload = async () => {
   await delay(RELOAD_DELAY_MS);
   // A reload must not lose the only copy of an opt-out.
   if (unstored && hasUnsaved()) isReloading = false;
-  else if (!/^http/.test(location.protocol)) location.reload();
+  else if (!/^http/.test(location.href)) location.reload();
   else if (document.referrer && (await refusesGet())) warnOnce("cannot reload the page");
   else {
     // `location.reload` would repeat a POST. `replace` sends a GET, but with a fragment it only
     // scrolls, unless the rest of the URL differs.
     const { href } = location;
     const other = href.replace("#", /^[^#]*\?/.test(href) ? "&#" : "?#");
-    if (other !== href) History.prototype.replaceState.call(history, history.state, "", other);
+    if (other !== href) history.replaceState(history.state, "", other);
     location.replace(href);
   }
 };

@@ -27,8 +27,7 @@ const runScript = (marked) => {
   if (settings.nonce && marked.nonce !== settings.nonce) throw new Error("it lacks the nonce");
   const script = document.createElement("script");
   for (const { name, value } of marked.attributes) {
-    if (!/^(type|src|hidden|data-refrain|data-turbo-track)$/.test(name))
-      script.setAttribute(name, value);
+    if (!/^(type|src|hidden|data-refrain)$/.test(name)) script.setAttribute(name, value);
   }
   const { type, refrainSrc, src: dataSrc } = marked.dataset;
   const url = marked.src || refrainSrc || dataSrc;
@@ -107,7 +106,7 @@ export const updateTags = (isDenied) => {
     const purposes = words(marked.dataset.refrain);
     const isAllowed = purposes.length > 0 && purposes.map(allows).every(Boolean);
     // Turbo would take a changed script for another one.
-    if (!marked.matches("script")) marked.toggleAttribute("hidden", !isAllowed);
+    if (!(marked instanceof HTMLScriptElement)) marked.toggleAttribute("hidden", !isAllowed);
     const isTag =
       marked instanceof HTMLScriptElement
         ? marked.type.toLowerCase() === "text/plain"
@@ -118,7 +117,8 @@ export const updateTags = (isDenied) => {
     if (!isTag) continue;
     if (!activated.has(marked)) {
       if (isAllowed) activate(marked, purposes);
-      else if (marked.matches('[data-refrain-seen][src^="http"]')) marked.removeAttribute("src");
+      else if ("refrainSeen" in marked.dataset && !marked.matches('[src="about:blank"]'))
+        marked.removeAttribute("src");
     } else if (marked.matches("iframe") && purposes.some(isDenied)) {
       marked.setAttribute("src", "about:blank");
       // Inserting the frame again unloads it at once, and adds no entry to the history.

@@ -34,7 +34,7 @@ const hasOptOut = (entries, purpose) => optOutsOf(entries, currentName(purpose))
  * @type {(type: string, command?: string) => string | undefined}
  */
 const latestValue = (type, command) =>
-  /** @type {[string, string, Consents?][]} */ (Array.from(window.dataLayer ?? []))
+  /** @type {[string, string, Consents?][]} */ (window.dataLayer ?? [])
     .filter(
       (item) => item?.[0] === "consent" && item[2]?.[type] && (!command || item[1] === command),
     )
