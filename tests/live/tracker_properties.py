@@ -8,8 +8,8 @@ import os
 import random
 from pathlib import Path
 
-from banners import stand_in
 from browser import call
+from tracker_banners import stand_in
 from website import Device, launch, new_account, prefer, reason, site_link, until
 
 VECTORS = json.loads((Path(__file__).parent.parent / "browser/choices.json").read_text())
@@ -32,8 +32,6 @@ class Model:
         self.anonymous_opt_outs = {}
         # The step at which each account first sent the signal.
         self.first_signal = {}
-        # The latest consents of any account since the last sign-out.
-        self.consents = {}
         self.has_answered = False
 
     def choose(self, account, purpose, is_opt_in):
@@ -42,12 +40,10 @@ class Model:
             self.anonymous_opt_outs[purpose] = self.step
 
     def observe(self):
-        if not self.account:
-            self.consents.clear()
-        else:
+        if self.account:
             for purpose, choice in self.accounts[self.account].items():
-                copies = self.consents if choice[1] else self.device
-                copies[purpose] = max(choice, copies.get(purpose, choice))
+                if not choice[1]:
+                    self.device[purpose] = max(choice, self.device.get(purpose, choice))
             if self.signal_since and self.account not in self.first_signal:
                 self.first_signal[self.account] = self.step
                 self.choose(self.account, SIGNALED, False)
@@ -55,9 +51,6 @@ class Model:
 
     def must_deny(self, purpose):
         own = self.accounts[self.account].get(purpose) if self.account else None
-        if own and own[1]:
-            # Without a sign-out, the script cannot distinguish the previous account's consent from a repeated one.
-            own = max(own, self.consents.get(purpose, own))
         device = self.device.get(purpose)
         if self.account and device and device[1]:
             # An anonymous consent does not apply to an account.

@@ -74,6 +74,11 @@ async fn script_works_with_checkouts_tag_managers_and_page_swaps() {
 }
 
 #[tokio::test]
+async fn banner_answers_are_recorded() {
+    browse(&["tracker_banners.py"]).await;
+}
+
+#[tokio::test]
 async fn script_agrees_with_node_and_follows_latest_choice() {
     browse(&["tracker_properties.py"]).await;
 }

@@ -131,6 +131,7 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
             data-namespace=(ctx.namespace)
             data-purposes=(names.join(" ")) { (ctx.text("form_button")) }
         p #status role="status" data-signal=(ctx.text("site_signal"))
+            data-pending=(ctx.text("site_pending"))
             data-opted-out=(ctx.text("site_opted_out")) data-unsaved=(ctx.text("site_unsaved")) {}
         @if ctx.is_post() { p.said role="alert" { (ctx.text("form_invalid")) } }
         form #address method="post" {

@@ -1,7 +1,7 @@
 // Records the visitor's explicit choices.
 
 import { changeEntries } from "./cookie.js";
-import { nextTime, session } from "./decisions.js";
+import { consentTime, nextTime, session } from "./decisions.js";
 import { ACTIVATION_MS, HAND_OFF_TIMEOUT_MS } from "./limits.js";
 import { currentName, deniedBy, rules, within } from "./rules.js";
 import { connect, isValidLink, source } from "./source.js";
@@ -125,7 +125,12 @@ const recordOptIns = async (purposes, overrideGpc, time) => {
   const { link } = source;
   const origin = link === undefined ? "i" : "c";
   if (link !== undefined) await handOff(accepted);
-  const optIns = accepted.map((purpose) => ({ purpose, origin, time, revision: rules.revision }));
+  const optIns = accepted.map((purpose) => ({
+    purpose,
+    origin,
+    time,
+    revision: consentTime(purpose) ?? rules.revision,
+  }));
   if (link === source.link) changeEntries((entries) => [...entries, ...optIns]);
   tabs.postMessage({});
   return ignored;

@@ -92,7 +92,7 @@ const parseCookie = (value) => {
 const formatCookie = (entries) =>
   entries.reduce(
     (value, { purpose, origin, time, revision }) =>
-      `${value}~${purpose}-${origin}-${time}${origin === "i" ? `-${revision}` : ""}`,
+      `${value}~${purpose}-${origin}-${time}${"ic".includes(origin) ? `-${revision}` : ""}`,
     "1",
   );
 

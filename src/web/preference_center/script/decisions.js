@@ -93,6 +93,13 @@ export const storeSignal = () => {
   });
 };
 
+/**
+ * Returns the node's time of the account's consent, which tells it from another account's consent.
+ * @type {(purpose: string) => number | undefined}
+ */
+export const consentTime = (purpose) =>
+  source.account?.consents.find((consent) => consent.purpose === currentName(purpose))?.revision;
+
 /** Copies the account's opt-outs to the cookie, and the consents that supersede its entries. */
 export const storeAccount = () => {
   const { account } = source;
@@ -103,8 +110,7 @@ export const storeAccount = () => {
     const isSignalNew = navigator.globalPrivacyControl && !account.hasSignal;
     // A node keeps the first time of a repeated consent, and the cookie has the latest.
     const repeats = readEntries().filter(
-      ({ purpose, origin }) =>
-        origin === "c" && account.consents.some((consent) => consent.purpose === purpose),
+      ({ purpose, origin, revision }) => origin === "c" && consentTime(purpose) === revision,
     );
     session.consents = normalize([...account.consents, ...repeats]).filter(
       ({ purpose }) => !(isSignalNew && isCoveredBySignal(purpose)),

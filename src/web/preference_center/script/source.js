@@ -120,6 +120,7 @@ const followAccount = (link) => {
       purpose,
       origin,
       time: Math.max(0, time + source.skew),
+      revision: time,
     });
     settle(true, {
       allowed,
