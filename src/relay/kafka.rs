@@ -115,7 +115,7 @@ impl Broker for Kafka {
                     RDKafkaErrorCode::BrokerTransportFailure | RDKafkaErrorCode::Resolve,
                 )) => {}
                 Err(KafkaError::PartitionEOF(partition)) => {
-                    self.consumer.context().reached_end(partition)
+                    self.consumer.context().reached_end(partition);
                 }
                 read => {
                     let message = read.context("cannot read from Kafka")?.detach();

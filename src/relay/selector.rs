@@ -185,7 +185,7 @@ fn find_in_cloud_event(message: &impl Message, path: &str, found: &mut Found) {
             _ if in_data.is_some() || !name.eq_ignore_ascii_case(&attribute) => {}
             // Only the NATS binding percent-encodes attribute values.
             Some(value) if prefix == "ce-" => {
-                found.push(percent_decode_str(value).decode_utf8().ok().as_deref())
+                found.push(percent_decode_str(value).decode_utf8().ok().as_deref());
             }
             _ => found.push(value),
         });

@@ -140,7 +140,7 @@ impl RelayStats {
         }
         match *disposition {
             Disposition::Allowed(_) | Disposition::Bypassed(Bypass::Tombstone) => {
-                counts.totals.passed += 1
+                counts.totals.passed += 1;
             }
             Disposition::Bypassed(Bypass::Condition(index)) => {
                 counts.totals.pass_through += 1;
