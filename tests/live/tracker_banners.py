@@ -20,14 +20,17 @@ BOTH = ["ads", "analytics"]
 STAND_IN = """
     let saved;
     const store = (accepted) => { localStorage.banner = JSON.stringify(saved = accepted); };
-    const load = async () => { saved = JSON.parse(localStorage.banner ?? "false"); };
+    const load = async () => { saved = !localStorage.revision && JSON.parse(localStorage.banner ?? "false"); };
     const answer = (accepted) => { store(accepted); dispatchEvent(new Event("answer")); };
     const reset = () => store(false), switches = () => saved && [...saved];
 """
 COOKIECONSENT = """
     const run = () => CookieConsent.run({
-        autoShow: false, hideFromBots: false, categories: { analytics: {}, ads: {} },
-        language: { default: "en", translations: { en: { consentModal: {}, preferencesModal: { sections: [] } } } },
+        autoShow: false, hideFromBots: false, revision: +(localStorage.revision ?? 1),
+        categories: { analytics: {}, ads: { enabled: !!localStorage.preselect } },
+        language: { default: "en", translations: { en: {
+            consentModal: {}, preferencesModal: { acceptNecessaryBtn: "Reject all", sections: [] },
+        } } },
     });
     const load = () => include("/CookieConsent.js").then(() => refrain.choose({})).then(run);
     const answer = (accepted) => CookieConsent.acceptCategory(accepted);
@@ -37,6 +40,8 @@ COOKIECONSENT = """
 KLARO = """
     const names = ["ads", "analytics"];
     window.klaroConfig = { services: names.map((name) => ({ name, purposes: [name] })) };
+    klaroConfig.default = !!localStorage.preselect;
+    if (localStorage.revision) klaroConfig.services.push({ name: "chat", purposes: ["chat"] });
     const load = () => include("/klaro.js"), reset = () => klaro.getManager().resetConsents();
     const answer = (accepted) => {
         for (const name of names) klaro.getManager().updateConsent(name, accepted.includes(name));
@@ -65,6 +70,7 @@ class Banner:
 def stand_in(categories):
     recipe = f"""refrain.connectBanner({{
         categories: {json.dumps(categories)}, ready: () => saved !== undefined, read: switches, write: answer,
+        readOutdated: () => JSON.parse(localStorage.banner ?? "false"), isPreselected: () => localStorage.preselect,
         watch: (save) => addEventListener("answer", save),
     }});"""
     return Banner("stand-in", STAND_IN, recipe)
@@ -226,6 +232,36 @@ def reset_banner_asks_again(visitor):
     assert "analytics-i-" in visitor.choices()
 
 
+def reject_all_counts_if_every_switch_is_off(visitor):
+    visitor.open()
+    visitor.answer(["ads"])
+    visitor.choose({"sale": False})
+    visitor.expect([], "sharing")
+    if visitor.banner.name == "CookieConsent":
+        visitor.page.evaluate("CookieConsent.showPreferences()")
+        visitor.page.click("text=Reject all")
+    else:
+        visitor.answer([])
+    visitor.expect([], "")
+
+
+def preselected_switch_revokes_no_opt_out(visitor):
+    visitor.setup = "localStorage.preselect = 1"
+    visitor.open()
+    visitor.page.click("[data-refrain-opt-out]")
+    visitor.answer(["ads"])
+    visitor.expect([], "")
+    visitor.answer(["ads"])
+    visitor.expect(["ads"], "sale sharing")
+
+
+def refusal_of_earlier_revision_is_imported(visitor):
+    visitor.answer_before_adoption(["analytics"])
+    visitor.setup = "localStorage.revision = 2"
+    visitor.open()
+    visitor.wait("!switches() && refrain.allows('analytics') && !refrain.allows('sale')")
+
+
 SCENARIOS = [
     late_banner_imports_only_refusals_before_tags_start,
     import_keeps_newer_consent_and_reaches_only_first_account,
@@ -238,6 +274,9 @@ SCENARIOS = [
     outage_moves_no_switch,
     failed_opt_in_turns_switch_back,
     reset_banner_asks_again,
+    preselected_switch_revokes_no_opt_out,
+    refusal_of_earlier_revision_is_imported,
+    reject_all_counts_if_every_switch_is_off,
 ]
 
 if __name__ == "__main__":

@@ -70,6 +70,95 @@ def test_page_that_refuses_get_stays_pending(browser):
         assert device.hits["posts"] == 1
 
 
+def test_refused_reload_resumes_after_navigation_or_sign_out(browser):
+    leave = "history.pushState(1, '', 'next')"
+    for status, action in (405, leave), (500, leave), (403, "refrain.setLink(null)"):
+        with Device(browser) as device:
+            publish(device, "next", "")
+            url = SITE + publish(device, "order", device.tag("sale"), site_link(new_account()))
+            device.page.goto(url + "?form")
+            device.page.evaluate("history.pushState(1, '', 'order')")
+            device.wait("window.ran")
+            device.page.route(url, lambda route, _, status=status: route.fulfill(status=status, body="error"))
+            with device.page.expect_console_message(lambda message: "cannot reload" in message.text):
+                device.page.click(CONTROL)
+            device.page.evaluate(action)
+            device.wait("!window.ran")
+
+
+def test_regional_default_hides_no_opt_out(browser):
+    denied, granted = {"ad_storage": "denied"}, {"ad_storage": "granted"}
+    for defaults in [{**denied, "region": ["DE"]}], [{**granted, "region": ["US"]}, denied]:
+        with Device(browser) as device:
+            head = f"<script>dataLayer = {[['consent', 'default', types] for types in defaults]}</script>"
+            device.page.goto(SITE + publish(device, "home", "", site_link(new_account()), head))
+            device.page.click(CONTROL)
+            device.wait("dataLayer.some(item => item[1] === 'update' && item[2].ad_storage === 'denied')")
+
+
+def test_tag_that_starts_during_the_event_gets_it_once(browser):
+    body = """<script type="text/plain" data-refrain="sale">
+        window.calls = 0;
+        addEventListener("DOMContentLoaded", () => calls++);
+        document.addEventListener("DOMContentLoaded", () => window.isDelivered = true);
+        </script><script src="/held.js"></script>"""
+    with Device(browser) as device:
+        held = []
+        device.page.route("**/held.js", lambda route: held.append(route))
+        device.page.goto(SITE + publish(device, "home", body), wait_until="commit")
+        until(lambda: device.page.evaluate("refrain.allows('sale')") and held, "the parser waits")
+        held[0].fulfill(body="")
+        device.wait("window.isDelivered")
+        assert device.page.evaluate("calls") == 1
+
+
+def test_control_with_own_purposes_has_a_neutral_label(browser):
+    with Device(browser) as device:
+        device.visit('<button id="own" data-refrain-opt-out="analytics"></button>')
+        assert device.page.inner_text("#own") == "Opt out"
+
+
+def test_failed_partial_opt_out_is_unsaved(browser):
+    with Device(browser, setup="window.name = 'no uploads'") as device:
+        device.visit(account=new_account(), attributes='data-reload="false"')
+        device.running()
+        result = device.choose({"sale": False})
+        assert result == "offline", result
+        device.expect_status("unsaved")
+
+
+def test_injected_copy_is_not_a_sign_out(browser):
+    with Device(browser) as device:
+        device.page.goto(SITE + publish(device, "home", "", site_link(new_account())))
+        device.page.add_script_tag(url="/refrain.js")
+        assert "refrain_link" in device.cookies()
+
+
+def test_invisible_tags_load_when_allowed_again(browser):
+    with Device(browser) as device:
+        device.visit(f'<div id="tags" hidden>{all_kinds_of_tags(device)}</div>', attributes='data-reload="false"')
+        until(lambda: len(device.hits) == 4, "all tags load")
+        device.choose({"sale": False})
+        device.choose({"sale": True})
+        until(lambda: device.hits["frame"] == 2, "the frame loads again")
+        device.choose({"sale": False})
+        device.page.evaluate("tags.innerHTML = tags.innerHTML.replaceAll('tag=pixel', 'tag=copy')")
+        device.choose({"sale": True})
+        until(lambda: device.hits["copy"] == 1 and device.hits["frame"] == 3, "the copies load")
+
+
+def test_reload_keeps_typed_text(browser):
+    with Device(browser) as device:
+        device.visit(device.tag("sale") + '<form method="POST"><input id="street"></form>')
+        device.running()
+        device.page.type("#street", "Main")
+        device.page.click(CONTROL)
+        device.expect_requests(["sale"])
+        assert device.page.input_value("#street") == "Main"
+        device.page.evaluate("street.remove(); history.pushState(1, '', '?next')")
+        device.expect_status("opted-out")
+
+
 def test_waiting_page_is_not_a_sign_out(browser):
     with Device(browser) as device:
         device.visit("", new_account())

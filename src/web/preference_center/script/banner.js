@@ -2,7 +2,8 @@
 
 import { choose, isAccountOutdated, isChoosable } from "./choices.js";
 import { changeEntries, cookieValues, setCookie } from "./cookie.js";
-import { decide, session } from "./decisions.js";
+import { currentEntries, decide, session } from "./decisions.js";
+import { currentName, optOutsOf } from "./rules.js";
 import { warnOnce, words } from "./settings.js";
 import { connect, source } from "./source.js";
 
@@ -14,6 +15,8 @@ import { connect, source } from "./source.js";
  * @property {(accepted: string[]) => void} write
  * @property {(onSave: () => void) => void} watch
  * @property {() => string | number} [savedAt]
+ * @property {() => string[] | false} [readOutdated] Like `read`, for an answer that is no longer valid.
+ * @property {(category: string) => unknown} [isPreselected]
  */
 
 /** Lists the purposes whose switch has been off. They are never imported again. */
@@ -62,6 +65,9 @@ const onSave = async () => {
   for (const name of categories) {
     const isOn = accepted.includes(name);
     for (const purpose of purposesOf(name)) {
+      // An unanswered banner does not show opt-outs, so a switch that was left on revokes none.
+      const isDefault = !before && isOn && banner.isPreselected?.(name);
+      if (isDefault && optOutsOf(currentEntries(), currentName(purpose)).length) continue;
       if (!before || before.includes(name) !== isOn || (rejectsAll && decide(purpose) !== false)) {
         choices.set(purpose, isOn && choices.get(purpose) !== false);
       }
@@ -76,7 +82,7 @@ const onSave = async () => {
 const start = () => {
   // A refusal without a date ranks below every consent, in the cookie and in the account.
   const time = Math.min(+new Date(banner.savedAt?.() ?? 0) || 1, Date.now());
-  const refused = remember(banner.read()).filter(isChoosable);
+  const refused = remember(banner.read() || banner.readOutdated?.() || false).filter(isChoosable);
   changeEntries((entries) => [
     ...entries,
     ...refused.map((purpose) => ({ purpose, origin: "b", time })),

@@ -22,7 +22,7 @@ const translate = (element, name) => {
   const tags = [element.closest("[lang]")?.getAttribute("lang") ?? "", ...navigator.languages];
   const languages = tags.flatMap((tag) => [tag, tag.split("-")[0] ?? ""]);
   const found = languages.map((language) => rules.texts[language.toLowerCase()]).find(Boolean);
-  return (found ?? TEXTS)[name] ?? "";
+  return found?.[name] ?? TEXTS[name] ?? "";
 };
 
 /** @type {(attribute: string | undefined) => string[]} */
@@ -40,6 +40,7 @@ const statusOf = (purposes) => {
   for (const purpose of purposes) session.used.add(purpose);
   if (!causes.flat().length) return "none";
   const isPending = [...running].some((name) => optOutsOf(causes.flat(), currentName(name)).length);
+  if (isPending && hasUnsaved()) return "unsaved";
   if (causes.some((optOuts) => !optOuts.length)) return isPending ? "pending" : "partial";
   // The opt-out may be another account's.
   if (hasUnsaved() || source.account?.allowed.some((name) => parts.includes(name)))
@@ -70,7 +71,8 @@ export const updateControls = () => {
     const control = /** @type {HTMLElement} */ (element);
     control.dataset.state = stateOf(control.dataset.refrainOptOut);
     if (!control.innerHTML.trim()) unlabeled.add(control);
-    if (unlabeled.has(control)) setText(control, translate(control, "button"));
+    const label = words(control.dataset.refrainOptOut).length ? "opt-out" : "button";
+    if (unlabeled.has(control)) setText(control, translate(control, label));
   }
 };
 

@@ -42,9 +42,11 @@ const watch = (target, name, observe) => {
 
 export const watchTags = () => {
   for (const target of [window, document]) {
-    /** @type {(result: unknown, type: string, listener: EventListener) => void} */
-    const onAdd = (_, type, listener) => {
+    /** @type {(result: unknown, type: string, listener: EventListener, options?: boolean) => void} */
+    const onAdd = (_, type, listener, options) => {
       if (!hasTagMissed(target, type)) return;
+      // The real event may still be on its way from the document to the window.
+      target.removeEventListener(type, listener, options);
       target.addEventListener(`refrain:${type}`, listener, { once: true });
       setTimeout(source.onChange);
     };

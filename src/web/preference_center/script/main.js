@@ -153,7 +153,7 @@ const listen = () => {
     }
   }).observe(document, { childList: true, subtree: true, attributeFilter: ["data-refrain"] });
   setInterval(() => {
-    const current = `${isFresh()} ${session.used.size} ${window.dataLayer?.length} ${allCookies()}`;
+    const current = `${isFresh()} ${session.used.size} ${window.dataLayer?.length} ${allCookies()} ${location.href}`;
     if (current === polled) upload();
     else update();
     polled = current;

@@ -7,6 +7,17 @@ let latest = /** @type {HTMLScriptElement} */ (document.currentScript);
 const [url] = latest.src.split("?");
 
 /**
+ * Returns whether a tag manager has added a copy without a link. Inserted scripts are asynchronous
+ * by default, whereas a library that swaps pages turns that off or removes the earlier tag.
+ * @type {(script: HTMLScriptElement) => boolean}
+ */
+const isInjected = (script) =>
+  !("link" in script.dataset) &&
+  script.async &&
+  latest.isConnected &&
+  !latest.hasAttribute("async");
+
+/**
  * Reads new copies of Refrain's script tag, and returns whether they have changed `settings.link`.
  * @type {(page: Document) => boolean}
  */
@@ -18,7 +29,8 @@ export const readSwappedLink = (page) => {
     // new page, which it would skip if the head had an equal one.
     script.dataset.refrainSeen = "";
     if (script === latest) continue;
-    if (document.readyState === "loading" || tagScripts.has(script)) warnOnce("included twice");
+    if (document.readyState === "loading" || tagScripts.has(script) || isInjected(script))
+      warnOnce("included twice");
     else {
       settings.link = script.dataset.link;
       latest.remove();

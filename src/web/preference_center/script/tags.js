@@ -86,8 +86,11 @@ const activate = (element, purposes) => {
       // Back would restore the URL of a frame that the parser inserted, even after an opt-out.
       if (element.matches("iframe")) element.replaceWith(element);
       element.setAttribute("src", url.href);
-      // This element has begun to load by then. Its copy in a snapshot waits for `updateTags`.
-      element.dataset.refrainSeen = "";
+      // Restore the site's own `loading` value, because an invisible lazy element never loads.
+      element.dataset.refrainSeen ??= element.getAttribute("loading") ?? "eager";
+      element.setAttribute("loading", element.dataset.refrainSeen);
+      // htmx and Turbo restore copies of this element with its `src`. Lazy loading delays a copy until
+      // `updateTags` has checked it. The microtask runs after this element's own request has started.
       queueMicrotask(() => element.setAttribute("loading", "lazy"));
     }
   } catch (error) {
@@ -105,7 +108,7 @@ export const updateTags = (isDenied) => {
     const marked = /** @type {HTMLElement} */ (element);
     const purposes = words(marked.dataset.refrain);
     const isAllowed = purposes.length > 0 && purposes.map(allows).every(Boolean);
-    // Turbo would take a changed script for another one.
+    // Turbo compares scripts by their markup, and would insert one again if it gained `hidden`.
     if (!(marked instanceof HTMLScriptElement)) marked.toggleAttribute("hidden", !isAllowed);
     const isTag =
       marked instanceof HTMLScriptElement

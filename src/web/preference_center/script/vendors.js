@@ -18,7 +18,11 @@ let googleState;
 let metaState;
 /** @type {Consents[]} The updates that the tag manager may not have read, and the latest one. */
 let updates = [];
-/** @type {[entries: Entry[], link?: string | undefined] | undefined} As of the previous call. */
+/**
+ * The choices and the link at the last call of `countGrants`. Tags that a manager has started since
+ * then started under these, not under the current ones.
+ * @type {[entries: Entry[], link?: string | undefined] | undefined}
+ */
 let previous;
 /** @type {Map<string, Entry[]>} The purposes that a tag manager could use, and the choices then. */
 const managed = new Map();
@@ -30,15 +34,27 @@ const hasManager = () => window.dataLayer && window.dataLayer.push !== [].push;
 const hasOptOut = (entries, purpose) => optOutsOf(entries, currentName(purpose)).length > 0;
 
 /**
- * Returns the latest value that any script has set for a consent type.
- * @type {(type: string, command?: string) => string | undefined}
+ * Returns the values that any script has set for a consent type, oldest first.
+ * @type {(type: string, command?: string) => Consents[]}
  */
-const latestValue = (type, command) =>
-  /** @type {[string, string, Consents?][]} */ (window.dataLayer ?? [])
+const valuesFor = (type, command) =>
+  /** @type {[string, string, Consents][]} */ (window.dataLayer ?? [])
     .filter(
       (item) => item?.[0] === "consent" && item[2]?.[type] && (!command || item[1] === command),
     )
-    .pop()?.[2]?.[type];
+    .map((item) => item[2]);
+
+/**
+ * An update overrides a regional default, which overrides a global one. Only Google knows which
+ * region applies.
+ * @type {(type: string) => boolean}
+ */
+const isDeniedEverywhere = (type) =>
+  (valuesFor(type, "update").pop() ??
+    valuesFor(type).find((values) => values.region && values[type] !== "denied") ??
+    valuesFor(type)
+      .filter((values) => !values.region)
+      .pop())?.[type] === "denied";
 
 /**
  * Queues a command for Google's tag, which accepts only `arguments` objects.
@@ -85,7 +101,7 @@ const countGrants = () => {
   previous = [currentEntries(), source.link];
   if (!hasManager()) return;
   for (const [type, purposes] of Object.entries(googleTypes)) {
-    if ((latestValue(type, "update") ?? latestValue(type)) === "denied") continue;
+    if (isDeniedEverywhere(type)) continue;
     for (const purpose of words(purposes)) {
       running.add(purpose);
       if (updates.at(-1)?.[type] === "granted") started.set(purpose, link);
@@ -95,8 +111,8 @@ const countGrants = () => {
 };
 
 /**
- * Returns whether a reload would stop tags that started without our grant. That takes a new opt-out
- * in the cookie, or else the next page would start them again.
+ * Returns whether the visitor has opted out since a manager started tags without our grant. An older
+ * or unstored opt-out would not keep them from starting again, so reloading for it would loop.
  */
 export const mustStopManager = () =>
   !unstored &&
@@ -115,7 +131,11 @@ const sendDenials = () => {
     session.used.add(purpose) &&
     (hasOptOut(entries, purpose) || (isSignalNew && isCoveredBySignal(purpose)));
   const denials = Object.entries(googleTypes)
-    .filter(([type, purposes]) => words(purposes).some(isRefused) && latestValue(type) !== "denied")
+    .filter(
+      ([type, purposes]) =>
+        words(purposes).some(isRefused) &&
+        !(isDeniedEverywhere(type) && valuesFor(type).pop()?.[type] === "denied"),
+    )
     .map(([type]) => [type, "denied"]);
   if (denials.length) sendUpdate(Object.fromEntries(denials));
 };

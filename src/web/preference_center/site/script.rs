@@ -23,8 +23,9 @@ use crate::WebState;
 const BUNDLE: &str = include_str!("../refrain.min.js");
 
 /// The script's name for each text, and its key in the pages file.
-const TEXTS: [(&str, &str); 6] = [
+const TEXTS: [(&str, &str); 7] = [
     ("button", "site_button"),
+    ("opt-out", "form_button"),
     ("signal", "site_signal"),
     ("opted-out", "site_opted_out"),
     ("partial", "site_partial"),
