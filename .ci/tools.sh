@@ -123,7 +123,6 @@ have_node() {
     local types=clients/typescript/node_modules/@types version
     conda_install node nodejs=22 typescript=5.9 biome=2.4
     conda_install esbuild esbuild=0.28.0
-    apt_install uglifyjs
     # The package's `tsc` script locates the compiler through this variable.
     export CONDA_PREFIX=$target/conda/node
     # Debian's nodejs package contains the type definitions.
@@ -133,7 +132,7 @@ have_node() {
         (cd "$scratch" && apt-get download -qq -o APT::Sandbox::User=root "nodejs=$version" && dpkg-deb -x nodejs_*.deb nodejs) &&
             mkdir -p "$types" && cp -rL "$scratch/nodejs/usr/share/nodejs/@types/node" "$types" || return
     fi
-    node --version && tsc --version && biome --version && esbuild --version && uglifyjs --version
+    node --version && tsc --version && biome --version && esbuild --version
 }
 
 have_openapi() {
