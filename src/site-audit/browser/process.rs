@@ -49,7 +49,8 @@ const FLAGS: [&str; 17] = [
     "--disable-sync",
     "--disable-breakpad",
     "--disable-features=Prerender2,Translate,OptimizationHints,AutofillServerCommunication,\
-     HttpsUpgrades",
+     HttpsUpgrades,WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,InitialWebUI,\
+     WebUIReloadButton,PreloadTopChromeWebUI",
     "--disable-back-forward-cache",
 ];
 
