@@ -12,16 +12,13 @@ use super::{
     targets::{World, text},
     traffic::Moment,
 };
-use crate::{
-    limits::FRAME_TIMEOUT,
-    site::{Site, host},
-};
+use crate::site::{Site, host};
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An element in one of the tab's frames.
 struct Element {
-    session: String,
+    world: World,
     object: Value,
 }
 
@@ -50,7 +47,7 @@ impl Tab {
             "chosen" => Ok(()),
             "focused" => {
                 let params = json!({ "text": value });
-                let command = Command::new(&element.session, "Input.insertText", params);
+                let command = Command::new(&element.world.session, "Input.insertText", params);
                 self.call(command, timeout).await.map(drop)
             }
             _ => bail!("`{selector}` does not accept the text"),
@@ -132,8 +129,7 @@ impl Tab {
                 ensure!(!is_invalid, "`{selector}` is not a valid CSS selector");
                 if response["result"]["subtype"] == "node" {
                     let object = response["result"]["objectId"].clone();
-                    let session = world.session;
-                    return Ok(Element { session, object });
+                    return Ok(Element { world, object });
                 }
                 if Instant::now() >= deadline {
                     break;
@@ -157,11 +153,9 @@ impl Tab {
         method: &'static str,
         params: Value,
     ) -> anyhow::Result<Value> {
-        let command = Command::new(&element.session, method, params);
-        Ok(self
-            .try_call(command, FRAME_TIMEOUT)
-            .await?
-            .unwrap_or_default())
+        let command = Command::new(&element.world.session, method, params);
+        let response = self.call_while_open(command, &element.world).await?;
+        Ok(response.unwrap_or_default())
     }
 
     async fn call_function(&mut self, element: &Element, function: &str) -> anyhow::Result<Value> {

@@ -185,6 +185,24 @@ impl Tab {
         }
     }
 
+    /// Waits for a busy frame to answer. Returns `None` if the command failed or the frame closed.
+    pub async fn call_while_open(
+        &mut self,
+        command: Command,
+        world: &World,
+    ) -> anyhow::Result<Option<Value>> {
+        let deadline = Instant::now() + BROWSER_TIMEOUT;
+        let id = self.connection.send(command).await?;
+        while self.targets.worlds.contains(world) {
+            let message = self.next(deadline).await?;
+            let message = message.context("the page stopped responding")?;
+            if message.id == Some(id) {
+                return Ok(message.error.is_none().then_some(message.result));
+            }
+        }
+        Ok(None)
+    }
+
     pub async fn call_browser(
         &mut self,
         method: &'static str,

@@ -374,7 +374,9 @@ async fn consent_precedes_the_opt_out_and_later_steps_are_recorded() {
     let Some(auditor) = Auditor::new(&[config]) else {
         return;
     };
-    let markup = r#"<button id=accept onclick="localStorage.on = 1">Accept</button><input id=email>
+    // The field blocks the page when it is focused, as a slow machine would.
+    let markup = r#"<button id=accept onclick="localStorage.on = 1">Accept</button>
+        <input id=email onfocus="for (const end = Date.now() + 3500; Date.now() < end; );">
         <button id=reject onclick="navigator.sendBeacon('http://late.ads.test:{port}/', email.value)">No</button>
         <script>localStorage.on && !sessionStorage.off && fetch('http://ads.test:{port}/stored');
         reject.addEventListener('click', () => (sessionStorage.off = document.cookie = 'opted_out=1'))</script>
@@ -386,7 +388,8 @@ async fn consent_precedes_the_opt_out_and_later_steps_are_recorded() {
     let mut all = report["findings"].as_array().unwrap().iter();
     let stored =
         all.find(|finding| finding["scenario"] == "opt-out" && finding["host"] == "ads.test");
-    assert_eq!(stored.unwrap()["pages"][1], "shop.test/");
+    let stored = stored.unwrap_or_else(|| panic!("{report:#}"));
+    assert_eq!(stored["pages"][1], "shop.test/", "{report:#}");
     assert_contains(&report["notes"].to_string(), &["two seconds"]);
     assert_contains(&found, &["opt-out late.ads.test", "opt-out frame.ads.test"]);
 }
