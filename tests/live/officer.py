@@ -259,7 +259,7 @@ def changed_address(ida):
     ida.page.get_by_label("New address").fill(new)
     ida.press("Preview change")
     ida.expect_text(f"It is opted out of AI training. This will also apply to {ADA}")
-    ida.expect_text("One recorded in another namespace may cover only one address")
+    ida.expect_text("One recorded in an unrelated namespace may cover only one address")
     check_page(ida, "address preview")
     ida.page.get_by_label("Both records belong to the same person").check()
     ida.press("Link address")
