@@ -255,6 +255,17 @@ def preselected_switch_revokes_no_opt_out(visitor):
     visitor.expect(["ads"], "sale sharing")
 
 
+def preselected_switch_on_new_device_revokes_no_opt_out(visitor):
+    account = new_account()
+    prefer(account, {"sale": "out"})
+    visitor.setup = "localStorage.preselect = 1"
+    visitor.open(account)
+    visitor.wait("refrain.allows('analytics')")
+    visitor.answer(["ads"])
+    until(lambda: reason(account, "sharing") == "opted_in", "the answer is recorded")
+    assert reason(account, "sale") == "opted_out"
+
+
 def refusal_of_earlier_revision_is_imported(visitor):
     visitor.answer_before_adoption(["analytics"])
     visitor.setup = "localStorage.revision = 2"
@@ -275,6 +286,7 @@ SCENARIOS = [
     failed_opt_in_turns_switch_back,
     reset_banner_asks_again,
     preselected_switch_revokes_no_opt_out,
+    preselected_switch_on_new_device_revokes_no_opt_out,
     refusal_of_earlier_revision_is_imported,
     reject_all_counts_if_every_switch_is_off,
 ]

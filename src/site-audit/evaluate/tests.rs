@@ -352,7 +352,11 @@ fn invalid_settings_are_rejected() {
             "",
             "is not set",
         ),
-        ("steps.account_opt_in = [{ click = 'a' }]", "", "requires"),
+        (
+            "steps.account_opt_in = [{ click = 'a' }]",
+            "",
+            "require steps.sign_in",
+        ),
         (
             "",
             "hosts = { 'a.example' = ['advertising.targetd'] }",
