@@ -27,7 +27,7 @@ use super::{
 /// Timeout for every broker operation except waiting for the next message.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a stopping relay keeps publishing the messages that others have overtaken.
+/// Time limit at shutdown for publishing the messages that others have overtaken.
 const DRAIN_TIME: Duration = Duration::from_secs(10);
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 /// Maximum backoff after a failed connection attempt. This also limits how long a standby relay

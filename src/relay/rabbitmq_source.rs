@@ -49,7 +49,7 @@ impl QueueConsumer {
     pub async fn open(connection: &Connection, route: &Route) -> Result<Self> {
         let (queue, name) = (route.from.as_str(), route.name());
         // Quorum queues ignore `exclusive`, so relays use a lock queue for mutual exclusion. The
-        // lock also tells another relay from an application that reads unchecked messages.
+        // lock also distinguishes another relay from an application reading unchecked messages.
         let warning = lock(connection, queue).await?;
         let in_use = || match warning {
             Some(_) => OpenError::Standby.into(),

@@ -100,7 +100,7 @@ impl Relay {
         move || stats.page()
     }
 
-    /// Returns a function that tells whether the relay is working or on standby.
+    /// Returns a function that reports whether the relay is working or on standby.
     pub fn health(&self) -> impl Fn() -> bool + Clone + Send + Sync + use<> {
         let stats = Arc::clone(&self.stats);
         move || stats.status.is_healthy()

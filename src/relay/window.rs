@@ -57,7 +57,7 @@ impl<M: Message> Window<M> {
         let (mut ready, mut busy) = (Vec::new(), HashSet::<u64>::new());
         let entries = self.entries.iter().enumerate();
         for (index, Entry { extracted, .. }) in entries.filter(|(_, entry)| !entry.done) {
-            // A delete that names nobody may refer to any other message, so it keeps its place.
+            // A delete without a key may refer to any other message, so it keeps its place.
             if extracted.bypass.is_some() && extracted.keys.is_empty() {
                 return if ready.is_empty() { vec![index] } else { ready };
             }
@@ -114,7 +114,7 @@ mod tests {
     use crate::extract::Bypass;
 
     /// Returns the batches in which messages with these keys are published. A message without keys
-    /// stands for a delete.
+    /// represents a delete.
     fn batches(keys: &[&[u64]]) -> Vec<Vec<usize>> {
         let mut window = Window::<(&str, &[(&str, &str)])>::new();
         for keys in keys {

@@ -63,15 +63,15 @@ impl Scenario {
     /// Describes the visitor as a noun phrase.
     pub(crate) fn visitor(self) -> &'static str {
         match self {
-            Self::Control => "a visitor who has not opted out",
+            Self::Control => "a visitor without an opt-out",
             Self::Gpc => "a visitor whose browser sends the Global Privacy Control signal",
-            Self::GpcReturning => "a returning visitor who has turned on Global Privacy Control",
+            Self::GpcReturning => "a returning visitor with Global Privacy Control turned on",
             Self::GpcAfterConsent => {
-                "a visitor who gave consent and then turned on Global Privacy Control"
+                "a visitor with Global Privacy Control turned on after consent"
             }
             Self::OptOut => "a visitor who has opted out on the site",
-            Self::AccountControl => "a signed-in visitor who has not opted out",
-            Self::AccountGpc => "a signed-in visitor who has turned on Global Privacy Control",
+            Self::AccountControl => "a signed-in visitor without an opt-out",
+            Self::AccountGpc => "a signed-in visitor with Global Privacy Control turned on",
             Self::AccountOptOut => "a signed-in visitor who has opted out on the site",
             Self::SecondDevice => "a signed-in visitor who has opted out on another device",
         }

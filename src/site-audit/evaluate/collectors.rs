@@ -1,6 +1,6 @@
 //! Finds the site's own endpoints that receive a visitor ID or a beacon.
 //!
-//! A collector cannot be told from a cart's API by its traffic, so these are not findings.
+//! A collector's traffic resembles that of a cart's API, so these are not findings.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
