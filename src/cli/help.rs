@@ -11,7 +11,7 @@ const GROUPS: [(&str, &str); 8] = [
         "Decisions and preferences",
         "check opt-out opt-in preferences history identifiers evidence erase link page-link",
     ),
-    ("Lists", "import imports scrub drop"),
+    ("Lists", "import imports scrub migrate drop"),
     ("Enforcement", "gate gates relay sync stamp watch"),
     (
         "Purposes and approvals",

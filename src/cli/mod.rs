@@ -15,6 +15,7 @@ mod drop;
 mod gate;
 mod help;
 mod import;
+mod migrate;
 mod monitor;
 mod preferences;
 mod probe;
@@ -99,6 +100,8 @@ enum ClientCommand {
     /// Opt a person out of purposes
     OptOut(change::OptOutArgs),
     /// Record a person's opt-in to one or more purposes, with evidence of consent
+    ///
+    /// To load consents from a file, use `refrain migrate consents`.
     OptIn(change::OptInArgs),
     /// Show a person's preferences and the decision for each purpose
     Preferences(history::PreferencesArgs),
@@ -111,6 +114,9 @@ enum ClientCommand {
     /// List the most recent imports of each list
     Imports,
     Scrub(scrub::ScrubArgs),
+    /// Load consents from another system, and compare its decisions with Refrain's
+    #[command(subcommand)]
+    Migrate(migrate::MigrateCommand),
     Drop(drop::DropArgs),
     Relay(relay::RelayArgs),
     Gate(gate::GateArgs),
@@ -307,6 +313,7 @@ impl ClientCommand {
             Self::Identifiers(command) => command.run(session).boxed_local(),
             Self::Import(args) => args.run(session).boxed_local(),
             Self::Scrub(args) => args.run(session).boxed_local(),
+            Self::Migrate(command) => command.run(session).boxed_local(),
             Self::Drop(args) => args.run(session).boxed_local(),
             Self::Relay(args) => args.run(session).boxed_local(),
             Self::Gate(args) => args.run(session).boxed_local(),

@@ -23,6 +23,7 @@ mod interfaces;
 mod load;
 mod manual;
 mod many_reports;
+mod migrate;
 mod no_quorum;
 mod permits;
 mod power_cuts;

@@ -38,6 +38,8 @@ pub struct StoredPreference {
     /// Whether the record comes from a browser signal rather than from the person's stated
     /// preference.
     pub from_signal: bool,
+    /// Whether the record comes from a linked identifier or from the parent namespace.
+    pub inherited: bool,
     /// The expiry time of an opt-in, if it has one.
     pub valid_until: Option<Millis>,
     /// Whether the record is an opt-in awaiting confirmation.
@@ -227,6 +229,11 @@ impl State {
             received_at: record.received_at(),
             stated_at: record.stated_at(),
             from_signal: record.is_signal(),
+            inherited: record.kind().is_linked()
+                || matches!(
+                    record.kind(),
+                    RecordKind::Inherited | RecordKind::InheritedSignal
+                ),
             valid_until: record.valid_until(),
             unconfirmed: record.kind() == RecordKind::Unconfirmed,
             list: self

@@ -1,0 +1,119 @@
+//! Reads the cluster's decisions and preferences for each identifier of a row.
+
+use std::{mem, slice, time::Duration};
+
+use refrain::{
+    client::{Client, Error},
+    proto::v1::{CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason},
+};
+use refrain_lists::{migration::Row, partition::is_row_error};
+use tokio::time::{Instant, sleep};
+
+use super::findings::{Finding, Outcome};
+
+/// Maximum time for which one request waits for the principal's rate limit.
+const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The decision about one identifier.
+pub struct Checked {
+    pub column: usize,
+    pub identifier: Identifier,
+    pub is_allowed: bool,
+    pub reason: Reason,
+    /// The deciding event. Empty if a default applied.
+    pub event_id: String,
+    pub revision: u64,
+}
+
+#[derive(Clone)]
+pub struct Lookup {
+    pub client: Client,
+    pub template: CheckRequest,
+}
+
+impl Lookup {
+    /// Checks each identifier separately, because a service may send any one of them. An invalid
+    /// identifier rejects only its row.
+    pub async fn check<T>(
+        self,
+        rows: Vec<Row<T>>,
+    ) -> Result<Vec<(Row<T>, Result<Vec<Checked>, Finding>)>, Error> {
+        let mut batch = self.client.batch_from_template(self.template);
+        for (_, identifier) in rows.iter().flat_map(|row| &row.identifiers) {
+            batch.push(slice::from_ref(identifier));
+        }
+        let (client, batch) = (&self.client, &batch);
+        let decisions = within_rate_limit(|| async move {
+            let mut decisions = Vec::new();
+            if batch.is_empty() {
+                return Ok(decisions);
+            }
+            let checked = client.check_each(batch.clone(), |result| {
+                decisions.push(match result {
+                    Ok((is_allowed, one)) => {
+                        Ok((is_allowed, one.reason(), one.event_id.clone(), one.revision))
+                    }
+                    Err(error) if is_row_error(error.reason()) => Err(error),
+                    Err(error) => return Err(error),
+                });
+                Ok(())
+            });
+            checked.await?;
+            Ok(decisions)
+        });
+        let mut decisions = decisions.await?.into_iter();
+        let rows = rows.into_iter().map(|mut row| {
+            let (mut checked, mut invalid) = (Vec::new(), None);
+            let identifiers = mem::take(&mut row.identifiers).into_iter();
+            for ((column, identifier), decision) in identifiers.zip(&mut decisions) {
+                match decision {
+                    Ok((is_allowed, reason, event_id, revision)) => checked.push(Checked {
+                        column,
+                        identifier,
+                        is_allowed,
+                        reason,
+                        event_id,
+                        revision,
+                    }),
+                    Err(error) => {
+                        invalid = Some(Outcome::Rejected.because(error.reason(), error.message()));
+                    }
+                }
+            }
+            (row, invalid.map_or(Ok(checked), Err))
+        });
+        Ok(rows.collect())
+    }
+
+    /// Returns the preferences of an identifier, or none if a default decided its check.
+    pub async fn preferences(&self, checked: &Checked) -> Result<Vec<Preference>, Error> {
+        if checked.event_id.is_empty() {
+            return Ok(Vec::new());
+        }
+        let request = GetPreferencesRequest {
+            identifiers: vec![checked.identifier.clone()],
+            service: self.template.service.clone(),
+            schema_version: self.template.schema_version,
+            ..GetPreferencesRequest::default()
+        };
+        let response = within_rate_limit(|| self.client.preferences(request.clone()));
+        Ok(response.await?.preferences)
+    }
+}
+
+/// Repeats a request for as long as the principal's rate limit rejects it, up to a timeout.
+pub async fn within_rate_limit<T, F: Future<Output = Result<T, Error>>>(
+    mut request: impl FnMut() -> F,
+) -> Result<T, Error> {
+    let started_at = Instant::now();
+    loop {
+        let error = match request().await {
+            Err(error) if error.reason() == "PRINCIPAL_LIMIT" => error,
+            result => return result,
+        };
+        match error.retry_after() {
+            Some(delay) if started_at.elapsed() + delay < RATE_LIMIT_TIMEOUT => sleep(delay).await,
+            _ => return Err(error),
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! `refrain migrate`: loading consents and comparing decisions.
+
+use std::fs;
+
+use serde_json::Value;
+use tempfile::TempDir;
+use test_support::{Node, assert_contains, expect};
+
+const LOAD: &str = "migrate consents --time-column at --evidence-column source";
+const COMPARE: &str = "migrate compare --opted-out-if out=t";
+
+struct Fixture {
+    node: Node,
+    files: TempDir,
+    _data: TempDir,
+}
+
+impl Fixture {
+    async fn start() -> Self {
+        let data = tempfile::tempdir().unwrap();
+        Self {
+            node: Node::start_single(&data).await,
+            files: tempfile::tempdir().unwrap(),
+            _data: data,
+        }
+    }
+
+    /// Runs a command for `marketing.email`, and returns both output streams.
+    #[track_caller]
+    fn run(&self, line: &str, status: i32) -> String {
+        let args = line.split(' ').chain(["--purpose", "marketing.email"]);
+        let output = self.node.run(&args.collect::<Vec<_>>());
+        expect(&output, status);
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    }
+
+    #[track_caller]
+    fn read(&self, line: &str, text: &str, status: i32) -> String {
+        let path = self.files.path().join("export.csv");
+        fs::write(&path, text).unwrap();
+        self.run(&format!("{line} {}", path.display()), status)
+    }
+
+    fn check(&self, name: &str, status: i32) -> Value {
+        let line = format!("check --email {name}@example.com -o json");
+        serde_json::from_str(&self.run(&line, status)).unwrap()
+    }
+}
+
+#[tokio::test]
+async fn consent_revokes_only_earlier_opt_outs_and_loads_once() {
+    let test = Fixture::start().await;
+    let opt_outs = "email,unsubscribed_at
+        ada@example.com,2024-03-02T09:00:00Z
+        bob@example.com,2024-03-02T09:00:00Z
+        eve@example.com,2024-03-02T09:00:00Z";
+    test.read("import", opt_outs, 0);
+    // Without an offset, the third time could precede the opt-out.
+    let consents = "email,at,source
+        ada@example.com,2024-03-02 09:00:01.123456+00,form
+        bob@example.com,2024-03-02T09:00:00Z,form
+        eve@example.com,2024-03-02 18:00:00,form
+        kim@example.com,2020-01-01,form";
+    // The cluster never treats a repeated opt-in with an expiry as redundant.
+    let load = format!("{LOAD} --valid-for 30000");
+    for (line, status) in [(&format!("{load} --dry-run"), 3), (&load, 0)] {
+        let output = test.read(line, consents, 0);
+        for count in ["1 recorded", "1 resubscribed", "2 superseded"] {
+            assert_contains(&output, &[count]);
+        }
+        test.check("ada", status);
+    }
+    test.check("bob", 3);
+    test.check("eve", 3);
+    let before = test.check("kim", 0);
+    assert_eq!(before["reason"], "OPTED_IN");
+    assert_contains(&test.read(&load, consents, 0), &["2 unchanged"]);
+    assert_eq!(test.check("kim", 0)["revision"], before["revision"]);
+    test.run("opt-out --email kim@example.com", 0);
+    assert_contains(&test.read(&load, consents, 0), &["3 superseded"]);
+    test.check("kim", 3);
+}
+
+#[tokio::test]
+async fn doubtful_consent_is_rejected() {
+    let test = Fixture::start().await;
+    for (column, cells, expected) in [
+        ("note", ",form,", "EXPRESSED_AT_REQUIRED"),
+        ("note", "1970-01-01,form,", "EXPRESSED_AT_REQUIRED"),
+        ("note", "2999-01-01,form,", "EXPRESSED_AT_INVALID"),
+        ("note", "03/04/2024,form,", "--date-format"),
+        ("note", "2024-03-02,NULL,", "EVIDENCE_REQUIRED"),
+        ("note", "2024-03-02,form", "ROW_FIELD_COUNT"),
+        ("note", "2024-03-02,form,unsubscribed", "ROW_NOT_CONSENT"),
+        ("unsubscribed", "2024-03-02,form,t", "ROW_NOT_CONSENT"),
+        ("withdrawn_at", "2024-03-02,x,2024-03-02", "ROW_NOT_CONSENT"),
+        ("status", "2024-03-02,form,pending", "ROW_NOT_CONSENT"),
+        ("marketing_opt_in", "2024-03-02,form,", "ROW_NOT_CONSENT"),
+        ("confirmed_at", "2024-03-02,form,", "ROW_NOT_CONSENT"),
+        ("expires_at", "2024-03-02,form,2025-03-02", "--valid-for"),
+        ("channel", "2024-03-02,form,sms", "--only-if"),
+        ("email 2", "2024-03-02,x,bob@example.com", "several columns"),
+    ] {
+        let text = format!("email,at,source,{column}\nada@example.com,{cells}\n");
+        assert_contains(&test.read(LOAD, &text, 65), &[expected]);
+    }
+    let text = "email,updated_at,source\nada@example.com,2024-03-02,form\n";
+    let output = test.read(&LOAD.replace(" at", " updated_at"), text, 65);
+    assert_contains(&output, &["time of consent"]);
+    assert_eq!(test.check("ada", 0)["reason"], "DEFAULT_ALLOW");
+}
+
+#[tokio::test]
+async fn corrected_report_can_be_loaded() {
+    let test = Fixture::start().await;
+    let path = test.files.path().join("report.csv");
+    let text = "email,phone,at,source,unsubscribed_at,status
+        ada@example.com,555,2024-03-02,form,2023-01-01,subscribed
+        bob@example.com,+12025550101,soon,form,,subscribed";
+    let load = format!("{LOAD} --report {}", path.display());
+    assert_contains(&test.read(&load, text, 65), &["1 recorded"]);
+    let corrected = fs::read_to_string(&path)
+        .unwrap()
+        .replace("soon", "2024-03-02");
+    assert_contains(&test.read(&load, &corrected, 0), &["1 recorded"]);
+    assert_contains(&test.run("check --phone +12025550101", 0), &["OPTED_IN"]);
+    test.run(&format!("{load} {}", path.display()), 64);
+}
+
+#[tokio::test]
+async fn comparison_explains_differences_in_both_directions() {
+    let test = Fixture::start().await;
+    test.read("import --list old", "email\nada@example.com\n", 0);
+    test.run(
+        "opt-in --email bob@example.com --phone +12025550101 --evidence form",
+        0,
+    );
+    test.run("opt-out --phone +12025550101", 0);
+    let text = "id,email,out
+        1,ada@example.com,t
+        2,bob@example.com,f
+        3,eve@example.com,";
+    let compare = format!("{COMPARE} --column account=id");
+    let output = test.read(&compare, text, 2);
+    for expected in [
+        "line 2: allowed: `id`: no preference is recorded; `email` agrees (DEFAULT_ALLOW)",
+        "line 3: denied: `email`: opt-out of marketing.email",
+        "from a linked identifier",
+        "1 same",
+    ] {
+        assert_contains(&output, &[expected]);
+    }
+    let output = test.read(&format!("{COMPARE} --exported-at 1h"), text, 0);
+    assert_contains(&output, &["line 3: changed"]);
+    let output = test.read(COMPARE, "email,out\nada@example.com,f\n", 2);
+    assert_contains(&output, &["from the list old"]);
+    for unclear in ["", "eve@example.com,true\n", "eve,t\n", "eve@example.com\n"] {
+        test.read(COMPARE, &format!("email,out\n{unclear}"), 65);
+    }
+}
