@@ -95,8 +95,9 @@ pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
     Capacity, ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, JournalScan, Mistakes,
-    OptOutOrigin, PartialReplica, PeopleCounts, Preferences, Reason, RestoreError, Rewind,
-    SharedTable, StampKey, State, StoredPreference, Verdict, linkable_identifiers,
+    OptOutOrigin, PartialReplica, PeopleCounts, PreferenceEffect, Preferences, Reason,
+    RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference, Verdict,
+    linkable_identifiers,
 };
 pub use state::{Erased, ErasedSubjects, ErasureScope, RemovalProgress};
 pub use token::derive;

@@ -40,11 +40,9 @@ impl Filter {
             && (subjects.peek().is_none() || self.token(subjects))
     }
 
-    /// Returns `true` if a current preference matches the filter.
-    pub fn matches_preference(&self, preference: &StoredPreference) -> bool {
-        self.namespace(Some(&preference.namespace))
-            && self.purpose(std::iter::once(&preference.purpose))
-            && self.token(std::iter::once(preference.token))
+    /// Returns `true` if the namespace and token of a preference match the filter.
+    pub(crate) fn matches_subject(&self, preference: &StoredPreference) -> bool {
+        self.namespace(Some(&preference.namespace)) && self.token(std::iter::once(preference.token))
     }
 
     fn token(&self, mut tokens: impl Iterator<Item = Token>) -> bool {
@@ -55,7 +53,7 @@ impl Filter {
         self.namespaces.is_empty() || namespace.is_none_or(|name| self.namespaces.contains(name))
     }
 
-    fn purpose<'a>(&self, mut touched: impl Iterator<Item = &'a PurposeName>) -> bool {
+    pub(crate) fn purpose<'a>(&self, mut touched: impl Iterator<Item = &'a PurposeName>) -> bool {
         self.purposes.is_empty()
             || touched.any(|touched| {
                 self.purposes

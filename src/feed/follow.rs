@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use futures::Stream;
 use refrain_base::Pacer;
-use refrain_domain::{Revision, State};
+use refrain_domain::Revision;
 use tokio::time::Instant;
 
 use super::{Feed, FeedError, Filter, Item, events};
-use crate::limits;
 
 /// The reason that an idle watch wakes up.
 enum Wakeup {
@@ -86,57 +85,5 @@ async fn wait(
             if changed.is_ok() { Wakeup::NewEvents } else { Wakeup::Stop },
         () = tokio::time::sleep_until(heartbeat_at) => Wakeup::Heartbeat,
         () = feed.stop.cancelled() => Wakeup::Stop,
-    }
-}
-
-/// Streams the current preferences in `state` that match the filter, followed by `Item::Synced`.
-///
-/// Each batch takes a bounded amount of work, so a batch can be empty. The stream never waits, so
-/// poll it off the runtime thread.
-pub fn current(state: State, filter: Filter) -> impl Stream<Item = Vec<Item>> + Send {
-    async_stream::stream! {
-        let mut records = state.active_records().peekable();
-        while records.peek().is_some() {
-            let scanned = records.by_ref().take(limits::SNAPSHOT_BATCH_SCAN);
-            let matching = scanned.filter(|preference| filter.matches_preference(preference));
-            let batch = matching.take(limits::SNAPSHOT_BATCH_ITEMS).map(Item::Preference).collect();
-            yield batch;
-        }
-        yield vec![Item::Synced(state.revision())];
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::StreamExt as _;
-    use refrain_domain::fixtures::{StateHarness, names, purpose};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn snapshot_is_batched_even_if_nothing_matches() {
-        let mut harness = StateHarness::new();
-        let purposes: Vec<_> = (0..80).map(|number| format!("p{number}")).collect();
-        let purposes: Vec<_> = purposes.iter().map(String::as_str).collect();
-        for name in &purposes {
-            harness.put(purpose(name)).unwrap();
-        }
-        for person in 0..=u8::MAX {
-            for named in purposes.chunks(40) {
-                harness.opt_out(&[person], named).unwrap();
-            }
-        }
-        let batch_sizes = async |wanted: &[&str]| {
-            let filter = Filter {
-                purposes: names(wanted),
-                ..Filter::default()
-            };
-            let batches = current(harness.state.clone(), filter);
-            batches.map(|batch| batch.len()).collect::<Vec<_>>().await
-        };
-        assert_eq!(batch_sizes(&["sale"]).await, [0, 0, 1]);
-        let mut full = vec![limits::SNAPSHOT_BATCH_ITEMS; 80];
-        full.push(1);
-        assert_eq!(batch_sizes(&[]).await, full);
     }
 }

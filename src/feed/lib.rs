@@ -7,6 +7,7 @@ mod follow;
 mod history;
 mod limits;
 mod proofs;
+mod snapshot;
 mod span;
 mod statistics;
 mod stored;
@@ -18,14 +19,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use refrain_base::off_thread;
-use refrain_domain::{Event, Revision, StoredPreference};
+use refrain_domain::{Event, PreferenceEffect, Revision, StoredPreference};
 use refrain_proof::tiles::is_marker;
 use refrain_storage::journal::{Journal, JournalError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use self::{
-    erasure::RemovalScan, export::ExportFilter, filter::Filter, follow::current, history::Head,
+    erasure::RemovalScan, export::ExportFilter, filter::Filter, history::Head, snapshot::current,
     statistics::StatisticsQuery, stored::Entry,
 };
 
@@ -45,7 +46,7 @@ pub struct Feed {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Item {
     /// A preference that was in effect when the watch started.
-    Preference(StoredPreference),
+    Preference(Box<(StoredPreference, PreferenceEffect)>),
     /// Marks the end of the initial preferences, which are complete as of this revision.
     Synced(Revision),
     Event(Box<Event>),

@@ -8,7 +8,7 @@ pub use refrain_base::limits::*;
 
 /// Maximum number of preferences in one batch of a watch snapshot.
 pub const SNAPSHOT_BATCH_ITEMS: usize = 256;
-/// Maximum number of records scanned for one such batch.
+/// Maximum number of records scanned and purposes evaluated for one such batch.
 pub const SNAPSHOT_BATCH_SCAN: usize = 16_384;
 
 // Exports

@@ -210,6 +210,7 @@ fn invalid_arguments_exit_64_and_help_exits_0() {
         "opt-out --email ada@example.com",
         "watch --from x",
         "watch --from 3 --snapshot",
+        "watch --no-follow",
         "--timeout 3h namespace list",
         "--endpoint ftp://127.0.0.1:1 namespace list",
         "cluster add",

@@ -43,7 +43,7 @@ impl Api {
         }
         // The deadline applies only to starting the watch.
         let deadline = call.deadline.long_call_step();
-        let started = self.read_with_deadline(&call, deadline, needs(&filter), |state, _| {
+        let started = self.read_with_deadline(&call, deadline, needs(&filter), |state, now| {
             check_not_ahead(state, request.schema_version, 0)?;
             for namespace in &filter.namespaces {
                 super::check_namespace(state, namespace)?;
@@ -68,7 +68,7 @@ impl Api {
                 requested
             };
             // Cloning is cheap because the state uses structural sharing.
-            let snapshot = request.snapshot.then(|| state.clone());
+            let snapshot = request.snapshot.then(|| (state.clone(), now));
             Ok((from, snapshot, state.shared_registry()))
         });
         let started = started.await;
@@ -91,12 +91,13 @@ impl Api {
             }
             .into());
         }
-        let scan = state.map(|state| feed::current(state, filter.clone()));
+        let scan = state.map(|(state, now)| feed::current(state, filter.clone(), now));
         let snapshot = scan.map(|scan| self.0.watch_snapshots.start(&call, scan));
         let view = View::new(&call.caller, &[Permission::Watch], filter.purposes.clone());
         let shared = Arc::new((self.clone(), view));
         let items = stream::iter(snapshot.transpose()?)
             .flatten()
+            .map(|batch| batch?.map_err(Failure::from))
             .map_ok(|batch| stream::iter(batch).map(Ok::<_, Failure>))
             .try_flatten()
             .chain(feed.follow(from, filter, heartbeat).err_into())
@@ -112,8 +113,8 @@ impl Api {
 
     async fn watch_item(&self, item: Item, view: &View) -> WatchResponse {
         let item = match item {
-            Item::Preference(preference) => {
-                watch_response::Item::Standing(responses::current_preference(&preference))
+            Item::Preference(row) => {
+                watch_response::Item::Standing(responses::current_preference(&row.0, &row.1))
             }
             Item::Synced(revision) => watch_response::Item::Synced(Synced { revision }),
             Item::Event(event) => {

@@ -1,9 +1,9 @@
 //! Conversions from domain types to API messages.
 
 use refrain_domain::{
-    Change, Detail, Event, IdentifierType, NamespaceSettings, OverrideTerms, Parent, Preferences,
-    ProposedChange, Purpose, PurposeName, SchemaFloor, ServiceSeen, StoredPreference, SubjectToken,
-    Token,
+    Change, Detail, Event, IdentifierType, NamespaceSettings, OverrideTerms, Parent,
+    PreferenceEffect, Preferences, ProposedChange, Purpose, PurposeName, SchemaFloor, ServiceSeen,
+    StoredPreference, SubjectToken, Token,
 };
 use refrain_proto::v1;
 
@@ -95,19 +95,28 @@ fn change(change: Change) -> v1::Change {
     }
 }
 
-pub fn current_preference(current_preference: &StoredPreference) -> v1::Standing {
+pub fn current_preference(stored: &StoredPreference, effect: &PreferenceEffect) -> v1::Standing {
     v1::Standing {
-        namespace: current_preference.namespace.to_string(),
-        token: current_preference.token.to_string(),
-        purpose: current_preference.purpose.to_string(),
-        change: change(current_preference.change).into(),
-        event_id: current_preference.event_id.to_string(),
-        revision: current_preference.revision,
-        signalled: current_preference.from_signal,
-        list: current_preference
+        namespace: stored.namespace.to_string(),
+        token: stored.token.to_string(),
+        purpose: stored.purpose.to_string(),
+        change: change(stored.change).into(),
+        event_id: stored.event_id.to_string(),
+        revision: stored.revision,
+        signalled: stored.from_signal,
+        list: stored
             .list
             .as_ref()
             .map_or_else(String::new, ToString::to_string),
+        received_at: Some(timestamp(stored.received_at)),
+        stated_at: Some(timestamp(stored.stated_at)),
+        opted_out_at: effect.opted_out_at.map(timestamp),
+        valid_until: stored.valid_until.map(timestamp),
+        unconfirmed: stored.unconfirmed,
+        inherited: stored.inherited,
+        ended: effect.ended,
+        denies: effect.denies.iter().map(ToString::to_string).collect(),
+        allows: effect.allows.iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -208,6 +217,8 @@ pub fn preferences(found: Preferences) -> v1::GetPreferencesResponse {
         event_id: record.event_id.to_string(),
         revision: record.revision,
         received_at: Some(timestamp(record.received_at)),
+        stated_at: Some(timestamp(record.stated_at)),
+        inherited: record.inherited,
         signalled: record.from_signal,
         valid_until: record.valid_until.map(timestamp),
         unconfirmed: record.unconfirmed,

@@ -1,13 +1,18 @@
 //! `refrain watch`: streams events as they happen.
 
+use std::pin::pin;
+
 use clap::Args;
 use futures::StreamExt as _;
-use refrain::{client::Seen, proto::v1::WatchRequest};
+use refrain::{
+    client::Seen,
+    proto::v1::{Standing, WatchRequest},
+};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{
-    Bold, CallerArgs, CommandResult, Dim, Format, Paint, Session, event, exit, group_digits, json,
-    revision, rfc3339, short_enum_name, without,
+    Bold, CallerArgs, CommandResult, Dim, Failure, Format, Paint, Session, event, exit,
+    group_digits, json, revision, rfc3339, short_enum_name, without,
 };
 
 #[derive(Debug, Args)]
@@ -19,6 +24,10 @@ pub struct WatchArgs {
     /// Print the current preferences before streaming events
     #[arg(long, conflicts_with = "from")]
     snapshot: bool,
+
+    /// Exit at the end of the snapshot; the status is 0 only if the snapshot is complete
+    #[arg(long, requires = "snapshot", conflicts_with_all = ["from", "limit"])]
+    no_follow: bool,
 
     /// Show only events for this purpose, its ancestors or its descendants; may be repeated
     #[arg(long, value_name = "PURPOSE")]
@@ -52,10 +61,13 @@ impl WatchArgs {
         let mut feed = session.client.watch(request);
         let mut events = 0;
         let mut started = false;
-        while !output.closed() && self.limit.is_none_or(|limit| events < limit) {
+        let mut in_snapshot = self.snapshot;
+        let mut interrupt = pin!(tokio::signal::ctrl_c());
+        let limit = if self.no_follow { Some(0) } else { self.limit };
+        while !output.closed() && (in_snapshot || limit.is_none_or(|limit| events < limit)) {
             let item = tokio::select! {
                 item = feed.next() => item,
-                _ = tokio::signal::ctrl_c() => break,
+                _ = &mut interrupt => break,
             };
             let Some(item) = item.transpose()? else {
                 break;
@@ -71,6 +83,15 @@ impl WatchArgs {
                     }
                     continue;
                 }
+                Seen::Standing(row) if self.no_follow && row.received_at.is_none() => {
+                    return Err(Failure::rejected(
+                        "the node does not report ended consents; upgrade it before you export",
+                    ));
+                }
+                // A restarted snapshot would follow rows that may be outdated.
+                Seen::Interrupted { why, .. } if self.no_follow => {
+                    return Err(incomplete(why).with_status(exit::UNAVAILABLE));
+                }
                 Seen::Interrupted { why, .. } => {
                     output.note(format_args!("connection lost, reconnecting: {why}"));
                 }
@@ -84,8 +105,28 @@ impl WatchArgs {
                     }
                 }
             }
+            if matches!(item, Seen::Synced(_)) && !output.closed() {
+                in_snapshot = false;
+            }
+        }
+        if in_snapshot {
+            return Err(incomplete("interrupted, or standard output was closed"));
         }
         Ok(exit::OK)
+    }
+}
+
+fn incomplete(why: &str) -> Failure {
+    Failure::other(format!("the snapshot is incomplete: {why}"))
+        .advise("discard the output and run the command again")
+}
+
+fn consent_status(row: &Standing) -> String {
+    match &row.valid_until {
+        _ if row.unconfirmed => "  unconfirmed opt-in".to_owned(),
+        _ if row.ended => "  ended".to_owned(),
+        Some(end) => format!("  until {}", rfc3339(Some(end))),
+        None => String::new(),
     }
 }
 
@@ -113,12 +154,14 @@ fn as_text(item: &Seen, paint: Paint) -> Option<String> {
             paint.text(Dim, text)
         }
         Seen::Standing(preference) => format!(
-            "{:>10}  current  {:<8}  {}  {}  {}",
+            "{:>10}  current  {:<8}  {}  {}  {}  {}{}",
             group_digits(preference.revision),
             short_enum_name(preference.change().as_str_name(), "CHANGE_"),
             preference.namespace,
             preference.purpose,
             preference.token,
+            rfc3339(preference.stated_at.as_ref()),
+            consent_status(preference),
         ),
         Seen::Synced(revision) => {
             let text = format!("{:>10}  end of snapshot", group_digits(*revision));

@@ -67,7 +67,8 @@ pub use node_keys::{JournalKey, StampKey};
 pub(crate) use preferences::IGNORE_ROW_PLANS;
 pub use preferences::{
     CheckPlan, DecisionQuery, Erased, ErasedSubjects, ErasureScope, OptOutOrigin, PeopleCounts,
-    Preferences, Reason, RemovalProgress, StoredPreference, Verdict, linkable_identifiers,
+    PreferenceEffect, Preferences, Reason, RemovalProgress, StoredPreference, Verdict,
+    linkable_identifiers,
 };
 pub use rewind::Rewind;
 pub use shares::SharedTable;

@@ -55,14 +55,14 @@ impl WatchService for Api {
                     (model.events.clone(), model.revision())
                 };
                 for event in standing {
-                    yield watch_response::Item::Standing(Standing { list: String::new(),
+                    yield watch_response::Item::Standing(Standing {
                         namespace: event.namespace,
                         token: event.tokens[0].token.clone(),
                         purpose: event.purposes[0].clone(),
                         change: Change::OptOut.into(),
                         event_id: event.id,
                         revision: event.revision,
-                        signalled: false,
+                        ..Standing::default()
                     });
                 }
                 yield watch_response::Item::Synced(Synced { revision });

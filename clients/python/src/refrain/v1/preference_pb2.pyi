@@ -483,7 +483,7 @@ class GetPreferencesRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., linked: bool = ..., region: _Optional[str] = ...) -> None: ...
 
 class Preference(_message.Message):
-    __slots__ = ("token", "type", "purpose", "change", "event_id", "revision", "received_at", "signalled", "valid_until", "unconfirmed", "list")
+    __slots__ = ("token", "type", "purpose", "change", "event_id", "revision", "received_at", "signalled", "valid_until", "unconfirmed", "list", "stated_at", "inherited")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
@@ -495,6 +495,8 @@ class Preference(_message.Message):
     VALID_UNTIL_FIELD_NUMBER: _ClassVar[int]
     UNCONFIRMED_FIELD_NUMBER: _ClassVar[int]
     LIST_FIELD_NUMBER: _ClassVar[int]
+    STATED_AT_FIELD_NUMBER: _ClassVar[int]
+    INHERITED_FIELD_NUMBER: _ClassVar[int]
     token: str
     type: str
     purpose: str
@@ -506,7 +508,9 @@ class Preference(_message.Message):
     valid_until: _timestamp_pb2.Timestamp
     unconfirmed: bool
     list: str
-    def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: bool = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., list: _Optional[str] = ...) -> None: ...
+    stated_at: _timestamp_pb2.Timestamp
+    inherited: bool
+    def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: bool = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., list: _Optional[str] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., inherited: bool = ...) -> None: ...
 
 class GetPreferencesResponse(_message.Message):
     __slots__ = ("preferences", "decisions", "revision", "last_revision", "linked", "warnings")

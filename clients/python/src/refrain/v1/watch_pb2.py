@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from refrain.v1 import types_pb2 as refrain_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16refrain/v1/watch.proto\x12\nrefrain.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16refrain/v1/types.proto\"\xb5\x01\n\x0cWatchRequest\x12\x15\n\rfrom_revision\x18\x01 \x01(\x04\x12\x10\n\x08snapshot\x18\x02 \x01(\x08\x12\x12\n\nnamespaces\x18\x03 \x03(\t\x12\x10\n\x08purposes\x18\x04 \x03(\t\x12\x1d\n\x15heartbeat_interval_ms\x18\x05 \x01(\r\x12\x0e\n\x06tokens\x18\x06 \x03(\t\x12\x16\n\x0eschema_version\x18\x07 \x01(\r\x12\x0f\n\x07service\x18\x08 \x01(\t\"\xb7\x01\n\rWatchResponse\x12\"\n\x05\x65vent\x18\x01 \x01(\x0b\x32\x11.refrain.v1.EventH\x00\x12*\n\theartbeat\x18\x02 \x01(\x0b\x32\x15.refrain.v1.HeartbeatH\x00\x12(\n\x08standing\x18\x03 \x01(\x0b\x32\x14.refrain.v1.StandingH\x00\x12$\n\x06synced\x18\x04 \x01(\x0b\x32\x12.refrain.v1.SyncedH\x00\x42\x06\n\x04item\"J\n\tHeartbeat\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12+\n\x07sent_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xa6\x01\n\x08Standing\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x0f\n\x07purpose\x18\x03 \x01(\t\x12\"\n\x06\x63hange\x18\x04 \x01(\x0e\x32\x12.refrain.v1.Change\x12\x10\n\x08\x65vent_id\x18\x05 \x01(\t\x12\x10\n\x08revision\x18\x06 \x01(\x04\x12\x11\n\tsignalled\x18\x07 \x01(\x08\x12\x0c\n\x04list\x18\x08 \x01(\t\"\x1a\n\x06Synced\x12\x10\n\x08revision\x18\x01 \x01(\x04\x32N\n\x0cWatchService\x12>\n\x05Watch\x12\x18.refrain.v1.WatchRequest\x1a\x19.refrain.v1.WatchResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16refrain/v1/watch.proto\x12\nrefrain.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16refrain/v1/types.proto\"\xb5\x01\n\x0cWatchRequest\x12\x15\n\rfrom_revision\x18\x01 \x01(\x04\x12\x10\n\x08snapshot\x18\x02 \x01(\x08\x12\x12\n\nnamespaces\x18\x03 \x03(\t\x12\x10\n\x08purposes\x18\x04 \x03(\t\x12\x1d\n\x15heartbeat_interval_ms\x18\x05 \x01(\r\x12\x0e\n\x06tokens\x18\x06 \x03(\t\x12\x16\n\x0eschema_version\x18\x07 \x01(\r\x12\x0f\n\x07service\x18\x08 \x01(\t\"\xb7\x01\n\rWatchResponse\x12\"\n\x05\x65vent\x18\x01 \x01(\x0b\x32\x11.refrain.v1.EventH\x00\x12*\n\theartbeat\x18\x02 \x01(\x0b\x32\x15.refrain.v1.HeartbeatH\x00\x12(\n\x08standing\x18\x03 \x01(\x0b\x32\x14.refrain.v1.StandingH\x00\x12$\n\x06synced\x18\x04 \x01(\x0b\x32\x12.refrain.v1.SyncedH\x00\x42\x06\n\x04item\"J\n\tHeartbeat\x12\x10\n\x08revision\x18\x01 \x01(\x04\x12+\n\x07sent_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\xc0\x03\n\x08Standing\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x0f\n\x07purpose\x18\x03 \x01(\t\x12\"\n\x06\x63hange\x18\x04 \x01(\x0e\x32\x12.refrain.v1.Change\x12\x10\n\x08\x65vent_id\x18\x05 \x01(\t\x12\x10\n\x08revision\x18\x06 \x01(\x04\x12\x11\n\tsignalled\x18\x07 \x01(\x08\x12\x0c\n\x04list\x18\x08 \x01(\t\x12/\n\x0breceived_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12-\n\tstated_at\x18\n \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x30\n\x0copted_out_at\x18\x0b \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12/\n\x0bvalid_until\x18\x0c \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x13\n\x0bunconfirmed\x18\r \x01(\x08\x12\x11\n\tinherited\x18\x0e \x01(\x08\x12\r\n\x05\x65nded\x18\x0f \x01(\x08\x12\x0e\n\x06\x64\x65nies\x18\x10 \x03(\t\x12\x0e\n\x06\x61llows\x18\x11 \x03(\t\"\x1a\n\x06Synced\x12\x10\n\x08revision\x18\x01 \x01(\x04\x32N\n\x0cWatchService\x12>\n\x05Watch\x12\x18.refrain.v1.WatchRequest\x1a\x19.refrain.v1.WatchResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,9 +40,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HEARTBEAT']._serialized_start=465
   _globals['_HEARTBEAT']._serialized_end=539
   _globals['_STANDING']._serialized_start=542
-  _globals['_STANDING']._serialized_end=708
-  _globals['_SYNCED']._serialized_start=710
-  _globals['_SYNCED']._serialized_end=736
-  _globals['_WATCHSERVICE']._serialized_start=738
-  _globals['_WATCHSERVICE']._serialized_end=816
+  _globals['_STANDING']._serialized_end=990
+  _globals['_SYNCED']._serialized_start=992
+  _globals['_SYNCED']._serialized_end=1018
+  _globals['_WATCHSERVICE']._serialized_start=1020
+  _globals['_WATCHSERVICE']._serialized_end=1098
 # @@protoc_insertion_point(module_scope)

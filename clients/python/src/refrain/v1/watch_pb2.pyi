@@ -48,7 +48,7 @@ class Heartbeat(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., sent_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("namespace", "token", "purpose", "change", "event_id", "revision", "signalled", "list")
+    __slots__ = ("namespace", "token", "purpose", "change", "event_id", "revision", "signalled", "list", "received_at", "stated_at", "opted_out_at", "valid_until", "unconfirmed", "inherited", "ended", "denies", "allows")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
@@ -57,6 +57,15 @@ class Standing(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     SIGNALLED_FIELD_NUMBER: _ClassVar[int]
     LIST_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_AT_FIELD_NUMBER: _ClassVar[int]
+    STATED_AT_FIELD_NUMBER: _ClassVar[int]
+    OPTED_OUT_AT_FIELD_NUMBER: _ClassVar[int]
+    VALID_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    UNCONFIRMED_FIELD_NUMBER: _ClassVar[int]
+    INHERITED_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    DENIES_FIELD_NUMBER: _ClassVar[int]
+    ALLOWS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     token: str
     purpose: str
@@ -65,7 +74,16 @@ class Standing(_message.Message):
     revision: int
     signalled: bool
     list: str
-    def __init__(self, namespace: _Optional[str] = ..., token: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., signalled: bool = ..., list: _Optional[str] = ...) -> None: ...
+    received_at: _timestamp_pb2.Timestamp
+    stated_at: _timestamp_pb2.Timestamp
+    opted_out_at: _timestamp_pb2.Timestamp
+    valid_until: _timestamp_pb2.Timestamp
+    unconfirmed: bool
+    inherited: bool
+    ended: bool
+    denies: _containers.RepeatedScalarFieldContainer[str]
+    allows: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., token: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., signalled: bool = ..., list: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., opted_out_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., inherited: bool = ..., ended: bool = ..., denies: _Optional[_Iterable[str]] = ..., allows: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Synced(_message.Message):
     __slots__ = ("revision",)
