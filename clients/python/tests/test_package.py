@@ -1,5 +1,8 @@
 import hashlib
+import sys
 from pathlib import Path
+
+from harness import ROOT, run
 
 import refrain
 from generate import generate
@@ -11,6 +14,13 @@ def test_generated_modules_match_proto_files(tmp_path: Path) -> None:
 
     generate(tmp_path)
     assert files(Path(refrain.__file__).parent) == files(tmp_path / "refrain"), "run clients/python/generate.py"
+
+
+def test_package_does_not_hide_generated_stubs(tmp_path: Path) -> None:
+    flags = [f"-I{ROOT}/proto", "--python_out=.", "--grpc_python_out=."]
+    run(sys.executable, "-m", "grpc_tools.protoc", *flags, *ROOT.glob("proto/refrain/v1/*.proto"), cwd=tmp_path)
+    program = "from refrain import Client; from refrain.v1 import decision_pb2_grpc, registry_pb2_grpc"
+    run(sys.executable, "-c", program, cwd=tmp_path)
 
 
 def test_package_includes_py_typed_marker() -> None:
