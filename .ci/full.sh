@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(rules cluster connectors browser site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds fuzz mutations-model mutations-gates mutations-scenarios mutations-seeds mutations-processes install features msrv advisories rustdoc)
+sections=(rules cluster connectors browser site-audit upgrade image clients migration kubernetes release relay alerts valgrind faults seeds fuzz mutations-model mutations-gates mutations-scenarios mutations-seeds mutations-processes install features msrv advisories rustdoc)
 
 # Selects the ignored tests, except measurements and tools.
 slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
@@ -117,6 +117,23 @@ full_clients() {
     step "conformance" conformance tests/conformance/test_cases.py tests/conformance/test_readmes.py
     step "OpenAPI document" cargo test --locked --test processes rest_api_conforms_to_openapi_document
     step "generated client" conformance tests/conformance/test_generated.py
+}
+
+full_migration() {
+    local tool venv=$target/python-migration
+    for tool in postgres java grpcurl; do require "$tool"; done
+    pip_install -r tests/migration/requirements.txt "$(grep ^mypy== clients/python/requirements-test.txt)" ./clients/python
+    step "types" "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir /dev/null examples/export
+    step "Java style" java_style
+    step "build" cargo build --locked --bin refrain
+    step "migration" env REFRAIN_BIN="$target/debug/refrain" PATH="$venv/bin:$PATH" PYTHONDONTWRITEBYTECODE=1 \
+        pytest -q -rs -p no:cacheprovider tests/migration
+}
+
+# Google's rules are warnings, which do not affect Checkstyle's exit status.
+java_style() {
+    checkstyle -c /google_checks.xml examples/java | tee "$scratch/style.txt"
+    ! grep -q WARN "$scratch/style.txt"
 }
 
 deployment() {

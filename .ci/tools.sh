@@ -135,6 +135,14 @@ have_node() {
     node --version && tsc --version && biome --version && esbuild --version
 }
 
+have_grpcurl() { conda_install grpcurl grpcurl && grpcurl -version; }
+
+have_java() {
+    apt_install default-jdk-headless checkstyle protobuf-compiler protobuf-compiler-grpc-java-plugin libprotobuf-dev \
+        lib{grpc,protobuf,guava,netty,perfmark,geronimo-annotation-1.3-spec}-java
+    javac -version && command -v grpc_java_plugin
+}
+
 have_openapi() {
     apt_install default-jre-headless ruby ruby-typhoeus
     pip_install openapi-generator-cli==7.26.0 && PATH=$PATH:$venv/bin && ruby -rtyphoeus -e ''
