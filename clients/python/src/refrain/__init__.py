@@ -1,7 +1,5 @@
 """Python client for Refrain. Check a person's preferences before you process their data."""
 
-from pkgutil import extend_path as _extend_path
-
 from ._async_client import AsyncClient
 from ._client import Client
 from ._cookie import cookie_denies
@@ -14,9 +12,6 @@ from ._permit import Permit
 from ._reports import Processing
 from ._watch import AsyncWatch, Watch
 from .v1.types_pb2 import IdentifierWarning
-
-# Lets `refrain.v1` find the stubs that an application generates.
-__path__ = _extend_path(__path__, __name__)
 
 __all__ = [
     "AsyncChecker",
