@@ -91,29 +91,6 @@ const QUALIFIERS: &[&str] = &[
     "work",
 ];
 
-/// Column names for the opt-out time. Ambiguous names such as `created_at` are excluded, because
-/// such a column may contain a time before the opt-out. An older opt-in could then appear to be
-/// newer than the opt-out and take precedence.
-pub const TIME: &[&str] = &[
-    "abgemeldetam",
-    "abmeldedatum",
-    "dateunsubscribed",
-    "optedoutat",
-    "optedoutdate",
-    "optedouton",
-    "optoutat",
-    "optoutdate",
-    "optouttime",
-    "unsubdate",
-    "unsubscribedat",
-    "unsubscribedate",
-    "unsubscribeddate",
-    "unsubscribedon",
-    "unsubscribetime",
-    "unsubscriptiondate",
-    "unsubtime",
-];
-
 pub const COUNTRY: &[&str] = &[
     "addresscountry",
     "billingcountry",

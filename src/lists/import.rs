@@ -48,6 +48,10 @@ pub enum Remark {
     NotOptedOut,
     /// The row may be an opt-out, depending on the answer to a question.
     Held,
+    /// The row is skipped, because a row with a later time opts the person in again.
+    Superseded,
+    /// The row is imported, although the file has an opt-in that may be later.
+    Contradicted,
     /// The row repeats a line, for a possible placeholder or the second reading of a phone number.
     /// The identifier is imported on its own, because linking it could join different people.
     Unlinked,
@@ -88,6 +92,7 @@ impl Table {
     /// Other questions do not hold back the rows that are opt-outs under every answer.
     /// [`Self::next`] returns them at the end of the list.
     pub fn open(input: Input, mapping: &Mapping) -> Result<Self, TableError> {
+        let is_named_list = input.is_named_opt_outs;
         let mut source = Source::open(input, mapping)?;
         source.convert_json(mapping)?;
         let (format, notes) = (source.format, std::mem::take(&mut source.notes));
@@ -117,15 +122,21 @@ impl Table {
         if layout.is_do_not_call && mapping.columns.is_empty() {
             mapping.set_column(&layout.names[0], "phone");
         }
+        let mut rows = || -> std::io::Result<Records<'static>> {
+            if source.is_stream() {
+                return Ok(records.buffered());
+            }
+            let mut rows = Records::new(source.reader())?;
+            layout.take_preamble(&mut rows, format);
+            Ok(rows)
+        };
         let resolved = resolve(&mapping, &layout.names, |time_column| {
-            let rows = if source.is_stream() {
-                records.buffered()
-            } else {
-                let mut rows = Records::new(source.reader())?;
-                layout.take_preamble(&mut rows, format);
-                rows
-            };
-            Ok(Survey::take(rows, &layout.names, time_column, is_complete)?)
+            Ok(Survey::take(
+                rows()?,
+                &layout.names,
+                time_column,
+                is_complete,
+            )?)
         });
         let mut resolved = resolved.map_err(|error| match error {
             TableError::Invalid(message) if message == NO_IDENTIFIER_COLUMN => {
@@ -134,8 +145,15 @@ impl Table {
             error => error,
         })?;
         resolved.selects_all &= !is_named_opt_outs;
+        resolved.is_named_list = is_named_list;
+        resolved.set_time_column(&layout.names);
         let mut reader = RowReader::new(&resolved, &layout);
         reader.selection.doubts_unmarked = resolved.doubts_unmarked;
+        reader.selection.is_known_list =
+            resolved.export.is_some_and(|export| !export.lists_everyone);
+        if reader.selection.can_skip() {
+            reader.opt_ins.collect(rows()?, &reader.selection)?;
+        }
         let mut table = Self {
             records,
             preamble,
@@ -330,11 +348,15 @@ impl Table {
         }
         let (record, is_above_header) = match self.preamble.pop() {
             Some(record) => (record, self.layout.has_header),
-            None => match self.records.next()? {
+            None => match self.records.next_with_footer()? {
                 Some(record) => (record, false),
                 None => return self.finish().map(|()| None),
             },
         };
+        if self.records.is_in_footer {
+            self.cells = record.fields;
+            return Ok(Some(Line::Remark(record.line, Remark::Comment)));
+        }
         if let Some(survey) = &mut self.stream_survey {
             let (names, before) = (&self.layout.names, survey.rows);
             survey.add(&record.fields, names);

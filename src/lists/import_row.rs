@@ -18,6 +18,7 @@ use super::{
     layout::Layout,
     mapping::{Doubt, Resolved, Selection, Verdict, Watch},
     now,
+    opt_ins::OptIns,
     phones::{self, Countries, UNKNOWN_COUNTRY},
     question::SeenValues,
     records::Record,
@@ -41,6 +42,17 @@ const OTHER_HEADER: RowError = (
      each export separately",
 );
 
+const NO_PURPOSE: RowError = (
+    "ROW_WITHOUT_PURPOSE",
+    "the line has no purpose, and no default was set with --purpose",
+);
+
+const MISALIGNED: RowError = (
+    "ROW_FIELD_COUNT",
+    "the line's field count does not match the header, so its status cannot be read; quote any \
+     field that contains the separator",
+);
+
 pub enum Outcome {
     /// A row, its warnings, and the identifiers to import without linking them to it.
     Row(ImportRow, Vec<Remark>, Vec<Identifier>),
@@ -55,6 +67,7 @@ pub struct RowReader {
     has_typed_column: bool,
     default_purposes: Vec<String>,
     pub selection: Selection,
+    pub opt_ins: OptIns,
     time_column: Option<usize>,
     /// Columns such as `Complaint Date`, whose times count if they are later.
     other_time_columns: Vec<usize>,
@@ -83,6 +96,7 @@ impl RowReader {
                 .any(|column| column.1.identifier_type().is_some()),
             default_purposes: mapping.purposes.clone(),
             selection: Selection::new(mapping, &layout.names),
+            opt_ins: OptIns::new(resolved, &layout.names),
             time_column: resolved.time_column,
             date_order: mapping.date_format,
             country_column: resolved.country_column,
@@ -190,8 +204,7 @@ impl RowReader {
             purposes
         };
         if purposes.is_empty() {
-            let message = "the line has no purpose, and no default was set with --purpose";
-            return Outcome::Rejected(("ROW_WITHOUT_PURPOSE", message));
+            return Outcome::Rejected(NO_PURPOSE);
         }
         if purposes.len() > MAX_PURPOSES_PER_REQUEST {
             return Outcome::Rejected(("TOO_MANY_PURPOSES", "the line has more than 64 purposes"));
@@ -204,11 +217,7 @@ impl RowReader {
         let purposes = match (verdict.purposes.is_empty(), is_misaligned) {
             (_, true) if self.selection.accepts_misaligned(fields) => purposes,
             (false, _) => verdict.purposes,
-            (true, true) => {
-                let message = "the line's field count does not match the header, so its status \
-                    cannot be read; quote any field that contains the separator";
-                return Outcome::Rejected(("ROW_FIELD_COUNT", message));
-            }
+            (true, true) => return Outcome::Rejected(MISALIGNED),
             // The row is an opt-out both if the hint counts and if every row does.
             (true, false)
                 if verdict.doubt == Some(Doubt::Unmarked) && self.has_hint(fields, &purposes) =>
@@ -218,11 +227,14 @@ impl RowReader {
             (true, false) if verdict.doubt.is_some() => return Outcome::Skipped(Remark::Held),
             (true, false) => return self.skip(fields, &purposes),
         };
-        let expressed_at = if is_shifted {
-            None
-        } else {
-            self.expressed_at(fields, is_misaligned, &mut remarks)
-        };
+        let expressed_at =
+            (!is_shifted).then(|| self.expressed_at(fields, is_misaligned, &mut remarks));
+        let expressed_at = expressed_at.flatten();
+        let at = expressed_at.filter(|_| !self.doubts_dates && !is_misaligned);
+        match self.opt_ins.check(fields, at, &self.selection) {
+            Some(Remark::Superseded) => return Outcome::Skipped(Remark::Superseded),
+            remark => remarks.extend(remark),
+        }
         let row = ImportRow {
             identifiers,
             purposes,

@@ -260,6 +260,8 @@ impl Layout {
         if format == SourceFormat::Json {
             // The header is not part of the original file.
             records.reset_line_count();
+        } else {
+            records.width = Some(self.names.len());
         }
         preamble
     }

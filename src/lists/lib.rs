@@ -16,6 +16,7 @@ pub mod columns;
 mod error;
 pub mod events;
 mod fillers;
+mod footer;
 #[cfg(any(test, feature = "test-util"))]
 mod fuzz;
 mod identifiers;
@@ -23,7 +24,9 @@ mod import;
 mod import_row;
 mod layout;
 mod mapping;
+pub mod migration;
 mod normalize;
+mod opt_ins;
 pub mod partition;
 mod phones;
 mod question;

@@ -51,7 +51,11 @@ pub enum Question {
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
     /// The dates in the time column cannot be read.
-    Dates { column: String },
+    Dates {
+        column: String,
+        /// False if the column also selects rows.
+        can_ignore: bool,
+    },
     /// The file contains several lists.
     Part { part: Part, names: Vec<String> },
 }
@@ -173,6 +177,17 @@ impl Question {
         }
     }
 
+    /// Returns whether the column is understood except for some values, and shows subscribers.
+    /// Importing every row or ignoring the column would opt them out.
+    pub fn has_subscribers(&self) -> bool {
+        let Self::Rows { values, .. } = self else {
+            return false;
+        };
+        let is_subscribed =
+            |count: &ValueCount| count.effect == Effect::NotOptedOut && !count.value.is_empty();
+        values.iter().any(is_subscribed) && values.iter().any(|count| count.effect == Effect::Stop)
+    }
+
     /// Describes the ambiguity without listing a column's values.
     pub fn summary(&self) -> String {
         let name = |column: &String| format!("the column `{}`", escaped(column));
@@ -229,7 +244,7 @@ impl Question {
                 "cannot tell whether the dates in {} put the day or the month first",
                 name(column)
             ),
-            Self::Dates { column } => {
+            Self::Dates { column, .. } => {
                 format!(
                     "the dates in {} are in an unknown or inconsistent format",
                     name(column)
@@ -263,24 +278,12 @@ impl Question {
                 values,
                 ..
             } => {
-                let known = values
-                    .iter()
-                    .filter(|count| count.effect == Effect::OptedOut);
-                let known: Vec<String> = known.map(ValueCount::as_argument).collect();
-                let (listed, advice) = match &known[..] {
-                    [] => (
-                        "VALUE".to_owned(),
-                        "list the values that mean an opt-out, separated by commas",
-                    ),
-                    _ => (known.join(","), "add any other values that mean an opt-out"),
-                };
-                let condition = shell_word(&format!("{column}={listed}"));
-                let mut flags = vec![format!(
-                    "to select rows, pass --opted-out-if {condition} ({advice})"
-                )];
-                flags.extend((*cause != Cause::Conflict).then(|| ALL_ROWS.to_owned()));
-                let unrelated = "if the column is unrelated to opt-outs";
-                flags.push(format!("{unrelated}, pass {}", ignore(column)));
+                let mut flags = vec![selection_flag(column, values)];
+                if !self.has_subscribers() {
+                    flags.extend((*cause != Cause::Conflict).then(|| ALL_ROWS.to_owned()));
+                    let unrelated = "if the column is unrelated to opt-outs";
+                    flags.push(format!("{unrelated}, pass {}", ignore(column)));
+                }
                 flags
             }
             Self::MissingPhone { columns, .. } if columns.is_empty() => vec![
@@ -333,7 +336,10 @@ impl Question {
             Self::DateOrder { .. } => {
                 vec!["pass --date-format day-first or --date-format month-first".to_owned()]
             }
-            Self::Dates { column } => vec![format!(
+            Self::Dates {
+                can_ignore: false, ..
+            } => vec!["convert the dates to the form 2026-03-02".to_owned()],
+            Self::Dates { column, .. } => vec![format!(
                 "convert the dates to the form 2026-03-02, or pass {} to import without them, \
                  which overrides any newer consent",
                 ignore(column)
@@ -348,6 +354,22 @@ impl Question {
             }
         }
     }
+}
+
+fn selection_flag(column: &str, values: &[ValueCount]) -> String {
+    let known = values
+        .iter()
+        .filter(|count| count.effect == Effect::OptedOut);
+    let known: Vec<String> = known.map(ValueCount::as_argument).collect();
+    let (listed, advice) = match &known[..] {
+        [] => (
+            "VALUE".to_owned(),
+            "list the values that mean an opt-out, separated by commas",
+        ),
+        _ => (known.join(","), "add any other values that mean an opt-out"),
+    };
+    let condition = shell_word(&format!("{column}={listed}"));
+    format!("to select rows, pass --opted-out-if {condition} ({advice})")
 }
 
 /// Quotes `text` for a POSIX shell if necessary.
@@ -368,6 +390,7 @@ impl fmt::Display for Question {
         // Show the values that caused the question even if they are rare.
         let (unknown, known): (Vec<_>, Vec<_>) = values
             .iter()
+            .filter(|count| count.rows > 0)
             .partition(|count| count.effect == Effect::Stop);
         let known_title = if unknown.is_empty() {
             "values"

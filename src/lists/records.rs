@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 pub use super::record_parser::RECORD_BYTES_MAX;
 use super::{
+    footer::is_footer,
     record_parser::{Fields, ParsedRecord, line_ending_len, parse_record},
     utf16::Utf16Decoder,
 };
@@ -21,6 +22,9 @@ const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// Maximum capacity of a reused string. Without it, every column could grow to the record limit.
 const REUSED_FIELD_BYTES: usize = 256;
+
+/// Maximum size of a report's footer, in bytes and in lines.
+const FOOTER_MAX: (usize, usize) = (2048, 20);
 
 /// The UTF-8 byte order mark.
 pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -42,6 +46,10 @@ pub struct Records<'a> {
     /// The detected fallback encoding for fields that are not valid UTF-8.
     encoding: &'static Encoding,
     pub separator: u8,
+    /// Number of columns, if the input is a table that may have a footer.
+    pub width: Option<usize>,
+    /// Whether the most recently read record is part of the footer.
+    pub is_in_footer: bool,
     /// The fields of the most recently parsed record.
     fields: Fields,
     /// The strings of a finished record, which the next record reuses.
@@ -89,6 +97,8 @@ impl<'a> Records<'a> {
             sha256,
             encoding: WINDOWS_1252,
             separator: b',',
+            width: None,
+            is_in_footer: false,
             fields: Fields::default(),
             spare_fields: Vec::new(),
         };
@@ -197,6 +207,8 @@ impl<'a> Records<'a> {
             sha256: None,
             encoding: self.encoding,
             separator: self.separator,
+            width: self.width,
+            is_in_footer: false,
             fields,
             spare_fields: Vec::new(),
         }
@@ -236,6 +248,9 @@ impl<'a> Records<'a> {
     /// [`Self::next`], because it does not copy, count or hash the records.
     pub fn scan(mut self, mut visit: impl FnMut(&[Cow<'_, str>])) -> io::Result<()> {
         loop {
+            if self.is_at_footer()? {
+                return Ok(());
+            }
             match self.parse() {
                 ParsedRecord::Record { length, .. } => {
                     let fields = self.fields.iter().map(|field| self.decode(field));
@@ -250,6 +265,24 @@ impl<'a> Records<'a> {
                 ParsedRecord::TooLong => self.skip_line()?,
             }
         }
+    }
+
+    /// Returns whether only a footer remains. Waits for more input only while that is possible.
+    fn is_at_footer(&mut self) -> io::Result<bool> {
+        while let Some(width) = self.width
+            && self.unparsed().len() <= FOOTER_MAX.0
+            && !self.unparsed().contains(&b'@')
+            && is_footer(&self.peek(self.separator, 1), width)
+            && let lines = self.peek(self.separator, FOOTER_MAX.1)
+            && lines.len() < FOOTER_MAX.1
+            && is_footer(&lines, width)
+        {
+            if self.at_eof {
+                return Ok(true);
+            }
+            self.fill_buffer()?;
+        }
+        Ok(false)
     }
 
     /// Restarts line numbering, so that the next line is line 1.
@@ -275,9 +308,15 @@ impl<'a> Records<'a> {
         texts
     }
 
-    /// Returns the next non-empty record, or `None` at the end of the input.
+    /// Returns the next non-empty record, or `None` at the footer or the end of the input.
     pub fn next(&mut self) -> io::Result<Option<Record>> {
+        Ok(self.next_with_footer()?.filter(|_| !self.is_in_footer))
+    }
+
+    /// Like [`Self::next`], but also returns the lines of the footer.
+    pub fn next_with_footer(&mut self) -> io::Result<Option<Record>> {
         loop {
+            self.is_in_footer = self.is_in_footer || self.is_at_footer()?;
             match self.parse() {
                 ParsedRecord::Record {
                     length,

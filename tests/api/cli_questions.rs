@@ -94,20 +94,20 @@ async fn certain_rows_are_imported_and_saved_answers_stay_silent() {
 
 #[tokio::test]
 async fn unread_date_is_reported_if_a_row_meets_a_consent() {
-    let fixture = Fixture::with_list("Email,Date\na@example.com,2020-07-01\n").await;
+    let fixture = Fixture::with_list("Email,Left\na@example.com,2020-07-01\n").await;
     fixture.run(IMPORT, 0).await;
 
     fixture.opt_in("--email a@example.com").await;
     let output = fixture.run(IMPORT, 65).await;
     assert_contains(
         &output,
-        &["1 row kept a newer consent (line 2)", "--time-column Date"],
+        &["1 row kept a newer consent (line 2)", "--time-column Left"],
     );
     assert!(!output.contains("already opted out"), "{output}");
 
     fixture.opt_in("--email b@example.com").await;
     fixture.opt_in("--email c@example.com").await;
-    fixture.write("list.csv", "Email,Date\nb@example.com,2020-07-01\n");
+    fixture.write("list.csv", "Email,Left\nb@example.com,2020-07-01\n");
     let output = fixture.run(IMPORT, 65).await;
     assert_contains(
         &output,
@@ -117,9 +117,9 @@ async fn unread_date_is_reported_if_a_row_meets_a_consent() {
         ],
     );
 
-    fixture.write("list.csv", "Email,Date\nc@example.com,2020-07-01\n");
+    fixture.write("list.csv", "Email,Left\nc@example.com,2020-07-01\n");
     let output = fixture
-        .run(&format!("{IMPORT} --time-column Date -o json"), 0)
+        .run(&format!("{IMPORT} --time-column Left -o json"), 0)
         .await;
     let summary: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(summary["kept_consent"], 1);

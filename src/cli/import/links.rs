@@ -181,8 +181,10 @@ async fn link(
     }
     let is_linked = (!identifiers.is_empty()).then_some(false);
     let problems = remarks.into_iter().filter_map(|remark| match remark {
-        Remark::Comment | Remark::NewRange | Remark::UnusableTime(_) => None,
-        Remark::NotOptedOut | Remark::Held => Some("the mapping skips the row"),
+        Remark::Comment | Remark::Contradicted | Remark::NewRange | Remark::UnusableTime(_) => None,
+        Remark::NotOptedOut | Remark::Held | Remark::Superseded => {
+            Some("the mapping skips the row")
+        }
         Remark::UnusableIdentifier(reason) if reason.contains("is a placeholder") => None,
         Remark::Unlinked if is_integer => None,
         Remark::Unlinked => Some("skipped a possible placeholder or an uncertain phone number"),

@@ -57,6 +57,8 @@ pub struct RowReport {
     /// Invalid identifiers that were ignored because the same row also has a valid identifier.
     unusable: LineWarnings,
     new_ranges: LineWarnings,
+    /// Opt-outs for which the file also has an opt-in.
+    conflicts: LineWarnings,
     /// Whether one of the `unusable` identifiers requires a correction of the list.
     has_missed_identifier: bool,
     /// Identifiers that were imported without a link because they may belong to someone else.
@@ -148,6 +150,15 @@ impl RowReport {
             Remark::Unlinked => self.unlinked += 1,
             Remark::NotOptedOut => self.subscribed += 1,
             Remark::NewRange => self.new_ranges.add(line, "check that the country is right"),
+            Remark::Superseded => {
+                self.subscribed += 1;
+                self.conflicts
+                    .add(line, "skipped, because a later row opts in again");
+            }
+            Remark::Contradicted => self.conflicts.add(
+                line,
+                "still an opt-out; if the opt-in is later, record it with `refrain opt-in`",
+            ),
             Remark::Held => self.held += 1,
             Remark::UnusableTime(reason) => self.untimed.add(line, reason),
             Remark::UnusableIdentifier(reason) => self.unusable.add(line, reason),
@@ -206,7 +217,11 @@ impl RowReport {
             format!("accepted {numbers} in no known range, by the country's general pattern")
         });
         let new_ranges = new_ranges.into_iter().chain(self.new_ranges.lines());
+        let conflicts = counted(self.conflicts.count, "opt-out")
+            .map(|rows| format!("found {rows} in conflict with an opt-in in the same file"));
         skipped
+            .chain(conflicts)
+            .chain(self.conflicts.lines())
             .chain(untimed)
             .chain(unusable)
             .chain(new_ranges)
@@ -215,13 +230,14 @@ impl RowReport {
 
     /// Returns the number of skipped rows and warnings in each category, paired with the category's
     /// JSON field name.
-    pub fn remark_counts(&self) -> [(&'static str, u64); 6] {
+    pub fn remark_counts(&self) -> [(&'static str, u64); 7] {
         [
             ("untimed", self.untimed.count),
             ("unusable", self.unusable.count),
             ("subscribed", self.subscribed),
             ("new_ranges", self.new_ranges.count),
             ("held", self.held),
+            ("conflicts", self.conflicts.count),
             ("comments", self.comments),
         ]
     }

@@ -65,7 +65,17 @@ pub fn resemble(names: &[String]) -> Option<&'static Export> {
         let matched = header
             .filter(|name| keys.contains(&simplified(name)))
             .count();
-        let known = names.iter().filter(|name| export.knows(name));
+        // Ignored columns such as `Membership Status` occur in many products.
+        let is_ignored = |name: &String| {
+            export
+                .mapping
+                .columns
+                .get(name)
+                .is_some_and(|kind| kind == "ignore")
+        };
+        let known = names.iter().filter(|name| {
+            export.knows(name) && (export.header.contains(name) || !is_ignored(name))
+        });
         let known: Vec<&String> = known
             .filter(|name| ColumnKind::by_name(name).is_none())
             .collect();

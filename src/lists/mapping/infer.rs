@@ -85,7 +85,7 @@ impl<'a> Context<'a> {
         let is_vague = !is_certain
             && matches!(named_role, Role::OptOutFlag | Role::Detail)
             && meaning == named_role
-            && !roles::is_plain_detail(name);
+            && !(named_role == Role::Detail && roles::is_plain_opt_out(name));
         let confidence = match self.fill(&mut rule, meaning, is_certain, column) {
             Some(Confidence::Certain) if is_vague => Confidence::Likely,
             Some(confidence) => confidence,
@@ -201,10 +201,13 @@ impl<'a> Context<'a> {
             Role::Detail => {
                 rule.other = Effect::OptedOut;
                 assign(rule, column, Word::No, Effect::NoEffect);
-                // A list of everyone has a time only for those who opted out.
-                let may_be_time = column.has(Word::Date)
-                    || (!self.survey.is_complete && !name.contains("reason"));
-                doubtful_if(may_be_time && column.count(Word::Blank) * 2 >= self.survey.rows)
+                // A person who subscribes again may keep the time of the earlier opt-out.
+                let is_partial = column.has(Word::Date) && column.has(Word::Blank);
+                Some(if is_partial {
+                    Confidence::Likely
+                } else {
+                    Confidence::Certain
+                })
             }
             Role::OptOutFlag => {
                 rule.words = Some(Words::OptOutFlag);
@@ -310,10 +313,10 @@ impl<'a> Context<'a> {
         let values = self.survey.columns[index].values();
         let is_related =
             |value: &&(&str, u64)| scope::concerns(&name_words(value.0), true, purposes);
-        let related: Vec<String> = values
+        let mut related: Vec<String> = values
             .iter()
             .filter(is_related)
-            .map(|value| value.0.to_owned())
+            .map(|value| value.0.replace([',', '='], " "))
             .collect();
         let is_complete = !self.survey.columns[index].is_truncated;
         // A channel says nothing about a purpose such as `sale`.
@@ -321,7 +324,13 @@ impl<'a> Context<'a> {
             |value: &(&str, u64)| scope::has_topic(value.0) && !scope::is_marketing(value.0);
         let is_relevant = purposes.iter().all(|purpose| scope::is_marketing(purpose))
             || values.iter().any(is_purpose);
-        (is_complete && is_relevant && related.len() < values.len()).then_some(related)
+        let has_others = related.len() < values.len();
+        related.extend(
+            self.survey.columns[index]
+                .has(Word::Blank)
+                .then(String::new),
+        );
+        (is_complete && is_relevant && has_others).then_some(related)
     }
 }
 

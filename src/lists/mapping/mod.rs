@@ -2,13 +2,14 @@
 //!
 //! The user's settings take precedence over a known export format, and inference fills in the rest.
 
+mod dates;
 mod exports;
 mod infer;
 mod markers;
 mod person;
 mod renamed;
 mod resolve;
-mod roles;
+pub mod roles;
 mod rule;
 mod rule_set;
 mod scope;
@@ -31,9 +32,9 @@ pub use self::exports::EXPORTS;
 pub use self::{
     person::{candidate_columns, country_column, drop_flags, named_columns},
     resolve::{Resolved, resolve},
-    roles::is_choice,
-    rule::{Effect, Rule, Words, parse_condition},
-    scope::{has_topic, needs_phone},
+    roles::{is_choice, names_opt_out},
+    rule::{Effect, Matcher, Rule, Words, parse_condition},
+    scope::{has_topic, may_need, needs_phone},
     selection::{Doubt, Selection, Verdict},
     survey::Survey,
     unread::{Watch, missing_phone},

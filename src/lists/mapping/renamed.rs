@@ -38,8 +38,12 @@ impl RuleBuilder<'_> {
                     column: name.clone(),
                     ..Rule::default()
                 };
-                set.questions
-                    .push(question(Cause::UnknownValue, &rule, column));
+                let cause = if selects_all {
+                    Cause::UnknownValue
+                } else {
+                    Cause::Conflict
+                };
+                set.questions.push(question(cause, &rule, column));
                 set.doubts_unmarked = true;
             }
         }
@@ -57,7 +61,7 @@ fn fits(rule: &Rule, column: &ColumnSurvey, is_only_evidence: bool) -> bool {
     }
     let has_flags = listed.iter().any(|value| words::flag(value).is_some());
     let is_expected = |value: &(&str, u64)| {
-        rule.words.is_some()
+        (rule.words.is_some() && (column.has(Word::Blank) || !column.has_dates(false)))
             || listed.iter().any(|listed| key(listed) == key(value.0))
             || (has_flags && words::flag(value.0).is_some())
     };

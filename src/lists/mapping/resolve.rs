@@ -10,12 +10,10 @@ use super::{
     person::{Columns, country_column, drop_flags, infer_columns, named_columns},
     roles,
     rule_set::{self, RuleBuilder, RuleSet},
-    scope,
     survey::ColumnSurvey,
 };
 use crate::{
     Cause, Question, TableError,
-    column_names::TIME,
     columns::{ColumnKind, position, simplified},
     layout::{NO_IDENTIFIER_COLUMN, column_name},
 };
@@ -40,6 +38,8 @@ pub struct Resolved {
     pub doubts_unmarked: bool,
     /// Whether every row is an opt-out only because it is in a list of unknown contents.
     pub selects_all: bool,
+    /// Whether the name of the file says that it is a list of opt-outs.
+    pub is_named_list: bool,
     /// The indexes of the columns that have no effect, or only through explicit opt-outs in text.
     /// Omits those that are ignored on purpose.
     pub(super) unread: Vec<usize>,
@@ -58,16 +58,19 @@ pub fn resolve(
     let export_rules = export.map(|export| merge_export(&mut mapping, export, names));
     let mut columns = named_columns(names, &mapping);
     check_entries(columns.len(), "typed columns")?;
-    if mapping.purposes.is_empty()
-        && !columns
-            .iter()
-            .any(|column| column.1 == ColumnKind::Purposes)
-    {
+    let has_purposes = columns
+        .iter()
+        .any(|column| column.1 == ColumnKind::Purposes);
+    if mapping.purposes.is_empty() && !has_purposes {
         return Err(TableError::invalid(
             "there is no `purposes` column; specify the purpose with --purpose",
         ));
     }
-    let time_column = time_column(names, &columns, &mapping);
+    let time_column = mapping
+        .time_column
+        .as_ref()
+        .and_then(|name| position(names, name))
+        .filter(|index| !columns.contains(&(*index, ColumnKind::Ignored)));
     let survey = take_survey(time_column)?;
 
     drop_flags(&mut columns, names, &survey, user);
@@ -99,9 +102,7 @@ pub fn resolve(
     mapping.columns = in_header
         .map(|(index, kind)| (name(*index), kind.to_string()))
         .collect();
-    mapping.time_column = time_column.map(name);
     mapping.country_column = country_column.map(name);
-    mapping.date_format = mapping.date_format.or(survey.dates.order());
     let mut notes = mistyped_columns(names, &columns, &survey);
     let builder = RuleBuilder {
         names,
@@ -130,10 +131,7 @@ pub fn resolve(
     let mut taken: HashSet<usize> = selecting.filter_map(|name| position(names, name)).collect();
     taken.extend(columns.iter().map(|column| column.0).chain(set.unrelated));
     taken.extend(time_column.into_iter().chain(country_column));
-    let is_known_list = export.is_some_and(|export| !export.lists_everyone)
-        || columns
-            .iter()
-            .any(|column| column.1 == ColumnKind::Purposes);
+    let is_known_list = export.is_some_and(|export| !export.lists_everyone) || has_purposes;
     Ok(Resolved {
         mapping,
         user: user.clone(),
@@ -151,6 +149,7 @@ pub fn resolve(
             .filter(|index| !taken.contains(index))
             .collect(),
         withheld: set.withheld,
+        is_named_list: false,
     })
 }
 
@@ -211,39 +210,6 @@ fn merge_export(mapping: &mut Mapping, export: &Export, names: &[String]) -> Vec
     defaults.rules.iter().filter_map(bind).collect()
 }
 
-/// Returns the time column. It is detected only if exactly one name qualifies.
-fn time_column(names: &[String], columns: &Columns, mapping: &Mapping) -> Option<usize> {
-    let is_ignored = |index: &usize| columns.contains(&(*index, ColumnKind::Ignored));
-    if let Some(name) = &mapping.time_column {
-        return position(names, name).filter(|index| !is_ignored(index));
-    }
-    let mut found = (0..names.len())
-        .filter(|index| TIME.contains(&&*simplified(&names[*index])) && !is_ignored(index));
-    let time = found.next().filter(|_| found.next().is_none());
-    time.filter(|index| !dates_other_choice(&names[*index], names, &mapping.purposes))
-}
-
-/// Returns whether a time column may be about email, while the purposes have a flag of their own
-/// such as `Do Not Sell`.
-fn dates_other_choice(time: &str, names: &[String], purposes: &[String]) -> bool {
-    let is_for = |channel| {
-        purposes
-            .iter()
-            .any(|purpose| scope::applies(Some(channel), purpose))
-    };
-    if purposes.is_empty() || is_for("marketing.email") {
-        return false;
-    }
-    let flags = names
-        .iter()
-        .filter(|name| roles::is_choice(name) && scope::has_topic(name));
-    let (own, other): (Vec<_>, Vec<_>) = flags.partition(|name| roles::may_concern(name, purposes));
-    let is_unsubscribe = |name: &str| simplified(name).contains("unsub");
-    let is_foreign = is_unsubscribe(time) && !is_for("marketing.sms");
-    own.iter()
-        .any(|name| !other.is_empty() || (is_foreign && !is_unsubscribe(name)))
-}
-
 impl Resolved {
     fn column(&self, names: &[String], rule: &Rule) -> &ColumnSurvey {
         &self.survey.columns[position(names, &rule.column).unwrap_or_default()]
@@ -285,16 +251,5 @@ impl Resolved {
     /// Builds the question that asks which values of the rule's column are opt-outs.
     pub fn question(&self, names: &[String], rule: &Rule) -> Question {
         rule_set::question(Cause::UnknownValue, rule, self.column(names, rule))
-    }
-
-    /// Returns the question about a time column that cannot be read reliably.
-    pub fn time_question(&self) -> Option<Question> {
-        let (column, dates) = (self.mapping.time_column.clone()?, &self.survey.dates);
-        let is_mixed = dates.has_day_first && dates.has_month_first;
-        if dates.conflicts_with(self.mapping.date_format) && !is_mixed {
-            return Some(Question::DateOrder { column });
-        }
-        let is_inconsistent = dates.conflicts_with(self.mapping.date_format);
-        (is_inconsistent || dates.unreadable > dates.readable).then_some(Question::Dates { column })
     }
 }

@@ -1,10 +1,7 @@
 //! Recognizes the columns that are about subscription, consent or suppression by their names.
 
 use super::{markers, scope};
-use crate::{
-    column_names::TIME,
-    columns::{name_words, simplified},
-};
+use crate::columns::{name_words, simplified};
 
 /// The meaning of a column's values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -46,15 +43,26 @@ const ANNOTATIONS: &str =
     "comment comments description feedback first last note notes reason tag tags";
 const DETAILS: &str = "at date datetime on reason time timestamp";
 
+/// Words for a date or a time, and the words that join them to the rest of a name.
+pub const TIMES: &str = "am at data date datetime dato datum dt el em fecha gmt il le on op since \
+    time timestamp ts utc when zeit zeitpunkt zeitstempel дата";
+pub const PARTICLES: &str = "d da de del der di du la of the van";
+
+/// The endings of the name of a time that has no separators, such as `OPTOUTDATE`.
+const TIME_ENDINGS: &str = "date dato datum edat edon etam outat outon time 日 日時 日期 时间";
+
 /// Things other than processing that a person can accept or subscribe to.
 const OTHER_SUBJECTS: &str = "plan policy privacy qualified terms tos";
 
-const OPT_OUT_STEMS: &str = "abbestell abgemeldet abmeld afgemeld blacklist blocked blocklist \
-    desabonn desinscri dnc donot dont gesperrt nobulk noemail nomail nomarketing nosms optedout \
-    optout suppress unsub werbesperre werbestop werbeverbot widerspruch";
+const OPT_OUT_STEMS: &str = "abbestell abgemeldet abmeld afgemeld afmeld ausgetragen avmeld \
+    avregistr baja blacklist blocked blocklist desabonn descadastr desinscri desuscri disiscri dnc \
+    donot dont gesperrt nobulk noemail nomail nomarketing nosms optedout optout suppress \
+    uitgeschreven uitschrij unsub werbesperre werbestop werbeverbot widerspruch wypis отпис 退订 \
+    配信停止";
 
 /// The words that can precede a stem in a name without separators, such as `EMAILOPTOUT`.
-const PREFIXES: [&str; 7] = [
+const PREFIXES: [&str; 8] = [
+    "date",
     "email",
     "has",
     "is",
@@ -182,9 +190,31 @@ pub fn names_opt_out(name: &str) -> bool {
     Name(name_words(name)).is_opt_out()
 }
 
-/// Returns whether a name consists only of words about an opt-out and its time or reason.
-pub fn is_plain_detail(name: &str) -> bool {
-    Name(name_words(name)).is_plain(&[OPT_OUT_WORDS, DETAILS], OPT_OUT_STEMS)
+/// Returns whether a name consists only of words about an opt-out and its time.
+pub fn is_plain_opt_out(name: &str) -> bool {
+    const WITHDRAWALS: &str = "revocation revoked withdrawal withdrawn";
+    let name = Name(name_words(name));
+    let lists = [
+        OPT_OUT_WORDS,
+        TIMES,
+        PARTICLES,
+        WITHDRAWALS,
+        "added consent last request requested",
+    ];
+    (name.is_opt_out() || (name.has("consent") && name.has(WITHDRAWALS)))
+        && !name.is_negated_opt_out()
+        && name.is_plain(&lists, OPT_OUT_STEMS)
+}
+
+/// Returns whether a name alone establishes that the column has the time of each opt-out.
+pub fn is_opt_out_time(name: &str) -> bool {
+    let (key, words) = (simplified(name), Name(name_words(name)));
+    // `Data Opt Out` and `On Blocklist` are flags, unlike `Data di disiscrizione`.
+    let is_time = (words.has(TIMES) && !words.has("data on"))
+        || key.starts_with("date")
+        || key.starts_with("datad")
+        || TIME_ENDINGS.split(' ').any(|ending| key.ends_with(ending));
+    is_time && !words.has("last") && is_plain_opt_out(name)
 }
 
 /// Returns whether a column could state a person's present choice about one of `purposes`. An empty
@@ -216,9 +246,11 @@ pub fn is_negative_flag(name: &str, purposes: &[String]) -> bool {
 
 /// Returns the role that a column's name suggests, and whether the name alone establishes it.
 pub fn classify(name: &str) -> (Role, bool) {
+    if is_opt_out_time(name) {
+        return (Role::Detail, true);
+    }
     let (key, name) = (simplified(name), Name(name_words(name)));
     match &*key {
-        key if TIME.contains(&key) => return (Role::Detail, true),
         "event" | "eventtype" => return (Role::Event, true),
         "action" | "activity" | "activitytype" | "eventname" | "notificationtype"
         | "recordtype" | "type" => {

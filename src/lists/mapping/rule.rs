@@ -14,7 +14,7 @@ use super::{
 pub const ANY_VALUE: &str = "*";
 
 /// Interprets the values of one column. Listed values take precedence over `words`, and `other`
-/// applies to the rest. A blank cell has no effect unless `""` is listed.
+/// applies to the rest. A blank cell decides nothing unless `""` is listed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
@@ -159,6 +159,8 @@ pub struct Matcher {
     other: Effect,
     /// Whether the column is named as the time of an opt-out.
     is_time: bool,
+    /// Whether `0` and `false` are blank, because any other value would be an opt-out.
+    is_no_blank: bool,
 }
 
 impl Matcher {
@@ -179,10 +181,14 @@ impl Matcher {
                 }
             }
         }
+        let role = roles::classify(&rule.column).0;
         Self {
             listed,
             words: rule.words,
-            is_time: roles::classify(&rule.column).0 == Role::Detail,
+            is_time: role == Role::Detail && !key(&rule.column).contains("reason"),
+            is_no_blank: other == Effect::OptedOut
+                && rule.words.is_none()
+                && matches!(role, Role::Detail | Role::OptOutFlag | Role::Cause),
             other,
         }
     }
@@ -191,6 +197,14 @@ impl Matcher {
     pub fn can_skip(&self) -> bool {
         let skips = |effect: &Effect| matches!(effect, Effect::NotOptedOut | Effect::Stop);
         skips(&self.other) || self.listed.values().any(skips)
+    }
+
+    /// Returns whether `text`, which has no effect, is a blank in a column that decides rows.
+    pub fn is_undecided(&self, text: &str) -> bool {
+        !self.listed.contains_key("")
+            && (self.is_time
+                || (crate::time::is_missing(text) || Word::of(text) == Word::Blank)
+                    && self.can_skip())
     }
 
     /// Returns whether an unlisted value that is not an opt-out suggests one, either by itself or
@@ -239,7 +253,7 @@ impl Matcher {
             Some(Words::OptOutFlag) | None => Word::classify_with_dates(text, &key, self.is_time),
             Some(_) => Word::classify(text, &key),
         };
-        if word == Word::Blank {
+        if word == Word::Blank || (word == Word::No && self.is_no_blank) {
             return self.listed.get("").copied().unwrap_or(Effect::NoEffect);
         }
         let effect = self.words.and_then(|words| words.effect(word));

@@ -1,7 +1,6 @@
 //! Combines the rules of the user, of a known export and of inference.
 
 use refrain_domain::escaped;
-use refrain_formats::labels::pluralize;
 
 use super::{
     Effect, Mapping, Rule, Survey, Words, check_entries,
@@ -22,9 +21,6 @@ use crate::{
 
 /// Maximum number of a column's values that an inferred rule lists for the reader.
 const LISTED_VALUES_MAX: usize = 12;
-
-/// Minimum number of blank statuses that suggest a list of everyone.
-pub const SPARSE_ROWS_MIN: u64 = 5;
 
 /// A list whose identifier columns are known.
 pub struct RuleBuilder<'a> {
@@ -93,7 +89,7 @@ impl RuleBuilder<'_> {
             return Ok(set);
         }
         if let Some(rule) = self
-            .sparse_rule(&set.rules)
+            .progress_rule(&set.rules)
             .filter(|_| self.export.is_none())
         {
             let question = question(Cause::EveryRow, rule, self.column(rule));
@@ -103,9 +99,6 @@ impl RuleBuilder<'_> {
         if !has_selection {
             set.doubts_unmarked |= !doubtful.is_empty();
             set.questions.extend(doubtful);
-            if !set.doubts_unmarked {
-                notes.extend(set.rules.iter().filter_map(|rule| self.blank_times(rule)));
-            }
         }
         let is_uncovered = |purpose: &&String| {
             scope::is_marketing(purpose)
@@ -308,23 +301,8 @@ impl RuleBuilder<'_> {
         marks_all || (Matcher::new(rule).can_skip() && !column.is_blank())
     }
 
-    /// Returns a status or flag that leaves many rows undecided, which would all be opted out.
-    fn sparse_rule<'r>(&self, rules: &'r [Rule]) -> Option<&'r Rule> {
-        let is_sparse = |rule: &&Rule| {
-            let blank = self.column(rule).count(Word::Blank);
-            matches!(rule.words, Some(Words::Status | Words::OptOutFlag))
-                && rule.other == Effect::Stop
-                && blank >= SPARSE_ROWS_MIN
-                && blank * 2 > self.survey.rows
-        };
-        let decides = |rule: &Rule| {
-            skips_rows(rule, self.column(rule))
-                || (self.distinguishes_rows(rule) && !is_sparse(&rule))
-        };
-        let sparse = rules
-            .iter()
-            .find(is_sparse)
-            .filter(|_| !rules.iter().any(decides));
+    /// Returns a status that mixes the progress of a request with other values.
+    fn progress_rule<'r>(&self, rules: &'r [Rule]) -> Option<&'r Rule> {
         // In a list of requests, `completed` is an opt-out. Next to `active`, it is something else.
         let has_progress = |rule: &&Rule| {
             let column = self.column(rule);
@@ -341,19 +319,7 @@ impl RuleBuilder<'_> {
                     .iter()
                     .any(|other| other.column != rule.column && self.distinguishes_rows(other))
         };
-        sparse.or_else(|| rules.iter().find(has_progress))
-    }
-
-    /// Returns a warning if the rule's column has an opt-out time for only some rows.
-    fn blank_times(&self, rule: &Rule) -> Option<String> {
-        let (column, name) = (self.column(rule), escaped(&rule.column));
-        (column.has(Word::Date) && column.has(Word::Blank)).then(|| {
-            format!(
-                "`{name}` is blank in {}; such rows count as opt-outs unless you pass \
-                 --opted-out-if '{name}=*'",
-                pluralize(column.count(Word::Blank), "row")
-            )
-        })
+        rules.iter().find(has_progress)
     }
 
     /// Returns a warning for each of `values` that the column lacks, which suggests a typo.
@@ -426,9 +392,13 @@ pub fn question(cause: Cause, rule: &Rule, column: &ColumnSurvey) -> Question {
     // Treat the dates as one value.
     let dates = (ANY_VALUE, "2020-01-01", column.count(Word::Date));
     for (value, example, rows) in [dates, ("", "", column.count(Word::Blank))] {
-        if rows > 0 {
+        if rows > 0 || (value == ANY_VALUE && roles::is_opt_out_time(&rule.column)) {
             hidden = hidden.saturating_sub(rows);
-            values.extend(ValueCount::printable(value, rows, matcher.effect(example)));
+            let effect = match matcher.effect(example) {
+                Effect::NoEffect if matcher.is_undecided(example) => Effect::Stop,
+                effect => effect,
+            };
+            values.extend(ValueCount::printable(value, rows, effect));
         }
     }
     Question::Rows {

@@ -38,6 +38,8 @@ pub struct Selection {
     applicable: HashMap<String, Vec<usize>>,
     /// Whether the list may include people who have not opted out, although no rule says so.
     pub doubts_unmarked: bool,
+    /// Whether the format has only opt-outs, so that a blank cell raises no doubt.
+    pub is_known_list: bool,
 }
 
 struct BoundRule {
@@ -64,6 +66,7 @@ impl Selection {
             rules: rules.collect(),
             applicable: HashMap::new(),
             doubts_unmarked: false,
+            is_known_list: false,
         }
     }
 
@@ -82,7 +85,8 @@ impl Selection {
     /// Decides for which of `purposes` a row is an opt-out.
     ///
     /// For each purpose, an opt-out in any cell wins, followed by "not opted out". A row about
-    /// which no rule says anything is an opt-out, because it is on the list.
+    /// which no rule says anything is an opt-out, because it is on the list, unless a deciding
+    /// cell is blank.
     pub fn decide(&mut self, fields: &[String], purposes: Vec<String>) -> Verdict {
         if !self.meets_conditions(fields) {
             return Verdict::default();
@@ -115,12 +119,19 @@ impl Selection {
             let is_other =
                 |index: &usize| channel(*index).is_some_and(|scope| !scopes.contains(scope));
             let keeps_channel = with(Effect::NotOptedOut).any(|index| is_other(&index));
+            let is_blank = |index: &usize| {
+                let rule = &self.rules[*index];
+                !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))
+            };
             match &left {
                 Some(left) if left.is_empty() => match with(Effect::Stop).next() {
                     Some(index) => doubt = Some(Doubt::UnknownValue(index)),
                     None if with(Effect::NotOptedOut).next().is_some() => {}
                     None if self.doubts_unmarked => doubt = doubt.or(Some(Doubt::Unmarked)),
-                    None => opted_out.push(purpose),
+                    None => match with(Effect::NoEffect).find(is_blank) {
+                        Some(index) => doubt = Some(Doubt::UnknownValue(index)),
+                        None => opted_out.push(purpose),
+                    },
                 },
                 // The person left some channels and stayed in others.
                 Some(left) if keeps_channel => {
@@ -143,6 +154,34 @@ impl Selection {
         }
     }
 
+    /// Returns the columns in which a row explicitly opts in, unlike a delivery or a blank.
+    pub fn opt_ins(&self, fields: &[String]) -> impl Iterator<Item = usize> {
+        let rules = self.rules.iter().filter(|rule| {
+            let text = cell(fields, rule.column);
+            let key = key(text);
+            let is_explicit =
+                matches!(
+                    Word::exact(&key),
+                    Some(Word::Subscribed | Word::Yes | Word::No)
+                ) || matches!(&*key, "active" | "given" | "granted" | "start" | "unstop")
+                    || key.ends_with("resubscribe");
+            is_explicit && rule.matcher.effect(text) == Effect::NotOptedOut
+        });
+        rules.map(|rule| rule.column)
+    }
+
+    /// Returns the columns in which a row opts out.
+    pub fn opt_outs(&self, fields: &[String]) -> impl Iterator<Item = usize> {
+        let rules = self.rules.iter();
+        let rules =
+            rules.filter(|rule| rule.matcher.effect(cell(fields, rule.column)) == Effect::OptedOut);
+        rules.map(|rule| rule.column)
+    }
+
+    pub fn can_skip(&self) -> bool {
+        self.rules.iter().any(|rule| rule.matcher.can_skip())
+    }
+
     fn cache(&mut self, purpose: &str) {
         if self.applicable.contains_key(purpose) {
             return;
@@ -158,8 +197,7 @@ impl Selection {
 
     /// Returns whether a row is an opt-out even though its cells may be in the wrong columns.
     pub fn accepts_misaligned(&self, fields: &[String]) -> bool {
-        let can_skip =
-            self.doubts_unmarked || self.rules.iter().any(|rule| rule.matcher.can_skip());
+        let can_skip = self.doubts_unmarked || self.can_skip();
         self.conditions.is_empty()
             && (!can_skip || fields.iter().any(|field| Word::of(field).is_opt_out()))
     }

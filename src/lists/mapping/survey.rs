@@ -5,6 +5,7 @@
 use std::{collections::HashMap, io};
 
 use super::{
+    dates::DateKind,
     roles::{self, Role},
     rule::Matcher,
     words::{Word, key},
@@ -36,7 +37,6 @@ pub struct Survey {
     /// Number of rows that have no values beyond the header.
     aligned_rows: u64,
     pub columns: Vec<ColumnSurvey>,
-    pub dates: DateSurvey,
     /// False if the survey covers only the beginning of a stream.
     pub is_complete: bool,
     /// Whether each column is named as an identifier column.
@@ -67,6 +67,9 @@ pub struct ColumnSurvey {
     /// The role that the column's name suggests.
     role: Role,
     sample: Sample,
+    /// Whether the name allows the column to be the time column.
+    may_be_time: bool,
+    pub dates: DateSurvey,
 }
 
 /// The formats of a column's first cells, other than missing values.
@@ -81,7 +84,7 @@ struct Sample {
     long_numbers: u64,
 }
 
-/// A summary of the time column.
+/// A summary of the dates in a possible time column.
 #[derive(Default)]
 pub struct DateSurvey {
     pub readable: u64,
@@ -96,6 +99,7 @@ impl Survey {
     pub fn new(names: &[String], time_column: Option<usize>, is_complete: bool) -> Self {
         let column = |name: &String| ColumnSurvey {
             role: roles::classify(name).0,
+            may_be_time: time_column.is_none() && DateKind::of(name) >= DateKind::Created,
             ..ColumnSurvey::default()
         };
         let is_named =
@@ -104,7 +108,6 @@ impl Survey {
             rows: 0,
             aligned_rows: 0,
             columns: names.iter().map(column).collect(),
-            dates: DateSurvey::default(),
             is_complete,
             is_identifier: names.iter().map(is_named).collect(),
             time_column,
@@ -152,7 +155,10 @@ impl Survey {
             if !is_aligned || index >= width {
                 continue;
             }
-            if Some(index) == self.time_column && self.dates.add(text) {
+            let is_flag = column.role == Role::OptOutFlag
+                && !text.contains(|c: char| c.is_ascii_digit() && text.len() > 4);
+            let is_time = Some(index) == self.time_column || (column.may_be_time && !is_flag);
+            if is_time && column.dates.add(text) {
                 column.add_opaque(Word::Date);
             } else if has_identifier && (self.is_identifier[index] || !column.may_have_dates()) {
                 column.add_opaque(Word::Unknown);

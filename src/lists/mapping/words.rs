@@ -153,6 +153,10 @@ pub fn key(text: &str) -> String {
     if matches!(text, "+" | "-1") {
         return text.to_owned();
     }
+    // Database dumps write `\N` for null.
+    if text == r"\N" {
+        return String::new();
+    }
     // Tools that store booleans as floats write `1.0` and `0.0`.
     let key = simplified(text.strip_suffix(".0").unwrap_or(text));
     if key.is_empty() && !text.is_ascii() {

@@ -30,7 +30,7 @@ use super::{
     columns::{has_word, name_words, simplified},
     identifiers::{detect_type, may_be_identifier},
     layout::Layout,
-    mapping::words::Word,
+    mapping::{names_opt_out, words::Word},
     records::Records,
 };
 
@@ -43,6 +43,7 @@ type Reader = Box<dyn Read + Send>;
 pub struct Input {
     content: Content,
     budget: Budget,
+    pub(crate) is_named_opt_outs: bool,
 }
 
 enum Content {
@@ -60,6 +61,7 @@ impl Input {
         Ok(Self {
             content: Content::Stored(stored),
             budget: Budget::default(),
+            is_named_opt_outs: false,
         })
     }
 
@@ -68,6 +70,7 @@ impl Input {
         Self {
             content: Content::Stream(Box::new(reader)),
             budget: Budget::default(),
+            is_named_opt_outs: false,
         }
     }
 
@@ -76,7 +79,24 @@ impl Input {
         Self {
             content: Content::Stored(Stored::from_bytes(bytes)),
             budget: Budget::in_memory(limit),
+            is_named_opt_outs: false,
         }
+    }
+
+    /// Sets the name of the file, which may say that it is a list of opt-outs.
+    #[must_use]
+    pub fn with_name(mut self, name: &str) -> Self {
+        const MIXED: &str = "active after allowed and before check checked con excl excluding flag \
+            flags in incl including minus mit no non ohne removed sans scrubbed sin status \
+            subscribed with without";
+        self.is_named_opt_outs = names_opt_out(name) && !has_word(name, MIXED);
+        self
+    }
+
+    /// Copies a stream to a temporary file, so that it can be read twice.
+    pub(crate) fn into_stored(mut self) -> io::Result<Self> {
+        self.content = Content::Stored(self.content.into_stored(&self.budget)?);
+        Ok(self)
     }
 
     /// Makes every step of reading the list fail soon after `cancellation` is set.

@@ -2,6 +2,7 @@
 
 use std::{
     cell::RefCell,
+    collections::{BTreeMap, HashMap},
     io::{self, Read, Seek},
 };
 
@@ -16,7 +17,9 @@ use super::{
     select_part,
     workbook_parts::{PartReader, Parts, TEXT_BYTES_MAX, oversized_text},
 };
-use crate::{Mapping, Part, Question, TableError, cell::UNCALCULATED};
+use crate::{
+    Mapping, Part, Question, TableError, cell::UNCALCULATED, identifiers::may_be_identifier,
+};
 
 /// Maximum number of rows and columns in a worksheet (ECMA-376).
 const SHEET_LIMITS: (u32, u32) = (1 << 20, 1 << 14);
@@ -62,14 +65,64 @@ pub fn select_sheet(
         return Err(Question::Part { part, names }.into());
     }
     select_part(Part::Sheet, &names, &hidden, mapping, |name| {
+        let mut merges = Merges::default();
+        if parts.borrow().has_merges {
+            let ranges = book.merge_cells_by_sheet_name(name).map_err(failed)?;
+            merges
+                .ends
+                .extend(ranges.iter().map(|range| (range.start, range.end)));
+        }
         let cells = book.worksheet_cells_reader(name).map_err(failed)?;
-        let text = Content::Stored(convert_sheet(cells, budget)?);
+        let text = Content::Stored(convert_sheet(cells, merges, budget)?);
         Ok(Some(Source::new(text, budget, SourceFormat::Workbook)))
     })
 }
 
+/// The merged ranges of a sheet, which store their value only in their first cell.
+#[derive(Default)]
+struct Merges {
+    /// The last row and column of each range, by its first.
+    ends: HashMap<(u32, u32), (u32, u32)>,
+    /// The end and the value of each range that has started, by its first column.
+    open: BTreeMap<u32, ((u32, u32), String)>,
+}
+
+impl Merges {
+    /// Copies merged values to the cells that they cover. A title is not repeated across its row.
+    fn fill(&mut self, row: u32, fields: &mut Vec<String>) -> Result<(), TableError> {
+        if self.open.is_empty() || fields.iter().all(String::is_empty) {
+            return Ok(());
+        }
+        self.open.retain(|_, (end, _)| end.0 >= row);
+        if self.open.values().map(|range| range.1.len()).sum::<usize>() > TEXT_BYTES_MAX {
+            return Err(oversized_text());
+        }
+        let is_person = fields.iter().any(|field| may_be_identifier(field));
+        let (mut bytes, mut next) = (0, 0);
+        for (first, (end, text)) in &self.open {
+            let last = if is_person {
+                end.1.min(SHEET_LIMITS.1)
+            } else {
+                *first
+            };
+            for column in next.max(*first as usize)..=last as usize {
+                (bytes, next) = (bytes + text.len(), column + 1);
+                if bytes > TEXT_BYTES_MAX {
+                    return Err(oversized_text());
+                }
+                fields.resize(fields.len().max(next), String::new());
+                if fields[column].is_empty() {
+                    fields[column].clone_from(text);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
 fn convert_sheet<R: Read + Seek>(
     mut cells: XlsxCellReader<'_, R>,
+    mut merges: Merges,
     budget: &Budget,
 ) -> Result<Stored, TableError> {
     let mut lines = ScratchCsv::new(budget)?;
@@ -85,6 +138,7 @@ fn convert_sheet<R: Read + Seek>(
             ));
         }
         while row < cell_row {
+            merges.fill(row, &mut fields)?;
             lines.write_row(&fields)?;
             fields.clear();
             (row, bytes) = (row + 1, 0);
@@ -98,12 +152,16 @@ fn convert_sheet<R: Read + Seek>(
         if bytes > TEXT_BYTES_MAX {
             return Err(oversized_text());
         }
+        if let Some(end) = merges.ends.remove(&cell.pos).filter(|_| !text.is_empty()) {
+            merges.open.insert(column, (end, text.clone()));
+        }
         let column = usize::try_from(column).map_err(io::Error::other)?;
         if fields.len() <= column {
             fields.resize(column + 1, String::new());
         }
         fields[column] = text;
     }
+    merges.fill(row, &mut fields)?;
     lines.write_row(&fields)?;
     Ok(lines.finish()?)
 }

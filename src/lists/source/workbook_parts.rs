@@ -22,7 +22,12 @@ use crate::TableError;
 /// Maximum size of one text or one row, in bytes. Excel limits a cell to 32,767 characters.
 pub const TEXT_BYTES_MAX: usize = 1 << 20;
 
+/// Maximum number of merged ranges in a workbook, which the parser loads whole.
+const MERGES_MAX: usize = 500_000;
+
 pub struct Parts {
+    /// Whether the workbook has merged cells, for which each sheet is read a second time.
+    pub has_merges: bool,
     by_offset: HashMap<u64, Part>,
     budget: Budget,
     /// Number of bytes that the parser has loaded, or `None` once it streams worksheets.
@@ -35,13 +40,14 @@ pub struct Parts {
 struct Part {
     size: u64,
     has_oversized_text: bool,
-    is_streamed: bool,
+    reads: u8,
 }
 
 impl Parts {
     /// Unpacks and discards every part, and charges it to `budget`.
     pub fn measure(mut zip: Zip, budget: &Budget) -> Result<Self, TableError> {
         let (mut by_offset, mut buffer) = (HashMap::new(), vec![0; 64 << 10]);
+        let mut merges = 0;
         for index in 0..zip.len() {
             let member = zip.by_index(index).map_err(unreadable)?;
             budget.check(member.size())?;
@@ -51,13 +57,20 @@ impl Parts {
             let (mut part, mut meter) = (Part::default(), TextMeter::default());
             while let count @ 1.. = member.read(&mut buffer)? {
                 part.size += count as u64;
+                merges += memchr::memmem::find_iter(&buffer[..count], "mergeCell").count();
                 part.has_oversized_text |= meter.add(&buffer[..count]) > TEXT_BYTES_MAX;
             }
             if part.size > 0 && by_offset.insert(offset, part).is_some() {
                 return Err(unreadable("its parts overlap"));
             }
         }
+        if merges > MERGES_MAX {
+            return Err(TableError::invalid(
+                "the workbook has more than 500,000 merged ranges; unmerge and fill the cells",
+            ));
+        }
         Ok(Self {
+            has_merges: merges > 0,
             by_offset,
             budget: budget.clone(),
             loaded: Some(0),
@@ -88,8 +101,10 @@ impl Parts {
                     MAX_WORKBOOK_MEMORY_BYTES >> 20
                 )));
             }
-        } else if std::mem::replace(&mut part.is_streamed, true) {
+        } else if part.reads > u8::from(self.has_merges) {
             return Err(unreadable("several sheets refer to the same part"));
+        } else {
+            part.reads += 1;
         }
         self.budget.add_unconverted(part.size);
         Ok(())

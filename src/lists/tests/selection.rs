@@ -7,7 +7,7 @@ use super::*;
 #[test]
 fn unambiguous_columns_select_rows() {
     let cases: &[(&str, &[&str], &str)] = &[
-        ("status", &["unsubscribed", "subscribed", ""], "ac"),
+        ("status", &["unsubscribed", "subscribed"], "a"),
         ("status", &["blocklisted", "enabled"], "a"),
         ("status", &["cancelled", "active"], "a"),
         ("Status", &["Abgemeldet", "Aktiv"], "a"),
@@ -17,11 +17,10 @@ fn unambiguous_columns_select_rows() {
             "ab",
         ),
         ("Subscriber Key,Status", &["7,Active"], ""),
-        ("Accepts Marketing", &["no", "yes", ""], "ac"),
+        ("Accepts Marketing", &["no", "yes"], "a"),
         ("subscribed_to_emails", &["true"], ""),
         ("newsletter_opt_in", &["0", "1"], "a"),
         ("unsubscribed", &["2026-03-02", "false", ""], "a"),
-        ("unsubscribed", &["", ""], "ab"),
         (
             "Opt-Out",
             &["FALSCH", "Nein", "Non", "WAHR", "✓", "1.0", "0.0"],
@@ -112,7 +111,6 @@ fn unambiguous_columns_select_rows() {
             "b",
         ),
         ("Accepts SMS Marketing", &["yes", "no"], "ab"),
-        ("complained", &["true", "false"], "ab"),
         (
             "Financial Status,State,Order Status",
             &["paid,CA,cancelled", "refunded,NY,active"],
@@ -170,7 +168,9 @@ fn ambiguous_columns_raise_a_question() {
             &["STOP", "Reply STOP to unsubscribe"],
             "--opted-out-if Body=STOP ",
         ),
-        ("GDPR Opt Out", &["yes", "no", "requested"], "`requested`"),
+        ("GDPR Opt Out", &["yes", "requested"], "`requested`"),
+        ("complained", &["true", "false"], "complained=true"),
+        ("unsubscribed", &["", ""], "blank (2 rows)"),
         (
             "Consent withdrawn",
             &["yes", "no"],

@@ -20,7 +20,7 @@ fn exact(time: &str) -> (Option<String>, bool) {
 }
 
 #[test]
-fn time_column_is_detected_only_if_unambiguous() {
+fn time_column_is_detected_by_name() {
     let march = "2026-03-02T09:14:02Z";
     for name in [
         "unsubscribed_at",
@@ -34,18 +34,18 @@ fn time_column_is_detected_only_if_unambiguous() {
         );
     }
     let text = "address,created_at\na@example.com,\"Mon, 02 Mar 2026 09:14:02 UTC\"\n";
-    assert_eq!(times(text, ""), [(None, false)]);
+    assert_eq!(times(text, ""), [exact(march)]);
     assert_eq!(times(text, "time_column = 'Created_At'"), [exact(march)]);
     assert!(error(text, &mapping(EMAIL, "time_column = 'when'")).contains("`when`"));
     let two = format!("email,unsub_time,optout_date\na@example.com,{march},{march}\n");
-    assert_eq!(times(&two, ""), [(None, false)]);
+    assert_eq!(times(&two, ""), [exact(march)]);
 }
 
 #[test]
 fn invalid_time_warns_and_missing_time_does_not() {
     let text = "email,unsub_time\na@example.com,\na@example.com,soon\na@example.com,9999-01-01\n\
                 a@example.com,2026-03-02\n";
-    let found = times(text, "");
+    let found = times(text, "all_rows = true");
     assert_eq!(found[0], (None, false));
     assert!(
         found[1..3]
@@ -53,8 +53,6 @@ fn invalid_time_warns_and_missing_time_does_not() {
             .all(|(time, warns)| time.is_some() && *warns),
         "{found:?}"
     );
-    let notes = open(text, &options(&[EMAIL])).unwrap().notes().concat();
-    assert!(notes.contains("`unsub_time` is blank in 1 row"), "{notes}");
     let unreadable = "email,unsub_time\na@example.com,week 9\n";
     assert!(question(unreadable, &options(&[EMAIL])).contains("--column ignore=unsub_time"));
     assert_eq!(

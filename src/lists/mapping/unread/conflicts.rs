@@ -1,7 +1,9 @@
 //! Finds skipped rows in which a cell that no rule reads suggests an opt-out.
 
+use refrain_domain::escaped;
+
 use crate::{
-    Cause, Effect, Question, Rule, Words,
+    Cause, Effect, Question, Rule, ValueCount, Words,
     cell::cell,
     mapping::{
         markers,
@@ -20,6 +22,8 @@ pub struct Watch {
     matcher: Option<Matcher>,
     /// Whether the rule is part of the mapping, so that only values it does not list matter.
     is_applied: bool,
+    /// The opt-outs of a saved rule. An answer replaces the rule, so it must repeat them.
+    saved: Vec<ValueCount>,
     seen: SeenValues,
 }
 
@@ -27,11 +31,19 @@ impl Watch {
     /// Watches a column for the opt-outs of a rule that is too uncertain to apply, or for those
     /// that a saved rule does not list.
     pub fn for_rule(index: usize, rule: &Rule) -> Self {
+        let saved = rule.opted_out.iter().filter(|_| rule.ask_about_new);
         Self {
             index,
             name: rule.column.clone(),
             matcher: Some(Matcher::new(rule)),
             is_applied: rule.ask_about_new,
+            saved: saved
+                .map(|value| ValueCount {
+                    value: escaped(value).into_owned(),
+                    rows: 0,
+                    effect: Effect::OptedOut,
+                })
+                .collect(),
             seen: SeenValues::default(),
         }
     }
@@ -64,6 +76,7 @@ impl Watch {
             name: name.to_owned(),
             matcher: None,
             is_applied: false,
+            saved: Vec::new(),
             seen: SeenValues::default(),
         })
     }
@@ -91,7 +104,7 @@ impl Watch {
         (!values.is_empty() || hidden > 0).then(|| Question::Rows {
             cause: Cause::Conflict,
             column: self.name.clone(),
-            values,
+            values: [&self.saved[..], &values].concat(),
             hidden,
         })
     }

@@ -4,9 +4,11 @@ use crate::{
     Cause, Question, Rule,
     columns::{has_word, name_words, position},
     mapping::{
-        Resolved, Survey, markers,
+        Resolved, Survey,
+        dates::DateKind,
+        markers,
         roles::{self, Role},
-        rule_set::{self, SPARSE_ROWS_MIN},
+        rule_set,
         survey::ColumnSurvey,
         words::{self, Word, key},
     },
@@ -49,10 +51,19 @@ impl Resolved {
         }
         let divides = |index: &&usize| {
             let (name, column) = (&names[**index], &survey.columns[**index]);
+            let is_unset = column.has_any(&[Word::No, Word::Blank]);
+            let has_some_dates = is_unset
+                && column.has_dates(false)
+                && matches!(DateKind::of(name), DateKind::Unknown | DateKind::OptOut);
+            let varies =
+                is_varying_flag(name, column) || is_varying_status(name, column) || has_some_dates;
+            // A subscription is as often a paid plan.
+            let is_choice = roles::is_choice(name) && !has_word(name, "subscription subscriptions");
+            let is_negative = roles::is_negative_flag(name, purposes);
+            // A file name outweighs only the columns whose names say nothing about opt-outs.
             roles::may_concern(name, purposes)
-                && (is_varying_flag(name, column)
-                    || (roles::is_negative_flag(name, purposes) && column.has(Word::No))
-                    || is_varying_status(name, column)
+                && ((varies && (is_choice || !self.is_named_list))
+                    || (is_unset && (is_choice || is_negative))
                     || has_some_markers(name, column, purposes))
         };
         let question = |index: &usize| {
@@ -67,23 +78,18 @@ impl Resolved {
             rule_set::question(Cause::EveryRow, &rule, column)
         };
         let unread = self.unread.iter().filter(divides).map(question);
-        // In a list of opt-outs, a complaint flag or a reason would not be this rare.
-        let rare = self.mapping.rules.iter().filter_map(|rule| {
+        // A reason or a complaint flag decides only if nothing else is about opt-outs.
+        let partial = self.mapping.rules.iter().map(|rule| {
             let column = &survey.columns[position(names, &rule.column)?];
-            let unset = column.count(Word::No) + column.count(Word::Blank);
             let is_marker = matches!(roles::classify(&rule.column).0, Role::Cause | Role::Detail);
             (is_marker
-                && unset >= SPARSE_ROWS_MIN
-                && unset * 4 > survey.rows * 3
-                && !column.has(Word::Date))
+                && !self.is_named_list
+                && column.has_any(&[Word::No, Word::Blank])
+                && !roles::is_opt_out_time(&rule.column))
             .then(|| rule_set::question(Cause::EveryRow, rule, column))
         });
-        let rare: Vec<Question> = rare.collect();
-        // The reason is often optional, so it counts only if nothing else is about opt-outs.
-        let is_only_evidence = rare.len() == self.mapping.rules.len();
-        unread
-            .chain(rare.into_iter().filter(|_| is_only_evidence))
-            .collect()
+        let partial: Option<Vec<Question>> = partial.collect();
+        unread.chain(partial.into_iter().flatten()).collect()
     }
 }
 
@@ -98,7 +104,9 @@ fn is_evidence(name: &str, column: &ColumnSurvey, rows: u64) -> bool {
             || roles::names_opt_out(name)
             || has_word(name, "abmeldung baja block bounce code complaint removal");
         // In a list of everyone, only those who opted out have a reason.
-        return is_about_list && column.filled == rows;
+        return is_about_list
+            && column.filled == rows
+            && !(role == Role::Detail && column.has(Word::Blank));
     }
     if roles::names_opt_out(name) && role == Role::Unrelated {
         return !is_flag && column.filled == rows && has_word(name, "method source via");

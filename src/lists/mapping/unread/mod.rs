@@ -1,7 +1,6 @@
 //! Guards that examine the values of the columns that a mapping does not read.
 
 mod conflicts;
-mod dates;
 mod every_row;
 mod identifiers;
 

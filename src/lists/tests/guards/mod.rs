@@ -1,6 +1,8 @@
 //! Tests for the questions about columns that the mapping does not read.
 
+mod answers;
 mod identifiers;
+mod reports;
 mod rows;
 mod times;
 

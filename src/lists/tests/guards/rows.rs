@@ -299,7 +299,6 @@ fn name_that_reverses_a_consent_word_is_not_a_consent() {
 
 #[test]
 fn list_of_everyone_is_not_opted_out_by_default() {
-    let sparse = ["unsubscribed", "", "", "", "", ""];
     for (text, imported) in [
         (
             list(
@@ -308,8 +307,6 @@ fn list_of_everyone_is_not_opted_out_by_default() {
             ),
             "a",
         ),
-        (list("Email Opt Out", &[""; 5]), ""),
-        (list("Status", &sparse), "a"),
         (list("Newsletter", &["×", "○"]), ""),
         (list("Newsletter", &["-", "+"]), ""),
     ] {
@@ -452,6 +449,11 @@ fn guards_leave_clear_lists_alone() {
         );
         assert_silent(&text, &options(&[EMAIL]), "a");
     }
+    let text = list(
+        "Membership Status,Gift Aid,Do Not Email",
+        &["Current,no,yes", "Grace,yes,no"],
+    );
+    assert_silent(&text, &options(&[EMAIL]), "a");
     for name in ["Consentimiento", "Newsletteranmeldung"] {
         assert_silent(&list(name, &["no", "yes"]), &options(&[EMAIL]), "a");
     }

@@ -9,9 +9,9 @@ fn unread_dates_are_offered() {
         table.date_question().is_some()
     };
     for (header, value) in [
-        ("Date", "2026-07-01"),
+        ("Date", "1/7/2026"),
         ("Quand", "1/7/2026"),
-        ("created", "1740906842"),
+        ("left_at", "1740906842"),
     ] {
         assert!(offered(header, value, ""), "{header}");
         assert!(!offered(
@@ -25,7 +25,7 @@ fn unread_dates_are_offered() {
             &format!("columns = {{ {header} = 'ignore' }}")
         ));
     }
-    assert!(offered("Email Opt Out Date", "2026-07-01", "") && offered("Date", "2026. 1. 15.", ""));
+    assert!(offered("Date", "15 sty 2026", ""));
     for (header, value) in [
         ("Birthday", "1990-07-01"),
         ("ZIP", "45718"),
@@ -110,4 +110,44 @@ fn general_opt_out_date_belongs_to_the_only_flag() {
         &options(&[SMS]),
     );
     assert!(table.unwrap().mapping().time_column.is_some());
+}
+
+#[test]
+fn only_dates_of_the_opt_out_are_read_or_suggested() {
+    for (header, row, expected) in [
+        ("Unsubscribed Time", "@", Some(0)),
+        ("Date Opted Out", "@", Some(0)),
+        ("Date de désinscription", "@", Some(0)),
+        ("Fecha de baja", "@", Some(0)),
+        ("Data di disiscrizione", "@", Some(0)),
+        ("Afmelddatum", "@", Some(0)),
+        ("Consent withdrawn at", "@", Some(0)),
+        ("Subscribed,Unsubscribed", "@,@", Some(1)),
+        ("Email Opt Out Date,SMS Opt Out Date", "@,@", Some(0)),
+        ("created", "1740906842", Some(0)),
+        ("created,updated", "@,@", Some(1)),
+        ("event,timestamp", "unsubscribe,@", Some(1)),
+        (
+            "Status,Date Added,Date Status Changed",
+            "unsubscribed,@,@",
+            Some(2),
+        ),
+        ("Email Opt Out,SMS Opt Out Date", "yes,@", None),
+        ("subscribed,created_at,updated_at", "false,@,@", None),
+        ("status,Last Visit,Utworzono", "unsubscribed,@,@", None),
+        ("Email Opt Out,Status Changed", "yes,@", None),
+        ("created_at,last_login", "@,@", None),
+    ] {
+        let text = list(header, &[&row.replace('@', "2026-03-02")]);
+        let table = open(text, &options(&[EMAIL])).unwrap();
+        let expected = expected.and_then(|index| header.split(',').nth(index));
+        assert_eq!(
+            (
+                table.mapping().time_column.as_deref(),
+                table.date_question()
+            ),
+            (expected, None),
+            "{header}"
+        );
+    }
 }
