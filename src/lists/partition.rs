@@ -70,6 +70,8 @@ pub struct Counts {
     pub without_country: u64,
     /// Number of the allowed rows whose phone number is outside the known ranges of its country.
     pub new_ranges: u64,
+    /// Number of the rows that are allowed for email although a phone number could not be read.
+    pub unreadable_phones: u64,
     /// The revision and time of the oldest decision, meaning the one with the lowest revision.
     pub oldest: Option<(u64, Timestamp)>,
     /// One entry for each custom type in the mapping.
@@ -111,6 +113,17 @@ impl Counts {
         })
     }
 
+    /// Returns a message about the phone numbers that could not be read in a list for email.
+    pub fn unreadable_phone_note(&self) -> Option<String> {
+        (self.unreadable_phones > 0).then(|| {
+            format!(
+                "allowed {} with a phone number that could not be read, because the purpose is \
+                 about email",
+                pluralize(self.unreadable_phones, "row")
+            )
+        })
+    }
+
     pub fn rows(&self) -> u64 {
         self.allowed + self.denied + self.rejected
     }
@@ -123,6 +136,7 @@ impl Counts {
         self.suppressed += other.suppressed;
         self.without_country += other.without_country;
         self.new_ranges += other.new_ranges;
+        self.unreadable_phones += other.unreadable_phones;
         for (name, added) in &other.shares {
             let share = self.shares.entry(name.clone()).or_default();
             share.rows += added.rows;
@@ -241,6 +255,7 @@ impl PartitionedRows {
             (true, None) => {
                 self.counts.allowed += 1;
                 self.counts.new_ranges += u64::from(person.has_new_range);
+                self.counts.unreadable_phones += u64::from(person.has_unreadable_phone);
                 self.allowed.extend(person.raw.bytes);
             }
             (true, Some(error)) => {

@@ -217,6 +217,23 @@ async fn scrub_names_unchecked_column_and_its_flag() {
 }
 
 #[tokio::test]
+async fn scrub_names_skipped_column_and_its_flag() {
+    let fixture = Fixture::start("email,rep\nbob@example.com,ada@example.com\n").await;
+    let flag = "--column email=rep";
+    for text in [
+        fixture.run(SCRUB, 0).await,
+        fixture.upload("scrub", &[]).await,
+    ] {
+        assert_contains(&text, &["1 of 1 row", "someone else", "email=rep"]);
+    }
+    let output = fixture.run(&format!("{SCRUB} -o json"), 0).await;
+    let summary: Value = serde_json::from_str(&output).unwrap();
+    assert_eq!(summary["skipped_columns"][0]["flag"], flag);
+    let output = fixture.run(&format!("{SCRUB} {flag}"), 0).await;
+    assert_contains(&output, &["0 of 1 row"]);
+}
+
+#[tokio::test]
 async fn import_and_its_preview_warn_once_about_wrong_type() {
     for (kind, value, reason) in [
         ("emial", "bob@example.com", "TYPE_NOT_EMAIL"),

@@ -42,7 +42,9 @@ const ABOUT: &str = "Filter a list, keeping only the people whose data may be us
     The command accepts the same formats as `refrain import`. Allowed rows are copied byte for \
     byte to FILE.allowed.csv. Denied rows are written to FILE.denied.csv, with the reason in two \
     extra columns. All identifiers in a row are checked together, and the strictest decision \
-    applies.\n\nA row that cannot be parsed is rejected as invalid. If a row contains an invalid \
+    applies. Columns that clearly describe someone else, such as an account owner, are skipped. \
+    For an email purpose, an unreadable phone number is only counted.\n\n\
+    A row that cannot be parsed is rejected as invalid. If a row contains an invalid \
     identifier, the remaining identifiers are still checked. If that check returns DENY, the row \
     is denied; otherwise, the row is rejected as invalid. Rejected rows are reported but are not \
     written to either file. If any row is rejected, the exit status is 65.\n\nThe output files \
@@ -308,10 +310,14 @@ fn unchecked_printer(format: Format, bar: ProgressBar) -> impl Fn(&UncheckedColu
             return;
         }
         let (check, ignore) = (column.flag(column.kind), column.flag("ignore"));
-        let text = format!(
-            "warning: {column}\n  pass {check} (or your own type) to check them, or {ignore} to \
-             skip the column"
-        );
+        let text = if column.is_third_party {
+            format!("{column}; if it has recipients, pass {check}")
+        } else {
+            format!(
+                "warning: {column}\n  pass {check} (or your own type) to check them, or {ignore} \
+                 to skip the column"
+            )
+        };
         bar.suspend(|| Output::new(format).note(text));
     }
 }

@@ -29,19 +29,25 @@ impl ScrubSummary {
             Some((revision, time)) => (Some(revision), Some(rfc3339(Some(time)))),
             None => (None, None),
         };
-        let unchecked = unchecked
-            .iter()
-            .map(|column| json!({ "name": column.name, "flag": column.flag(column.kind) }));
+        let columns = |is_third_party: bool| -> Vec<Value> {
+            unchecked
+                .iter()
+                .filter(|column| column.is_third_party == is_third_party)
+                .map(|column| json!({ "name": column.name, "flag": column.flag(column.kind) }))
+                .collect()
+        };
         let json = json!({
             "rows": counts.rows(),
             "allowed": counts.allowed,
             "denied": counts.denied,
             "suppressed": counts.suppressed,
             "new_ranges": counts.new_ranges,
+            "unreadable_phones": counts.unreadable_phones,
             "refused": counts.rejected,
             "refusals": report.json(),
             "comments": counts.comments,
-            "unchecked_columns": unchecked.collect::<Vec<_>>(),
+            "unchecked_columns": columns(false),
+            "skipped_columns": columns(true),
             "revision": revision,
             "time": time,
         });
@@ -67,7 +73,8 @@ impl ScrubSummary {
             let count = group_digits(counts.suppressed);
             lines.push(format!("    {count} only because of --suppress"));
         }
-        lines.extend(counts.new_range_note().map(|note| format!("  {note}")));
+        let notes = [counts.new_range_note(), counts.unreadable_phone_note()];
+        lines.extend(notes.iter().flatten().map(|note| format!("  {note}")));
         if let (Some(revision), Some(time)) = (revision, time) {
             lines.push(format!(
                 "  as of revision {}, {time}",

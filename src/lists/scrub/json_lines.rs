@@ -7,13 +7,15 @@ use refrain_formats::json::unique_keys::{DUPLICATE_KEY, UniqueKeys};
 use serde_json::Value;
 
 use super::{
-    row::{RawRow, RowLayout, ScrubRow, parse_row},
+    row::{RawRow, RowLayout, ScrubRow, is_email_only, parse_row},
+    third_party::ThirdParties,
     unchecked::UncheckedColumns,
 };
 use crate::{
     Mapping, ROW_TOO_LONG, RejectedRow, RowError,
+    cell::cell,
     columns::{ColumnKind, is_phone_name, position},
-    identifiers::detect_type,
+    identifiers::{detect_type, may_be_identifier},
     mapping::named_columns,
     records::{RECORD_BYTES_MAX, Record},
 };
@@ -33,6 +35,7 @@ const NO_PHONE_FIELD: &str = "the purpose needs a phone number, but no field is 
 pub struct JsonLinesReader {
     reader: BufReader<Box<dyn Read + Send>>,
     mapping: Mapping,
+    is_for_email: bool,
     lines: u64,
     /// Whether at least one object has been read.
     has_seen_object: bool,
@@ -42,6 +45,7 @@ impl JsonLinesReader {
     pub fn new(reader: impl Read + Send + 'static, mapping: Mapping) -> Self {
         Self {
             reader: BufReader::new(Box::new(reader)),
+            is_for_email: is_email_only(&mapping.purposes),
             mapping,
             lines: 0,
             has_seen_object: false,
@@ -120,8 +124,10 @@ impl JsonLinesReader {
         let mapped = columns.len();
         type_by_content(&mut columns, &fields);
         unchecked.add(&names, &columns);
-        let layout = RowLayout::new(&names, columns, mapped, &self.mapping);
+        let layout = RowLayout::new(&names, columns, mapped, &self.mapping, self.is_for_email);
         unchecked.add_plain_ids(&layout, &fields);
+        let candidates = (0..fields.len()).filter(|index| may_be_identifier(cell(&fields, *index)));
+        ThirdParties::find(&layout, &names, candidates, None).skip(&layout, &mut fields, unchecked);
         let record = &mut Record {
             line: self.lines,
             fields,

@@ -4,6 +4,7 @@
 mod json_lines;
 mod row;
 mod row_format;
+mod third_party;
 mod unchecked;
 
 use std::io::{self, Cursor, Read as _};
@@ -12,8 +13,9 @@ use refrain_domain::escaped;
 
 use self::{
     json_lines::JsonLinesReader,
-    row::{RowLayout, parse_row},
+    row::{RowLayout, find_country, is_email_only, parse_row},
     row_format::{DENIED_COLUMNS, REJECTED_COLUMNS},
+    third_party::ThirdParties,
     unchecked::UncheckedColumns,
 };
 pub use self::{
@@ -27,7 +29,10 @@ use super::{
     columns::ColumnKind,
     identifiers::{is_address, may_be_identifier},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name},
-    mapping::{Survey, candidate_columns, check_entries, drop_flags, missing_phone, named_columns},
+    mapping::{
+        Survey, candidate_columns, check_entries, drop_flags, missing_phone, named_columns,
+        needs_phone,
+    },
     records::{BYTE_ORDER_MARK, Record, Records},
     source::{Cancellation, Source, SourceFormat},
 };
@@ -45,7 +50,7 @@ pub struct ScrubReader {
 }
 
 enum Rows {
-    Delimited(Box<Records<'static>>, RowLayout),
+    Delimited(Box<Records<'static>>, Box<RowLayout>, ThirdParties),
     JsonLines(Box<JsonLinesReader>),
 }
 
@@ -102,7 +107,7 @@ impl ScrubReader {
         let layout = Layout::find(&records, mapping, source.format)?;
         layout.check_names(mapping)?;
         let leading = layout.take_preamble(&mut records, source.format);
-        let row_layout = locate_identifiers(&layout, &records, mapping)?;
+        let (row_layout, third_parties) = locate_identifiers(&layout, &records, mapping)?;
         let mut unchecked = UncheckedColumns::default();
         unchecked.add(&layout.names, &row_layout.columns);
         let row_format = RowFormat::Delimited {
@@ -118,14 +123,14 @@ impl ScrubReader {
         });
         preamble.extend(leading, layout.has_header, row_format);
         let mut notes = std::mem::take(&mut source.notes);
-        notes.push(describe(&row_layout, &layout.names));
+        notes.push(describe(&row_layout, &third_parties, &layout.names));
         if is_workbook {
             notes.push(
                 "the input is a spreadsheet, so the output will be written as UTF-8 CSV".to_owned(),
             );
         }
         Ok(Self {
-            rows: Rows::Delimited(Box::new(records), row_layout),
+            rows: Rows::Delimited(Box::new(records), Box::new(row_layout), third_parties),
             row_format,
             preamble,
             notes,
@@ -140,7 +145,11 @@ impl ScrubReader {
         self.cancellation.check()?;
         match &mut self.rows {
             Rows::JsonLines(objects) => objects.next(&mut self.unchecked),
-            Rows::Delimited(records, layout) => Ok(records.next()?.map(|mut record| {
+            Rows::Delimited(records, layout, others) => Ok(records.next()?.map(|mut record| {
+                if records.is_in_footer {
+                    return ScrubRow::Comment;
+                }
+                others.skip(layout, &mut record.fields, &mut self.unchecked);
                 let row = parse_row(layout, &mut record);
                 self.unchecked.add_plain_ids(layout, &record.fields);
                 records.spare_fields = record.fields;
@@ -181,7 +190,7 @@ fn locate_identifiers(
     layout: &Layout,
     records: &Records<'_>,
     mapping: &Mapping,
-) -> Result<RowLayout, TableError> {
+) -> Result<(RowLayout, ThirdParties), TableError> {
     let names = &layout.names;
     let mut columns = named_columns(names, mapping);
     columns.retain(|column| column.1 != ColumnKind::Purposes);
@@ -195,6 +204,12 @@ fn locate_identifiers(
         .extract_if(.., |column| column.1 == ColumnKind::Id)
         .collect();
     let mapped = columns.len();
+    // With a country, a column of plain digits can be the phone column of a list for calls.
+    let mapping = &mut mapping.clone();
+    if mapping.purposes.iter().any(|purpose| needs_phone(purpose)) {
+        let country = find_country(names, &columns, mapping);
+        mapping.country_column = country.map(|index| names[index].clone());
+    }
     for kind in ["email", "phone"] {
         let found = candidate_columns(kind, names, &columns, &sample, mapping);
         columns.extend(
@@ -208,17 +223,25 @@ fn locate_identifiers(
     if !columns.iter().any(|column| column.1.is_identifier()) {
         return Err(TableError::invalid(NO_IDENTIFIER_COLUMN));
     }
-    match missing_phone((names, &sample), &columns, mapping, true) {
-        Some(question) => Err(question.into()),
-        None => Ok(RowLayout::new(names, columns, mapped, mapping)),
+    if let Some(question) = missing_phone((names, &sample), &columns, mapping, true) {
+        return Err(question.into());
     }
+    let layout = RowLayout::new(
+        names,
+        columns,
+        mapped,
+        mapping,
+        is_email_only(&mapping.purposes),
+    );
+    let third_parties = ThirdParties::find(&layout, names, 0..names.len(), Some(&sample));
+    Ok((layout, third_parties))
 }
 
-fn describe(layout: &RowLayout, names: &[String]) -> String {
+fn describe(layout: &RowLayout, third_parties: &ThirdParties, names: &[String]) -> String {
     let identifiers = layout
         .columns
         .iter()
-        .filter(|column| column.1.is_identifier());
+        .filter(|column| column.1.is_identifier() && !third_parties.contains(column.0));
     let used = identifiers.map(|(index, kind)| match kind {
         ColumnKind::Id => (*index, "only IDs of the form TYPE:VALUE".to_owned()),
         _ => (*index, kind.to_string()),

@@ -7,13 +7,14 @@ use refrain_proto::v1::Identifier;
 use crate::{
     Mapping, ROW_TOO_LONG, RejectedRow, RowError, SuppressionList,
     cell::{cell, is_comment, unwrap_cell},
-    columns::{ColumnKind, has_word, is_phone_name, is_placeholder},
+    column_names::COUNTRY,
+    columns::{ColumnKind, has_word, is_phone_name, is_placeholder, name_words, simplified},
     fillers::Filler,
     identifiers::{
         GUESSED_ENCODING, by_value, detect_cell_type, is_address, may_be_identifier, parse_cell,
         parse_value, push_unique, resembles_number,
     },
-    mapping::{country_column, needs_phone},
+    mapping::{country_column, may_need, needs_phone},
     normalize::normalized,
     phones::{self, Countries, NO_COUNTRY, UNKNOWN_COUNTRY},
     records::Record,
@@ -21,6 +22,10 @@ use crate::{
 
 /// Words in the names of columns whose numbers are not dialed.
 const OTHER_NUMBERS: &str = "account at date fax iban id invoice order sku tracking zip";
+
+/// Words in the longer names of country columns, such as `Shipping Country Code`.
+const COUNTRY_WORDS: &str = "address billing code contact country customer default home iso \
+    location mailing name region shipping";
 
 #[derive(Debug, PartialEq)]
 pub enum ScrubRow {
@@ -44,6 +49,8 @@ pub struct Person {
     pub is_suppressed: bool,
     /// Whether a phone number is outside the known ranges of its country.
     pub has_new_range: bool,
+    /// Whether a phone number could not be read. This is not an error in a list for email.
+    pub has_unreadable_phone: bool,
     /// The types of the identifiers from mapped columns, other than email and phone.
     pub custom_types: Vec<String>,
     /// The types of the identifiers that no mapped column accounts for.
@@ -90,7 +97,7 @@ pub struct RowLayout {
     /// The identifier columns and the ignored columns.
     pub columns: Vec<(usize, ColumnKind)>,
     /// Number of leading `columns` that have their type from a name or the mapping, not by content.
-    mapped: usize,
+    pub mapped: usize,
     /// The positions and names of the `id` columns.
     pub id_columns: Vec<(usize, String)>,
     /// Number of columns in the header.
@@ -101,6 +108,47 @@ pub struct RowLayout {
     /// whether each is named that way. In ascending order.
     pub phone_columns: Vec<(usize, bool)>,
     pub is_for_phones: bool,
+    /// Whether every purpose is about email only.
+    pub is_for_email: bool,
+    pub has_purpose: bool,
+}
+
+/// Returns the column with each row's country. Unlike an import, a scrub uses it even without a
+/// default region, because it cannot check a national number otherwise.
+pub fn find_country(
+    names: &[String],
+    columns: &Vec<(usize, ColumnKind)>,
+    mapping: &Mapping,
+) -> Option<usize> {
+    let chosen = country_column(names, columns, mapping);
+    if chosen.is_some() || mapping.country_column.is_some() {
+        return chosen;
+    }
+    let is_known = |word: &String| COUNTRY_WORDS.split(' ').any(|known| known == word);
+    let ranked = names.iter().enumerate().filter_map(|(index, name)| {
+        let key = simplified(name);
+        let rank = COUNTRY.iter().position(|known| *known == key);
+        let is_country =
+            rank.is_some() || (key.contains("country") && name_words(name).iter().all(is_known));
+        (is_country && columns.iter().all(|column| column.0 != index)).then_some((rank, index))
+    });
+    let (_, index) = ranked.max()?;
+    // In a list without phone numbers, a country would only turn order numbers into identifiers.
+    let has_phones = columns
+        .iter()
+        .any(|column| column.1.identifier_type() == Some("phone"))
+        || mapping.purposes.iter().any(|purpose| needs_phone(purpose))
+        || names.iter().any(|name| is_phone_name(name));
+    has_phones.then_some(index)
+}
+
+/// Returns whether the purposes name email and no other channel.
+pub fn is_email_only(purposes: &[String]) -> bool {
+    !may_need("phone", purposes)
+        && purposes.iter().all(|purpose| {
+            has_word(purpose, "email emails newsletter newsletters")
+                && !name_words(purpose).iter().any(|word| needs_phone(word))
+        })
 }
 
 impl RowLayout {
@@ -109,6 +157,7 @@ impl RowLayout {
         columns: Vec<(usize, ColumnKind)>,
         mapped: usize,
         mapping: &Mapping,
+        is_for_email: bool,
     ) -> Self {
         let ids = columns.iter().filter(|column| column.1 == ColumnKind::Id);
         let is_for_phones = mapping.purposes.iter().any(|purpose| needs_phone(purpose));
@@ -120,7 +169,7 @@ impl RowLayout {
             .map(|(index, name)| (index, is_phone_name(name)))
             .collect();
         Self {
-            country_column: country_column(names, &columns, mapping),
+            country_column: find_country(names, &columns, mapping),
             id_columns: ids
                 .filter_map(|(index, _)| Some((*index, names.get(*index)?.clone())))
                 .collect(),
@@ -130,6 +179,8 @@ impl RowLayout {
             countries: Countries::of_list(mapping.region, mapping.is_region_implied),
             phone_columns,
             is_for_phones,
+            is_for_email,
+            has_purpose: !mapping.purposes.is_empty(),
         }
     }
 
@@ -176,12 +227,18 @@ pub fn parse_row(layout: &RowLayout, record: &mut Record) -> ScrubRow {
     };
     collector.scan_identifier_columns(columns, record);
     let has_column = columns.iter().any(|column| column.1.is_identifier());
-    if !collector.identifiers.is_empty() || collector.identifier_error.is_some() || !has_column {
+    let mut types = collector.identifiers.iter().map(|one| &one.r#type);
+    let is_phone_optional = layout.is_for_email && types.any(|kind| kind == "email");
+    if !collector.identifiers.is_empty() || collector.has_error() || !has_column {
         collector.scan_other_columns(columns, width, record);
         collector.scan_national_numbers(layout, record);
     }
     let (custom_types, found_types) = layout.classify(&collector.identifiers);
-    match (collector.identifiers.len(), collector.identifier_error) {
+    let phone_error = collector.phone_error.filter(|_| !is_phone_optional);
+    match (
+        collector.identifiers.len(),
+        collector.identifier_error.or(phone_error),
+    ) {
         (0, Some(error)) => ScrubRow::rejected(record, ("IDENTIFIER_INVALID", error)),
         (0, None) if record.fields.first().is_some_and(|field| is_comment(field)) => {
             ScrubRow::Comment
@@ -196,6 +253,7 @@ pub fn parse_row(layout: &RowLayout, record: &mut Record) -> ScrubRow {
             identifier_error,
             is_suppressed: false,
             has_new_range: collector.has_new_range,
+            has_unreadable_phone: collector.phone_error.is_some(),
             custom_types,
             found_types,
             raw: RawRow::take(record),
@@ -212,11 +270,25 @@ pub fn parse_row(layout: &RowLayout, record: &mut Record) -> ScrubRow {
 struct IdentifierCollector {
     identifiers: Vec<Identifier>,
     identifier_error: Option<&'static str>,
+    /// Kept apart from the other errors, because it does not withhold an email.
+    phone_error: Option<&'static str>,
     has_new_range: bool,
     countries: Countries,
 }
 
 impl IdentifierCollector {
+    fn has_error(&self) -> bool {
+        self.identifier_error.or(self.phone_error).is_some()
+    }
+
+    fn fail(&mut self, is_phone: bool, error: &'static str) {
+        if is_phone {
+            self.phone_error = Some(error);
+        } else {
+            self.identifier_error = Some(error);
+        }
+    }
+
     fn scan_identifier_columns(&mut self, columns: &[(usize, ColumnKind)], record: &Record) {
         let mut has_comment_marker = false;
         for (index, kind) in columns.iter().filter(|column| column.1.is_identifier()) {
@@ -237,23 +309,23 @@ impl IdentifierCollector {
                 continue;
             }
             for parsed in parse_cell(kind, text, self.countries) {
+                let is_phone =
+                    kind.identifier_type() == Some("phone") && !parsed.text.contains('@');
                 match parsed.result {
                     Ok(identifier) => push_unique(&mut self.identifiers, identifier),
                     Err(_) if parsed.filler == Filler::Yes || is_placeholder(&parsed.text) => {
                         continue;
                     }
-                    Err(error) => self.identifier_error = Some(error),
+                    Err(error) => self.fail(is_phone, error),
                 }
                 self.has_new_range |= parsed.is_new_range;
                 if parsed.has_unknown_country {
-                    self.identifier_error = Some(UNKNOWN_COUNTRY);
+                    self.phone_error = Some(UNKNOWN_COUNTRY);
                 }
                 if record.has_guessed_encoding && !parsed.text.is_ascii() {
-                    self.identifier_error = Some(GUESSED_ENCODING);
+                    self.fail(is_phone, GUESSED_ENCODING);
                 }
-                if kind.identifier_type() == Some("phone")
-                    && (self.identifier_error.is_some() || self.countries.iter().count() > 1)
-                {
+                if is_phone && (self.has_error() || self.countries.iter().count() > 1) {
                     self.add_national_readings(&parsed.text);
                 }
             }
@@ -332,7 +404,7 @@ impl IdentifierCollector {
                     if self.countries.is_uncertain_for(text)
                         && phones::parse(text, self.countries).is_ok()
                     {
-                        self.identifier_error = Some(UNKNOWN_COUNTRY);
+                        self.phone_error = Some(UNKNOWN_COUNTRY);
                     }
                 }
                 Some(kind) => push_unique(&mut self.identifiers, by_value(kind, text)),
@@ -359,7 +431,7 @@ impl IdentifierCollector {
                 let number = phones::leading_number(&part).unwrap_or(&part).to_owned();
                 match parse_value("phone", number, self.countries).result {
                     Ok(identifier) => push_unique(&mut self.identifiers, identifier),
-                    Err(error) if error == NO_COUNTRY => self.identifier_error = Some(error),
+                    Err(error) if error == NO_COUNTRY => self.phone_error = Some(error),
                     // The cell may be an order number, whose possible readings are checked already.
                     Err(_) => {}
                 }
@@ -386,7 +458,7 @@ impl IdentifierCollector {
         for (kind, text) in candidates.chain(numbers.map(|number| ("phone", number))) {
             match parse_value(kind, text.to_owned(), self.countries).result {
                 Ok(identifier) => push_unique(&mut self.identifiers, identifier),
-                Err(error) => self.identifier_error = Some(error),
+                Err(error) => self.fail(kind == "phone", error),
             }
         }
     }

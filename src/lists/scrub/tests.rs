@@ -385,3 +385,93 @@ fn identifiers_in_free_text_are_extracted() {
         );
     }
 }
+
+/// Returns the first person in a list for `purpose`, and the names of the skipped columns.
+fn first_person(text: &str, purpose: &str, settings: &str) -> (Person, Vec<String>) {
+    let mapping = Mapping::parse(&format!("purposes = ['{purpose}']\n{settings}")).unwrap();
+    let input = Input::stream(Cursor::new(text.to_owned()));
+    let mut reader = ScrubReader::open(input, &mapping).unwrap();
+    let Some(ScrubRow::Person(person)) = reader.next().unwrap() else {
+        panic!("{text}");
+    };
+    let skipped = reader
+        .unchecked_columns()
+        .iter()
+        .filter(|column| column.is_third_party);
+    (person, skipped.map(|column| column.name.clone()).collect())
+}
+
+#[test]
+fn third_party_column_is_skipped_and_named_unless_mapped() {
+    for (text, name) in [
+        ("Email,Contact Owner\na@x.org,b@x.org\n", "Contact Owner"),
+        ("Guest Email,CreatedBy\na@x.org,b@x.org\n", "CreatedBy"),
+        ("email,store_phone\na@x.org,+13125550142\n", "store_phone"),
+        ("To,From\na@x.org,b@x.org\nc@x.org,b@x.org\n", "From"),
+        (
+            r#"{"email":"a@x.org","rep":{"email":"b@x.org"}}"#,
+            "rep.email",
+        ),
+    ] {
+        let (person, skipped) = first_person(text, "marketing.email", "");
+        assert_eq!(identifier_values(&person).0, ["a@x.org"], "{text}");
+        assert_eq!(skipped, [name]);
+        let settings = format!("columns = {{ '{name}' = 'email' }}");
+        let (person, skipped) = first_person(text, "marketing.email", &settings);
+        assert_eq!((person.identifiers.len(), skipped.len()), (2, 0), "{text}");
+    }
+}
+
+#[test]
+fn column_that_could_be_the_recipient_is_checked() {
+    for (text, purpose) in [
+        ("Email,Backup\na@x.org,b@x.org\n", "email"),
+        ("Email,Company Email\na@x.org,b@x.org\n", "email"),
+        ("Email,Agent Notes\na@x.org,b@x.org\n", "email"),
+        ("Vet Email,Owner Email\na@x.org,b@x.org\n", "email"),
+        ("Personal Email,Staff Email\na@x.org,b@x.org\n", "email"),
+        ("Email,Phone,Owner\n,+12025550142,b@x.org\n", "email"),
+        ("Email,Owner\na@x.org,b@x.org,\n", "email"),
+        ("To,From\na@x.org,b@x.org\nb@x.org,a@x.org\n", "email"),
+        ("Email,Owner Phone\na@x.org,+12025550142\n", "sms"),
+    ] {
+        let (person, skipped) = first_person(text, &format!("marketing.{purpose}"), "");
+        assert_eq!((person.identifiers.len(), skipped.len()), (2, 0), "{text}");
+    }
+}
+
+#[test]
+fn unreadable_phone_is_tolerated_only_beside_an_address_for_email() {
+    for (cells, purpose, is_withheld) in [
+        ("a@x.org,555-0142", "marketing.email", false),
+        ("a@x.org,ask Kim", "marketing.email.weekly", false),
+        ("a@x.org,555-0142", "marketing", true),
+        ("a@x.org,555-0142", "marketing.sms.newsletter", true),
+        ("a@x.org,555-0142", "sale.email", true),
+        ("a@x.org;b@,555-0142", "marketing.email", true),
+        ("+12025550142,555-0142", "marketing.email", true),
+    ] {
+        let (person, _) = first_person(&format!("email,phone\n{cells}\n"), purpose, "");
+        assert!(person.has_unreadable_phone, "{cells}");
+        assert_eq!(
+            person.identifier_error.is_some(),
+            is_withheld,
+            "{cells} {purpose}"
+        );
+    }
+}
+
+#[test]
+fn country_column_is_used_without_region() {
+    for text in [
+        "Phone,Country\n020 7946 0142,GB\n",
+        "Phone,Country/Region Name\n020 7946 0142,United Kingdom\n",
+        r#"{"phone":"020 7946 0142","address":{"country_code":"GB"}}"#,
+    ] {
+        let (person, _) = first_person(text, "marketing.sms", "");
+        let expected = (vec!["+442079460142".to_owned()], false);
+        assert_eq!(identifier_values(&person), expected, "{text}");
+    }
+    let (person, _) = first_person("email,order,country\na@x.org,2025550142,US\n", "sale", "");
+    assert_eq!(person.identifiers.len(), 1);
+}

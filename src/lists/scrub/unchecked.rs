@@ -64,6 +64,8 @@ pub struct UncheckedColumn {
     pub kind: &'static str,
     /// Whether the reader's notes already say that the column is not checked.
     pub is_in_notes: bool,
+    /// Whether the column is skipped on purpose, because it describes someone else.
+    pub is_third_party: bool,
 }
 
 impl UncheckedColumn {
@@ -76,6 +78,12 @@ impl UncheckedColumn {
 impl fmt::Display for UncheckedColumn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = escaped(&self.name);
+        if self.is_third_party {
+            return write!(
+                f,
+                "skipping the column `{name}`, which describes someone else"
+            );
+        }
         write!(
             f,
             "the IDs in the column `{name}` are not checked for opt-outs"
@@ -101,7 +109,7 @@ impl UncheckedColumns {
     /// Examines the names of a header or a JSON object, except those in `typed`.
     pub fn add(&mut self, names: &[String], typed: &[(usize, ColumnKind)]) {
         for (index, name) in names.iter().enumerate() {
-            if self.found.len() == REPORTED_MAX
+            if self.found.len() >= REPORTED_MAX
                 || name.len() > NAME_BYTES_MAX
                 || typed.iter().any(|column| column.0 == index)
                 || self.seen.contains(name)
@@ -130,6 +138,19 @@ impl UncheckedColumns {
         }
     }
 
+    /// Reports a skipped column. Returns `false` if it cannot be reported, and so must be checked.
+    pub fn add_third_party(&mut self, name: &str, kind: &'static str) -> bool {
+        if self.found.len() < REPORTED_MAX && name.len() <= NAME_BYTES_MAX && !self.contains(name) {
+            self.found.push(UncheckedColumn {
+                name: name.to_owned(),
+                kind,
+                is_in_notes: false,
+                is_third_party: true,
+            });
+        }
+        self.contains(name)
+    }
+
     fn contains(&self, name: &str) -> bool {
         self.found.iter().any(|column| column.name == name)
     }
@@ -145,6 +166,7 @@ impl UncheckedColumns {
                 name,
                 kind,
                 is_in_notes,
+                is_third_party: false,
             });
         }
     }

@@ -100,6 +100,22 @@ fn settings() -> impl Strategy<Value = Mapping> {
         .prop_map(|(purpose, region)| mapping(purpose, region))
 }
 
+/// Returns whether a scrub checks an imported identifier, or counts it as unreadable for email.
+fn accounts_for(
+    person: &Person,
+    imported: &refrain_proto::v1::Identifier,
+    mapping: &Mapping,
+) -> bool {
+    // An opt-out without a country matches every number with the same last ten digits.
+    let matches_suffix = |suffix: String| {
+        let mut checked = person.identifiers.iter().map(text_of);
+        checked.any(|number| number.ends_with(&suffix))
+            || (person.has_unreadable_phone && mapping.purposes == [EMAIL])
+    };
+    person.identifiers.contains(imported)
+        || refrain_domain::national_suffix(&text_of(imported)).is_some_and(matches_suffix)
+}
+
 fn render(columns: &Columns, rows: impl IntoIterator<Item = usize>) -> String {
     let line = |row: usize| {
         columns
@@ -171,7 +187,7 @@ proptest! {
             let is_allowed = |checked: &ScrubRow| {
                 matches!(checked, ScrubRow::Person(person) if person.line == line
                     && person.identifier_error.is_none()
-                    && !row.identifiers.iter().all(|identifier| person.identifiers.contains(identifier)))
+                    && !row.identifiers.iter().all(|identifier| accounts_for(person, identifier, &mapping)))
             };
             prop_assert!(!checked.iter().any(is_allowed), "line {}: {}", line, text);
         }

@@ -178,6 +178,7 @@ fn render(form: &Form, scrub: Scrub, titles: &Titles) -> Markup {
     }
     let mut unchecked = people.unchecked_columns().to_vec();
     unchecked.retain(|column| !column.is_in_notes);
+    let phone_notes = [counts.new_range_note(), counts.unreadable_phone_note()];
     let parts = [
         ("Allowed", counts.allowed),
         ("Denied", counts.denied),
@@ -213,7 +214,7 @@ fn render(form: &Form, scrub: Scrub, titles: &Titles) -> Markup {
         (chart::bars("Rows", &parts.map(|(name, count)| (name.to_owned(), count))))
         @if counts.without_country > 0 { (question::inputs(&[Question::Country], &mapping)) }
         @else { (question::answers(&mapping)) }
-        @for note in people.notes().iter().chain(&counts.new_range_note()) {
+        @for note in people.notes().iter().chain(phone_notes.iter().flatten()) {
             p { (with_code_spans(&capitalize(&without_flags(note)))) "." }
         }
         (rejections.show("these rows are omitted from both the file of allowed rows and the file \
