@@ -161,7 +161,7 @@ async fn scrub_detects_numbers_with_namespace_country() {
 async fn console_import_uses_namespace_country() {
     let fixture = Fixture::start("US", false).await;
     let path = ("/console/lists/import", "");
-    let fields = [("purpose", "sale"), ("what", "import")];
+    let fields = [("purpose", "sale"), ("confirmed", "2")];
     post_file(&fixture.node, path, &fields, FOREIGN.as_bytes()).await;
     fixture.assert_denied("+919876543210").await;
 }

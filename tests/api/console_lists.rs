@@ -80,14 +80,21 @@ async fn rejected_rows_can_be_downloaded_and_reimported() {
     let before = revision(&node).await;
     let page = upload(&node, "import", &IMPORT[..1], file.as_bytes()).await;
     assert!(page.contains("Nothing has changed yet") && revision(&node).await == before);
-    let page = upload(&node, "import", &IMPORT, file.as_bytes()).await;
+    // The whole file is imported only once its count is confirmed.
+    let confirmed = |rows| [IMPORT[0], ("confirmed", rows)];
+    for fields in [IMPORT, confirmed("2")] {
+        let page = upload(&node, "import", &fields, file.as_bytes()).await;
+        assert_contains(&page, &["Opt out all 1,501 rows"]);
+        assert_eq!(revision(&node).await, before);
+    }
+    let page = upload(&node, "import", &confirmed("1501"), file.as_bytes()).await;
     assert_contains(&page, &["Imported 1,500 rows: 1,500 new", "<progress"]);
     let imports = get(&node, "/v1/default/imports").await.ok();
     assert_eq!(imports["imports"][0]["list"], "left");
     let rejected = String::from_utf8(downloaded(&page, "refused.csv").unwrap()).unwrap();
     assert_contains(&rejected, &["\n1503,", "'=1+1"]);
     let corrected = rejected.replace("bob at ", "bob@").replace("slae", "sale");
-    upload(&node, "import", &IMPORT, corrected.as_bytes()).await;
+    upload(&node, "import", &confirmed("2"), corrected.as_bytes()).await;
     for address in ["1499@example.com", "bob@example.com", "eve@example.com"] {
         assert_eq!(
             node.check(address, "sale").await.decision(),
@@ -123,22 +130,21 @@ async fn all_questions_and_the_date_column_are_asked_before_importing() {
                  bob@example.com,tak,b@example.org,2020-07-02\n";
     let before = revision(&node).await;
     let page = upload(&node, "import", &IMPORT, file).await;
-    let inputs = [
-        "Zgoda=nie",
-        "email=Backup",
-        r#"name="time_column" value="Date""#,
-    ];
-    assert_contains(&page, &inputs);
+    assert_contains(&page, &["Zgoda=nie", "email=Backup"]);
     let mut fields = IMPORT.to_vec();
     fields.extend([
         ("answer_value", "Zgoda=nie"),
         ("answer_column", "email=Backup"),
     ]);
-    assert_contains(&upload(&node, "import", &fields, file).await, &inputs[2..]);
+    let dated = b"email,Left\ncy@example.com,2020-07-01\n";
+    let page = upload(&node, "import", &IMPORT, dated).await;
+    assert_contains(&page, &[r#"name="time_column" value="Left""#]);
     assert_eq!(revision(&node).await, before);
-    for answer in ["Date", ""] {
-        let answers = [("time_column", answer), ("date_column", "Date")];
-        let page = upload(&node, "import", &[&fields[..], &answers].concat(), file).await;
+    let page = upload(&node, "import", &fields, file).await;
+    assert_contains(&page, &["Imported 1 row"]);
+    for answer in ["Left", ""] {
+        let answers = [("time_column", answer), ("date_column", "Left")];
+        let page = upload(&node, "import", &[&IMPORT[..], &answers].concat(), dated).await;
         assert_contains(&page, &["Imported 1 row"]);
     }
     assert_eq!(
@@ -169,7 +175,9 @@ async fn counts_are_rows_of_the_file() {
 async fn scrub_asks_for_the_country_and_offers_the_rejected_rows() {
     let node = Node::start().await;
     let file = b"email;phone\nada@example.com;(202) 555-0101\nbob at example.com;(202) 555-0102\n";
-    let fields = [("purpose", "marketing.email"), ("answer_country", "us")];
+    let page = upload(&node, "scrub", &[("purpose", "marketing.email")], file).await;
+    assert_contains(&page, &["1 of 2 rows can be used", "1 row with a phone"]);
+    let fields = [("purpose", "marketing.sms"), ("answer_country", "us")];
     let page = upload(&node, "scrub", &fields[..1], file).await;
     assert!(
         page.contains("answer_country") && !page.contains("can be used"),
@@ -364,7 +372,11 @@ async fn running_import_ends_on_revocation() {
     let node = with_staff().await;
     let staff = Browser::signed_in(&node, "staff").await.cookie;
     let rows: Vec<_> = (0..10_000).map(|n| format!("p{n}@example.com\n")).collect();
-    let fields = [("namespace", "shop"), ("purpose", "marketing"), IMPORT[1]];
+    let fields = [
+        ("namespace", "shop"),
+        ("purpose", "marketing"),
+        ("confirmed", "10000"),
+    ];
     let is_denied = async |address: &str| {
         let mut request = check_request(address, "marketing");
         "shop".clone_into(&mut request.namespace);

@@ -252,6 +252,9 @@ def lists(ida, ole):
     ida.expect_text("1,500 rows will be opted out")
     ida.screenshot("console-lists")
     ida.press("Import")
+    ida.expect_text("Opt out everyone in this file?")
+    check_page(ida, "import confirmation")
+    ida.press("Opt out all 1,500 rows")
     ida.expect_text("Imported 1,500 rows")
     assert b"eve at home" in ida.download("Download rejected rows")
     # The result exceeds the 2 MB limit that browsers place on URLs.
@@ -329,9 +332,10 @@ def without_script(browser):
     window.look_up(ADA)
     window.expect_text("UTC")
     window.open("/lists")
-    window.choose_file("Import opt-outs", "email\neve@example.com\n")
+    window.choose_file("Import opt-outs", "email\neve@example.com\nfay@example.com\n")
+    window.page.get_by_label("Confirmed rows").fill("2")
     window.press("Import")
-    window.expect_text("Imported 1 row")
+    window.expect_text("Imported 2 rows")
     expect(window.page.get_by_role("progressbar")).to_have_count(0)
 
 

@@ -157,6 +157,7 @@ def undone_import(ida, ole):
     ida.choose_file("Import opt-outs", "email\n" + "".join(f"reader{n}@example.com\n" for n in range(40)))
     ida.expect_text("40 rows will be opted out")
     ida.press("Import")
+    ida.press("Opt out all 40 rows")
     ida.page.get_by_text("Undo import").first.click()
     ida.page.get_by_role("textbox", name="Reason").fill("The wrong file")
     ida.press("Request approval")

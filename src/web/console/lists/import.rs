@@ -1,7 +1,7 @@
 //! List import. The file is read twice: once to validate and summarize it, and once to record the
 //! opt-outs.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
@@ -52,6 +52,10 @@ struct ImportSummary {
     /// Number of lines to import, and of the rows that they are sent as.
     usable: u64,
     rows: u64,
+    /// Whether a row is skipped because it is not an opt-out.
+    has_subscribers: bool,
+    /// The purposes that the rows name.
+    purposes: BTreeSet<String>,
     date_question: Option<Question>,
     preview: Vec<(u64, ImportRow)>,
     /// For each distinct warning, the first line on which it occurs and the total number of
@@ -80,15 +84,28 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
         )
     });
     let summary = summary.await?;
-    if upload.form.requests_import() {
+    let is_whole_file = summary.usable > 1 && !summary.has_subscribers;
+    let confirmed = upload.form.fields.get("confirmed").replace(',', "");
+    if upload.form.requests_import() && (!is_whole_file || confirmed.parse() == Ok(summary.usable))
+    {
         let imported = import(&mut upload, summary).await;
         return imported
             .map_err(|UploadError(error)| UploadError(html! { (error) (unfinished_import()) }));
     }
     let titles = Titles::new(&upload.visitor);
-    upload
-        .blocking(move |_| Ok(render(&preview(&summary, &titles), &summary)))
-        .await
+    let page = upload.blocking(move |form| {
+        let outcome = if form.requests_import() {
+            question::whole_file(
+                summary.usable,
+                &titles.list(&summary.purposes),
+                &summary.mapping,
+            )
+        } else {
+            preview(&summary, &titles)
+        };
+        Ok(render(&outcome, &summary))
+    });
+    page.await
 }
 
 fn preview(summary: &ImportSummary, titles: &Titles) -> Markup {
@@ -162,13 +179,14 @@ fn summarize(
         columns,
         usable: 0,
         rows: 0,
+        has_subscribers: false,
+        purposes: BTreeSet::new(),
         date_question: table.date_question(),
         preview: Vec::new(),
         remarks: BTreeMap::new(),
         rejections: RejectedRows::new("refused.csv".to_owned(), header.into_bytes()),
         warnings: Warnings::default(),
     };
-    let mut authorized = HashSet::new();
     let mut questions = loop {
         let line = match table.next() {
             Ok(Some(line)) => line,
@@ -185,12 +203,12 @@ fn summarize(
             Line::Row(line, row, remarks) => {
                 for name in &row.purposes {
                     // The cluster rejects only the row if a name is invalid.
-                    if !authorized.contains(name)
+                    if !summary.purposes.contains(name)
                         && let Ok(purpose) = PurposeName::parse(name)
                     {
                         authorize(&purpose)?;
-                        if authorized.len() < limits::MAX_PURPOSES {
-                            authorized.insert(name.clone());
+                        if summary.purposes.len() < limits::MAX_PURPOSES {
+                            summary.purposes.insert(name.clone());
                         }
                     }
                 }
@@ -205,6 +223,7 @@ fn summarize(
                 (line, remarks)
             }
         };
+        summary.has_subscribers |= remarks.contains(&Remark::NotOptedOut);
         for remark in remarks {
             summary
                 .remarks
@@ -242,6 +261,8 @@ fn describe(remark: Remark) -> String {
         Remark::NotOptedOut | Remark::Held => {
             "skipped because the row is not an opt-out".to_owned()
         }
+        Remark::Superseded => "skipped because a later row opts in again".to_owned(),
+        Remark::Contradicted => "opted out, although the file also has an opt-in".to_owned(),
         Remark::NewRange => {
             "a phone number is in no known range, but was accepted because it fits \
             the country's general pattern"

@@ -112,6 +112,8 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
                         label { "Mapping" small { "For full control, edit the mapping from a \
                              preview and paste it here." } textarea name="mapping" {} }
                     }))
+                    noscript { label { "Confirmed rows" small { "To opt out everyone in the file, \
+                        enter the number of rows from the preview." } input name="confirmed"; } }
                     div.acts {
                         // Without JavaScript, the preview opens in a new tab so that the file stays
                         // selected in the original tab.

@@ -38,11 +38,32 @@ pub fn inputs(questions: &[Question], mapping: &Mapping) -> Markup {
     }
 }
 
+/// Asks for confirmation before all `rows` of a file are opted out. The answer is the count, so
+/// that it does not apply to a file of another length.
+pub fn whole_file(rows: u64, purposes: &Markup, mapping: &Mapping) -> Markup {
+    let count = pluralize(rows, "row");
+    html! {
+        (answers(mapping))
+        div.notice.warning role="alert" {
+            p { strong { "Opt out everyone in this file?" } }
+            p {
+                "All " (count) " will be opted out of " (purposes) ". Confirm only if the file \
+                 has no subscribers, because undoing an import needs a second person. Nothing has \
+                 changed yet."
+            }
+        }
+        div.acts { button type="submit" name="confirmed" value=(rows) { "Opt out all " (count) } }
+        noscript { p {
+            "Without JavaScript, go back, enter " (rows) " under Confirmed rows and import again."
+        } }
+    }
+}
+
 /// Warns about the columns that a scrub did not check, and offers to check them.
 pub fn unchecked_columns(columns: &[UncheckedColumn]) -> Markup {
     html! {
         @for column in columns {
-            div.notice.warning role="status" {
+            div.notice.warning[!column.is_third_party] role="status" {
                 p { (with_code_spans(&capitalize(&column.to_string()))) "." }
                 (typed(column.kind, &column.name, &html! { "Check as " code { (column.kind) } }))
             }
@@ -101,9 +122,11 @@ fn choices(question: &Question) -> Markup {
                         }
                     }
                 }
-                p.soft { "Alternatively:" }
-                @if *cause != Cause::Conflict { (all_rows) }
-                (ignore(column, "This column is unrelated to opt-outs"))
+                @if !question.has_subscribers() {
+                    p.soft { "Alternatively:" }
+                    @if *cause != Cause::Conflict { (all_rows) }
+                    (ignore(column, "This column is unrelated to opt-outs"))
+                }
             }
             Question::Channel { column, channels } => {
                 @let condition = format!("{column}={}", channels.join(","));
@@ -146,7 +169,10 @@ fn choices(question: &Question) -> Markup {
                 (choice("radio", "date_format", "day-first", &html! { "3 April 2026" }))
                 (choice("radio", "date_format", "month-first", &html! { "March 4, 2026" }))
             }
-            Question::Dates { column } => {
+            Question::Dates { can_ignore: false, .. } => {
+                p.soft { "Convert the dates to the form 2026-03-02." }
+            }
+            Question::Dates { column, .. } => {
                 p.soft { "Convert the dates to the form 2026-03-02, or confirm:" }
                 (ignore(column, "Import without dates, which overrides any newer consent"))
             }

@@ -231,7 +231,10 @@ async fn send(page: &mpsc::Sender<Vec<u8>>, result: Markup) -> Option<()> {
 
 impl Form {
     pub fn requests_import(&self) -> bool {
-        self.fields.get("what") == "import"
+        match self.fields.get("what") {
+            "" => self.fields.has("confirmed"),
+            action => action == "import",
+        }
     }
 
     /// Exempts the remaining work from the time limit and from cancellation by the browser, because
@@ -292,7 +295,8 @@ impl Form {
         open: fn(Input, &Mapping) -> Result<T, TableError>,
         mapping: &Mapping,
     ) -> Result<T, UploadError> {
-        let input = Input::memory(self.file.bytes.clone(), limits::MAX_UNPACKED_UPLOAD_BYTES);
+        let input = Input::memory(self.file.bytes.clone(), limits::MAX_UNPACKED_UPLOAD_BYTES)
+            .with_name(self.file.stem());
         let effective = Mapping {
             region: mapping.region.or(self.phone_country),
             is_region_implied: mapping.region.is_none(),
