@@ -2,11 +2,11 @@
 //! scanner.
 
 use refrain::proto::v1::{
-    CheckRequest, CreateLinkRequest, Decision, EventKind, Identifier, ListEventsRequest, Signal,
-    StatusRequest, identifier::Form,
+    CheckRequest, CreateLinkRequest, Decision, EventKind, Identifier, ListEventsRequest,
+    RemovePurposeRequest, Signal, StatusRequest, identifier::Form,
 };
 use test_support::{
-    builders::{email, link_request, new_purpose, purpose_request, value},
+    builders::{email, link_request, new_purpose, purpose_request, request_id, value},
     http::{Response, send_raw},
 };
 use tonic::Code;
@@ -128,6 +128,7 @@ async fn get_request_does_not_opt_out() {
     let before = revision(&node).await;
     let page = send_raw(&node, "GET", &path, PAGE, b"").await;
     assert_page(&page, 200, "Newsletters and offers by email.");
+    page.assert_contains("<strong>Marketing email</strong>");
     page.assert_contains(r#"<form method="post">"#);
     assert!(
         page.body
@@ -152,10 +153,36 @@ async fn get_request_does_not_opt_out() {
     // The person then clicks the unsubscribe button.
     let done = send_raw(&node, "POST", &path, &format!("{FORM}{PAGE}"), ONE_CLICK).await;
     assert_page(&done, 200, "You are unsubscribed");
+    done.assert_contains("If this was a mistake");
     assert_eq!(
         node.check(ADA, "marketing.email").await.decision(),
         Decision::Deny
     );
+}
+
+#[tokio::test]
+async fn link_to_removed_purpose_confirms_only_remaining_purposes() {
+    let node = Node::start().await;
+    let put = purpose_request(new_purpose("fair", false));
+    node.registry().put_purpose(put).await.expect("put");
+    let gone = link(&node, link_request(ADA, &["fair"])).await;
+    let mixed = link(&node, link_request(ADA, &["fair", "sale"])).await;
+    let remove = RemovePurposeRequest {
+        request_id: request_id(),
+        purpose: "fair".to_owned(),
+    };
+    node.registry()
+        .remove_purpose(remove)
+        .await
+        .expect("remove");
+    for (method, headers) in [("GET", PAGE), ("POST", PAGE), ("POST", FORM)] {
+        let page = send_raw(&node, method, &gone, headers, b"").await;
+        assert_page(&page, 410, "This list no longer exists");
+    }
+    let page = send_raw(&node, "POST", &mixed, PAGE, b"").await;
+    assert_page(&page, 200, "Sale of data");
+    assert!(!page.body.contains("Fair"), "{}", page.body);
+    assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
 }
 
 #[tokio::test]

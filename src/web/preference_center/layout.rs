@@ -115,12 +115,20 @@ impl PageContext {
         (code, headers, sanitize::html(page.into_string())).into_response()
     }
 
-    /// Renders a list of localized purpose descriptions.
+    /// Renders a list of purposes with their localized titles and descriptions.
     pub fn list(&self, purposes: &[(PurposeName, String)]) -> Markup {
+        let (pages, registry) = (self.pages(), self.web.authority().registry());
         html! {
             ul {
                 @for (name, description) in purposes {
-                    li { (self.describe_purpose(name.as_str(), description)) }
+                    @let key = pages.title_key(&registry, &self.language, name.as_str());
+                    @let title = pages.purpose_title(&self.language, &key);
+                    @let text = self.describe_purpose(name.as_str(), description);
+                    li {
+                        @if !name.is_root() { div { strong { (title) } } }
+                        // A purpose without a description is described by its name.
+                        @if text != name.as_str() && text != title { (text) }
+                    }
                 }
             }
         }

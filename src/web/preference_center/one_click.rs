@@ -8,9 +8,9 @@ use axum::{
 use maud::{Markup, html};
 use refrain_api::{calls::SPOOLED_MESSAGE, signed::link::UnsubscribeLink, status::Failure};
 use refrain_authority::SubmitOutcome;
-use refrain_domain::{PurposeName, Signal};
+use refrain_domain::{PurposeName, Rejection, Signal};
 
-use super::{context::PageContext, mailer};
+use super::{context::PageContext, form, mailer};
 
 /// The form field that mail clients send under RFC 8058. The page's button sends it too.
 const UNSUBSCRIBE: (&str, &str) = ("List-Unsubscribe", "One-Click");
@@ -21,10 +21,26 @@ pub async fn visit(
     text: &str,
 ) -> Result<Response, Failure> {
     ctx.namespace = link.namespace.to_string();
-    let (web, deadline) = (&ctx.web, ctx.deadline.step());
     if mailer::is_link_request(ctx) {
         return mailer::request_link(ctx, &link.tokens, text).await;
     }
+    // If a purpose is removed during the write, a second attempt records the remaining ones.
+    for _ in 0..2 {
+        match unsubscribe(ctx, link.clone()).await {
+            Err(Failure::Rejected(
+                Rejection::PurposeUnknown { .. } | Rejection::NamespaceUnknown { .. },
+            )) => {}
+            response => return response,
+        }
+    }
+    // Nothing was recorded, so a mail client must not see a successful status.
+    let content = html! { (form::links(ctx)) (mailer::request_button(ctx)) };
+    Ok(ctx.page(StatusCode::GONE, "removed", &content))
+}
+
+/// Records the opt-out for a POST, and otherwise asks for confirmation.
+async fn unsubscribe(ctx: &PageContext, link: UnsubscribeLink) -> Result<Response, Failure> {
+    let (web, deadline) = (&ctx.web, ctx.deadline.step());
     // Ignore the body, because the link is sufficient authorization and the body varies between
     // mail clients. Mail clients do not retry, so the opt-out is spooled if it cannot be committed
     // now.
@@ -65,6 +81,7 @@ pub fn accepted(
     let content = html! {
         (ctx.list(purposes))
         p.note { (ctx.text(&format!("{name}_note"))) }
+        p.note { (ctx.text("mistake")) }
         (extra)
     };
     ctx.page(code, name, &content)
