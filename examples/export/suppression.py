@@ -3,6 +3,7 @@
 import hashlib
 import hmac
 import json
+import re
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -20,6 +21,14 @@ def token(key: bytes, namespace: str, kind: str, normalized: str) -> str:
     parts = [namespace.encode(), kind.encode(), hashlib.sha256(normalized.encode()).digest()]
     message = b"".join(len(part).to_bytes(4, "big") + part for part in parts)
     return "1:" + hmac.digest(key, message, "sha256")[:16].hex()
+
+
+def is_normalized(kind: str, value: str) -> bool:
+    """Detects the usual mistakes, each of which would miss an opt-out."""
+    patterns = {"email": r"[^\s<>]+@[a-z0-9.-]+", "phone": r"\+[0-9]+"}
+    if kind in patterns:
+        return value == value.lower() and bool(re.fullmatch(patterns[kind], value))
+    return value == value.strip()
 
 
 class Snapshot:
@@ -44,6 +53,8 @@ class Snapshot:
         """Returns the status of one identifier at the time of the export. The normalized spelling comes first."""
         if isinstance(spellings, str):
             raise TypeError("spellings must be a list")
+        if not is_normalized(kind, spellings[0]):
+            raise ValueError(f"the first spelling is not a normalized {kind}")
 
         def find(stored_in: str, hashed_in: str, values: Iterable[str]) -> list[Row]:
             keys = ((stored_in, token(self.key, hashed_in, kind, value)) for value in values)

@@ -3,10 +3,13 @@
 use std::fmt;
 
 use prost_types::Timestamp;
-use refrain_base::clock::{Clock as _, SystemClock, said};
+use refrain_base::clock::{Clock as _, SystemClock, said, said_earliest};
 use serde::Deserialize;
 
 use super::{columns::simplified, mapping::words::Word};
+
+/// The reading of a time of day that unknown text makes uncertain.
+const END_OF_DAY: &str = "23:59:59";
 
 /// The order of the day and the month in a date such as `03/04/2026`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -135,6 +138,27 @@ pub fn parse_earliest(text: &str) -> Result<Timestamp, TimeError> {
 
 /// Returns the latest instant that `text` can denote, or the current time if that is earlier.
 pub fn parse(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
+    let time = said(&read_in_order(text, order)?, SystemClock.now());
+    Ok(time.map_err(TimeError::Invalid)?.unwrap_or_else(super::now))
+}
+
+/// Returns the earliest instant that `text` can denote, so that a consent cannot overtake an
+/// opt-out.
+pub fn parse_consent(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
+    let mut reading = read_in_order(text, order)?;
+    if !text.contains(END_OF_DAY) {
+        reading = reading.replace(END_OF_DAY, "00:00:00");
+    }
+    said_earliest(&reading, SystemClock.now()).map_err(TimeError::Invalid)
+}
+
+/// Returns the earliest instant that `text` can denote, which may be in the future.
+pub fn parse_expiry(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
+    let reading = read_in_order(text, order)?;
+    said_earliest(&reading, refrain_domain::Millis::MAX).map_err(TimeError::Invalid)
+}
+
+fn read_in_order(text: &str, order: Option<DateOrder>) -> Result<String, TimeError> {
     let text = match (
         read(text).ok_or(TimeError::Invalid("invalid date or time"))?,
         order,
@@ -152,8 +176,7 @@ pub fn parse(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeErro
         ) => return Err(TimeError::Order),
         (Reading::Either { day_first, .. }, _) => day_first,
     };
-    let time = said(&text, SystemClock.now()).map_err(TimeError::Invalid)?;
-    Ok(time.unwrap_or_else(super::now))
+    Ok(text)
 }
 
 /// Rewrites a date and time. Returns `None` if the format is unknown.
@@ -322,7 +345,7 @@ fn split_time(text: &str) -> Option<(String, String)> {
     let mut clock = clock.trim_end_matches([',', '.']);
     let hour: u32 = clock.split(':').next()?.parse().ok()?;
     if has_unknown_text && marker.is_empty() && hour < 13 {
-        clock = "23:59:59";
+        clock = END_OF_DAY;
     }
     Some((date, format!("{clock}{marker}{offset}")))
 }

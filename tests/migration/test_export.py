@@ -71,6 +71,9 @@ def test_lookup_needs_generated_key_and_complete_export(tmp_path: Path) -> None:
         file.write_text(run(binary(), *EXPORT.split(), "--endpoint", address))
     key = EXAMPLE["read_key"](tmp_path / "data/token.key")
     assert Snapshot(file, key, known).decide("default", "account", ["1"], "sale") == "deny"
+    for kind, value in [("email", "Ada@example.com"), ("phone", "(202) 555-0101")]:
+        with pytest.raises(ValueError, match="normalized"):
+            Snapshot(file, key, known).decide("default", kind, [value], "sale")
     with pytest.raises(ValueError, match="token key"):
         Snapshot(file, KEY, known)
     file.write_text(file.read_text().splitlines()[0])

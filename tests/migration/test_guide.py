@@ -99,7 +99,7 @@ def application(node, postgres):
 
 
 def test_guide_moves_a_changing_table_in_and_back(tmp_path, postgres):
-    configure, add_dates, opt_outs, consents, compare, roll_back = code_blocks(GUIDE, "sh")
+    configure, add_dates, links, opt_outs, consents, compare, roll_back = code_blocks(GUIDE, "sh")
     (tmp_path / "refrain").symlink_to(binary())
     with Node(tmp_path / "node") as node, psycopg.connect(host=postgres, user="postgres", autocommit=True) as db:
         shell = {"cwd": tmp_path, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PGHOST": postgres, "PGUSER": "postgres"}
@@ -131,10 +131,15 @@ def test_guide_moves_a_changing_table_in_and_back(tmp_path, postgres):
             db.execute("LOCK customers")
             interrupt(add_dates, lambda: db.execute("SELECT 1 FROM pg_locks WHERE NOT granted").fetchone())
         step(add_dates)
+        db.execute("INSERT INTO customers (id, unsubscribed, unsubscribed_at) VALUES (1, true, '2020-06-01')")
+        assert db.execute("DELETE FROM customers WHERE id = 1 RETURNING unsubscribed_at").fetchone()[0].year == 2020
         for number in customers(18)[:20]:
             send(node, "out", number)
 
         with application(node, postgres):
+            revision = check(130)["revision"]
+            interrupt(links, lambda: check(130)["revision"] > revision + 300)
+            step(links)
             interrupt(opt_outs, (tmp_path / "opt-outs.csv.refrain-import").exists)
             step(opt_outs)
             interrupt(consents, lambda: check(130)["reason"] == "OPTED_IN")
@@ -155,7 +160,7 @@ def test_guide_moves_a_changing_table_in_and_back(tmp_path, postgres):
             (missed[::2], "allowed", "`email`: opt-in to"),
             (missed[1::2], "allowed", "`id`: no preference"),
             (reset, "denied", "from the list customers"),
-            (customers(15), "denied", "from the list customers; `id` agrees"),
+            (customers(15), "denied", "from a linked identifier"),
             (customers(18)[:20], "denied", "`id`: opt-out of"),
         ]:
             for row in map(differences.pop, numbers):

@@ -85,28 +85,34 @@ async fn consent_revokes_only_earlier_opt_outs_and_loads_once() {
 async fn doubtful_consent_is_rejected() {
     let test = Fixture::start().await;
     for (column, cells, expected) in [
-        ("note", ",form,", "EXPRESSED_AT_REQUIRED"),
-        ("note", "1970-01-01,form,", "EXPRESSED_AT_REQUIRED"),
-        ("note", "2999-01-01,form,", "EXPRESSED_AT_INVALID"),
-        ("note", "03/04/2024,form,", "--date-format"),
-        ("note", "2024-03-02,NULL,", "EVIDENCE_REQUIRED"),
-        ("note", "2024-03-02,form", "ROW_FIELD_COUNT"),
-        ("note", "2024-03-02,form,unsubscribed", "ROW_NOT_CONSENT"),
+        ("name", ",form,", "EXPRESSED_AT_REQUIRED"),
+        ("name", "1970-01-01,form,", "EXPRESSED_AT_REQUIRED"),
+        ("name", "2999-01-01,form,", "EXPRESSED_AT_INVALID"),
+        ("name", "03/04/2024,form,", "--date-format"),
+        ("name", "2024-03-02,NULL,", "EVIDENCE_REQUIRED"),
+        ("name", "2024-03-02,form", "ROW_FIELD_COUNT"),
+        ("granted", "2024-03-02,form,f", "could limit"),
+        ("state", "2024-03-02,form,withdrawn", "could limit"),
+        ("brand_id", "2024-03-02,form,2", "could limit"),
         ("unsubscribed", "2024-03-02,form,t", "ROW_NOT_CONSENT"),
         ("withdrawn_at", "2024-03-02,x,2024-03-02", "ROW_NOT_CONSENT"),
         ("status", "2024-03-02,form,pending", "ROW_NOT_CONSENT"),
         ("marketing_opt_in", "2024-03-02,form,", "ROW_NOT_CONSENT"),
         ("confirmed_at", "2024-03-02,form,", "ROW_NOT_CONSENT"),
-        ("expires_at", "2024-03-02,form,2025-03-02", "--valid-for"),
+        ("expires_at", "2024-03-02,form,soon", "the expiry"),
         ("channel", "2024-03-02,form,sms", "--only-if"),
         ("email 2", "2024-03-02,x,bob@example.com", "several columns"),
     ] {
         let text = format!("email,at,source,{column}\nada@example.com,{cells}\n");
         assert_contains(&test.read(LOAD, &text, 65), &[expected]);
     }
-    let text = "email,updated_at,source\nada@example.com,2024-03-02,form\n";
-    let output = test.read(&LOAD.replace(" at", " updated_at"), text, 65);
-    assert_contains(&output, &["time of consent"]);
+    for column in [" updated_at", " sms_consent_at"] {
+        let text = format!("email,{column},source\nada@example.com,2024-03-02,form\n");
+        assert_contains(
+            &test.read(&LOAD.replace(" at", column), &text, 65),
+            &["time of consent"],
+        );
+    }
     assert_eq!(test.check("ada", 0)["reason"], "DEFAULT_ALLOW");
 }
 
@@ -143,7 +149,7 @@ async fn comparison_explains_differences_in_both_directions() {
     let compare = format!("{COMPARE} --column account=id");
     let output = test.read(&compare, text, 2);
     for expected in [
-        "line 2: allowed: `id`: no preference is recorded; `email` agrees (DEFAULT_ALLOW)",
+        "line 2: allowed: `id`: no preference is recorded; `email` is denied (DEFAULT_ALLOW)",
         "line 3: denied: `email`: opt-out of marketing.email",
         "from a linked identifier",
         "1 same",
@@ -157,4 +163,22 @@ async fn comparison_explains_differences_in_both_directions() {
     for unclear in ["", "eve@example.com,true\n", "eve,t\n", "eve@example.com\n"] {
         test.read(COMPARE, &format!("email,out\n{unclear}"), 65);
     }
+}
+
+#[tokio::test]
+async fn consent_log_keeps_withdrawals_and_expiries() {
+    let test = Fixture::start().await;
+    let text = "id,email,at,source,action,brand,expires_at
+        1,ada@example.com,2024-01-01,form,grant,a,
+        2,na1990@example.com,2024-01-01,form,grant,a,2099-01-01
+        3,eve@example.com,2024-01-01,form,grant,a,2024-07-01
+        ,ADA@example.com,2024-06-01,form,withdraw,a,
+        2,na1990@example.com,2023-06-01,form,withdraw,a,
+        2,na1990@example.com,2024-06-01,form,withdraw,b,";
+    let flags = "--only-if action=grant --only-if brand=a --column account=id --valid-for 30000";
+    let output = test.read(&format!("{LOAD} {flags}"), text, 65);
+    assert_contains(&output, &["line 2: rejected: line 5 may withdraw"]);
+    assert_eq!(test.check("ada", 0)["reason"], "DEFAULT_ALLOW");
+    assert_eq!(test.check("na1990", 0)["reason"], "OPTED_IN");
+    assert_eq!(test.check("eve", 3)["reason"], "CONSENT_ENDED");
 }

@@ -133,7 +133,8 @@ impl Comparison {
             details.push(format!("`{}`: {detail}", self.header[checked.column]));
         }
         let agreeing = agreeing.iter().map(|one| &self.header[one.column]);
-        details.extend(agreeing.map(|name| format!("`{name}` agrees")));
+        let decision = if is_opted_out { "denied" } else { "allowed" };
+        details.extend(agreeing.map(|name| format!("`{name}` is {decision}")));
         let outcome = match (is_newer, is_opted_out) {
             (true, _) => Outcome::Changed,
             (false, true) => Outcome::Allowed,

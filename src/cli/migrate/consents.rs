@@ -33,8 +33,9 @@ use crate::cli::{
 /// not sent again, so the command can be repeated or restarted at any time. It requires the
 /// `opt_in` and `check` permissions.
 ///
-/// A row is rejected if it lacks a date or evidence, or if another column shows that the consent
-/// was withdrawn or never confirmed. The exit status is then 65.
+/// A row is rejected if it lacks a date or evidence, or if another column or row shows that the
+/// consent was withdrawn or never confirmed. The exit status is then 65. Because a load cannot be
+/// undone, each unknown column must be named in --only-if, --evidence-column or --column.
 #[derive(Debug, Args)]
 pub struct ConsentsArgs {
     /// Column with the time at which each person consented
@@ -51,7 +52,8 @@ pub struct ConsentsArgs {
     #[arg(long, value_name = "NAME", required = true)]
     evidence_column: Vec<String>,
 
-    /// Number of days after its date at which each consent expires [default: no expiry]
+    /// Number of days after its date at which each consent expires, unless a column such as
+    /// `expires_at` has an earlier date
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=36_500))]
     valid_for: Option<u32>,
 
@@ -76,13 +78,13 @@ impl ConsentsArgs {
             date_format,
             ..Mapping::default()
         };
-        let input = args.open(mapping, session).await?;
+        let mut input = args.open(mapping, session).await?;
         let (time, evidence) = (&self.time_column, &self.evidence_column);
-        let columns = ConsentColumns::new(&input.0, time, evidence, self.valid_for.is_some());
+        let columns = ConsentColumns::new(&mut input.0, time, evidence);
         let columns = columns.map_err(|error| args.failure(&error))?;
         let loader = Arc::new(Loader {
             lookup: args.lookup("", session),
-            valid_for_days: self.valid_for.unwrap_or_default(),
+            valid_for_days: self.valid_for,
             consent_text: self.consent_text,
             is_dry_run: self.dry_run,
         });
@@ -129,7 +131,7 @@ impl ConsentsArgs {
 
 struct Loader {
     lookup: Lookup,
-    valid_for_days: u32,
+    valid_for_days: Option<u32>,
     consent_text: String,
     is_dry_run: bool,
 }
@@ -174,6 +176,10 @@ impl Loader {
         if self.is_dry_run {
             return Ok(recorded);
         }
+        let expiries = self
+            .valid_for_days
+            .into_iter()
+            .chain(consent.valid_for_days);
         let request = SetOptInRequest {
             identifiers: row.into_iter().map(|one| one.identifier).collect(),
             purposes: vec![template.purpose.clone()],
@@ -185,7 +191,7 @@ impl Loader {
                 statement: consent.evidence,
                 ..Evidence::default()
             }),
-            valid_for_days: self.valid_for_days,
+            valid_for_days: expiries.min().unwrap_or_default(),
             consent_text: self.consent_text.clone(),
             ..SetOptInRequest::default()
         };

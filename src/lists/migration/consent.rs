@@ -1,87 +1,40 @@
 //! Reads the date and the evidence of a consent, and rejects rows that contradict it.
 
-use prost_types::Timestamp;
-use refrain_base::limits::MAX_EVIDENCE_STATEMENT_BYTES;
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher as _, RandomState},
+};
 
-use super::{Columns, Export, Rejection, in_column, millis};
+use prost_types::Timestamp;
+use refrain_base::{clock::DAY_MS, limits::MAX_EVIDENCE_STATEMENT_BYTES};
+use refrain_proto::v1::{Identifier, identifier::Form};
+
+use super::{
+    Columns, Export, Rejection,
+    conditions::{Condition, SCOPES, conditions},
+    in_column, millis,
+};
 use crate::{
     DateOrder, TableError,
     cell::{UNCALCULATED, cell},
-    columns::{ColumnKind, has_word},
+    columns::has_word,
     identifiers::GUESSED_ENCODING,
-    mapping::{
-        roles::{self, Role},
-        words::{Word, flag},
-    },
+    mapping::{Selection, words::Word},
     records::Record,
     time::{self, TimeError},
 };
 
-/// Words in the names of dates that can be later than the consent.
-const LATER: &str = "activity changed exported imported last login modified seen synced updated";
-const CONSENT: &str = "consent consented opt opted optin subscribed";
-const WITHDRAWAL: &str = "deleted revocation revoked widerruf widerrufen withdrawal withdrawn";
-const EXPIRY: &str = "expiration expired expires expiry until";
-const CONFIRMATION: &str = "bestatigt confirm confirmed doi double";
+/// Maximum number of identifiers in the dated rows that are not consents.
+const WITHDRAWALS_MAX: usize = 900_000;
+
+/// Maximum of `SetOptInRequest.valid_for_days`.
+const VALID_DAYS_MAX: u32 = 36_500;
 
 pub struct Consent {
     pub given_at: Timestamp,
     pub evidence: String,
-}
-
-/// What a column must contain for its row to be a current consent.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Expected {
-    /// Nothing, `no`, or a date before the consent.
-    NoWithdrawal,
-    NoExpiry,
-    /// A value such as `yes` or `subscribed`, or a date.
-    Yes,
-    /// Any value other than a blank, `no` or an opt-out.
-    Filled,
-    /// Anything other than `no` or an opt-out.
-    NoRefusal,
-    /// Anything other than an explicit opt-out.
-    NoOptOut,
-}
-
-impl Expected {
-    fn of(name: &str, purposes: &[String], has_expiry: bool) -> Self {
-        match roles::classify(name) {
-            _ if has_word(name, EXPIRY) && !has_expiry => Self::NoExpiry,
-            _ if has_word(name, WITHDRAWAL) || roles::is_negative_flag(name, purposes) => {
-                Self::NoWithdrawal
-            }
-            (Role::OptOutFlag | Role::Detail | Role::Cause, _) => Self::NoWithdrawal,
-            _ if has_word(name, CONFIRMATION) && !has_word(name, "ip") => Self::Filled,
-            (Role::ConsentFlag | Role::Status, true) if !has_word(name, "text") => Self::Yes,
-            (Role::ConsentFlag | Role::Status | Role::Event, _) => Self::NoRefusal,
-            _ => Self::NoOptOut,
-        }
-    }
-
-    fn is_met(self, text: &str, given_at: Timestamp, order: Option<DateOrder>) -> bool {
-        let word = Word::of(text);
-        let is_unset =
-            || word == Word::Blank || flag(text) == Some(false) || time::is_missing(text);
-        let is_refusal = || word.is_opt_out() || flag(text) == Some(false);
-        match self {
-            Self::NoWithdrawal => {
-                (is_unset() && !time::is_end_of_time(text))
-                    || time::parse(text, order).is_ok_and(|at| millis(at) < millis(given_at))
-            }
-            Self::NoExpiry => is_unset(),
-            Self::Yes => {
-                word == Word::Subscribed
-                    || flag(text) == Some(true)
-                    || text.eq_ignore_ascii_case("confirmed")
-                    || time::parse(text, order).is_ok()
-            }
-            Self::Filled => !is_unset() && !is_refusal() && !has_word(text, "pending unconfirmed"),
-            Self::NoRefusal => !is_refusal(),
-            Self::NoOptOut => word != Word::OptOut,
-        }
-    }
+    /// The number of whole days until the row's expiry date.
+    pub valid_for_days: Option<u32>,
 }
 
 pub struct ConsentColumns {
@@ -89,51 +42,106 @@ pub struct ConsentColumns {
     time: usize,
     order: Option<DateOrder>,
     evidence: Vec<usize>,
-    expected: Vec<(usize, Expected)>,
+    conditions: Vec<(usize, Condition)>,
+    /// The time and the line of each identifier's latest row that is not a consent.
+    withdrawals: HashMap<u64, (i64, u64)>,
+    hasher: RandomState,
 }
 
 impl ConsentColumns {
-    /// `has_expiry` is whether the consents will be recorded with an expiry.
-    pub fn new(
-        export: &Export,
-        time: &str,
-        evidence: &[String],
-        has_expiry: bool,
-    ) -> Result<Self, TableError> {
-        let (names, mapping) = (&export.names, &export.mapping);
+    pub fn new(export: &mut Export, time: &str, evidence: &[String]) -> Result<Self, TableError> {
         let time = export.position(time)?;
-        let name = &names[time];
-        if (has_word(name, LATER) && !has_word(name, CONSENT)) || roles::names_opt_out(name) {
-            return Err(TableError::Invalid(format!(
-                "`{name}` does not seem to be the time of consent, and a later time would revoke \
-                 opt-outs; pass the right column to --time-column, or rename this one"
-            )));
-        }
         let evidence = evidence.iter().map(|name| export.position(name));
         let evidence = evidence.collect::<Result<Vec<_>, _>>()?;
-        let mut expected = Vec::new();
-        for (index, name) in names.iter().enumerate().filter(|column| column.0 != time) {
-            let is_filter = export.is_among(index, mapping.only_if.keys());
-            if !is_filter && !export.is_among(index, mapping.columns.keys()) {
-                check_scope(export, index)?;
-            }
-            let has_kind = export.columns.iter().any(|column| column.0 == index);
-            if has_kind || !roles::may_concern(name, &mapping.purposes) {
-                continue;
-            }
-            let is_chosen = is_filter || evidence.contains(&index);
-            expected.push(match Expected::of(name, &mapping.purposes, has_expiry) {
-                Expected::Yes if is_chosen => (index, Expected::NoRefusal),
-                other => (index, other),
-            });
-        }
-        Ok(Self {
-            names: names.clone(),
-            order: mapping.date_format,
+        let mut columns = Self {
+            conditions: conditions(export, time, &evidence)?,
+            names: export.layout.names.clone(),
+            order: export.mapping.date_format,
+            withdrawals: HashMap::new(),
+            hasher: RandomState::new(),
             time,
             evidence,
-            expected,
-        })
+        };
+        columns.find_withdrawals(export)?;
+        Ok(columns)
+    }
+
+    /// Reads the whole export, because in a log, any row can withdraw the consent of another.
+    fn find_withdrawals(&mut self, export: &mut Export) -> Result<(), TableError> {
+        let mut scope = export.mapping.clone();
+        scope.only_if.retain(|name, _| has_word(name, SCOPES));
+        let scope = Selection::new(&scope, &self.names);
+        let mut records = export.reread()?;
+        while let Some(record) = records.next()? {
+            let fields = &record.fields;
+            let is_consent =
+                export.selection.meets_conditions(fields) && self.unmet_condition(fields).is_none();
+            if is_consent || !scope.meets_conditions(fields) {
+                continue;
+            }
+            let dated = self
+                .conditions
+                .iter()
+                .filter(|one| one.1 == Condition::NoWithdrawal);
+            let cells = dated
+                .map(|one| one.0)
+                .chain([self.time])
+                .map(|at| cell(fields, at));
+            let times = cells.filter(|text| !time::is_missing(text));
+            let times = times.map(|text| time::parse(text, self.order).map_or(i64::MAX, millis));
+            let Some(at) = times.max() else { continue };
+            for (_, identifier) in export.identifiers(&record, false).valid {
+                let latest = self.withdrawals.entry(self.hash(&identifier)).or_default();
+                *latest = (at, record.line).max(*latest);
+            }
+            if self.withdrawals.len() > WITHDRAWALS_MAX {
+                return Err(TableError::invalid(
+                    "too many rows are not consents; export only the current consents",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn hash(&self, identifier: &Identifier) -> u64 {
+        let mut identifier = identifier.clone();
+        if let Some(Form::Value(value)) = &mut identifier.form
+            && let Ok(canonical) = crate::normalize::normalized(&identifier.r#type, value, None)
+        {
+            *value = canonical;
+        }
+        self.hasher.hash_one(identifier)
+    }
+
+    /// Returns the name of a column that contradicts a consent.
+    fn unmet_condition(&self, fields: &[String]) -> Option<&str> {
+        let mut conditions = self.conditions.iter();
+        let unmet = conditions.find(|(index, condition)| {
+            !condition.is_met(cell(fields, *index), cell(fields, self.time), self.order)
+        });
+        unmet.map(|(index, _)| &*self.names[*index])
+    }
+
+    fn valid_for_days(&self, record: &Record, from: Timestamp) -> Result<Option<u32>, Rejection> {
+        let mut shortest = None;
+        for (index, _) in self
+            .conditions
+            .iter()
+            .filter(|one| one.1 == Condition::Expiry)
+        {
+            let text = cell(&record.fields, *index);
+            if time::is_missing(text) {
+                continue;
+            }
+            let end = time::parse_expiry(text, self.order).map_or(0, millis);
+            let days = (end - millis(from)) / DAY_MS.cast_signed();
+            let Ok(days @ 1..) = u32::try_from(days) else {
+                let message = "the expiry must be a date at least one day after the consent";
+                return Err(in_column("ROW_NOT_CONSENT", &self.names[*index], message));
+            };
+            shortest = Some(days.min(shortest.unwrap_or(VALID_DAYS_MAX)));
+        }
+        Ok(shortest)
     }
 
     fn given_at(&self, text: &str) -> Result<Timestamp, Rejection> {
@@ -179,29 +187,6 @@ impl ConsentColumns {
     }
 }
 
-/// Fails if a column suggests that a consent would reach another purpose or another address.
-fn check_scope(export: &Export, index: usize) -> Result<(), TableError> {
-    let name = &export.names[index];
-    let kind = ColumnKind::by_name(name);
-    if kind == Some(ColumnKind::Purposes) || roles::classify(name).0 == Role::Channel {
-        return Err(TableError::Invalid(format!(
-            "`{name}` may assign rows to other purposes; select the rows for this purpose with \
-             --only-if '{name}=VALUE', or pass --column 'ignore={name}'"
-        )));
-    }
-    let alike = export.columns.iter();
-    let alike: Vec<_> = alike.filter(|one| Some(&one.1) == kind.as_ref()).collect();
-    match alike.iter().find(|one| one.0 == index) {
-        Some((_, kind)) if kind.is_identifier() && alike.len() > 1 => {
-            Err(TableError::Invalid(format!(
-                "several columns have the type {kind}; pass --column '{kind}={name}' if the \
-                 consent covers `{name}`, or else --column 'ignore={name}'"
-            )))
-        }
-        _ => Ok(()),
-    }
-}
-
 impl Columns for ConsentColumns {
     type Statement = Consent;
     const LINKS: bool = true;
@@ -209,29 +194,38 @@ impl Columns for ConsentColumns {
     fn roles(&self) -> Vec<(usize, &'static str)> {
         let mut roles = vec![(self.time, "consent time")];
         roles.extend(self.evidence.iter().map(|index| (*index, "evidence")));
-        let statuses = self
-            .expected
-            .iter()
-            .filter(|one| one.1 != Expected::NoOptOut);
-        roles.extend(statuses.map(|one| (one.0, "status")));
+        roles.extend(
+            self.conditions
+                .iter()
+                .map(|(index, condition)| match condition {
+                    Condition::Expiry => (*index, "expiry"),
+                    _ => (*index, "status"),
+                }),
+        );
         roles
     }
 
-    fn read(&self, record: &Record) -> Result<Consent, Rejection> {
+    fn read(&self, record: &Record, person: &[(usize, Identifier)]) -> Result<Consent, Rejection> {
         let given_at = self.given_at(cell(&record.fields, self.time))?;
-        for (index, expected) in &self.expected {
-            if expected.is_met(cell(&record.fields, *index), given_at, self.order) {
-                continue;
-            }
-            let name = &self.names[*index];
-            let problem = match expected {
-                Expected::NoExpiry => "the consent seems to expire; pass --valid-for",
-                _ => "the row may not be a current consent; select the consents with --only-if",
-            };
-            let message = format!("{problem}, or --column 'ignore={name}' if it is unrelated");
-            return Err(in_column("ROW_NOT_CONSENT", name, &message));
+        if let Some(name) = self.unmet_condition(&record.fields) {
+            let message = "the row may not be a current consent; record opt-outs with `refrain \
+                import`, and select the consents with --only-if";
+            return Err(in_column("ROW_NOT_CONSENT", name, message));
         }
-        let evidence = self.evidence(record)?;
-        Ok(Consent { given_at, evidence })
+        for (_, identifier) in person.iter().filter(|_| !self.withdrawals.is_empty()) {
+            if let Some((at, line)) = self.withdrawals.get(&self.hash(identifier))
+                && *at >= millis(given_at)
+            {
+                let message = format!(
+                    "line {line} may withdraw this consent; record opt-outs with `refrain import`"
+                );
+                return Err(("ROW_WITHDRAWN", message));
+            }
+        }
+        Ok(Consent {
+            given_at,
+            evidence: self.evidence(record)?,
+            valid_for_days: self.valid_for_days(record, given_at)?,
+        })
     }
 }

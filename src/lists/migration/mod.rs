@@ -3,6 +3,7 @@
 //! An import resolves doubt in favor of an opt-out. Here, a guess could allow processing or hide a
 //! difference, so columns are selected only by name, and a doubtful row is rejected.
 
+mod conditions;
 mod consent;
 
 use std::io;
@@ -16,10 +17,10 @@ pub use self::consent::{Consent, ConsentColumns};
 use super::{
     Effect, Input, Mapping, ROW_ABOVE_FIRST, ROW_TOO_LONG, RowError, TableError,
     cell::{UNCALCULATED, cell, is_comment},
-    columns::{ColumnKind, is_placeholder, position},
+    columns::{ColumnKind, has_word, is_placeholder, position},
     fillers::Filler,
     identifiers::{GUESSED_ENCODING, may_be_identifier, parse_cell},
-    layout::{Layout, NO_IDENTIFIER_COLUMN},
+    layout::{Layout, NO_IDENTIFIER_COLUMN, column_name},
     mapping::{Matcher, Selection, Survey, country_column, drop_flags, may_need, named_columns},
     phones::{Countries, UNKNOWN_COUNTRY},
     quoted_list,
@@ -52,35 +53,46 @@ pub trait Columns: Send + 'static {
     /// Returns the index and the role of each column that is read.
     fn roles(&self) -> Vec<(usize, &'static str)>;
 
-    fn read(&self, record: &Record) -> Result<Self::Statement, Rejection>;
+    fn read(
+        &self,
+        record: &Record,
+        person: &[(usize, Identifier)],
+    ) -> Result<Self::Statement, Rejection>;
 }
 
 pub struct Export {
     records: Records<'static>,
     /// The lines above the header that may contain an identifier, last line first.
     preamble: Vec<Record>,
-    names: Vec<String>,
+    layout: Layout,
     columns: Vec<(usize, ColumnKind)>,
     country_column: Option<usize>,
     selection: Selection,
     mapping: Mapping,
-    format: SourceFormat,
-    notes: Vec<String>,
+    source: Source,
+    sample: Survey,
+}
+
+/// The identifiers of one row.
+#[derive(Default)]
+struct Identifiers {
+    valid: Vec<(usize, Identifier)>,
+    has_unused: bool,
+    error: Option<Rejection>,
 }
 
 impl Export {
     pub fn open(input: Input, mapping: Mapping) -> Result<Self, TableError> {
-        mapping.check_size()?;
-        let mut source = Source::open(input, &mapping)?;
+        let mut source = Source::open(input.into_stored()?, &mapping)?;
         source.convert_json(&mapping)?;
-        let (format, notes) = (source.format, std::mem::take(&mut source.notes));
+        let format = source.format;
         let mut records = Records::new(source.reader())?;
         let layout = Layout::find(&records, &mapping, format)?;
         layout.check_names(&mapping)?;
         let mut preamble = layout.take_preamble(&mut records, format);
         preamble.retain(|record| record.fields.iter().any(|field| may_be_identifier(field)));
         preamble.reverse();
-        let names = layout.names;
+        let names = layout.names.clone();
         let mut columns = named_columns(&names, &mapping);
         let sample = Survey::take(records.buffered(), &names, None, false)?;
         drop_flags(&mut columns, &names, &sample, &mapping);
@@ -95,34 +107,47 @@ impl Export {
             selection: Selection::new(&mapping, &names),
             records,
             preamble,
-            names,
+            layout,
             columns,
             mapping,
-            format,
-            notes,
+            source,
+            sample,
         })
     }
 
+    /// Returns a second reader at the first row.
+    fn reread(&mut self) -> io::Result<Records<'static>> {
+        let mut records = Records::new(self.source.reader())?;
+        self.layout.take_preamble(&mut records, self.source.format);
+        Ok(records)
+    }
+
+    /// Returns whether a column has neither a name nor values, as spreadsheets append them.
+    fn is_padding(&self, index: usize) -> bool {
+        self.layout.names[index] == column_name(&[], index)
+            && self.sample.columns[index].filled == 0
+    }
+
     pub fn header(&self) -> &[String] {
-        &self.names
+        &self.layout.names
     }
 
     fn position(&self, name: &str) -> Result<usize, TableError> {
-        position(&self.names, name).ok_or_else(|| {
-            let found = quoted_list(&self.names);
+        position(&self.layout.names, name).ok_or_else(|| {
+            let found = quoted_list(&self.layout.names);
             TableError::Invalid(format!("there is no column named `{name}`; found {found}"))
         })
     }
 
     /// Returns whether one of `names` refers to the column at `index`.
     fn is_among<'a>(&self, index: usize, mut names: impl Iterator<Item = &'a String>) -> bool {
-        names.any(|name| position(&self.names, name) == Some(index))
+        names.any(|name| position(&self.layout.names, name) == Some(index))
     }
 
     /// Describes which columns are read, and which are not.
     pub fn notes(&self, others: &impl Columns) -> Vec<String> {
         let (mut used, mut ignored, roles) = (Vec::new(), Vec::new(), others.roles());
-        for (index, name) in self.names.iter().enumerate() {
+        for (index, name) in self.layout.names.iter().enumerate() {
             let kind = self.columns.iter().find(|column| column.0 == index);
             let role = match (kind, roles.iter().find(|role| role.0 == index)) {
                 (Some((_, kind)), _) if kind.is_identifier() => &kind.to_string(),
@@ -136,11 +161,12 @@ impl Export {
             };
             used.push(format!("{role} from `{}`", escaped(name)));
         }
-        let mut notes = self.notes.clone();
+        let mut notes = self.source.notes.clone();
         notes.push(format!("reading {}", used.join(", ")));
         if !ignored.is_empty() {
             notes.push(format!("ignored columns: {}", quoted_list(&ignored)));
-            if !self.columns.iter().any(|column| column.1.is_custom()) {
+            let has_id = ignored.iter().any(|name| has_word(name, "account id uuid"));
+            if has_id && !self.columns.iter().any(|column| column.1.is_custom()) {
                 let hint = "if your services check by account ID, pass --column account=NAME";
                 notes.push(hint.to_owned());
             }
@@ -158,7 +184,7 @@ impl Export {
             };
             let is_note = matches!(&record.fields[..],
                 [text] if is_comment(text) && !may_be_identifier(text));
-            next = (!is_note && record.fields != self.names).then_some(record);
+            next = (!is_note && record.fields != self.layout.names).then_some(record);
         }
         Ok(next.map(|record| {
             let mut row = Row {
@@ -172,11 +198,13 @@ impl Export {
             if let Some((reason, message)) = error.or_else(|| self.find_damage(&record)) {
                 row.statement = Err((reason, message.to_owned()));
             } else if self.selection.meets_conditions(&record.fields) {
-                row.statement = others.read(&record).and_then(|statement| {
-                    row.identifiers =
-                        self.identifiers(&record, C::LINKS, &mut row.has_unused_identifier)?;
-                    Ok(Some(statement))
-                });
+                let person = self.identifiers(&record, C::LINKS);
+                let statement = others.read(&record, &person.valid).map(Some);
+                row.statement = person.error.map_or(statement, Err);
+                if row.statement.is_ok() {
+                    (row.identifiers, row.has_unused_identifier) =
+                        (person.valid, person.has_unused);
+                }
             }
             row.cells = record.fields;
             row
@@ -185,8 +213,8 @@ impl Export {
 
     /// Returns an error if the cells of a record may not be in their columns.
     fn find_damage(&self, record: &Record) -> Option<RowError> {
-        let (fields, width) = (&record.fields, self.names.len());
-        let is_text = self.format == SourceFormat::Delimited;
+        let (fields, width) = (&record.fields, self.layout.names.len());
+        let is_text = self.source.format == SourceFormat::Delimited;
         let is_row = |line: &str| {
             let mut cells = line.split(char::from(self.records.separator));
             cells.clone().count() == width && cells.any(may_be_identifier)
@@ -206,13 +234,8 @@ impl Export {
         }
     }
 
-    fn identifiers(
-        &self,
-        record: &Record,
-        links: bool,
-        has_unused: &mut bool,
-    ) -> Result<Vec<(usize, Identifier)>, Rejection> {
-        let (mapping, mut found) = (&self.mapping, Vec::<(usize, Identifier)>::new());
+    fn identifiers(&self, record: &Record, links: bool) -> Identifiers {
+        let (mapping, mut found) = (&self.mapping, Identifiers::default());
         let country = self.country_column.map(|index| cell(&record.fields, index));
         let countries = Countries::of_list(mapping.region, mapping.is_region_implied);
         let countries = countries.for_row(country.unwrap_or_default());
@@ -229,16 +252,19 @@ impl Export {
                 values[0].filler = Filler::No;
             }
             for parsed in values {
+                // A numbered address such as `na1990@example.com` is rarely shared.
+                let is_numbered =
+                    parsed.text.contains('@') && parsed.text.contains(char::is_numeric);
                 let error = match parsed.result {
                     _ if parsed.filler == Filler::Yes || is_placeholder(&parsed.text) => continue,
                     _ if parsed.has_unknown_country => UNKNOWN_COUNTRY,
                     _ if record.has_guessed_encoding && !parsed.text.is_ascii() => GUESSED_ENCODING,
-                    _ if links && parsed.filler == Filler::Possibly => {
-                        "the value may be a placeholder, which would link different people"
+                    _ if links && parsed.filler == Filler::Possibly && !is_numbered => {
+                        "the value may be a placeholder; if it is real, use `refrain opt-in`"
                     }
                     Ok(identifier) => {
-                        if found.iter().all(|known| known.1 != identifier) {
-                            found.push((*index, identifier));
+                        if found.valid.iter().all(|known| known.1 != identifier) {
+                            found.valid.push((*index, identifier));
                         }
                         continue;
                     }
@@ -246,17 +272,20 @@ impl Export {
                 };
                 match kind.identifier_type() {
                     Some(kind @ ("email" | "phone")) if !may_need(kind, &mapping.purposes) => {
-                        *has_unused = true;
+                        found.has_unused = true;
                     }
-                    _ => return Err(in_column("IDENTIFIER_INVALID", &self.names[*index], error)),
+                    _ => {
+                        let name = &self.layout.names[*index];
+                        found.error = Some(in_column("IDENTIFIER_INVALID", name, error));
+                    }
                 }
             }
         }
-        if found.len() > MAX_IDENTIFIERS {
+        if found.valid.len() > MAX_IDENTIFIERS {
             let message = format!("the line has more than {MAX_IDENTIFIERS} identifiers");
-            return Err(("TOO_MANY_IDENTIFIERS", message));
+            found.error = Some(("TOO_MANY_IDENTIFIERS", message));
         }
-        Ok(found)
+        found
     }
 }
 
@@ -298,7 +327,7 @@ impl Columns for DecidingColumns {
         rules.map(|rule| (rule.0, "opt-out status")).collect()
     }
 
-    fn read(&self, record: &Record) -> Result<bool, Rejection> {
+    fn read(&self, record: &Record, _: &[(usize, Identifier)]) -> Result<bool, Rejection> {
         let mut result = Ok(false);
         for (index, name, matcher) in &self.rules {
             let text = cell(&record.fields, *index);
