@@ -40,7 +40,8 @@ impl ColumnKind {
             "id" => Self::Id,
             "purposes" => Self::Purposes,
             // Refrain adds these to the rows that it denies or rejects.
-            "refraindecided" | "refrainline" | "refrainreason" => Self::Ignored,
+            "refraindecided" | "refraindetail" | "refrainline" | "refrainreason"
+            | "refrainresult" => Self::Ignored,
             "sha256email" | "emailsha256" => Self::Sha256("email".to_owned()),
             "sha256phone" | "phonesha256" => Self::Sha256("phone".to_owned()),
             key => Self::Value(qualified_identifier_type(key)?.to_owned()),

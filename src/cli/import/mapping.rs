@@ -137,7 +137,7 @@ impl MappingArgs {
     }
 }
 
-fn date_order(text: &str) -> Result<DateOrder, &'static str> {
+pub fn date_order(text: &str) -> Result<DateOrder, &'static str> {
     text.to_owned().try_into()
 }
 

@@ -3,7 +3,7 @@
 mod dry_run;
 pub mod links;
 pub mod list;
-mod mapping;
+pub mod mapping;
 mod plan;
 pub mod report;
 mod resume;

@@ -26,7 +26,7 @@ pub struct TableArgs {
     pub region: Option<Region>,
 
     /// Column with each row's country, for phone numbers that have no country code [default:
-    /// detected by name if --region is set or has a default]
+    /// detected by name; except in a scrub, only if --region is set or has a default]
     #[arg(long, value_name = "NAME")]
     country_column: Option<String>,
 
