@@ -91,6 +91,7 @@ async fn doubtful_consent_is_rejected() {
         ("name", "03/04/2024,form,", "--date-format"),
         ("name", "2024-03-02,NULL,", "EVIDENCE_REQUIRED"),
         ("name", "2024-03-02,form", "ROW_FIELD_COUNT"),
+        ("name", "2024-03-02,false,", "ROW_NOT_CONSENT"),
         ("granted", "2024-03-02,form,f", "could limit"),
         ("state", "2024-03-02,form,withdrawn", "could limit"),
         ("brand_id", "2024-03-02,form,2", "could limit"),
@@ -106,7 +107,7 @@ async fn doubtful_consent_is_rejected() {
         let text = format!("email,at,source,{column}\nada@example.com,{cells}\n");
         assert_contains(&test.read(LOAD, &text, 65), &[expected]);
     }
-    for column in [" updated_at", " sms_consent_at"] {
+    for column in [" updated_at", " sms_consent_at", " revoked_at"] {
         let text = format!("email,{column},source\nada@example.com,2024-03-02,form\n");
         assert_contains(
             &test.read(&LOAD.replace(" at", column), &text, 65),
@@ -160,7 +161,13 @@ async fn comparison_explains_differences_in_both_directions() {
     assert_contains(&output, &["line 3: changed"]);
     let output = test.read(COMPARE, "email,out\nada@example.com,f\n", 2);
     assert_contains(&output, &["from the list old"]);
-    for unclear in ["", "eve@example.com,true\n", "eve,t\n", "eve@example.com\n"] {
+    for unclear in [
+        "",
+        "eve@example.com,true\n",
+        "eve,t\n",
+        "eve@example.com,U\n",
+        "eve@example.com\n",
+    ] {
         test.read(COMPARE, &format!("email,out\n{unclear}"), 65);
     }
 }
@@ -181,4 +188,19 @@ async fn consent_log_keeps_withdrawals_and_expiries() {
     assert_eq!(test.check("ada", 0)["reason"], "DEFAULT_ALLOW");
     assert_eq!(test.check("na1990", 0)["reason"], "OPTED_IN");
     assert_eq!(test.check("eve", 3)["reason"], "CONSENT_ENDED");
+    let shortened = text.replace("2099", "2025");
+    test.read(&format!("{LOAD} {flags}"), &shortened, 65);
+    assert_eq!(test.check("na1990", 3)["reason"], "CONSENT_ENDED");
+
+    let path = test.files.path().join("report.csv");
+    let flags = "--only-if list_status=subscribed --only-if channel=email";
+    let load = format!("{LOAD} {flags} --report {}", path.display());
+    let mut text = "email,at,source,list_status,channel
+        kim@example.com,2024-01-01,form,subscribed,email
+        kim@example.com,,,unsubscribed,all"
+        .to_owned();
+    for _ in 0..3 {
+        assert_contains(&test.read(&load, &text, 65), &["1 ROW_WITHDRAWN"]);
+        text = fs::read_to_string(&path).unwrap();
+    }
 }

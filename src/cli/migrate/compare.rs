@@ -19,14 +19,17 @@ use super::{
     findings::{Finding, Outcome},
     lookup::{Checked, Lookup},
 };
-use crate::cli::shared::{CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time};
+use crate::cli::shared::{
+    CommandResult, Failure, Session, exit, pluralize, rfc3339, short_enum_name, time,
+};
 
 /// List every row of another system's export on which Refrain disagrees, with the reason
 ///
 /// Each identifier of a row is checked separately, so an opt-out that covers an address but not its
 /// account ID is a difference. The command changes nothing and requires the `check` permission.
 ///
-/// The exit status is 2 if any row differs. Otherwise, it is 65 if a row could not be compared.
+/// The exit status is 2 if any row differs. Otherwise, it is 65 if a row is unreadable, or if
+/// none is an opt-out.
 #[derive(Debug, Args)]
 pub struct CompareArgs {
     /// The deciding column, and the values for which the old system denies; may be repeated
@@ -79,12 +82,12 @@ impl CompareArgs {
         let title = format!("the export has {} in", pluralize(opt_outs.get(), "opt-out"));
         let summary = (&*title, json!({ "opt_outs": opt_outs.get() }));
         findings.finish(summary, &outcomes, &session.output).await?;
-        if opt_outs.get() == 0 {
-            session
-                .output
-                .note("warning: no row matches --opted-out-if");
-        }
         let differences = findings.count(Outcome::Allowed) + findings.count(Outcome::Denied);
+        if differences == 0 && opt_outs.get() == 0 {
+            return Err(Failure::data(
+                "no row matches --opted-out-if; check its values",
+            ));
+        }
         Ok(match (differences, findings.count(Outcome::Rejected)) {
             (0, 0) => exit::OK,
             (0, _) => exit::DATA,
@@ -106,7 +109,12 @@ impl Comparison {
         row: Vec<Checked>,
     ) -> Result<Finding, Error> {
         if row.is_empty() {
-            return Ok(Outcome::Unidentified.into());
+            let message = "the row is an opt-out, but has no identifier";
+            return Ok(if is_opted_out {
+                Outcome::Unidentified.because("ROW_WITHOUT_IDENTIFIER", message)
+            } else {
+                Outcome::Unidentified.into()
+            });
         }
         let (agreeing, differing): (Vec<_>, Vec<_>) =
             row.iter().partition(|one| one.is_allowed != is_opted_out);

@@ -7,7 +7,7 @@ use refrain::{
     client::Error,
     proto::v1::{Change, Evidence, Preference, Reason, SetOptInRequest, Signal},
 };
-use refrain_base::purpose_tree::is_within;
+use refrain_base::{clock::DAY_MS, purpose_tree::is_within};
 use refrain_lists::{
     DateOrder, Mapping,
     migration::{Consent, ConsentColumns, millis},
@@ -145,13 +145,25 @@ impl Loader {
             return Ok(Outcome::Rejected.because("ROW_WITHOUT_IDENTIFIER", message));
         }
         let template = &self.lookup.template;
+        let given_at = millis(consent.given_at);
+        let days = self
+            .valid_for_days
+            .into_iter()
+            .chain(consent.valid_for_days)
+            .min();
+        let end = days.map_or(i64::MAX, |days| {
+            given_at + i64::from(days) * DAY_MS.cast_signed()
+        });
+        // Of two consents with the same date, the shorter one prevails.
+        let is_current = |one: &Preference| {
+            let stated_at = one.stated_at.or(one.received_at).map_or(0, millis);
+            let outlasts =
+                one.change() == Change::OptIn && one.valid_until.map_or(i64::MAX, millis) > end;
+            stated_at > given_at || (stated_at == given_at && !outlasts)
+        };
         let (mut is_known, mut revoked) = (true, None);
         for checked in &row {
             let preferences = self.lookup.preferences(checked).await?;
-            let is_current = |one: &Preference| {
-                let stated_at = one.stated_at.or(one.received_at).unwrap_or_default();
-                millis(stated_at) >= millis(consent.given_at)
-            };
             is_known &= preferences.iter().any(|one| {
                 one.change() == Change::OptIn && one.purpose == template.purpose && is_current(one)
             });
@@ -176,10 +188,6 @@ impl Loader {
         if self.is_dry_run {
             return Ok(recorded);
         }
-        let expiries = self
-            .valid_for_days
-            .into_iter()
-            .chain(consent.valid_for_days);
         let request = SetOptInRequest {
             identifiers: row.into_iter().map(|one| one.identifier).collect(),
             purposes: vec![template.purpose.clone()],
@@ -191,7 +199,7 @@ impl Loader {
                 statement: consent.evidence,
                 ..Evidence::default()
             }),
-            valid_for_days: expiries.min().unwrap_or_default(),
+            valid_for_days: days.unwrap_or_default(),
             consent_text: self.consent_text.clone(),
             ..SetOptInRequest::default()
         };

@@ -12,7 +12,7 @@ mod resolve;
 pub mod roles;
 mod rule;
 mod rule_set;
-mod scope;
+pub mod scope;
 mod selection;
 mod survey;
 mod unread;

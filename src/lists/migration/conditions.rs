@@ -8,21 +8,25 @@ use crate::{
     DateOrder, TableError,
     columns::{ColumnKind, has_word, name_words},
     mapping::{
-        has_topic,
         roles::{self, Role},
+        scope,
         words::{Word, flag},
     },
     quoted_list, time,
 };
 
+/// The reason code of a consent that another row withdraws. A report lacks that other row.
+pub const WITHDRAWN: &str = "ROW_WITHDRAWN";
+
 /// Words in the names of columns that assign a row to one of several subscriptions.
-pub const SCOPES: &str = "audience brand category channel list purpose purposes shop site store \
+const SCOPES: &str = "audience brand category channel list purpose purposes shop site store \
     tenant topic version";
 /// Words in the names of dates that can be later than the consent.
-const LATER: &str = "activity changed exported imported last login modified seen synced updated";
+const LATER: &str = "activity changed last login modified seen updated";
+const TRANSFER: &str = "exported imported synced";
 const CONSENT: &str = "consent consented opt opted optin subscribed";
 const WITHDRAWAL: &str = "deleted revocation revoked widerruf widerrufen withdrawal withdrawn";
-const EXPIRY: &str = "expiration expires expiry until valid";
+const EXPIRY: &str = "expiration expires expiry until";
 const CONFIRMATION: &str = "bestatigt confirm confirmed doi double";
 const TIME: &str = "at date on time timestamp";
 /// Words in the names of columns that only describe the person.
@@ -40,6 +44,10 @@ pub enum Condition {
     NoRefusal,
     /// Anything other than an explicit opt-out.
     NoOptOut,
+    /// Anything other than `no` or an explicit opt-out.
+    Evidence,
+    /// Anything other than [`WITHDRAWN`].
+    NotReported,
     Expiry,
 }
 
@@ -52,14 +60,15 @@ fn has_only(name: &str, lists: &[&str]) -> bool {
             .all(|word| known.clone().any(|one| one == word))
 }
 
+/// Returns whether a column selects one of several subscriptions, as opposed to its status.
+pub fn is_scope(name: &str) -> bool {
+    has_word(name, SCOPES) && !has_word(name, "action event optin state status subscribed")
+}
+
 impl Condition {
     fn by_name(name: &str) -> Option<Self> {
-        let is_expiry = name_words(name).len() > 1 || !has_word(name, "valid");
         Some(match roles::classify(name) {
-            _ if is_expiry
-                && has_word(name, EXPIRY)
-                && has_only(name, &[EXPIRY, CONSENT, TIME]) =>
-            {
+            _ if has_word(name, EXPIRY) && has_only(name, &[EXPIRY, CONSENT, TIME, "valid"]) => {
                 Self::Expiry
             }
             _ if has_word(name, WITHDRAWAL) => Self::NoWithdrawal,
@@ -86,6 +95,8 @@ impl Condition {
             }
             Self::NoRefusal => !Word::of(text).is_opt_out() && flag(text) != Some(false),
             Self::NoOptOut => Word::of(text) != Word::OptOut,
+            Self::Evidence => !matches!(Word::of(text), Word::OptOut | Word::No),
+            Self::NotReported => text != WITHDRAWN,
             Self::Expiry => true,
         }
     }
@@ -100,10 +111,13 @@ pub fn conditions(
     let (names, mapping) = (&export.layout.names, &export.mapping);
     // In `consent_text`, the word does not stand for text messages.
     let is_other_purpose = |name: &str| {
-        has_topic(name) && !has_word(name, "text") && !roles::may_concern(name, &mapping.purposes)
+        !has_word(name, "text") && !scope::concerns(&name_words(name), true, &mapping.purposes)
     };
     let name = &names[time];
-    let is_later = has_word(name, LATER) && !has_word(name, CONSENT);
+    let is_later = has_word(name, LATER) && !has_word(name, CONSENT)
+        || [TRANSFER, WITHDRAWAL, EXPIRY]
+            .iter()
+            .any(|words| has_word(name, words));
     if is_later || roles::names_opt_out(name) || is_other_purpose(name) {
         return Err(TableError::Invalid(format!(
             "`{name}` does not seem to be the time of consent to this purpose, so it could revoke \
@@ -112,6 +126,9 @@ pub fn conditions(
     }
     let (mut conditions, mut unknown) = (Vec::new(), Vec::new());
     for (index, name) in names.iter().enumerate().filter(|column| column.0 != time) {
+        if name == "refrain_reason" {
+            conditions.push((index, Condition::NotReported));
+        }
         let kind = export.columns.iter().find(|column| column.0 == index);
         if let Some((_, kind)) = kind.filter(|column| column.1 != ColumnKind::Purposes) {
             let alike = export.columns.iter().filter(|other| other.1 == *kind);
@@ -129,7 +146,8 @@ pub fn conditions(
             _ if is_other_purpose(name) || export.country_column == Some(index) => continue,
             Some(Condition::Yes) if is_filter => Condition::NoRefusal,
             Some(condition) => condition,
-            None if is_filter || evidence.contains(&index) => Condition::NoOptOut,
+            None if is_filter => Condition::NoOptOut,
+            None if evidence.contains(&index) => Condition::Evidence,
             None if has_only(name, &[PROFILE, TIME]) || export.is_padding(index) => continue,
             None => {
                 unknown.push(name.clone());

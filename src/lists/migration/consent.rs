@@ -11,7 +11,7 @@ use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::{
     Columns, Export, Rejection,
-    conditions::{Condition, SCOPES, conditions},
+    conditions::{Condition, WITHDRAWN, conditions, is_scope},
     in_column, millis,
 };
 use crate::{
@@ -19,12 +19,15 @@ use crate::{
     cell::{UNCALCULATED, cell},
     columns::has_word,
     identifiers::GUESSED_ENCODING,
-    mapping::{Selection, words::Word},
+    mapping::{
+        Selection,
+        words::{Word, flag},
+    },
     records::Record,
     time::{self, TimeError},
 };
 
-/// Maximum number of identifiers in the dated rows that are not consents.
+/// Maximum number of identifiers in the rows that are not consents.
 const WITHDRAWALS_MAX: usize = 900_000;
 
 /// Maximum of `SetOptInRequest.valid_for_days`.
@@ -69,27 +72,31 @@ impl ConsentColumns {
     /// Reads the whole export, because in a log, any row can withdraw the consent of another.
     fn find_withdrawals(&mut self, export: &mut Export) -> Result<(), TableError> {
         let mut scope = export.mapping.clone();
-        scope.only_if.retain(|name, _| has_word(name, SCOPES));
+        scope.only_if.retain(|name, values| {
+            values.extend(["", "all", "any", "global"].map(String::from));
+            is_scope(name)
+        });
         let scope = Selection::new(&scope, &self.names);
+        let is_dated = |index: &usize| {
+            *index == self.time
+                || self.conditions.contains(&(*index, Condition::NoWithdrawal))
+                || has_word(&self.names[*index], "changed modified updated")
+        };
+        let dated: Vec<usize> = (0..self.names.len()).filter(is_dated).collect();
         let mut records = export.reread()?;
         while let Some(record) = records.next()? {
             let fields = &record.fields;
-            let is_consent =
-                export.selection.meets_conditions(fields) && self.unmet_condition(fields).is_none();
+            let is_refusal = self.unmet_condition(fields).is_some();
+            let is_consent = !is_refusal && export.selection.meets_conditions(fields);
             if is_consent || !scope.meets_conditions(fields) {
                 continue;
             }
-            let dated = self
-                .conditions
-                .iter()
-                .filter(|one| one.1 == Condition::NoWithdrawal);
-            let cells = dated
-                .map(|one| one.0)
-                .chain([self.time])
-                .map(|at| cell(fields, at));
-            let times = cells.filter(|text| !time::is_missing(text));
+            let cells = dated.iter().map(|index| cell(fields, *index));
+            let times = cells.filter(|text| !time::is_missing(text) && flag(text) != Some(false));
             let times = times.map(|text| time::parse(text, self.order).map_or(i64::MAX, millis));
-            let Some(at) = times.max() else { continue };
+            let Some(at) = times.max().or(is_refusal.then_some(i64::MAX)) else {
+                continue;
+            };
             for (_, identifier) in export.identifiers(&record, false).valid {
                 let latest = self.withdrawals.entry(self.hash(&identifier)).or_default();
                 *latest = (at, record.line).max(*latest);
@@ -210,7 +217,12 @@ impl Columns for ConsentColumns {
         if let Some(name) = self.unmet_condition(&record.fields) {
             let message = "the row may not be a current consent; record opt-outs with `refrain \
                 import`, and select the consents with --only-if";
-            return Err(in_column("ROW_NOT_CONSENT", name, message));
+            let reason = if name == "refrain_reason" {
+                WITHDRAWN
+            } else {
+                "ROW_NOT_CONSENT"
+            };
+            return Err(in_column(reason, name, message));
         }
         for (_, identifier) in person.iter().filter(|_| !self.withdrawals.is_empty()) {
             if let Some((at, line)) = self.withdrawals.get(&self.hash(identifier))
@@ -219,7 +231,7 @@ impl Columns for ConsentColumns {
                 let message = format!(
                     "line {line} may withdraw this consent; record opt-outs with `refrain import`"
                 );
-                return Err(("ROW_WITHDRAWN", message));
+                return Err((WITHDRAWN, message));
             }
         }
         Ok(Consent {

@@ -14,7 +14,7 @@ use crate::{
         GUESSED_ENCODING, by_value, detect_cell_type, is_address, may_be_identifier, parse_cell,
         parse_value, push_unique, resembles_number,
     },
-    mapping::{country_column, may_need, needs_phone},
+    mapping::{country_column, may_need, needs_phone, scope},
     normalize::normalized,
     phones::{self, Countries, NO_COUNTRY, UNKNOWN_COUNTRY},
     records::Record,
@@ -110,7 +110,7 @@ pub struct RowLayout {
     pub is_for_phones: bool,
     /// Whether every purpose is about email only.
     pub is_for_email: bool,
-    pub has_purpose: bool,
+    pub is_for_marketing: bool,
 }
 
 /// Returns the column with each row's country. Unlike an import, a scrub uses it even without a
@@ -180,7 +180,7 @@ impl RowLayout {
             phone_columns,
             is_for_phones,
             is_for_email,
-            has_purpose: !mapping.purposes.is_empty(),
+            is_for_marketing: matches!(&mapping.purposes[..], [one] if scope::is_marketing(one)),
         }
     }
 

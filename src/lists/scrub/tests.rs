@@ -424,6 +424,8 @@ fn third_party_column_is_skipped_and_named_unless_mapped() {
 
 #[test]
 fn column_that_could_be_the_recipient_is_checked() {
+    let (sold, _) = first_person("email,spouse_email\na@x.org,b@x.org\n", "sale", "");
+    assert_eq!(sold.identifiers.len(), 2);
     for (text, purpose) in [
         ("Email,Backup\na@x.org,b@x.org\n", "email"),
         ("Email,Company Email\na@x.org,b@x.org\n", "email"),
@@ -434,6 +436,7 @@ fn column_that_could_be_the_recipient_is_checked() {
         ("Email,Owner\na@x.org,b@x.org,\n", "email"),
         ("To,From\na@x.org,b@x.org\nb@x.org,a@x.org\n", "email"),
         ("Email,Owner Phone\na@x.org,+12025550142\n", "sms"),
+        ("Phone,Owner Mobile\n+12025550141,+12025550142\n", "sms"),
     ] {
         let (person, skipped) = first_person(text, &format!("marketing.{purpose}"), "");
         assert_eq!((person.identifiers.len(), skipped.len()), (2, 0), "{text}");

@@ -1,7 +1,8 @@
 //! Skips the addresses and numbers of other people, such as an account owner or a sender.
 //!
 //! A name alone is not enough, because `Owner Email` is the recipient in a list of pet owners. A
-//! cell is skipped only if the row also has a column that is clearly the person's own.
+//! cell is skipped only if the row also has a column that is clearly the person's own. Purposes
+//! other than marketing, such as a sale, process the whole row, so they skip nothing.
 
 use super::{row::RowLayout, unchecked::UncheckedColumns};
 use crate::{
@@ -65,7 +66,7 @@ impl ThirdParties {
         let mapped = &layout.columns[..layout.mapped];
         let is_mapped = |index: usize| mapped.iter().any(|column| column.0 == index);
         let mut columns: Vec<_> = candidates
-            .filter(|index| layout.has_purpose && !is_mapped(*index))
+            .filter(|index| layout.is_for_marketing && !is_mapped(*index))
             .filter(|index| is_third_party(&names[*index], layout))
             .map(|index| (index, names[index].clone()))
             .take(COLUMNS_MAX)
@@ -144,6 +145,10 @@ fn contact_type(text: &str) -> Option<&'static str> {
 }
 
 fn is_third_party(name: &str, layout: &RowLayout) -> bool {
+    // In a list of businesses, a text goes to the owner's mobile.
+    if layout.is_for_phones && has_word(name, "manager owner") && has_word(name, "cell mobile") {
+        return false;
+    }
     let words = name_words(name);
     let is_in = |list: &str, word: &str| list.split(' ').any(|listed| listed == word);
     let is_role = |word: &String| {
