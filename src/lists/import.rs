@@ -95,7 +95,7 @@ impl Table {
         let is_named_list = input.is_named_opt_outs;
         let mut source = Source::open(input, mapping)?;
         source.convert_json(mapping)?;
-        let (format, notes) = (source.format, std::mem::take(&mut source.notes));
+        let (format, mut notes) = (source.format, std::mem::take(&mut source.notes));
         let cancellation = source.cancellation();
         let mut records = Records::hashing(source.reader())?;
         let layout = Layout::find(&records, mapping, format)?;
@@ -153,6 +153,7 @@ impl Table {
             resolved.export.is_some_and(|export| !export.lists_everyone);
         if reader.selection.can_skip() {
             reader.opt_ins.collect(rows()?, &reader.selection)?;
+            notes.extend(reader.opt_ins.note(is_complete));
         }
         let mut table = Self {
             records,

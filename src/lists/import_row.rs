@@ -9,14 +9,14 @@ use refrain_proto::v1::{Identifier, ImportRow};
 use super::{
     DateOrder, Question, Remark, RowError,
     cell::{UNCALCULATED, cell, is_comment},
-    columns::ColumnKind,
+    columns::{ColumnKind, is_placeholder},
     fillers::Filler,
     identifiers::{
         GUESSED_ENCODING, NO_RESULT, by_value, detect_cell_type, detect_type, is_address,
         is_commented_out, may_be_identifier, parse_cell, push_unique,
     },
     layout::Layout,
-    mapping::{Doubt, Resolved, Selection, Verdict, Watch},
+    mapping::{Doubt, Resolved, Selection, Verdict, Watch, scope::is_sent_to},
     now,
     opt_ins::OptIns,
     phones::{self, Countries, UNKNOWN_COUNTRY},
@@ -158,7 +158,7 @@ impl RowReader {
             return self.skip(fields, &purposes);
         }
         let mut remarks = Vec::new();
-        let (mut identifiers, mut unlinked) = self.identifiers(record, &mut remarks);
+        let (mut identifiers, mut unlinked) = self.identifiers(record, &purposes, &mut remarks);
         if identifiers.is_empty() {
             identifiers.extend(unlinked.pop());
         }
@@ -332,6 +332,7 @@ impl RowReader {
     fn identifiers(
         &self,
         record: &Record,
+        purposes: &[String],
         remarks: &mut Vec<Remark>,
     ) -> (Vec<Identifier>, Vec<Identifier>) {
         let country = self
@@ -340,6 +341,7 @@ impl RowReader {
         let countries = self.countries.for_row(country);
         let has_country = countries.iter().next().is_some();
         let (mut identifiers, mut unlinked) = (Vec::new(), Vec::new());
+        let mut invalid = Vec::new();
         for (index, kind) in &self.columns {
             let text = cell(&record.fields, *index);
             let is_foreign_id =
@@ -392,9 +394,24 @@ impl RowReader {
                             remarks.push(Remark::UnusableIdentifier(GUESSED_ENCODING));
                         }
                     }
-                    Err(reason) => remarks.push(Remark::UnusableIdentifier(reason)),
+                    Err(reason) if is_placeholder(&parsed.text) => {
+                        remarks.push(Remark::UnusableIdentifier(reason));
+                    }
+                    Err(reason) => invalid.push((kind.identifier_type(), reason)),
                 }
             }
+        }
+        for (kind, reason) in invalid {
+            // Senders check the address or number, which an opt-out of the account does not cover.
+            let is_lost = kind.is_some_and(|kind| {
+                purposes.iter().any(|purpose| is_sent_to(kind, purpose))
+                    && identifiers.iter().all(|read| read.r#type != kind)
+            });
+            remarks.push(if is_lost {
+                Remark::MissedIdentifier(reason)
+            } else {
+                Remark::UnusableIdentifier(reason)
+            });
         }
         // One identifier over the limit is enough for the cluster to reject the row.
         identifiers.truncate(MAX_IDENTIFIERS + 1);

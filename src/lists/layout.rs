@@ -45,6 +45,8 @@ pub struct Layout {
     recognized: usize,
     /// Whether each line is a number from the US National Do Not Call Registry.
     pub is_do_not_call: bool,
+    /// The columns of custom identifier types.
+    id_columns: Vec<usize>,
 }
 
 impl Layout {
@@ -53,13 +55,17 @@ impl Layout {
         mapping: &Mapping,
         format: SourceFormat,
     ) -> Result<Self, TableError> {
-        let layout = Self::detect(records, mapping, format)?;
+        let mut layout = Self::detect(records, mapping, format)?;
         if layout.names.len() > MAX_LIST_COLUMNS {
             return Err(TableError::invalid(
                 "the list has more than 16,384 columns; export only the columns that identify \
                  people and state their choices",
             ));
         }
+        let columns = named_columns(&layout.names, mapping).into_iter();
+        layout.id_columns = columns
+            .filter_map(|(index, kind)| kind.is_custom().then_some(index))
+            .collect();
         Ok(layout)
     }
 
@@ -127,6 +133,7 @@ impl Layout {
             names,
             recognized,
             is_do_not_call: false,
+            id_columns: Vec::new(),
         }
     }
 
@@ -262,6 +269,7 @@ impl Layout {
             records.reset_line_count();
         } else {
             records.width = Some(self.names.len());
+            records.id_columns.clone_from(&self.id_columns);
         }
         preamble
     }

@@ -11,14 +11,14 @@ use prost_types::Timestamp;
 use super::{
     DateOrder, Remark,
     cell::cell,
-    columns::{ColumnKind, has_word, simplified},
-    mapping::{Resolved, Selection, names_opt_out},
+    columns::{ColumnKind, has_word},
+    mapping::{Resolved, Selection, roles},
     records::Records,
     time,
 };
 
 /// Maximum number of people whose opt-ins are kept. The opt-outs of all others are imported.
-const PEOPLE_MAX: usize = 400_000;
+const PEOPLE_MAX: usize = if cfg!(test) { 1_000 } else { 400_000 };
 
 /// Words in the names of columns that limit the scope of a choice.
 const SCOPES: &str = "audience brand category channel group list liste newsletter notice program \
@@ -52,12 +52,8 @@ impl OptIns {
                     .all(|rule| rule.column != names[*index])
         });
         let is_opt_in_time = |index: &usize| {
-            let key = simplified(&names[*index]);
             resolved.survey.columns[*index].has_dates(false)
-                && !names_opt_out(&names[*index])
-                && ["consent", "optedin", "optin", "subscribe"]
-                    .iter()
-                    .any(|stem| key.contains(stem))
+                && roles::is_opt_in_time(&names[*index])
         };
         Self {
             opt_in_times: others.clone().filter(is_opt_in_time).take(8).collect(),
@@ -93,6 +89,19 @@ impl OptIns {
             rows.spare_fields = record.fields;
         }
         Ok(())
+    }
+
+    /// Returns a warning if only some of the opt-ins were collected.
+    pub fn note(&self, is_complete: bool) -> Option<String> {
+        let part = match self.latest.len() {
+            PEOPLE_MAX => format!("of the first {PEOPLE_MAX} people"),
+            _ if !is_complete => "at the start of a pipe".to_owned(),
+            _ => return None,
+        };
+        Some(format!(
+            "only the opt-ins {part} are compared; other opt-outs are imported even if a later row \
+             opts in again"
+        ))
     }
 
     /// Returns a remark about an opt-out from `at` if the person may have opted in afterward.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use refrain_domain::escaped;
 use refrain_formats::labels::pluralize;
 
-use super::{Effect, quoted_list, time};
+use super::{Effect, mapping::roles::is_opt_in_time, quoted_list, time};
 
 /// Maximum number of a column's values that a message lists.
 const SHOWN_VALUES: usize = 8;
@@ -188,6 +188,12 @@ impl Question {
         values.iter().any(is_subscribed) && values.iter().any(|count| count.effect == Effect::Stop)
     }
 
+    /// Returns whether the question is about the dates on which people opted in.
+    fn is_about_consents(&self) -> bool {
+        matches!(self, Self::Rows { cause: Cause::EveryRow, column, values, .. }
+            if is_opt_in_time(column) && values.iter().any(|count| count.value == "*"))
+    }
+
     /// Describes the ambiguity without listing a column's values.
     pub fn summary(&self) -> String {
         let name = |column: &String| format!("the column `{}`", escaped(column));
@@ -196,6 +202,10 @@ impl Question {
                 Cause::UnknownValue => {
                     format!("cannot tell which values of {} are opt-outs", name(column))
                 }
+                Cause::EveryRow if self.is_about_consents() => format!(
+                    "every row would be opted out, but {} suggests a list of consents",
+                    name(column)
+                ),
                 Cause::EveryRow => format!(
                     "every row would be opted out, but {} may say who has opted out",
                     name(column)
@@ -272,6 +282,10 @@ impl Question {
             flags.join(separator)
         };
         match self {
+            Self::Rows { .. } if self.is_about_consents() => vec![
+                "to load consents, use `refrain migrate consents`".to_owned(),
+                ALL_ROWS.to_owned(),
+            ],
             Self::Rows {
                 cause,
                 column,

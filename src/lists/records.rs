@@ -48,6 +48,8 @@ pub struct Records<'a> {
     pub separator: u8,
     /// Number of columns, if the input is a table that may have a footer.
     pub width: Option<usize>,
+    /// The columns with identifiers that have no recognizable form, such as account IDs.
+    pub id_columns: Vec<usize>,
     /// Whether the most recently read record is part of the footer.
     pub is_in_footer: bool,
     /// The fields of the most recently parsed record.
@@ -98,6 +100,7 @@ impl<'a> Records<'a> {
             encoding: WINDOWS_1252,
             separator: b',',
             width: None,
+            id_columns: Vec::new(),
             is_in_footer: false,
             fields: Fields::default(),
             spare_fields: Vec::new(),
@@ -208,6 +211,7 @@ impl<'a> Records<'a> {
             encoding: self.encoding,
             separator: self.separator,
             width: self.width,
+            id_columns: self.id_columns.clone(),
             is_in_footer: false,
             fields,
             spare_fields: Vec::new(),
@@ -272,10 +276,10 @@ impl<'a> Records<'a> {
         while let Some(width) = self.width
             && self.unparsed().len() <= FOOTER_MAX.0
             && !self.unparsed().contains(&b'@')
-            && is_footer(&self.peek(self.separator, 1), width)
+            && is_footer(&self.peek(self.separator, 1), width, &self.id_columns)
             && let lines = self.peek(self.separator, FOOTER_MAX.1)
             && lines.len() < FOOTER_MAX.1
-            && is_footer(&lines, width)
+            && is_footer(&lines, width, &self.id_columns)
         {
             if self.at_eof {
                 return Ok(true);

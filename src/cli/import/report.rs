@@ -1,5 +1,5 @@
 //! Reporting of rejected and skipped rows. The terminal shows the first few, and the `--report`
-//! file lists every rejected row.
+//! file lists every rejected row and missed identifier.
 
 use std::{fs::File, path::Path};
 
@@ -94,14 +94,18 @@ impl RowReport {
 
     pub fn add(&mut self, rejected: RejectedRow) {
         self.count += 1;
+        self.add_to_file(&rejected);
+        if self.retained.len() < MAX_RETAINED_ROWS {
+            self.retained.push(rejected);
+        }
+    }
+
+    fn add_to_file(&mut self, rejected: &RejectedRow) {
         if self.file.is_some() {
             self.pending.push(rejected.clone());
             if self.pending.len() >= SORT_BUFFER_ROWS {
                 self.write();
             }
-        }
-        if self.retained.len() < MAX_RETAINED_ROWS {
-            self.retained.push(rejected);
         }
     }
 
@@ -165,6 +169,11 @@ impl RowReport {
             Remark::MissedIdentifier(reason) => {
                 self.unusable.add(line, reason);
                 self.has_missed_identifier = true;
+                self.add_to_file(&RejectedRow {
+                    line,
+                    reason: "IDENTIFIER_INVALID".to_owned(),
+                    message: format!("the row was imported only in part: {reason}"),
+                });
             }
         }
     }

@@ -26,6 +26,9 @@ const UNRELATED: &str = "active activity alta anmeldedatum anniversary birth bir
     born click confirm confirmed consent dob geburtsdatum geburtstag gift inscription join joined \
     login member nacimiento naissance open opt opted optin order purchase registered registration \
     seen sign signed signup subscribed subscription visit";
+/// Words for the columns that describe a contact rather than a list entry.
+const PROFILE: &str = "city company firstname fullname lastname naam nachname name nom nombre nome \
+    plan prenom surname tier username vorname";
 const EXPIRY: &str = "expiration expires expiry until";
 const CREATED: &str = "added ajout angelegt creacion create created createdat creation cree \
     criacao criado dateadded erstellt hinzugefugt inserted";
@@ -68,6 +71,7 @@ impl DateKind {
             () if is_only(CREATED, "") => Self::Created,
             () if is_only(ENTRY, "") || is_only(TIMES, "") => Self::Entry,
             () if has_word(name, UNRELATED) && !roles::names_opt_out(name) => Self::Unrelated,
+            () if roles::is_opt_in_time(name) => Self::Unrelated,
             () => Self::Unknown,
         }
     }
@@ -88,10 +92,13 @@ impl Resolved {
     }
 
     fn detect_time_column(&self, names: &[String]) -> Option<usize> {
-        // Next to a person's name, `created` may be the sign-up of a contact in a filtered export.
-        let has_names = names
+        // Next to a person's details or ID, `created` may be a sign-up in a filtered export.
+        let is_key = |name: &str| {
+            matches!(&*simplified(name), "id" | "uuid") || has_word(name, "account customer user")
+        };
+        let may_be_contacts = names
             .iter()
-            .any(|name| has_word(name, "firstname naam name nom nombre nome vorname"));
+            .any(|name| has_word(name, PROFILE) || (self.mapping.rules.is_empty() && is_key(name)));
         let is_readable = |&(kind, index): &(DateKind, usize)| {
             let (name, column) = (&names[index], &self.survey.columns[index]);
             let order = self.mapping.date_format.or(column.dates.order());
@@ -100,8 +107,8 @@ impl Resolved {
                     roles::is_opt_out_time(name)
                         || !column.has_any(&[Word::Yes, Word::No, Word::Unknown])
                 }
-                DateKind::Unknown => false,
-                DateKind::Created if has_names => false,
+                DateKind::Unrelated | DateKind::Unknown => false,
+                DateKind::Created if may_be_contacts => false,
                 _ => column.dates.unreadable == 0 && !column.dates.conflicts_with(order),
             }
         };
@@ -195,13 +202,33 @@ impl Resolved {
             _ => DateKind::StatusChanged,
         };
         let rules = self.dated_rules(names, survey);
+        let has_contacts = self.export.is_none()
+            && deciding.is_empty()
+            && names.iter().any(|name| has_word(name, PROFILE));
         found.retain(|(kind, index)| {
-            *kind >= weakest || (*kind == DateKind::Unknown && rules.contains(index))
+            (*kind >= weakest && !(*kind == DateKind::Created && has_contacts))
+                || (*kind == DateKind::Unknown && rules.contains(index))
+                || self.stamps_status(&names[*index], names, survey)
         });
         found.sort_by_key(|entry| std::cmp::Reverse(entry.0));
         found.truncate(CANDIDATES_MAX);
         found.retain(|entry| self.dates_this_choice(&names[entry.1], names));
         found
+    }
+
+    /// Returns whether `name` is the timestamp of the only column that selects rows. That must be a
+    /// status, because the timestamp of a yes/no flag often stays that of the consent.
+    fn stamps_status(&self, name: &str, names: &[String], survey: &Survey) -> bool {
+        let rules = self.mapping.rules.iter();
+        let indexes = rules.filter_map(|rule| position(names, &rule.column));
+        let mut deciding = indexes
+            .filter(|index| !survey.columns[*index].is_blank())
+            .peekable();
+        deciding.peek().is_some()
+            && deciding.all(|index| {
+                simplified(name) == simplified(&names[index]) + "timestamp"
+                    && survey.columns[index].has(Word::OptOut)
+            })
     }
 
     /// Returns the columns other than the time column that select rows by having a date, such as
@@ -246,7 +273,7 @@ impl Resolved {
 }
 
 /// Returns whether a column has past times, even in an unknown format.
-fn has_times(name: &str, column: &ColumnSurvey) -> bool {
+pub fn has_times(name: &str, column: &ColumnSurvey) -> bool {
     let has_dates = column.has_dates(has_word(name, TIMES) || column.dates.readable > 0)
         || (has_word(name, "date datum fecha timestamp") && column.has_long_numbers());
     has_dates && !has_word(name, EXPIRY)

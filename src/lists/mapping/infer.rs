@@ -24,6 +24,8 @@ pub struct Context<'a> {
     /// Whether the list has a status column in which every row is `active`. Next to a `reason`
     /// column, that describes a suppression.
     has_only_active_status: bool,
+    /// Whether some rows lack an opt-out time, as in an export of all contacts.
+    has_blank_opt_out_time: bool,
 }
 
 /// The reliability of an inferred rule.
@@ -66,6 +68,10 @@ impl<'a> Context<'a> {
             keys: names.iter().map(|name| simplified(name)).collect(),
             has_opt_out_column,
             has_only_active_status: has_only_active_status && survey.is_complete,
+            has_blank_opt_out_time: names
+                .iter()
+                .zip(&survey.columns)
+                .any(|(name, column)| roles::is_opt_out_time(name) && column.has(Word::Blank)),
         }
     }
 
@@ -73,6 +79,12 @@ impl<'a> Context<'a> {
     pub fn infer(&self, index: usize) -> Vec<(Rule, Confidence)> {
         let (name, column) = (&self.names[index], &self.survey.columns[index]);
         let (named_role, is_certain) = roles::classify(name);
+        // Only in a list of opt-outs could `Newsletter: yes` name what the person left.
+        let is_certain = is_certain
+            || (self.has_blank_opt_out_time
+                && simplified(name) == "newsletter"
+                && column.has(Word::No)
+                && column.has_only(FLAGS));
         let meaning = if is_certain {
             named_role
         } else {

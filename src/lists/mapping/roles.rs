@@ -1,6 +1,6 @@
 //! Recognizes the columns that are about subscription, consent or suppression by their names.
 
-use super::{markers, scope};
+use super::{markers, scope, words::Word};
 use crate::columns::{name_words, simplified};
 
 /// The meaning of a column's values.
@@ -215,6 +215,20 @@ pub fn is_opt_out_time(name: &str) -> bool {
         || key.starts_with("datad")
         || TIME_ENDINGS.split(' ').any(|ending| key.ends_with(ending));
     is_time && !words.has("last") && is_plain_opt_out(name)
+}
+
+/// Returns whether a date column with this name says when something ended, as `revoked_at` does.
+pub fn is_withdrawal_time(name: &str) -> bool {
+    let name = Name(name_words(name));
+    name.has("revocation widerruf withdrawal")
+        || name.0.iter().any(|word| Word::of(word).is_opt_out())
+}
+
+/// Returns whether a date column with this name says when a person opted in.
+pub fn is_opt_in_time(name: &str) -> bool {
+    const STEMS: &str = "agreed angemeldet consent eingewilligt einwilligung granted optedin optin \
+        resubscribe subscribe";
+    Name(name_words(name)).has_stem(STEMS) && !names_opt_out(name) && !is_withdrawal_time(name)
 }
 
 /// Returns whether a column could state a person's present choice about one of `purposes`. An empty

@@ -148,6 +148,15 @@ pub fn may_need(kind: &str, purposes: &[String]) -> bool {
     purposes.is_empty() || !purposes.iter().all(is_other_channel)
 }
 
+/// Returns whether messages for `purpose` are sent to an identifier of type `kind`.
+pub fn is_sent_to(kind: &str, purpose: &str) -> bool {
+    match kind {
+        "email" => standard_purpose(purpose) == "marketing.email",
+        "phone" => needs_phone(purpose),
+        _ => false,
+    }
+}
+
 pub fn is_marketing(purpose: &str) -> bool {
     is_within(standard_purpose(purpose), MARKETING)
 }

@@ -159,12 +159,13 @@ impl Selection {
         let rules = self.rules.iter().filter(|rule| {
             let text = cell(fields, rule.column);
             let key = key(text);
-            let is_explicit =
-                matches!(
-                    Word::exact(&key),
-                    Some(Word::Subscribed | Word::Yes | Word::No)
-                ) || matches!(&*key, "active" | "given" | "granted" | "start" | "unstop")
-                    || key.ends_with("resubscribe");
+            let is_explicit = matches!(
+                Word::exact(&key),
+                Some(Word::Subscribed | Word::Yes | Word::No)
+            ) || matches!(
+                &*key,
+                "active" | "given" | "grant" | "granted" | "start" | "unstop"
+            ) || key.ends_with("resubscribe");
             is_explicit && rule.matcher.effect(text) == Effect::NotOptedOut
         });
         rules.map(|rule| rule.column)

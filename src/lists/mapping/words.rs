@@ -52,7 +52,7 @@ const VOCABULARY: &[(Word, &str)] = &[
     (
         Word::Ended,
         "abuse baja blocked cancel canceled cancelled declined denied dnc gesperrt junk noconsent \
-         refused revoke revoked spam spammed stop stopall stopped widerrufen withdrawn",
+         refused revoke revoked spam spammed stop stopall stopped widerrufen withdraw withdrawn",
     ),
     (
         Word::Subscribed,
@@ -66,7 +66,7 @@ const VOCABULARY: &[(Word, &str)] = &[
     ),
     (
         Word::Active,
-        "actief actif active activo aktiv allow attivo confirmed enabled given granted \
+        "actief actif active activo aktiv allow attivo confirmed enabled given grant granted \
          neversubscribed nonsubscribed transactional",
     ),
     (

@@ -145,7 +145,7 @@ impl ScrubReader {
         self.cancellation.check()?;
         match &mut self.rows {
             Rows::JsonLines(objects) => objects.next(&mut self.unchecked),
-            Rows::Delimited(records, layout, others) => Ok(records.next()?.map(|mut record| {
+            Rows::Delimited(records, layout, others) => Ok(records.next_with_footer()?.map(|mut record| {
                 if records.is_in_footer {
                     return ScrubRow::Comment;
                 }

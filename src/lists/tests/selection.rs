@@ -122,7 +122,7 @@ fn unambiguous_columns_select_rows() {
             "ab",
         ),
         (
-            "Accepted Terms,Subscription Plan,OPTIN_TIME",
+            "Accepted Terms,Subscription Plan,CONFIRM_TIME",
             &["yes,pro,2020-01-01"],
             "a",
         ),

@@ -5,9 +5,10 @@ use crate::{
     columns::{has_word, name_words, position},
     mapping::{
         Resolved, Survey,
-        dates::DateKind,
+        dates::{DateKind, has_times},
         markers,
         roles::{self, Role},
+        rule::ANY_VALUE,
         rule_set,
         survey::ColumnSurvey,
         words::{self, Word, key},
@@ -39,6 +40,8 @@ const SOURCES: [&str; 8] = [
     "manual",
 ];
 
+const ENDED: &[Word] = &[Word::OptOut, Word::Ended, Word::Bounce];
+
 impl Resolved {
     /// Returns the questions about a list in which every row would be an opt-out only because it is
     /// on the list, although a column divides the rows.
@@ -53,10 +56,13 @@ impl Resolved {
             let (name, column) = (&names[**index], &survey.columns[**index]);
             let is_unset = column.has_any(&[Word::No, Word::Blank]);
             let has_some_dates = is_unset
-                && column.has_dates(false)
-                && matches!(DateKind::of(name), DateKind::Unknown | DateKind::OptOut);
-            let varies =
-                is_varying_flag(name, column) || is_varying_status(name, column) || has_some_dates;
+                && (has_withdrawals(name, column)
+                    || (column.has_dates(false)
+                        && matches!(DateKind::of(name), DateKind::Unknown | DateKind::OptOut)));
+            let varies = is_varying_flag(name, column)
+                || is_varying_status(name, column)
+                || has_active_rows(name, column)
+                || has_some_dates;
             // A subscription is as often a paid plan.
             let is_choice = roles::is_choice(name) && !has_word(name, "subscription subscriptions");
             let is_negative = roles::is_negative_flag(name, purposes);
@@ -67,12 +73,16 @@ impl Resolved {
                     || has_some_markers(name, column, purposes))
         };
         let question = |index: &usize| {
-            let column = &survey.columns[*index];
-            let marked = column.values().into_iter();
-            let marked = marked.filter(|value| markers::find(value.0, purposes).is_some());
+            let (name, column) = (&names[*index], &survey.columns[*index]);
+            let values = column.values().into_iter().map(|value| value.0);
+            let marked = values.filter(|value| {
+                markers::find(value, purposes).is_some()
+                    || (has_active_rows(name, column) && ENDED.contains(&Word::of(value)))
+            });
+            let marked = marked.chain(has_withdrawals(name, column).then_some(ANY_VALUE));
             let rule = Rule {
-                column: names[*index].clone(),
-                opted_out: marked.map(|value| value.0.to_owned()).collect(),
+                column: name.clone(),
+                opted_out: marked.map(str::to_owned).collect(),
                 ..Rule::default()
             };
             rule_set::question(Cause::EveryRow, &rule, column)
@@ -89,8 +99,34 @@ impl Resolved {
             .then(|| rule_set::question(Cause::EveryRow, rule, column))
         });
         let partial: Option<Vec<Question>> = partial.collect();
-        unread.chain(partial.into_iter().flatten()).collect()
+        let mut questions: Vec<_> = unread.chain(partial.into_iter().flatten()).collect();
+        let mut columns = names.iter().zip(&survey.columns);
+        if questions.is_empty()
+            && !self.is_named_list
+            && !columns.any(|(name, column)| has_withdrawals(name, column))
+        {
+            let mut dated = self.unread.iter().chain(&self.time_column);
+            let consents = dated.find(|index| {
+                let name = &names[**index];
+                roles::is_opt_in_time(name) && has_times(name, &survey.columns[**index])
+            });
+            questions.extend(consents.map(question));
+        }
+        questions
     }
+}
+
+fn has_withdrawals(name: &str, column: &ColumnSurvey) -> bool {
+    roles::is_withdrawal_time(name) && has_times(name, column)
+}
+
+/// Returns whether values such as `active` or `grant` suggest that some people have not opted out.
+fn has_active_rows(name: &str, column: &ColumnSurvey) -> bool {
+    column.has_any(&[Word::Active, Word::Subscribed])
+        && (column.has_any(ENDED)
+            || matches!(&*key(name), "action" | "choice" | "decision" | "state"))
+        && !has_word(name, "booking financial fulfillment order payment shipping")
+        && !has_word(name, PROSE)
 }
 
 /// Returns whether a column shows that the list has only opt-outs.

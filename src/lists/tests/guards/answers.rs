@@ -56,6 +56,32 @@ fn suggested_flags_select_the_right_people() {
         ),
         ("unsub_time", "|", "--opted-out-if 'unsub_time=*'", ""),
         ("unsub_time", "2026-03-02|", "--all-rows", "ab"),
+        (
+            "state",
+            "active|cancelled|bounced",
+            "--opted-out-if 'state=bounced,cancelled'",
+            "bc",
+        ),
+        ("state", "active", "--all-rows", "a"),
+        (
+            "action",
+            "grant|withdraw",
+            "--opted-out-if action=withdraw",
+            "b",
+        ),
+        ("consented_at", "2026-03-02", "--all-rows", "a"),
+        (
+            "consented_at,revoked_at",
+            "2026-03-02,|2026-03-02,2026-04-02",
+            "--opted-out-if 'revoked_at=*'",
+            "b",
+        ),
+        (
+            "Email Consent,Email Consent Timestamp",
+            "UNSUBSCRIBED,2026-03-02",
+            "--time-column 'Email Consent Timestamp'",
+            "a",
+        ),
         ("Stage", "DNC|new", "--opted-out-if Stage=DNC", "a"),
         ("VIP", "yes|no", "--all-rows", "ab"),
         ("VIP", "yes|no", "--column ignore=VIP", "ab"),
@@ -157,4 +183,46 @@ fn file_name_outweighs_only_unrelated_columns() {
             "{name}"
         );
     }
+}
+
+#[test]
+fn country_flags_make_national_numbers_checkable() {
+    let (text, advice) = (
+        "phone,Market\n020 7946 0142,GB\n",
+        Question::Country.flags().concat(),
+    );
+    assert!(
+        !scrubbed(text, &options(&[SMS]))
+            .concat()
+            .concat()
+            .contains('+')
+    );
+    for (flag, setting) in [
+        ("--region", "region = 'GB'"),
+        ("--country-column", "country_column = 'Market'"),
+    ] {
+        assert!(advice.contains(flag), "{advice}");
+        assert_eq!(scrubbed(text, &mapping(SMS, setting)), [["+442079460142"]]);
+    }
+}
+
+#[test]
+fn list_of_consents_is_held_back() {
+    for column in ["consented_at", "OPTIN_TIME", "Consent Date", "granted_at"] {
+        let text = list(column, &["2026-03-02"]);
+        assert_asks(&text, &options(&[EMAIL]), "", &["migrate consents"]);
+        let file = input(&text).with_name("unsubscribed.csv");
+        let table = Table::open(file, &options(&[EMAIL])).unwrap();
+        assert_eq!(table.date_question(), None);
+        assert!(matches!(read_all(table)[..], [Line::Row(..)]));
+    }
+}
+
+#[test]
+fn newsletter_is_a_consent_flag_in_an_export_of_contacts() {
+    let text = list(
+        "Newsletter,Abgemeldet am",
+        &["ja,", "nein,13.01.2026", "nein,"],
+    );
+    assert_silent(&text, &options(&[EMAIL]), "bc");
 }

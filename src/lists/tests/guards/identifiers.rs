@@ -216,3 +216,24 @@ fn fragment_of_json_is_not_an_address() {
         open(text, &options(&[EMAIL])).is_err() || opted_out(text, &options(&[EMAIL])).is_empty()
     );
 }
+
+#[test]
+fn invalid_identifier_of_the_channel_is_missed() {
+    for (purpose, row, is_missed) in [
+        (SMS, "a@example.com,07911 123456", true),
+        (EMAIL, "a@example.com,07911 123456", false),
+        (EMAIL, "a.example.com,", true),
+        (SMS, "a@example.com,n/a", false),
+    ] {
+        let mapping = mapping(purpose, "region = 'US'\ncolumns = { id = 'account' }");
+        let (lines, _) = examine(input(format!("id,email,phone\n7,{row}\n")), &mapping);
+        let Line::Row(_, _, remarks) = &lines[0] else {
+            panic!("{lines:?}")
+        };
+        assert_eq!(
+            matches!(remarks[..], [Remark::MissedIdentifier(_)]),
+            is_missed,
+            "{purpose} {row}"
+        );
+    }
+}

@@ -136,6 +136,16 @@ fn only_dates_of_the_opt_out_are_read_or_suggested() {
         ("subscribed,created_at,updated_at", "false,@,@", None),
         ("status,Last Visit,Utworzono", "unsubscribed,@,@", None),
         ("Email Opt Out,Status Changed", "yes,@", None),
+        ("name,created_at,unsubscribed", "A,@,true", None),
+        ("name,created_at", "A,@", None),
+        ("plan,created_at", "pro,@", None),
+        ("consented_at", "@", None),
+        ("Consent,Consent Timestamp", "no,@", None),
+        (
+            "Consent,Consent Timestamp,Suppressed",
+            "unsubscribed,@,yes",
+            None,
+        ),
         ("created_at,last_login", "@,@", None),
     ] {
         let text = list(header, &[&row.replace('@', "2026-03-02")]);
@@ -150,4 +160,10 @@ fn only_dates_of_the_opt_out_are_read_or_suggested() {
             "{header}"
         );
     }
+}
+
+#[test]
+fn creation_time_next_to_an_id_needs_an_answer() {
+    let table = open(list("id,created_at", &["7,2026-03-02"]), &options(&[EMAIL])).unwrap();
+    assert!(table.date_question().is_some());
 }
