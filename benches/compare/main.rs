@@ -14,6 +14,7 @@
 //! | `--counts` | Reports Refrain's event counts per operation instead of timings. |
 //! | `--callgrind` | Reports instructions and allocations per operation, using valgrind. |
 //! | `--scrub ROWS` | Reports the duration of `refrain scrub` for a list of that many rows. |
+//! | `--consents ROWS` | Compares `refrain migrate consents` with concurrent `SetOptIn` calls. |
 //! | `--regions` | Reports latencies with round trips of 2, 30 and 80 ms between the nodes. |
 //! | `--elections` | Counts the elections of idle clusters at those distances, for `--seconds`. |
 //!
@@ -27,6 +28,7 @@
 //! and `postgresql`). Without etcd, it reports no ratios. `--counts` uses `perf`, or `strace` for
 //! system calls if `perf` fails, and prints `n/a` for each count that it cannot measure.
 
+mod bulk;
 mod caller;
 mod callgrind;
 mod counts;
@@ -117,6 +119,8 @@ pub enum Workload {
     Stream,
     /// A single durable write. Each call opts out a new person.
     OptOut,
+    /// Like `OptOut`, with evidence. Only Refrain runs it.
+    OptIn,
     /// A 200-byte file append followed by `fdatasync`, with no server involved.
     Sync,
 }
@@ -131,6 +135,7 @@ impl Workload {
             Self::CheckBesideBatches => "check beside batches",
             Self::Stream => "streamed checks",
             Self::OptOut => "opt-out",
+            Self::OptIn => "opt-in",
             Self::Sync => "append and fdatasync",
         };
         format!("{name}, concurrency {callers}")
@@ -171,6 +176,7 @@ fn main() -> anyhow::Result<()> {
         Mode::Callgrind => runtime.block_on(profile(&options)),
         Mode::Regions => runtime.block_on(regions::latency(&options)),
         Mode::Elections => runtime.block_on(regions::elections(&options)),
+        Mode::Consents { rows } => runtime.block_on(bulk::consents(&options, rows)),
         Mode::Scrub { rows } => runtime.block_on(scrub::report(&options, rows)),
     }
 }

@@ -13,6 +13,7 @@ pub enum Mode {
     Regions,
     Elections,
     Scrub { rows: u64 },
+    Consents { rows: u32 },
 }
 
 pub struct Options {
@@ -49,6 +50,10 @@ impl Options {
                 "--callgrind" => options.mode = Mode::Callgrind,
                 "--regions" => options.mode = Mode::Regions,
                 "--elections" => options.mode = Mode::Elections,
+                "--consents" => {
+                    let rows = value()?.parse()?;
+                    options.mode = Mode::Consents { rows };
+                }
                 "--scrub" => {
                     let rows = value()?.parse()?;
                     options.mode = Mode::Scrub { rows };

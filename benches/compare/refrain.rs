@@ -84,13 +84,13 @@ impl Refrain {
         })
     }
 
-    /// Runs the cluster's own binary as a client of the leader.
-    pub fn run(&self, args: &[&str]) -> anyhow::Result<()> {
+    /// Runs the cluster's own binary as a client of the leader, and returns its output.
+    pub fn run(&self, args: &[&str]) -> anyhow::Result<Vec<u8>> {
         let endpoint = ["--endpoint", &self.cluster.nodes[0].client];
         let mut command = Command::new(&self.cluster.program);
         let output = command.args(args).args(endpoint).output()?;
         anyhow::ensure!(output.status.success(), "{output:?}");
-        Ok(())
+        Ok(output.stdout)
     }
 
     pub async fn term(&self) -> anyhow::Result<u64> {

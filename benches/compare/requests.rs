@@ -5,9 +5,11 @@ use std::sync::{Arc, LazyLock};
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use prost::Message;
-use refrain::proto::v1::{BatchCheckRequest, CheckRequest, Decision, SetOptOutResponse};
+use refrain::proto::v1::{
+    BatchCheckRequest, CheckRequest, Decision, SetOptInRequest, SetOptInResponse, SetOptOutResponse,
+};
 use test_support::{
-    builders::{check_request, stream_request},
+    builders::{check_request, opt_in, request_id, stream_request},
     retryable_opt_out,
 };
 
@@ -18,6 +20,7 @@ use super::{PEOPLE, Workload, is_opted_out, people};
 const CHECK: &str = "/refrain.v1.DecisionService/Check";
 const BATCH_CHECK: &str = "/refrain.v1.DecisionService/BatchCheck";
 const CHECK_STREAM: &str = "/refrain.v1.DecisionService/CheckStream";
+const SET_OPT_IN: &str = "/refrain.v1.PreferenceService/SetOptIn";
 const SET_OPT_OUT: &str = "/refrain.v1.PreferenceService/SetOptOut";
 
 /// Number of checks sent in one streaming call.
@@ -92,6 +95,14 @@ pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: u
                     let request = frame(&retryable_opt_out(&format!("new{number}@example.com")));
                     let response: SetOptOutResponse = connection.call(SET_OPT_OUT, request).await?;
                     ensure!(response.changed && !response.event_id.is_empty());
+                }
+                Workload::OptIn => {
+                    let request = frame(&SetOptInRequest {
+                        request_id: request_id(),
+                        ..opt_in(&format!("new{number}@example.com"), "sale")
+                    });
+                    let response: SetOptInResponse = connection.call(SET_OPT_IN, request).await?;
+                    ensure!(response.changed);
                 }
                 Workload::Batch => {
                     let request = BATCHES[usize::try_from(first)?].clone();

@@ -92,6 +92,8 @@ async fn doubtful_consent_is_rejected() {
         ("name", "2024-03-02,NULL,", "EVIDENCE_REQUIRED"),
         ("name", "2024-03-02,form", "ROW_FIELD_COUNT"),
         ("name", "2024-03-02,false,", "ROW_NOT_CONSENT"),
+        ("name", "2024-03-02,withdraw,", "ROW_NOT_CONSENT"),
+        ("name", "2024-03-02,Revoked,", "ROW_NOT_CONSENT"),
         ("granted", "2024-03-02,form,f", "could limit"),
         ("state", "2024-03-02,form,withdrawn", "could limit"),
         ("brand_id", "2024-03-02,form,2", "could limit"),
@@ -107,7 +109,12 @@ async fn doubtful_consent_is_rejected() {
         let text = format!("email,at,source,{column}\nada@example.com,{cells}\n");
         assert_contains(&test.read(LOAD, &text, 65), &[expected]);
     }
-    for column in [" updated_at", " sms_consent_at", " revoked_at"] {
+    for column in [
+        " updated_at",
+        " sms_consent_at",
+        " revoked_at",
+        " SystemModstamp",
+    ] {
         let text = format!("email,{column},source\nada@example.com,2024-03-02,form\n");
         assert_contains(
             &test.read(&LOAD.replace(" at", column), &text, 65),
@@ -161,6 +168,8 @@ async fn comparison_explains_differences_in_both_directions() {
     assert_contains(&output, &["line 3: changed"]);
     let output = test.read(COMPARE, "email,out\nada@example.com,f\n", 2);
     assert_contains(&output, &["from the list old"]);
+    let output = test.read(COMPARE, "email,out,do_not_email\nada@example.com,t,1\n", 65);
+    assert_contains(&output, &["may also mark opt-outs"]);
     for unclear in [
         "",
         "eve@example.com,true\n",
@@ -203,4 +212,14 @@ async fn consent_log_keeps_withdrawals_and_expiries() {
         assert_contains(&test.read(&load, &text, 65), &["1 ROW_WITHDRAWN"]);
         text = fs::read_to_string(&path).unwrap();
     }
+}
+
+#[tokio::test]
+async fn unrelated_rows_and_columns_need_no_flags() {
+    let test = Fixture::start().await;
+    let text = ",email,at,source,consent_type,OPTIN_IP,TIMEZONE
+        0,ada@example.com,2024-01-01,form,email,192.0.2.1,UTC
+        1,ada@example.com,2024-01-01,form,sms,192.0.2.1,UTC";
+    let output = test.read(&format!("{LOAD} --only-if consent_type=email"), text, 0);
+    assert_contains(&output, &["1 recorded", "1 skipped"]);
 }

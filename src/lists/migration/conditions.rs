@@ -10,7 +10,7 @@ use crate::{
     mapping::{
         roles::{self, Role},
         scope,
-        words::{Word, flag},
+        words::{Word, flag, key},
     },
     quoted_list, time,
 };
@@ -22,17 +22,19 @@ pub const WITHDRAWN: &str = "ROW_WITHDRAWN";
 const SCOPES: &str = "audience brand category channel list purpose purposes shop site store \
     tenant topic version";
 /// Words in the names of dates that can be later than the consent.
-const LATER: &str = "activity changed last login modified seen updated";
+const LATER: &str = "activity changed last login modified modstamp seen updated";
 const TRANSFER: &str = "exported imported synced";
 const CONSENT: &str = "consent consented opt opted optin subscribed";
 const WITHDRAWAL: &str = "deleted revocation revoked widerruf widerrufen withdrawal withdrawn";
 const EXPIRY: &str = "expiration expires expiry until";
 const CONFIRMATION: &str = "bestatigt confirm confirmed doi double";
+const REFUSALS: &str = "decline deny pending refuse reject rejected removed unconfirmed withdraw";
 const TIME: &str = "at date on time timestamp";
 /// Words in the names of columns that only describe the person.
-const PROFILE: &str = "address agent birth birthday city code company country created customer \
-    first firstname full id ip language last lastname locale modified nachname name number \
-    postal street surname updated user uuid vorname zip";
+const PROFILE: &str = "address agent birth birthday cc changed city code company country \
+    created customer dstoff euid first firstname full gmtoff id ip language last lastname \
+    latitude leid locale longitude modified nachname name number postal rating region street \
+    surname timezone updated user uuid vorname zip";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
@@ -62,7 +64,8 @@ fn has_only(name: &str, lists: &[&str]) -> bool {
 
 /// Returns whether a column selects one of several subscriptions, as opposed to its status.
 pub fn is_scope(name: &str) -> bool {
-    has_word(name, SCOPES) && !has_word(name, "action event optin state status subscribed")
+    (has_word(name, SCOPES) || roles::classify(name).0 == Role::Channel)
+        && !has_word(name, "action event optin state status subscribed")
 }
 
 impl Condition {
@@ -95,7 +98,11 @@ impl Condition {
             }
             Self::NoRefusal => !Word::of(text).is_opt_out() && flag(text) != Some(false),
             Self::NoOptOut => Word::of(text) != Word::OptOut,
-            Self::Evidence => !matches!(Word::of(text), Word::OptOut | Word::No),
+            Self::Evidence => {
+                let key = key(text);
+                !Word::exact(&key).is_some_and(|word| word.is_opt_out() || word == Word::No)
+                    && !has_word(&key, REFUSALS)
+            }
             Self::NotReported => text != WITHDRAWN,
             Self::Expiry => true,
         }
@@ -148,7 +155,8 @@ pub fn conditions(
             Some(condition) => condition,
             None if is_filter => Condition::NoOptOut,
             None if evidence.contains(&index) => Condition::Evidence,
-            None if has_only(name, &[PROFILE, TIME]) || export.is_padding(index) => continue,
+            None if has_only(name, &[PROFILE, TIME]) || has_word(name, "ip rating") => continue,
+            None if export.is_padding(index) => continue,
             None => {
                 unknown.push(name.clone());
                 continue;

@@ -229,7 +229,8 @@ impl Columns for ConsentColumns {
                 && *at >= millis(given_at)
             {
                 let message = format!(
-                    "line {line} may withdraw this consent; record opt-outs with `refrain import`"
+                    "line {line} may withdraw this consent; if so, record it with `refrain \
+                     import`, and otherwise remove that line"
                 );
                 return Err((WITHDRAWN, message));
             }

@@ -21,7 +21,10 @@ use super::{
     fillers::Filler,
     identifiers::{GUESSED_ENCODING, may_be_identifier, parse_cell},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name},
-    mapping::{Matcher, Selection, Survey, country_column, drop_flags, may_need, named_columns},
+    mapping::{
+        Matcher, Selection, Survey, country_column, drop_flags, may_need, named_columns,
+        roles::{self, Role},
+    },
     phones::{Countries, UNKNOWN_COUNTRY},
     quoted_list,
     records::{Record, Records},
@@ -122,10 +125,10 @@ impl Export {
         Ok(records)
     }
 
-    /// Returns whether a column has neither a name nor values, as spreadsheets append them.
+    /// Returns whether a column is unnamed, and either empty or a data frame's leading index.
     fn is_padding(&self, index: usize) -> bool {
         self.layout.names[index] == column_name(&[], index)
-            && self.sample.columns[index].filled == 0
+            && (self.sample.columns[index].filled == 0 || (index == 0 && self.layout.has_header))
     }
 
     pub fn header(&self) -> &[String] {
@@ -313,6 +316,26 @@ impl DecidingColumns {
             rules.push((index, rule.column.clone(), Matcher::new(rule)));
         }
         let purposes = export.mapping.purposes.clone();
+        for (index, name) in export.header().iter().enumerate() {
+            let is_explained = rules.iter().any(|rule| rule.0 == index)
+                || export.is_among(
+                    index,
+                    export
+                        .mapping
+                        .columns
+                        .keys()
+                        .chain(export.mapping.only_if.keys()),
+                );
+            if !is_explained
+                && roles::classify(name) == (Role::OptOutFlag, true)
+                && roles::may_concern(name, &purposes)
+            {
+                return Err(TableError::Invalid(format!(
+                    "`{name}` may also mark opt-outs; add it to --opted-out-if, or pass --column \
+                     'ignore={name}' if the old system ignores it for this purpose"
+                )));
+            }
+        }
         Ok(Self { rules, purposes })
     }
 }

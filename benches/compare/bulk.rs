@@ -1,0 +1,63 @@
+//! The throughput of the commands that write the rows of a file. Each round starts new clusters.
+
+use std::fs::File;
+use std::io::{BufWriter, Write as _};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+
+use super::{System as _, Workload, options::Options, refrain::Refrain};
+
+/// Concurrency of the `SetOptIn` calls against which a load is measured.
+const CALLERS: usize = 64;
+
+/// Compares `refrain migrate consents` with concurrent `SetOptIn` calls.
+pub async fn consents(options: &Options, rows: u32) -> anyhow::Result<()> {
+    let file = write("email,at,source", rows, |row| {
+        format!("reader{row}@example.com,2024-03-02 09:14:02+00,ticked the box")
+    })?;
+    let command = "migrate consents --time-column at --evidence-column source";
+    for _ in 0..options.rounds {
+        for cluster in Refrain::start_all(&options.binaries, Duration::ZERO).await? {
+            let rate = rate(&cluster, command, file.path(), ("recorded", rows))?;
+            let calls = cluster.load(Workload::OptIn, CALLERS).context("no load")?;
+            let calls = calls.run(options.duration, &cluster).await?.rate;
+            let (name, ratio) = (cluster.name(), rate / calls);
+            println!("{name}: {rate:.0} rows/s, {ratio:.2} of {calls:.0} calls/s");
+        }
+    }
+    Ok(())
+}
+
+fn write(
+    header: &str,
+    rows: u32,
+    line: impl Fn(u32) -> String,
+) -> anyhow::Result<tempfile::NamedTempFile> {
+    let list = tempfile::NamedTempFile::new()?;
+    let mut file = BufWriter::new(File::create(&list)?);
+    writeln!(file, "{header}")?;
+    (0..rows).try_for_each(|row| writeln!(file, "{}", line(row)))?;
+    file.flush()?;
+    Ok(list)
+}
+
+/// Runs a command, verifies that `field` of its summary counts all rows, and returns rows per
+/// second.
+fn rate(
+    cluster: &Refrain,
+    command: &str,
+    file: &Path,
+    (field, rows): (&str, u32),
+) -> anyhow::Result<f64> {
+    let (file, started) = (file.display().to_string(), Instant::now());
+    let args = command
+        .split(' ')
+        .chain([&file, "--purpose=sale", "-ojson"]);
+    let summary = cluster.run(&args.collect::<Vec<_>>())?;
+    let rate = f64::from(rows) / started.elapsed().as_secs_f64();
+    let summary: serde_json::Value = serde_json::from_slice(&summary)?;
+    ensure!(summary[field] == rows, "{summary}");
+    Ok(rate)
+}
