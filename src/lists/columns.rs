@@ -132,7 +132,7 @@ pub fn is_phone_name(name: &str) -> bool {
 
 /// Returns whether a cell is empty or stands for a missing value, as `N/A` and `null` do.
 pub fn is_placeholder(text: &str) -> bool {
-    matches!(&*simplified(text), "" | "na" | "nan" | "none" | "null")
+    text == "NaT" || matches!(&*simplified(text), "" | "na" | "nan" | "none" | "null")
 }
 
 /// Lowercases `text`, strips accents and removes everything except letters and digits.

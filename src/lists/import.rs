@@ -106,7 +106,11 @@ impl Table {
                 .len()
                 .saturating_sub(usize::from(layout.has_header)),
         );
-        let mut titles = preamble.iter().flat_map(|record| &record.fields);
+        // Text beyond the first cell may label a group of columns instead of the whole list.
+        let mut titles = preamble.iter().filter_map(|record| {
+            let (title, rest) = record.fields.split_first()?;
+            rest.iter().all(String::is_empty).then_some(title)
+        });
         let is_named_opt_outs = source.is_named_opt_outs
             || mapping
                 .sheet

@@ -12,7 +12,10 @@ use super::{
     DateOrder, Remark,
     cell::cell,
     columns::{ColumnKind, has_word},
-    mapping::{Resolved, Selection, roles},
+    mapping::{
+        Resolved, Selection, roles,
+        words::{flag, key},
+    },
     records::Records,
     time,
 };
@@ -24,6 +27,9 @@ const PEOPLE_MAX: usize = if cfg!(test) { 1_000 } else { 400_000 };
 const SCOPES: &str = "audience brand category channel group list liste newsletter notice program \
     publication purpose purposes site store subscription to topic type";
 
+/// Words in the names of columns that say whether or when a signup was confirmed.
+const CONFIRMATIONS: &str = "bestatigt confirm confirmation confirmed doi double verified";
+
 #[derive(Default)]
 pub struct OptIns {
     /// The time and the scope of each person's latest opt-in, by the hash of an identifier.
@@ -31,6 +37,7 @@ pub struct OptIns {
     hasher: RandomState,
     identifiers: Vec<usize>,
     scopes: Vec<usize>,
+    confirmations: Vec<usize>,
     /// Columns such as `resubscribed_at`.
     opt_in_times: Vec<usize>,
     time_column: Option<usize>,
@@ -60,6 +67,9 @@ impl OptIns {
             scopes: others
                 .filter(|index| identifiers.contains(index) || has_word(&names[*index], SCOPES))
                 .collect(),
+            confirmations: (0..names.len())
+                .filter(|index| has_word(&names[*index], CONFIRMATIONS))
+                .collect(),
             identifiers,
             time_column: resolved.time_column,
             order: resolved.mapping.date_format,
@@ -79,8 +89,10 @@ impl OptIns {
                 && selection.opt_outs(fields).next().is_none()
                 && let Some(person) = self.person(fields)
             {
+                // Without a time, an opt-in is reported but supersedes nothing.
                 let opt_in = (
-                    self.time(fields, self.time_column),
+                    self.time(fields, self.time_column)
+                        .filter(|_| self.is_confirmed(fields)),
                     self.scope(fields, &columns),
                 );
                 let latest = self.latest.entry(person).or_insert(opt_in);
@@ -135,6 +147,15 @@ impl OptIns {
             Some(&(time, _)) if time.is_none() || time >= at => Some(Remark::Contradicted),
             _ => (is_stale || times.any(is_later)).then_some(Remark::Contradicted),
         }
+    }
+
+    fn is_confirmed(&self, fields: &[String]) -> bool {
+        self.confirmations.iter().all(|index| {
+            let text = cell(fields, *index);
+            flag(text) == Some(true)
+                || matches!(&*key(text), "confirmed" | "verified")
+                || (!time::is_missing(text) && time::parse(text, self.order).is_ok())
+        })
     }
 
     fn person(&self, fields: &[String]) -> Option<u64> {

@@ -170,7 +170,14 @@ impl Resolved {
             .rules
             .iter()
             .filter(|rule| Matcher::new(rule).can_skip());
-        let choices = names.iter().filter(|name| {
+        // Next to a deciding column, `newsletter: daily` only names a list.
+        let has_rule = deciding.clone().next().is_some();
+        let columns = names.iter().zip(&survey.columns).filter(|(name, column)| {
+            !(has_rule
+                && roles::classify(name) == (Role::ConsentFlag, false)
+                && column.has_only(&[Word::Unknown]))
+        });
+        let choices = columns.map(|column| column.0).filter(|name| {
             roles::is_choice(name)
                 || roles::is_opt_out_time(name)
                 || roles::classify(name).0 == Role::Status

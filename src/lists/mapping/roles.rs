@@ -201,7 +201,9 @@ pub fn is_plain_opt_out(name: &str) -> bool {
         WITHDRAWALS,
         "added consent last request requested",
     ];
-    (name.is_opt_out() || (name.has("consent") && name.has(WITHDRAWALS)))
+    // A `Withdrawal Date` is as often about money or a course.
+    let is_about_consent = name.has("consent") || (name.has(TIMES) && !name.has("withdrawal"));
+    (name.is_opt_out() || (is_about_consent && name.has(WITHDRAWALS)))
         && !name.is_negated_opt_out()
         && name.is_plain(&lists, OPT_OUT_STEMS)
 }

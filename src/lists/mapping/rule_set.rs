@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     Cause, Question, TableError, ValueCount,
-    columns::{ColumnKind, position},
+    columns::{ColumnKind, has_word, name_words, position},
 };
 
 /// Maximum number of a column's values that an inferred rule lists for the reader.
@@ -252,7 +252,10 @@ impl RuleBuilder<'_> {
         };
         let (related, unrelated): (Vec<_>, Vec<_>) = candidates.into_iter().partition(applies);
         for (rule, _) in unrelated {
-            if related.iter().any(|(other, _)| other.column == rule.column) {
+            // `DNC` may mean "do not contact", so it is examined like any other unread column.
+            let may_apply = has_word(&rule.column, "dnc")
+                && scope::concerns(&name_words(&rule.column), false, purposes);
+            if may_apply || related.iter().any(|(other, _)| other.column == rule.column) {
                 continue;
             }
             set.unrelated.extend(position(self.names, &rule.column));

@@ -153,8 +153,8 @@ pub fn key(text: &str) -> String {
     if matches!(text, "+" | "-1") {
         return text.to_owned();
     }
-    // Database dumps write `\N` for null.
-    if text == r"\N" {
+    // Database dumps write `\N` for null, and pandas writes `NaT` or `<NA>`.
+    if matches!(text, r"\N" | "NaT" | "<NA>") {
         return String::new();
     }
     // Tools that store booleans as floats write `1.0` and `0.0`.

@@ -18,6 +18,7 @@ use crate::{
     identifiers::{detect_type, may_be_identifier},
     mapping::named_columns,
     records::{RECORD_BYTES_MAX, Record},
+    source::reject_column_table,
 };
 
 /// Maximum total length in bytes of the dotted paths in one object, each of which repeats the keys
@@ -94,6 +95,7 @@ impl JsonLinesReader {
                 return reject("ROW_NOT_JSON", "the line is not a JSON object");
             }
         };
+        reject_column_table(&object)?;
         self.has_seen_object = true;
         let (mut names, mut fields) = (Vec::new(), Vec::new());
         let mut remaining = PATH_BYTES_MAX;

@@ -14,7 +14,9 @@ use serde_json::{Map, Value};
 use super::{
     budget::Budget,
     is_opt_out_list, is_subscriber_list,
-    json_fields::{Header, contains_identifier, has_identifier_field, join_path},
+    json_fields::{
+        Header, contains_identifier, has_identifier_field, join_path, reject_column_table,
+    },
     scratch::{ScratchCsv, Stored},
 };
 use crate::{
@@ -150,6 +152,7 @@ impl Converter<'_> {
     /// Writes the rows of a top-level value. `is_wrapper` is true if the value is already known
     /// to contain a list.
     fn write_document(&mut self, mut value: Value, is_wrapper: bool) -> io::Result<()> {
+        reject_column_table(&value)?;
         let mut lists = Vec::new();
         take_lists("", &mut value, &mut lists, &|_, _| false);
         let is_person = has_identifier_field("", &value);

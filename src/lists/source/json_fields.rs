@@ -48,6 +48,24 @@ fn search_by_name(path: &str, value: &Value, depth: usize) -> bool {
     }
 }
 
+/// Fails if `value` is a table that maps each column name to its cells by row number.
+pub fn reject_column_table(value: &Value) -> io::Result<()> {
+    let is_column = |column: &Value| {
+        column
+            .as_object()
+            .is_some_and(|cells| cells.keys().all(|row| row.parse::<i64>().is_ok()))
+    };
+    let columns = || value.as_object().into_iter().flat_map(Map::values);
+    let mut cells = columns().filter_map(Value::as_object).flat_map(Map::values);
+    if columns().all(is_column) && cells.any(|cell| cell.is_string() || cell.is_number()) {
+        return Err(io::Error::other(
+            "the JSON has one object per column instead of one per person; in pandas, export it \
+             with `to_json(orient='records', lines=True)`",
+        ));
+    }
+    Ok(())
+}
+
 fn is_identifier_name(name: &str) -> bool {
     ColumnKind::by_name(name).is_some_and(|kind| kind.is_identifier() && kind != ColumnKind::Id)
 }

@@ -18,12 +18,12 @@ use std::{
 use flate2::read::MultiGzDecoder;
 use refrain_domain::escaped;
 
-pub use self::budget::Cancellation;
 use self::{
     budget::Budget,
     scratch::{Stored, store},
     sniff::{FileType, file_type, read_prefix},
 };
+pub use self::{budget::Cancellation, json_fields::reject_column_table};
 pub use super::layout::SourceFormat;
 use super::{
     Mapping, Part, Question, TableError,

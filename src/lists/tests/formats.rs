@@ -247,3 +247,12 @@ fn line_at_size_limit_is_accepted() {
     text.extend(tail);
     assert!(matches!(&read(&text, &[])[..], [Line::Row(2, ..)]));
 }
+
+#[test]
+fn json_by_column_is_rejected() {
+    let text = r#"{"email":{"0":"a@example.com","1":"b@example.com"},"unsub":{"0":1,"1":0}}"#;
+    let mapping = options(&[EMAIL]);
+    assert!(error(text, &mapping).contains("orient='records'"));
+    let row = ScrubReader::open(input(text), &mapping).unwrap().next();
+    assert!(row.is_err_and(|error| error.to_string().contains("orient='records'")));
+}

@@ -82,6 +82,18 @@ fn suggested_flags_select_the_right_people() {
             "--time-column 'Email Consent Timestamp'",
             "a",
         ),
+        (
+            "name,revoked_at",
+            "A,|B,",
+            "--opted-out-if 'revoked_at=*'",
+            "",
+        ),
+        (
+            "revoked_at",
+            "2026-03-02|NaT|<NA>",
+            "--opted-out-if 'revoked_at=*'",
+            "a",
+        ),
         ("Stage", "DNC|new", "--opted-out-if Stage=DNC", "a"),
         ("VIP", "yes|no", "--all-rows", "ab"),
         ("VIP", "yes|no", "--column ignore=VIP", "ab"),
@@ -225,4 +237,11 @@ fn newsletter_is_a_consent_flag_in_an_export_of_contacts() {
         &["ja,", "nein,13.01.2026", "nein,"],
     );
     assert_silent(&text, &options(&[EMAIL]), "bc");
+}
+
+#[test]
+fn bare_dnc_needs_an_answer_for_email() {
+    let text = list("name,dnc", &["A,1", "B,0"]);
+    assert_asks(&text, &options(&[EMAIL]), "", &["--opted-out-if", "dnc="]);
+    assert_silent(&text, &with_rules(EMAIL, &["dnc=1"]), "a");
 }

@@ -126,3 +126,39 @@ fn limit_on_opt_ins_is_reported() {
         );
     }
 }
+
+#[test]
+fn unconfirmed_signup_does_not_supersede_an_opt_out() {
+    for (column, no, yes) in [
+        ("confirmed", "false", "true"),
+        ("double_opt_in", "pending", "confirmed"),
+    ] {
+        for (value, expected) in [(no, "a"), (yes, "")] {
+            let text = format!(
+                "email,event,timestamp,{column}\na@example.com,unsubscribe,2026-03-02,\n\
+                 a@example.com,subscribe,2026-03-03,{value}\n"
+            );
+            assert_silent(&text, &options(&[EMAIL]), expected);
+        }
+    }
+    let rows = ["unsubscribe,2026-03-02,", "subscribe,2026-03-03,"];
+    let text = list("event,timestamp,confirmed_at", &rows).replace("b@", "a@");
+    assert_silent(&text, &options(&[EMAIL]), "a");
+}
+
+#[test]
+fn group_header_is_not_a_title() {
+    let mut book = rust_xlsxwriter::Workbook::new();
+    let (sheet, format) = (book.add_worksheet(), rust_xlsxwriter::Format::new());
+    sheet.merge_range(0, 0, 0, 1, "Contact", &format).unwrap();
+    sheet.merge_range(0, 2, 0, 3, "Opted out", &format).unwrap();
+    let rows = [
+        ["Name", "Address", "Email", "SMS"],
+        ["A", "a@example.com", "yes", "no"],
+        ["B", "b@example.com", "no", "yes"],
+    ];
+    sheet.write_row_matrix(1, 0, rows).unwrap();
+    let file = book.save_to_buffer().unwrap();
+    assert!(question(&file, &options(&[EMAIL])).contains("Email="));
+    assert_eq!(initials(file, &with_rules(EMAIL, &["Email=yes"])), "a");
+}

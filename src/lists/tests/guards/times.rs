@@ -47,6 +47,8 @@ fn placeholder_dates_are_empty() {
         "1970-01-01T01:00:00+01:00",
         "9999-12-31",
         "19000101",
+        "NaT",
+        "<NA>",
     ] {
         let text = list(
             "status,unsubscribed_at",
@@ -122,6 +124,9 @@ fn only_dates_of_the_opt_out_are_read_or_suggested() {
         ("Data di disiscrizione", "@", Some(0)),
         ("Afmelddatum", "@", Some(0)),
         ("Consent withdrawn at", "@", Some(0)),
+        ("consented_at,revoked_at", "@,@", Some(1)),
+        ("withdrawn_at", "@", Some(0)),
+        ("event,timestamp,newsletter", "unsubscribe,@,daily", Some(1)),
         ("Subscribed,Unsubscribed", "@,@", Some(1)),
         ("Email Opt Out Date,SMS Opt Out Date", "@,@", Some(0)),
         ("created", "1740906842", Some(0)),
