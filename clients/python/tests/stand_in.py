@@ -1,7 +1,7 @@
 """A mock node with scripted responses, for faults that are hard to trigger on a real node."""
 
 import socket
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from grpclib.const import Cardinality, Handler, Status
@@ -47,6 +47,8 @@ class MockNode:
         request = await stream.recv_message()
         self.requests.append(request)
         response = self.respond(request)
+        if isinstance(response, Awaitable):
+            response = await response
         if isinstance(response, GRPCError):
             raise response
         await stream.send_message(response)

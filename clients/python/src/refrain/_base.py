@@ -6,6 +6,7 @@ from pathlib import Path
 
 from ._changes import Changes, names
 from ._checks import CheckOptions, check, check_many, check_request
+from ._combiner import Combiner
 from ._decision import Decision, Decisions
 from ._failure_log import FailureLog
 from ._feed import Feed
@@ -24,11 +25,16 @@ class Session:
         self.nodes = Nodes(settings)
         self.changes = Changes(self.nodes)
         self.renewal = Renewal(self.nodes)
+        self._combiner = Combiner(self.nodes)
         self._failures = FailureLog()
         self._watches: set[Inbox] = set()
 
     async def check(self, person: Person, purpose: str, options: CheckOptions) -> Decision:
-        decision, _ = await check(self.nodes, check_request(self.nodes.settings, person, purpose, options))
+        request = check_request(self.nodes.settings, person, purpose, options)
+        if self.nodes.settings.combine_checks:
+            decision = await self._combiner.check(request)
+        else:
+            decision, _ = await check(self.nodes, request)
         self._failures.record(purpose, [decision])
         return decision
 
@@ -65,10 +71,12 @@ class BaseClient(Guarding):
         token_file: str | Path | None = None,
         ca_file: str | Path | None = None,
         cert_file: str | Path | None = None,
+        combine_checks: bool = False,
     ) -> None:
         """Creates a client, which connects on its first call.
 
-        `endpoints` is a list or a comma-separated string. Durations are in seconds.
+        `endpoints` is a list or a comma-separated string. Durations are in seconds. With `combine_checks`, concurrent
+        `check` calls are sent in batches.
         """
         addresses = endpoints.split(",") if isinstance(endpoints, str) else endpoints
         self._settings = Settings(
@@ -80,6 +88,7 @@ class BaseClient(Guarding):
             permit_life=permit_life,
             token=token,
             token_file=token_file,
+            combine_checks=combine_checks,
         )
         self._sessions: dict[int, Session] = {}
 

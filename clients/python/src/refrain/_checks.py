@@ -15,8 +15,8 @@ from ._warnings import distinct
 from .v1.decision_pb2 import BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse
 from .v1.types_pb2 import DECISION_ALLOW, DECISION_DENY
 
-_ITEMS_MAX = 1000
-_BYTES_MAX = 1 << 20
+ITEMS_MAX = 1000
+BYTES_MAX = 1 << 20
 _IDENTIFIERS_MAX = 16
 _DUPLICATE_IDENTIFIER = "DUPLICATE_IDENTIFIER"
 _ZERO_ID = re.compile("0{8}-0{4}-0{4}-0{4}-0{12}|0{32}")
@@ -48,17 +48,17 @@ def batches(requests: Iterable[CheckRequest]) -> Iterator[list[CheckRequest]]:
     for request in requests:
         batch.append(request)
         size += request.ByteSize()
-        if len(batch) == _ITEMS_MAX or size >= _BYTES_MAX:
+        if len(batch) == ITEMS_MAX or size >= BYTES_MAX:
             yield batch
             batch, size = [], 0
     if batch:
         yield batch
 
 
-async def check(nodes: Nodes, request: CheckRequest) -> tuple[Decision, float]:
+async def check(nodes: Nodes, request: CheckRequest, deadline: float | None = None) -> tuple[Decision, float]:
     """Returns the decision and the monotonic time at which the request was sent."""
     try:
-        response, sent = await nodes.call("DecisionService/Check", request, CheckResponse)
+        response, sent = await nodes.call("DecisionService/Check", request, CheckResponse, deadline=deadline)
         return _decision(request, response), sent
     except Error as error:
         if error.reason != _DUPLICATE_IDENTIFIER:
@@ -73,7 +73,7 @@ async def check(nodes: Nodes, request: CheckRequest) -> tuple[Decision, float]:
 async def check_batch(
     nodes: Nodes, batch: list[CheckRequest], attempt_timeout: float | None = None
 ) -> tuple[list[Decision], float]:
-    decisions, sent = await _send_batch(nodes, batch, attempt_timeout)
+    decisions, sent = await send_batch(nodes, batch, attempt_timeout)
     duplicates = [
         index
         for index, decision in enumerate(decisions)
@@ -99,7 +99,7 @@ async def _check_separately(
     """
     decisions: list[Decision] = []
     for batch in batches(part for request in requests for part in _split_by_identifier(request)):
-        decisions += (await _send_batch(nodes, batch, attempt_timeout))[0]
+        decisions += (await send_batch(nodes, batch, attempt_timeout))[0]
     remaining = iter(decisions)
     return [_merge(request, list(islice(remaining, len(request.identifiers)))) for request in requests]
 
@@ -142,11 +142,13 @@ def _strictness(decision: Decision) -> tuple[bool, ...]:
     return decision.error is not None, not decision, reason == "OPTED_OUT", reason == "OVERRIDDEN"
 
 
-async def _send_batch(
-    nodes: Nodes, batch: list[CheckRequest], attempt_timeout: float | None
+async def send_batch(
+    nodes: Nodes, batch: list[CheckRequest], attempt_timeout: float | None, *, retry: bool = True
 ) -> tuple[list[Decision], float]:
     request = BatchCheckRequest(items=batch)
-    response, sent = await nodes.call("DecisionService/BatchCheck", request, BatchCheckResponse, attempt_timeout)
+    response, sent = await nodes.call(
+        "DecisionService/BatchCheck", request, BatchCheckResponse, attempt_timeout, retry=retry
+    )
     if len(response.results) != len(batch):
         raise invalid_response("the number of results does not match the number of requests")
     return list(map(_item, batch, response.results)), sent

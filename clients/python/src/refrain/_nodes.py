@@ -57,14 +57,17 @@ class Nodes:
         attempt_timeout: float | None = None,
         *,
         idempotent: bool = True,
+        retry: bool = True,
+        deadline: float | None = None,
     ) -> tuple[A, float]:
         """Sends the request with retries. Returns the response and the start time of the successful attempt.
 
-        A request that is not idempotent is retried only if it was certainly not applied.
+        A request that is not idempotent is retried only if it was certainly not applied. `deadline` is the
+        monotonic time at which a call that began earlier must end.
         """
-        deadline = monotonic() + self.settings.deadline
+        deadline = deadline or monotonic() + self.settings.deadline
         # Do not start an attempt just before the deadline. It would probably time out and leave the outcome unknown.
-        latest_start = deadline - min(0.25, self.settings.deadline / 4)
+        latest_start = deadline - self.settings.retry_margin
         errors: list[Error] = []
         delays = backoff_delays()
         index = self.preferred
@@ -82,7 +85,7 @@ class Nodes:
             failed, index = index, (index + 1) % self.count
             if self.preferred == failed:
                 self.preferred = index
-            if not idempotent and errors[-1].outcome == "unknown":
+            if not retry or (not idempotent and errors[-1].outcome == "unknown"):
                 break
             pause = 0.0
             if len(errors) % self.count == 0:

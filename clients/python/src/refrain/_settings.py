@@ -49,6 +49,7 @@ class Settings:
     permit_life: float
     token: str | None = field(repr=False)
     token_file: str | Path | None
+    combine_checks: bool
 
     def __post_init__(self) -> None:
         if not self.endpoints:
@@ -63,6 +64,11 @@ class Settings:
     def attempt_timeout(self) -> float:
         """The timeout for one attempt, short enough to leave time to try other nodes if a node hangs."""
         return self.deadline / min(len(self.endpoints), 3)
+
+    @property
+    def retry_margin(self) -> float:
+        """The period before the deadline in which no retry starts."""
+        return min(0.25, self.deadline / 4)
 
     def headers(self) -> dict[str, str]:
         token = self.token
