@@ -105,14 +105,27 @@ impl Client {
         message: Vec<u8>,
         response: &mut dyn Payload,
     ) -> Result<(), Error> {
-        let call = EncodedCall {
-            path: BatchCheckRequest::PATH,
-            message: message.into(),
-            kind: CallKind::Unary,
-        };
+        let call = batch_call(message);
         let timeouts = self.0.settings.timeouts;
         self.send(timeouts, Effect::Read, &call, response).await
     }
+}
+
+fn batch_call(message: Vec<u8>) -> EncodedCall {
+    EncodedCall {
+        path: BatchCheckRequest::PATH,
+        message: message.into(),
+        kind: CallKind::Unary,
+    }
+}
+
+/// Joins encoded `CheckRequest` messages into one call.
+pub(super) fn join<'a>(checks: impl Iterator<Item = &'a Bytes>) -> EncodedCall {
+    let mut message = Vec::new();
+    for check in checks {
+        prost::encoding::bytes::encode(ITEMS, check, &mut message);
+    }
+    batch_call(message)
 }
 
 /// Decodes the results of a `BatchCheckResponse` into one reused message.

@@ -12,6 +12,7 @@ use refrain_proto::v1::IdentifierWarning;
 
 use super::{
     Client, Inner,
+    combine::Combiner,
     endpoints::{ConnectOptions, Endpoints},
     error::Error,
     headers::Headers,
@@ -27,6 +28,7 @@ use super::{
 pub struct ClientBuilder {
     endpoints: Vec<String>,
     attempt_timeout: Option<Duration>,
+    combine_checks: bool,
     headers: Result<Headers, Error>,
     connect_options: ConnectOptions,
     settings: Settings,
@@ -38,6 +40,7 @@ impl Default for ClientBuilder {
         Self {
             endpoints: Vec::new(),
             attempt_timeout: None,
+            combine_checks: false,
             headers: Ok(Headers::default()),
             connect_options: ConnectOptions {
                 connector: Connector::tcp(),
@@ -131,6 +134,21 @@ impl ClientBuilder {
     pub fn backoff(mut self, initial: Duration, max: Duration) -> Self {
         self.settings.backoff_min = initial.max(Duration::from_millis(1));
         self.settings.backoff_max = max.max(self.settings.backoff_min);
+        self
+    }
+
+    /// Sends concurrent [`Client::check`] calls, including those of guards and clones, as one
+    /// batch. Off by default.
+    ///
+    /// A lone check is sent at once, and no check waits for a timer or an earlier request. Answers
+    /// stay linearizable. Each call keeps its own deadline, cancellation, error and decision ID: a
+    /// check that its batch does not decide is repeated alone. Checks that request a stamp, belong
+    /// to a sampled trace or exceed 1 KiB are always sent alone.
+    ///
+    /// Leave this off for a gate sidecar, which forwards a whole batch to the cluster if it cannot
+    /// decide one item.
+    pub fn combine_checks(mut self, combine: bool) -> Self {
+        self.combine_checks = combine;
         self
     }
 
@@ -269,6 +287,7 @@ impl ClientBuilder {
             endpoints,
             settings,
             latest_write_ms: AtomicU64::new(0),
+            combiner: self.combine_checks.then(Combiner::new),
             permits: super::permit::Permits::default(),
             seen_warnings: SeenWarnings::new(),
             #[cfg(feature = "gate")]

@@ -24,6 +24,16 @@ const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(250);
 /// The `ErrorInfo` metadata key under which a node reports the leader's address.
 const LEADER_HINT: &str = "leader_client_address";
 
+/// The index of an endpoint, and the error of an attempt on it.
+pub(super) type FailedAttempt = (usize, Error);
+
+/// The time and the attempt that a check has already spent in a batch.
+#[derive(Default)]
+pub(super) struct Progress {
+    pub(super) started: Option<Instant>,
+    pub(super) failed: Option<FailedAttempt>,
+}
+
 impl Client {
     /// Sends `request`, retrying until the call succeeds, fails permanently or reaches the client's
     /// deadline.
@@ -47,9 +57,21 @@ impl Client {
         Ok(response)
     }
 
+    /// Sends an encoded call, with retries.
+    pub(super) fn send<'a>(
+        &'a self,
+        timeouts: CallTimeouts,
+        effect: Effect,
+        call: &'a EncodedCall,
+        response: &'a mut dyn Payload,
+    ) -> impl Future<Output = Result<(), Error>> {
+        self.resume(Progress::default(), timeouts, effect, call, response)
+    }
+
     /// Runs the retry loop, which is not generic so that all RPCs share its code.
-    pub(super) async fn send(
+    pub(super) async fn resume(
         &self,
+        mut progress: Progress,
         timeouts: CallTimeouts,
         effect: Effect,
         call: &EncodedCall,
@@ -57,7 +79,7 @@ impl Client {
     ) -> Result<(), Error> {
         let settings = &self.0.settings;
         let endpoints = &self.0.endpoints;
-        let started = Instant::now();
+        let started = progress.started.unwrap_or_else(Instant::now);
         let deadline = started + timeouts.call;
         let latest_start = deadline - MIN_ATTEMPT_TIME.min(timeouts.call / 4);
         let mut attempts = Attempts::new(effect);
@@ -67,13 +89,18 @@ impl Client {
         // expired.
         let mut earliest_retry: Option<Instant> = None;
         loop {
-            let limit = timeouts.attempt.min(deadline - Instant::now());
-            let (index, endpoint) = endpoints.preferred();
-            let Err(error) = attempt(endpoint, limit, call, response).await else {
-                endpoints.reached(true);
-                return Ok(());
+            let (index, error) = if let Some(failed) = progress.failed.take() {
+                failed
+            } else {
+                let limit = timeouts.attempt.min(deadline - Instant::now());
+                let (index, endpoint) = endpoints.preferred();
+                let Err(error) = attempt(endpoint, limit, call, response).await else {
+                    endpoints.reached(true);
+                    return Ok(());
+                };
+                (index, error)
             };
-            attempts.record(&endpoint.uri, &error);
+            attempts.record(endpoints.uri(index), &error);
             let reached = endpoints.reached(!error.is_unreachable());
             if !error.is_temporary() {
                 return Err(attempts.failed(error));
@@ -182,7 +209,7 @@ impl Client {
 }
 
 /// Sends `call` once, and decodes the reply into `response`.
-async fn attempt(
+pub(super) async fn attempt(
     endpoint: &Endpoint,
     limit: Duration,
     call: &EncodedCall,

@@ -8,6 +8,9 @@ use refrain_proto::v1::{
 
 use super::{
     Client,
+    call::Progress,
+    combine::Combiner,
+    encoded::EncodedCall,
     error::{Effect, Error, Outcome},
 };
 
@@ -134,8 +137,24 @@ impl Client {
     /// request and a timeout.
     pub async fn check(&self, mut request: CheckRequest) -> Result<Allowed, Denied> {
         self.fill_defaults(&mut request);
-        let min_revision = request.min_revision;
-        let response = self.call(Effect::Read, request).await?;
+        let (call, min_revision) = (EncodedCall::new(&request), request.min_revision);
+        // A stamp can wait for the node's signing key, which would delay the whole batch.
+        let combiner = self.0.combiner.as_ref().filter(|_| !request.want_stamp);
+        drop(request);
+        let active = combiner.map(Combiner::enter);
+        let combined = match &active {
+            Some(active) => active.combine(self, &call).await,
+            None => Err(Progress::default()),
+        };
+        let response = match combined {
+            Ok(response) => response,
+            Err(progress) => {
+                let (timeouts, mut response) = (self.0.settings.timeouts, CheckResponse::default());
+                self.resume(progress, timeouts, Effect::Read, &call, &mut response)
+                    .await?;
+                response
+            }
+        };
         self.warn_once(&response.warnings);
         evaluate_response(response, min_revision)
     }

@@ -98,6 +98,17 @@ impl fmt::Debug for Headers {
     }
 }
 
+/// Returns whether the caller is in a sampled trace. A request can belong to only one trace.
+pub(super) fn is_traced() -> bool {
+    #[cfg(any(feature = "opentelemetry", test))]
+    {
+        use opentelemetry::{Context, trace::TraceContextExt as _};
+        Context::map_current(|context| context.span().span_context().is_sampled())
+    }
+    #[cfg(not(any(feature = "opentelemetry", test)))]
+    false
+}
+
 // Also compiled in test builds, so that the tests do not need a separate build with the feature
 // enabled.
 #[cfg(any(feature = "opentelemetry", test))]
@@ -196,7 +207,9 @@ mod tests {
             false,
             TraceState::default(),
         );
+        assert!(!is_traced());
         let _current = Context::new().with_remote_span_context(span).attach();
+        assert!(is_traced());
         let request = sent();
         assert_eq!(
             request.metadata().get("traceparent").unwrap(),

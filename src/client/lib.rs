@@ -25,6 +25,7 @@ mod builder;
 mod call;
 mod check;
 mod cluster;
+mod combine;
 mod composite;
 mod encoded;
 mod endpoints;
@@ -85,6 +86,7 @@ struct Inner {
     settings: Settings,
     /// The latest write timestamp reported by the cluster, in milliseconds since the Unix epoch.
     latest_write_ms: AtomicU64,
+    combiner: Option<combine::Combiner>,
     permits: permit::Permits,
     seen_warnings: SeenWarnings,
     #[cfg(feature = "gate")]

@@ -14,6 +14,17 @@ pub const TOKEN_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of times that a download of the state restarts from the beginning.
 pub const MAX_STATE_RESTARTS: u32 = 10;
 
+// Combined checks
+
+/// Maximum number of checks in a batch. With several batches in flight, the client handles one
+/// response while the node evaluates the next.
+pub const MAX_COMBINED_CHECKS: usize = 128;
+/// Maximum encoded size of a check that joins a batch. A full batch stays within the limits on a
+/// message's size.
+pub const MAX_COMBINED_CHECK_BYTES: usize = 1 << 10;
+/// Maximum number of batches that wait to be sent. Further checks are sent alone.
+pub const MAX_UNSENT_BATCHES: usize = 64;
+
 // Stamps
 
 /// Default heartbeat interval of the watch behind `LiveStamps`, in milliseconds.

@@ -22,6 +22,7 @@ mod cli_imports;
 mod cli_probe;
 mod cli_scrub;
 mod cli_stamps;
+mod combined;
 mod exports;
 mod fake;
 mod guard;

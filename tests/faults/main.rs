@@ -8,6 +8,7 @@
 mod alerts;
 mod blocked_output;
 mod clients;
+mod combined;
 mod disk;
 mod gates;
 mod harness;

@@ -62,6 +62,7 @@ pub struct RunConfig {
 pub struct Summary {
     tally: Tally,
     events: u64,
+    combined: u64,
     installed: usize,
     unchecked: usize,
     longest_pause: Duration,
@@ -113,6 +114,7 @@ async fn perform(config: &RunConfig, links: Links, dir: &Path, record: &SharedRe
         tokio::spawn(client.run())
     });
     let clients: Vec<_> = clients.collect();
+    let combined = tokio::spawn(crate::combined::run(clients.len(), record.clone(), seed));
     let watchers = feed::filters().into_iter().zip(1..);
     let watchers =
         watchers.map(|(filter, at)| tokio::spawn(watch(filter, record.clone(), seed + at)));
@@ -122,6 +124,7 @@ async fn perform(config: &RunConfig, links: Links, dir: &Path, record: &SharedRe
     let done = inject_faults(&mut nemesis, config).await;
     record.lock().phase = Phase::Healing;
     join_all(clients, "a client").await;
+    let combined = timeout(TEST_TIMEOUT, combined).await.unwrap().unwrap();
     nemesis.harness.collect().await;
     join_all(watchers, "a watcher").await;
 
@@ -139,9 +142,11 @@ async fn perform(config: &RunConfig, links: Links, dir: &Path, record: &SharedRe
     };
     let short = shortfalls(&record.history, &report, &needs);
     assert!(short.is_empty(), "insufficient coverage: {short:#?}");
+    assert!(combined > 0, "the Rust client combined no checks");
     Summary {
         tally: Tally::of(&record.history),
         events: record.goal,
+        combined,
         installed: nemesis.harness.installed(),
         unchecked: report.gave_up(),
         longest_pause: record.longest_pause,
@@ -226,6 +231,7 @@ impl Summary {
     pub fn add(&mut self, other: Self) {
         self.tally.add(&other.tally);
         self.events += other.events;
+        self.combined += other.combined;
         self.installed += other.installed;
         self.unchecked += other.unchecked;
         self.longest_pause = self.longest_pause.max(other.longest_pause);
@@ -254,6 +260,7 @@ impl fmt::Display for Summary {
             self.longest_pause.as_secs_f64(),
             self.max_recovery_time.as_secs_f64(),
         )?;
+        writeln!(f, "  {} checks decided in combined batches", self.combined)?;
         for (kind, (times, responses)) in &self.tally.faults {
             writeln!(
                 f,

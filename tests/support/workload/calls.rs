@@ -92,7 +92,7 @@ pub async fn set(
     })
 }
 
-fn subjects_check(subjects: &[String], purpose: &str) -> CheckRequest {
+pub fn subjects_check(subjects: &[String], purpose: &str) -> CheckRequest {
     CheckRequest {
         identifiers: identifiers(subjects),
         purpose: purpose.to_owned(),
