@@ -30,6 +30,27 @@ pub async fn consents(options: &Options, rows: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Imports an address and a phone number per row, into one node and into three.
+pub async fn imports(options: &Options, rows: u32) -> anyhow::Result<()> {
+    let file = write("email,phone", rows, |row| {
+        format!("reader{row}@example.com,+1202{}", 6_000_000 + row)
+    })?;
+    for (nodes, name) in [(1, "one node"), (3, "three nodes")] {
+        for _ in (0..options.rounds).filter(|_| options.selects(name)) {
+            for program in [&test_support::binary().into()]
+                .into_iter()
+                .chain(&options.binaries)
+            {
+                let program = program.canonicalize()?;
+                let cluster = Refrain::with_nodes(nodes, String::new(), &program, Duration::ZERO);
+                let rate = rate(&cluster.await?, "import", file.path(), ("changed", rows))?;
+                println!("import, {name}: {} {rate:.0} rows/s", program.display());
+            }
+        }
+    }
+    Ok(())
+}
+
 fn write(
     header: &str,
     rows: u32,

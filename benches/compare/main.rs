@@ -14,6 +14,7 @@
 //! | `--counts` | Reports Refrain's event counts per operation instead of timings. |
 //! | `--callgrind` | Reports instructions and allocations per operation, using valgrind. |
 //! | `--scrub ROWS` | Reports the duration of `refrain scrub` for a list of that many rows. |
+//! | `--import ROWS` | Reports the rate of `refrain import`, for `one node` and `three nodes`. |
 //! | `--consents ROWS` | Compares `refrain migrate consents` with concurrent `SetOptIn` calls. |
 //! | `--regions` | Reports latencies with round trips of 2, 30 and 80 ms between the nodes. |
 //! | `--elections` | Counts the elections of idle clusters at those distances, for `--seconds`. |
@@ -24,6 +25,9 @@
 //! thread drives each system in turn and verifies the responses. Absolute numbers vary between
 //! machines and over time, so only the ratios are comparable across runs.
 //!
+//! Single checks also run through the Rust client, plain and with `combine_checks`, in the same
+//! rounds and on the same cluster. The other gRPC figures use a minimal client.
+//!
 //! The benchmark skips etcd and Postgres if they are not installed (Debian packages `etcd-server`
 //! and `postgresql`). Without etcd, it reports no ratios. `--counts` uses `perf`, or `strace` for
 //! system calls if `perf` fails, and prints `n/a` for each count that it cannot measure.
@@ -31,6 +35,7 @@
 mod bulk;
 mod caller;
 mod callgrind;
+mod client;
 mod counts;
 mod delay;
 mod disk;
@@ -177,6 +182,7 @@ fn main() -> anyhow::Result<()> {
         Mode::Regions => runtime.block_on(regions::latency(&options)),
         Mode::Elections => runtime.block_on(regions::elections(&options)),
         Mode::Consents { rows } => runtime.block_on(bulk::consents(&options, rows)),
+        Mode::Import { rows } => runtime.block_on(bulk::imports(&options, rows)),
         Mode::Scrub { rows } => runtime.block_on(scrub::report(&options, rows)),
     }
 }
@@ -230,8 +236,13 @@ async fn compare(options: &Options) -> anyhow::Result<()> {
         Some(etcd) => systems.push(Box::new(etcd)),
         None => println!("etcd not found in PATH; skipping it and the ratios"),
     }
-    for cluster in Refrain::start_all(&options.binaries, Duration::ZERO).await? {
+    let clusters = Refrain::start_all(&options.binaries, Duration::ZERO).await?;
+    let clients = [false, true].map(|combine| client::RustClient::new(&clusters[0], combine));
+    for cluster in clusters {
         systems.push(Box::new(cluster));
+    }
+    for client in clients {
+        systems.push(Box::new(client?));
     }
     match postgres::Postgres::start().await? {
         Some(postgres) => systems.push(Box::new(postgres)),
@@ -260,6 +271,10 @@ async fn compare(options: &Options) -> anyhow::Result<()> {
             }
         }
         println!("{row}");
+        let gain = row.ratio_to(client::COMBINED, client::PLAIN, |round| round.rate);
+        if let Some((median, min, max)) = gain {
+            println!("  combined relative to plain: {median:.3} ({min:.3} to {max:.3})");
+        }
         rows.push(row);
     }
     let table = Table { rows, names };

@@ -13,6 +13,7 @@ pub enum Mode {
     Regions,
     Elections,
     Scrub { rows: u64 },
+    Import { rows: u32 },
     Consents { rows: u32 },
 }
 
@@ -53,6 +54,10 @@ impl Options {
                 "--consents" => {
                     let rows = value()?.parse()?;
                     options.mode = Mode::Consents { rows };
+                }
+                "--import" => {
+                    let rows = value()?.parse()?;
+                    options.mode = Mode::Import { rows };
                 }
                 "--scrub" => {
                     let rows = value()?.parse()?;

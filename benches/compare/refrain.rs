@@ -46,8 +46,17 @@ impl Refrain {
     }
 
     pub async fn start(name: String, program: &Path, round_trip: Duration) -> anyhow::Result<Self> {
+        Self::with_nodes(3, name, program, round_trip).await
+    }
+
+    pub async fn with_nodes(
+        count: usize,
+        name: String,
+        program: &Path,
+        round_trip: Duration,
+    ) -> anyhow::Result<Self> {
         let mut cluster = Cluster::start_as(program, 0, &[]).await;
-        for port in free_ports(3)? {
+        for port in free_ports(count)? {
             let advertised = delay::proxy(port, round_trip)?;
             let options = LaunchOptions {
                 program: program.to_owned(),
@@ -84,9 +93,13 @@ impl Refrain {
         })
     }
 
+    pub fn leader_address(&self) -> &str {
+        &self.cluster.nodes[0].client
+    }
+
     /// Runs the cluster's own binary as a client of the leader, and returns its output.
     pub fn run(&self, args: &[&str]) -> anyhow::Result<Vec<u8>> {
-        let endpoint = ["--endpoint", &self.cluster.nodes[0].client];
+        let endpoint = ["--endpoint", self.leader_address()];
         let mut command = Command::new(&self.cluster.program);
         let output = command.args(args).args(endpoint).output()?;
         anyhow::ensure!(output.status.success(), "{output:?}");

@@ -68,7 +68,7 @@ pub fn address(person: u64) -> String {
     format!("person{person}@example.com")
 }
 
-fn check(person: u64) -> CheckRequest {
+pub fn check(person: u64) -> CheckRequest {
     check_request(&address(person), "analytics")
 }
 

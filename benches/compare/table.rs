@@ -43,11 +43,16 @@ impl Row {
     /// Returns the median, minimum and maximum of the per-round ratios between `system` and the
     /// baseline.
     pub fn ratio(&self, system: &str, metric: Metric) -> Option<(f64, f64, f64)> {
+        self.ratio_to(system, BASELINE, metric)
+    }
+
+    /// Like [`Self::ratio`], but relative to any system.
+    pub fn ratio_to(&self, system: &str, base: &str, metric: Metric) -> Option<(f64, f64, f64)> {
         let pairs = self
             .systems
             .get(system)?
             .iter()
-            .zip(self.systems.get(BASELINE)?);
+            .zip(self.systems.get(base)?);
         let mut ratios: Vec<f64> = pairs
             .map(|(own, other)| metric(own) / metric(other))
             .collect();
