@@ -1,11 +1,13 @@
 //! Measures how the time and memory of a Postgres mirror scale with the number of rows.
 //!
-//! `cargo bench --bench sync [-- ROWS...]` starts three nodes and a Postgres server for each size.
-//! Each row has an account ID and an email address, and every tenth person has opted out. The
-//! default sizes are 1 and 10 million, which take about 9 minutes on two cores.
+//! `cargo bench --bench sync [-- CASE...]` starts three nodes and a Postgres server for each case.
+//! A case is `ROWS` for integer keys or `uuid:ROWS` for UUID keys. Each row has an account ID and
+//! an email address, and every tenth person has opted out. The default cases are 1 and 10 million
+//! integer keys and 1 million UUID keys, which take about 12 minutes on two cores.
 //!
 //! The last two columns compare `count(*)` through the view and through the policy with the plain
-//! query. The target is at most 5 times at one million rows.
+//! query. At one million rows, the targets are at most 5 times with integer keys, and at most 40
+//! times through the view with UUID keys.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
@@ -23,43 +25,75 @@ const OPT_OUTS: i64 = 20;
 /// Number of runs of each count, of which the median is reported.
 const COUNT_RUNS: usize = 7;
 
+/// The type of the primary key.
+#[derive(Debug, Clone, Copy)]
+enum Key {
+    Integer,
+    Uuid,
+}
+
+impl Key {
+    /// Returns the SQL expression for the key of the person with this number.
+    fn of(self, number: &str) -> String {
+        match self {
+            Self::Integer => number.to_owned(),
+            Self::Uuid => format!("md5({number}::text)::uuid"),
+        }
+    }
+}
+
+fn parse_case(case: &str) -> anyhow::Result<(Key, i64)> {
+    let (key, rows) = match case.strip_prefix("uuid:") {
+        Some(rows) => (Key::Uuid, rows),
+        None => (Key::Integer, case),
+    };
+    Ok((key, rows.parse().context("expected ROWS or uuid:ROWS")?))
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     // Ignore the `--bench` flag that `cargo bench` passes to the binary.
     let arguments = std::env::args().skip(1).filter(|one| one != "--bench");
-    let sizes = arguments.map(|one| one.parse().context("expected a number of rows"));
-    let mut sizes = sizes.collect::<anyhow::Result<Vec<i64>>>()?;
-    if sizes.is_empty() {
-        sizes = vec![1_000_000, 10_000_000];
+    let cases = arguments.map(|case| parse_case(&case));
+    let mut cases = cases.collect::<anyhow::Result<Vec<_>>>()?;
+    if cases.is_empty() {
+        cases = vec![
+            (Key::Integer, 1_000_000),
+            (Key::Integer, 10_000_000),
+            (Key::Uuid, 1_000_000),
+        ];
     }
     println!(
-        "| Rows | First run | Run after a restart | Peak memory | Slowest opt-out | Plain count \
-         | View | Policy |"
+        "| Key | Rows | First run | Run after a restart | Peak memory | Slowest opt-out \
+         | Plain count | View | Policy |"
     );
-    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
-    for rows in sizes {
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- | --- |");
+    for (key, rows) in cases {
         ensure!(rows >= 10 * OPT_OUTS, "{rows} rows are too few");
-        measure(rows).await?;
+        measure(key, rows).await?;
     }
     Ok(())
 }
 
-async fn measure(rows: i64) -> anyhow::Result<()> {
+async fn measure(key: Key, rows: i64) -> anyhow::Result<()> {
     let database = Database::start().context("PostgreSQL is required")?;
     let cluster = Cluster::start(3, &[]).await;
-    let mut connector = prepare(&database, &cluster, rows)?;
+    let mut connector = prepare(&database, &cluster, key, rows)?;
     let url = format!("postgres://postgres@127.0.0.1:{}/postgres", database.port);
     let (client, connection) = tokio_postgres::connect(&url, NoTls).await?;
     tokio::spawn(connection);
 
     let first = run(&client, &mut connector).await?;
+    // Autovacuum would otherwise do this during the measurements.
+    client.batch_execute("VACUUM ANALYZE").await?;
     let counts = compare_counts(&client, rows).await?;
 
     let mut slowest = Duration::ZERO;
     for person in (1..).step_by(10).take(usize::try_from(OPT_OUTS)?) {
         let email = format!("--email=person{person}@example.com");
         expect(&cluster.nodes[0].run(&["opt-out", "--all", &email]), 0);
-        let query = format!("SELECT opted_out FROM refrain.people WHERE id = {person}");
+        let id = key.of(&person.to_string());
+        let query = format!("SELECT opted_out FROM refrain.people WHERE id = {id}");
         slowest = slowest.max(until(&client, &query, Duration::from_millis(1)).await?);
     }
     let mut memory = peak_megabytes(&connector)?;
@@ -67,7 +101,9 @@ async fn measure(rows: i64) -> anyhow::Result<()> {
     connector.kill();
     let again = run(&client, &mut connector).await?;
     memory = memory.max(peak_megabytes(&connector)?);
-    println!("| {rows} | {first:.1?} | {again:.1?} | {memory} MB | {slowest:.0?} | {counts} |");
+    println!(
+        "| {key:?} | {rows} | {first:.1?} | {again:.1?} | {memory} MB | {slowest:.0?} | {counts} |"
+    );
     Ok(())
 }
 
@@ -101,7 +137,12 @@ async fn time_count(client: &Client, source: &str, expected: i64) -> anyhow::Res
 }
 
 /// Creates the rows and the opt-outs, and applies the connector's setup script.
-fn prepare(database: &Database, cluster: &Cluster, rows: i64) -> anyhow::Result<Connector> {
+fn prepare(
+    database: &Database,
+    cluster: &Cluster,
+    key: Key,
+    rows: i64,
+) -> anyhow::Result<Connector> {
     let config = format!(
         "[postgres.people]
         url = 'postgres://sync@127.0.0.1:{}/postgres'
@@ -113,9 +154,10 @@ fn prepare(database: &Database, cluster: &Cluster, rows: i64) -> anyhow::Result<
         database.port
     );
     let connector = Connector::new(&cluster.nodes, &config);
+    let id = key.of("n");
     let create = format!(
-        "CREATE TABLE customers AS SELECT id, 'person' || id || '@example.com' AS email
-        FROM generate_series(1, {rows}) AS id;
+        "CREATE TABLE customers AS SELECT {id} AS id, 'person' || n || '@example.com' AS email
+        FROM generate_series(1, {rows}) AS n;
         ALTER TABLE customers ADD PRIMARY KEY (id);
         CREATE ROLE analyst;
         GRANT SELECT ON customers TO analyst;

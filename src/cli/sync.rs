@@ -294,6 +294,7 @@ impl SyncArgs {
         let skipped = status
             .skipped
             .iter()
+            .filter(|items| items.count > 0)
             .map(|items| (items.reason.clone(), items.count.into()));
         json["skipped"] = skipped.collect::<serde_json::Map<_, _>>().into();
         json["invalid"] = status.invalid_identifiers.into();
@@ -483,7 +484,10 @@ async fn status(session: &Session) -> CommandResult {
         for items in &status.skipped {
             let (name, count) = (&status.name, group_digits(items.count));
             let message = escaped(&items.message);
-            text = format!("{text}\n{name}: {count} {message} ({})", items.reason);
+            text = match items.count {
+                0 => format!("{text}\n{name}: {message}"),
+                _ => format!("{text}\n{name}: {count} {message} ({})", items.reason),
+            };
         }
         if status.to_review > 0 {
             let wait = format_duration(Duration::from_millis(status.review_wait_ms));

@@ -22,6 +22,7 @@ struct State {
     /// The current error of each activity.
     errors: BTreeMap<&'static str, String>,
     skipped: BTreeMap<&'static str, SkippedItems>,
+    note: Option<SkippedItems>,
     warned_at: Option<Instant>,
     verified_at: Option<Instant>,
     /// The time since which changes have been waiting to be written.
@@ -44,6 +45,7 @@ impl Status {
             errors: BTreeMap::new(),
             skipped: BTreeMap::new(),
             is_starting: false,
+            note: None,
             warned_at: None,
             verified_at: None,
             backlog_since: None,
@@ -127,6 +129,12 @@ impl Status {
         }
     }
 
+    /// Sets a message that needs no action. It is reported after the skipped items, with a count of
+    /// zero, which raises no alert.
+    pub fn set_note(&self, reason: &str, message: &str) {
+        self.state.borrow_mut().note = Some(skipped(reason, 0, message));
+    }
+
     /// Sets the numbers of pending writes and drifted addresses.
     pub fn set_counts(&self, pending: usize, drift: usize, backlog_since: Option<Instant>) {
         let state = &mut *self.state.borrow_mut();
@@ -192,7 +200,13 @@ impl Status {
         ConnectorStatus {
             lag_ms: state.verified_at.map(|at| millis(oldest(at).elapsed())),
             error: errors.join("; "),
-            skipped: state.skipped.values().rev().cloned().collect(),
+            skipped: state
+                .skipped
+                .values()
+                .rev()
+                .chain(&state.note)
+                .cloned()
+                .collect(),
             ..state.report.clone()
         }
     }

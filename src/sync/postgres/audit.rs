@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use super::{
     PostgresConfig,
     connect::{bounded, describe},
+    query_path,
     sql::relation,
     table::SETUP_HINT,
 };
@@ -94,6 +95,9 @@ impl PostgresConfig {
                 for (kind, message) in WARNINGS {
                     let names = findings.get(kind).map_or(&[][..], Vec::as_slice);
                     status.set_skipped(kind, names.len(), &format!("{message} {}", abridge(names)));
+                }
+                if let Some(path) = findings.get("query_path").and_then(|paths| paths.first()) {
+                    status.set_note("query_path", query_path::describe(path));
                 }
                 let errors = ERRORS.iter().filter_map(|(kind, message)| {
                     let message = message.replace("{setup}", SETUP_HINT);

@@ -57,10 +57,22 @@ WITH RECURSIVE settings AS NOT MATERIALIZED (
   UNION SELECT column_name, typbasetype, typtypmod FROM base_types JOIN pg_type USING (oid)
   WHERE typtype = 'd'
 ), script AS (
-  SELECT to_jsonb(status) ->> 'layout' AS applied, to_jsonb(status) ? 'ignores_zeros' AS is_current
+  SELECT to_jsonb(status) ->> 'layout' AS applied, to_jsonb(status) ? 'ignores_zeros' AS is_current,
+    to_jsonb(status) ->> 'key_column' AS key_column,
+    to_jsonb(status) ->> 'bitmap_writer' = writer::text AS has_bitmap
   FROM {status} AS status
 )
 SELECT 'old_script', current_database()::text FROM script WHERE NOT is_current
+UNION SELECT 'query_path', CASE
+  WHEN has_bitmap THEN 'bitmap'
+  WHEN key_column IS NOT NULL THEN 'bitmap_pending'
+  WHEN EXISTS (
+    SELECT FROM relations AS used
+    JOIN pg_depend ON refclassid = 'pg_class'::regclass AND refobjid = used.oid
+    JOIN pg_rewrite ON classid = 'pg_rewrite'::regclass AND pg_rewrite.oid = objid
+    WHERE nspname = 'refrain_internal' AND relname = connector || '_joined' AND ev_class <> used.oid
+  ) THEN 'joins'
+  ELSE 'lookups' END FROM script, settings
 UNION SELECT 'layout', '' FROM script, settings WHERE applied <> layout
 UNION SELECT 'policy', wanted FROM protected, settings
 WHERE restricted <> '{}' AND NOT (coalesce(relrowsecurity, false) AND EXISTS (
@@ -103,7 +115,7 @@ WHERE NOT own.is_source AND (is_earlier OR conname <> ALL (exempt))
 UNION SELECT 'exposed', name FROM readable WHERE oid IN (SELECT oid FROM readers WHERE bypasses)
 UNION SELECT 'reader', rolname FROM pg_roles, relations, settings
 WHERE nspname = 'refrain_internal'
-  AND relname IN (connector || '_decisions', connector || '_allowed')
+  AND relname IN (connector || '_decisions', connector || '_allowed', connector || '_joined')
   AND (rolcanlogin OR pg_roles.oid IN (TABLE subjects)) AND NOT rolbypassrls
   AND rolname <> ALL (exempt) AND NOT pg_has_role(pg_roles.oid, relowner, 'USAGE')
   AND NOT pg_has_role(pg_roles.oid, current_user, 'USAGE')

@@ -4,6 +4,7 @@ mod audit;
 mod bitmap;
 mod connect;
 mod link;
+mod query_path;
 mod read;
 mod source;
 mod sql;

@@ -4,7 +4,7 @@
 use anyhow::Result;
 use refrain_domain::Placeholder;
 
-use super::{PostgresConfig, WhenStale};
+use super::{PostgresConfig, WhenStale, query_path};
 use crate::limits::MAX_BITMAP_KEYS;
 
 /// Returns the qualified name of one of a connector's tables or views.
@@ -77,27 +77,31 @@ impl PostgresConfig {
         }
     }
 
-    /// Returns a condition that is true if a row has an identifier and all of them are allowed.
-    /// `is_allowed` builds the lookup from the identifier's type and value.
-    fn condition(&self, is_allowed: impl Fn(String, &str) -> String) -> String {
-        let (mut present, mut conditions) = (Vec::new(), Vec::new());
+    /// Returns a column's value as it is spelled in the decisions.
+    fn identifier(&self, column: &str) -> String {
         let table = quote_table(&self.table);
-        let text = |column: &str| format!("{table}.{}::text COLLATE \"C\"", quote(column));
+        format!("{table}.{}::text COLLATE \"C\"", quote(column))
+    }
+
+    /// Returns a condition that is true if a row has an identifier and all of them are allowed.
+    /// `is_allowed` builds the lookup from the identifier's position, type and value.
+    fn condition(&self, is_allowed: impl Fn(usize, String, &str) -> String) -> String {
+        let (mut present, mut conditions) = (Vec::new(), Vec::new());
         let values = || Placeholder::VALUES.iter();
         let zeros = values().filter(|(_, kind)| *kind == Placeholder::Zeros);
         let zeros = join(zeros.map(|(value, _)| value), literal);
         let placeholders = join(values().map(|(value, _)| value), literal);
-        for (column, kind) in &self.columns {
-            let value = text(column);
+        for (place, (column, kind)) in self.columns.iter().enumerate() {
+            let value = self.identifier(column);
             present.push(format!("coalesce({value}, '') <> ''"));
             let mut accepted = vec![
                 format!("coalesce({value}, '') = ''"),
-                is_allowed(literal(kind), &value),
+                is_allowed(place, literal(kind), &value),
             ];
             // The all-zero ID is ignored beside a real identifier.
             let others = self.columns.keys().filter(|other| *other != column);
             let others = join(others, |other| {
-                format!("btrim(coalesce({}, ''))", text(other))
+                format!("btrim(coalesce({}, ''))", self.identifier(other))
             });
             if !others.is_empty() {
                 accepted.push(format!(
@@ -114,12 +118,45 @@ impl PostgresConfig {
         )
     }
 
+    /// Returns one outer join per identifier, which the planner can hash for a scan or look up for
+    /// a few rows. The primary key of the decisions allows at most one match.
+    ///
+    /// The first subquery hides the type from statistics that may predate it. The second keeps the
+    /// planner from applying a reader's constant to the decisions, where `EXPLAIN ANALYZE` would
+    /// reveal a match.
+    fn joins(&self, name: &str) -> String {
+        let joined = relation(name, "_joined");
+        let joins = self
+            .columns
+            .iter()
+            .enumerate()
+            .map(|(place, (column, kind))| {
+                let (kind, value) = (literal(kind), self.identifier(column));
+                format!(
+                    "
+    LEFT JOIN {joined} AS refrain_{place}
+      ON refrain_{place}.identifier_type = (SELECT {kind})
+      AND refrain_{place}.identifier = CASE WHEN (SELECT true) THEN {value} END"
+                )
+            });
+        joins.collect::<Vec<_>>().concat()
+    }
+
+    /// Returns the condition for [`Self::joins`]. It starts with the usual case, in which every
+    /// join matches, because the other tests convert each column to text again.
+    fn join_condition(&self) -> String {
+        let matches = |place| format!("refrain_{place}.identifier IS NOT NULL");
+        let all: Vec<_> = (0..self.columns.len()).map(matches).collect();
+        let condition = self.condition(|place, _, _| matches(place));
+        format!("{}\n    OR {condition}", all.join(" AND "))
+    }
+
     /// Returns the condition that prefers the [bitmap](super::bitmap), as a template for `format()`
     /// whose argument is the key column.
     fn bitmap_condition(&self, name: &str) -> String {
         let escape = |text: String| text.replace('%', "%%");
         let allows = relation(name, "_allows");
-        let lookups = escape(self.condition(|kind, value| format!("{allows}({kind}, {value})")));
+        let lookups = escape(self.condition(|_, kind, value| format!("{allows}({kind}, {value})")));
         let table = escape(quote_table(&self.table));
         let [source, first, last, horizon, future, bits] =
             ["source", "first", "last", "horizon", "future", "bits"]
@@ -137,7 +174,7 @@ impl PostgresConfig {
     pub fn sql(&self, name: &str) -> Result<String> {
         let (user, source) = (self.database().user()?, quote_table(&self.table));
         let [view, allowed, bitmap] = ["", "_allowed", "_bitmap"].map(|one| relation(name, one));
-        let condition = self.condition(|kind, value| {
+        let condition = self.condition(|_, kind, value| {
             format!(
                 "EXISTS (\n      SELECT FROM {allowed} AS refrain_allowed\n      WHERE \
                  refrain_allowed.identifier_type = {kind}\n        AND \
@@ -150,7 +187,8 @@ impl PostgresConfig {
             .map(|name| quote_table(name))
             .collect();
         // The connector locks the status before the other tables, as the script must.
-        let internal = ["_status", "_allowed", "_bitmap"].map(|suffix| relation(name, suffix));
+        let internal =
+            ["_status", "_allowed", "_joined", "_bitmap"].map(|suffix| relation(name, suffix));
         let locked = [&source]
             .into_iter()
             .chain(&related)
@@ -189,6 +227,12 @@ impl PostgresConfig {
             ("columns", join(columns, quote)),
             ("condition", literal(&condition)),
             ("bitmap_condition", literal(&self.bitmap_condition(name))),
+            ("join_condition", literal(&self.join_condition())),
+            ("joins", literal(&self.joins(name))),
+            ("joined_name", literal(&relation(name, "_joined"))),
+            ("bitmap_path", literal(query_path::BITMAP)),
+            ("joins_path", literal(query_path::JOINS)),
+            ("lookups_path", literal(query_path::LOOKUPS)),
             ("view_name", literal(&view)),
             ("view_column", literal(&self.view_column)),
             ("source_name", literal(&source)),
@@ -201,6 +245,7 @@ impl PostgresConfig {
             "status",
             "chunks",
             "allowed",
+            "joined",
             "bitmap",
             "stale",
             "allows",

@@ -13,6 +13,9 @@ DECLARE
   readers constant text := (SELECT string_agg(quote_ident(role), ', ') FROM unnest(reader_names) role);
   -- True for a row that has an identifier, and whose identifiers are all allowed.
   condition text := {condition};
+  -- The same condition for the view, which unlike a policy can join the decisions.
+  view_condition text := {join_condition};
+  joins text := {joins};
   formerly regclass[] := ARRAY[source];
   key text;
   is_dense boolean;
@@ -44,6 +47,8 @@ BEGIN
   END IF;
   IF key IS NOT NULL THEN
     condition := format({bitmap_condition}, key);
+    view_condition := condition;
+    joins := '';
   END IF;
   UPDATE {status} SET key_column = key;
 
@@ -54,9 +59,12 @@ BEGIN
     CREATE SCHEMA IF NOT EXISTS refrain;
     EXECUTE format(
       'CREATE OR REPLACE VIEW %1$s WITH (security_invoker) AS SELECT NOT (%2$s) AS %3$I, %4$s.* '
-      'FROM %4$s', {view_name}, condition, {view_column}, {source_name});
+      'FROM %4$s%5$s', {view_name}, view_condition, {view_column}, {source_name}, joins);
     EXECUTE format('GRANT USAGE ON SCHEMA refrain TO %s', readers);
     EXECUTE format('GRANT SELECT ON %s, %s TO %s', {view_name}, {granted}, readers);
+    IF key IS NULL THEN
+      EXECUTE format('GRANT SELECT ON %s TO %s', {joined_name}, readers);
+    END IF;
     -- With the bitmap, the view also reads two system columns, which column grants do not include.
     FOR item IN SELECT reader FROM unnest(reader_names) AS reader
       WHERE key IS NOT NULL AND has_any_column_privilege(reader, source, 'SELECT')
@@ -131,6 +139,11 @@ BEGIN
       EXECUTE format('ALTER TABLE %s DISABLE ROW LEVEL SECURITY', relation);
     END IF;
   END LOOP;
+
+  RAISE INFO '{name}: %', CASE
+    WHEN key IS NOT NULL THEN {bitmap_path}
+    WHEN readers IS NOT NULL THEN {joins_path}
+    ELSE {lookups_path} END;
 END {$};
 
 COMMIT;

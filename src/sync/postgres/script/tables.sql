@@ -100,6 +100,16 @@ WHERE allowed AND (
     ELSE {stale}(max(fresh_until)) END
   FROM {status});
 
+-- The same identifiers without the barrier, which would keep a join from using the index. Readers
+-- cannot add conditions, because they have no access to this schema. The CASE hides the statistics
+-- of `allowed`: if outdated ones predicted no rows, a join could take quadratic time.
+CREATE OR REPLACE VIEW {joined} AS
+SELECT identifier_type, identifier FROM {decisions}
+WHERE CASE WHEN allowed THEN true END IS NOT NULL AND (
+  SELECT CASE WHEN max(fresh_until) > statement_timestamp() THEN true
+    ELSE {stale}(max(fresh_until)) END
+  FROM {status});
+
 -- The low cost keeps the planner from compiling a query for lookups that it rarely performs.
 CREATE OR REPLACE FUNCTION {allows}(kind text, value text) RETURNS boolean
 STABLE PARALLEL SAFE COST 1

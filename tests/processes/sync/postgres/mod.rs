@@ -3,6 +3,7 @@
 mod audit;
 mod bitmap;
 mod identifiers;
+mod joins;
 mod locks;
 mod mirror;
 mod script;

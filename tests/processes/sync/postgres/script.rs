@@ -67,11 +67,13 @@ async fn earlier_installation_keeps_working_and_upgrades() {
     assert_eq!(visible(&shop.database), "");
     shop.opt_out("grace");
     assert_contains(&shop.once(0), &["old_script"]);
+    assert_contains(&shop.status(), &["query path: lookups."]);
     assert_eq!(visible(&shop.database), "1 3");
 
     shop.apply();
     assert_eq!(visible(&shop.database), "1 3");
     assert!(!shop.once(0).contains("old_script"));
+    assert_contains(&shop.status(), &["query path: row bitmap"]);
     assert_eq!(shop.visible_by_bitmap(), "1 3");
 }
 
@@ -100,6 +102,13 @@ async fn owner_with_createrole_can_set_up_a_table_with_awkward_names() {
     let count = format!("SELECT count(*) FROM {table}");
     assert_eq!(shop.database.sql("analyst", &count), "2");
     let count = "SELECT count(*) FROM refrain.people WHERE opted_out";
+    assert_eq!(shop.database.sql("app", count), "1");
+
+    // Without the key, the view uses joins.
+    shop.sql(&format!(
+        "ALTER TABLE {table} DROP CONSTRAINT customers_pkey"
+    ));
+    shop.database.sql("owner", &shop.script());
     assert_eq!(shop.database.sql("app", count), "1");
 }
 
