@@ -81,6 +81,8 @@ async fn script_does_not_deadlock_with_a_reader() {
             .await;
         let count = format!("SELECT count(*) FROM {relation}; COMMIT");
         assert_eq!(reader.run(&count), "3");
-        assert_eq!(admin.receive(), "");
+        let output = admin.receive();
+        let is_info = output.starts_with("INFO:  people: query path");
+        assert!(is_info && output.ends_with("plain table"), "{output}");
     }
 }
