@@ -8,6 +8,7 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
+use futures::FutureExt as _;
 use refrain_base::{ignore_poison, off_thread};
 use tokio::{
     runtime::Handle,
@@ -85,13 +86,32 @@ impl Offload {
         future: impl Future<Output = T> + Send + 'static,
     ) -> io::Result<T> {
         let mut future = Box::pin(future.in_current_span());
-        let wakeup = Arc::new(Wakeup(Notify::new()));
+        let (wakeup, caller) = (Arc::new(Wakeup(Notify::new())), Arc::new(()));
         loop {
             let waker = Waker::from(Arc::clone(&wakeup));
+            let (woken, queue, caller) = (
+                Arc::clone(&wakeup),
+                Arc::downgrade(&self.0),
+                Arc::downgrade(&caller),
+            );
             let polled = self.execute(move || {
-                match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-                    Poll::Ready(output) => Ok(output),
-                    Poll::Pending => Err(future),
+                loop {
+                    if let Poll::Ready(output) =
+                        future.as_mut().poll(&mut Context::from_waker(&waker))
+                    {
+                        return Ok(output);
+                    }
+                    // A future that only yielded keeps an uncontended thread, because the runtime
+                    // may be too busy to reschedule it.
+                    let is_idle = queue
+                        .upgrade()
+                        .is_some_and(|queue| lock(&queue).jobs.is_empty());
+                    if !is_idle
+                        || caller.strong_count() == 0
+                        || woken.0.notified().now_or_never().is_none()
+                    {
+                        return Err(future);
+                    }
                 }
             });
             future = match polled.await? {
@@ -165,6 +185,23 @@ mod tests {
         assert!(panicked.is_err());
         assert_eq!(queued.unwrap(), 7);
         assert_eq!(offload.run(async { 8 }).await.unwrap(), 8);
+    }
+
+    #[tokio::test]
+    async fn yielding_future_shares_its_thread_and_can_be_canceled() {
+        let offload = Offload::new(1);
+        let (started, is_started) = oneshot::channel();
+        let (held, is_dropped) = oneshot::channel::<()>();
+        let endless = tokio::spawn(offload.clone().run(async move {
+            started.send(()).unwrap();
+            while !held.is_closed() {
+                tokio::task::yield_now().await;
+            }
+        }));
+        is_started.await.unwrap();
+        assert_eq!(offload.run(async { 7 }).await.unwrap(), 7);
+        endless.abort();
+        assert!(is_dropped.await.is_err());
     }
 
     #[tokio::test]

@@ -24,12 +24,14 @@ pub const CERTIFICATE_WARNING_MS: u64 = 14 * 24 * 60 * 60 * 1_000;
 
 // Log, journal and snapshots
 
+/// Maximum time for which the leader holds import rows that overtook earlier ones.
+pub const IMPORT_GAP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Minimum log size in bytes that justifies a snapshot. A restarting node replays a log of this
 /// size in less than half a second.
 pub const SNAPSHOT_MIN_LOG_BYTES: u64 = 1 << 20;
 /// Duration of continuous writes that precedes an early snapshot, as a multiple of the time that
-/// the last one took. A busy node therefore spends at most about 5% of its time taking snapshots.
-pub const SNAPSHOT_COOLDOWN_FACTOR: u32 = 20;
+/// the last one took. A busy node therefore spends at most about 1% of its time on early ones.
+pub const SNAPSHOT_COOLDOWN_FACTOR: u32 = 100;
 /// Delay before retrying a snapshot that ran out of disk space despite passing the free space
 /// check.
 pub const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(5);

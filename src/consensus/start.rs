@@ -136,6 +136,7 @@ impl Consensus {
             leader_changes,
             clocks: Clocks::default(),
             syncs,
+            proposed_rows: watch::Sender::new(None),
             polled: Notify::new(),
             foreign_call: Mutex::default(),
             peer_table: PeerTable::default(),

@@ -5,14 +5,15 @@
 
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use openraft::errors::{ClientWriteError, RaftError};
 use refrain_domain::{
-    Body, CommandOutcome, EncodedProposal, Proposal, RegisteredGate, Rejection, decode_reply,
+    Body, CommandOutcome, EncodedProposal, ImportChunk, Proposal, RegisteredGate, Rejection,
+    decode_reply,
 };
 use refrain_proto::peer::{ProposeRequest, propose_reply};
 use refrain_telemetry::traces;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::Code;
 use tracing::Instrument as _;
 
@@ -20,7 +21,7 @@ use super::core::Core;
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
 use super::raft::types::{EncodedCommand, LogId, Peer, term_and_index};
-use crate::limits::{HANDOVER_TIMEOUT, LEADER_RETRY_DELAY, READ_ROUND_TIMEOUT};
+use crate::limits::{HANDOVER_TIMEOUT, IMPORT_GAP_TIMEOUT, LEADER_RETRY_DELAY, READ_ROUND_TIMEOUT};
 
 /// The point at which a write is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,7 +167,10 @@ impl Core {
         ack_level: AckLevel,
         proposal: &EncodedProposal,
     ) -> Result<CommandOutcome, WriteError> {
-        let (entry, reply) = self.commit(proposal).await?;
+        let (entry, reply) = match proposal.body() {
+            Body::ImportChunk(chunk) => Box::pin(self.commit_in_order(chunk, proposal)).await?,
+            _ => self.commit(proposal).await?,
+        };
         // Gates follow any node, so every node must learn of the commit now.
         if self.with_state(|state| state.gates().next().is_some()) {
             self.peers.announce_commit();
@@ -181,6 +185,30 @@ impl Core {
             self.await_backlogged(term_and_index(&entry)).await;
         }
         decode_outcome(&reply)
+    }
+
+    /// Commits a chunk after the rows that precede it, if they arrive soon. Several chunks of an
+    /// import are in flight, and the state machine rejects one that overtakes another.
+    async fn commit_in_order(
+        &self,
+        chunk: &ImportChunk,
+        proposal: &EncodedProposal,
+    ) -> Result<(LogId, bytes::Bytes), WriteError> {
+        let (mut applied, mut proposed) = (self.replica.progress(), self.proposed_rows.subscribe());
+        let (id, deadline) = (chunk.import_id, Instant::now() + IMPORT_GAP_TIMEOUT);
+        let next_row = || self.with_state(|state| state.import_next_row(&chunk.namespace, &id));
+        while next_row() < chunk.first_row && *proposed.borrow() != Some((id, chunk.first_row)) {
+            tokio::select! {
+                biased;
+                () = sleep_until(deadline) => break,
+                Ok(()) = proposed.changed() => {}
+                Ok(()) = applied.changed() => {}
+            }
+        }
+        let end = chunk.first_row.saturating_add(chunk.rows.len() as u64);
+        // `join` polls in order, so this chunk reaches Raft before the next one is released.
+        let release = async { self.proposed_rows.send_replace(Some((id, end))) };
+        join(self.commit(proposal), release).await.0
     }
 
     /// Assigns the command its timestamp and event ID, and commits it. Returns the log ID and the

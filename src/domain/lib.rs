@@ -103,8 +103,8 @@ pub use state::{Erased, ErasedSubjects, ErasureScope, RemovalProgress};
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Suffix, Token, TokenKey, TokenRole, value_sha256};
 pub use tokenizer::{
-    Access, FormRef, IdentifierRef, Placeholder, TokenSettings, Tokenizer, dedup_tokens,
-    parse_sha256, require_known_key,
+    Access, CallingCodes, FormRef, IdentifierRef, Placeholder, TokenSettings, Tokenizer,
+    dedup_tokens, parse_sha256, require_known_key,
 };
 pub use usage::{
     MistakeCount, MistakeSource, OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage,

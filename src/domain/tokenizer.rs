@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::identifier_types::{TypeRules, hashed_type};
 use super::names::{IdentifierType, Namespace};
-use super::normalize::{has_country_code, is_canonical_address, is_uuid, spellings};
+use super::normalize::{has_country_code, is_canonical_address, is_uuid};
 use super::region::Region;
 use super::rejection::Rejection;
 use super::token::{SubjectToken, Suffix, Token, TokenKey, TokenRole, parent_part, value_sha256};
@@ -202,7 +202,7 @@ impl Tokenizer<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let mut tokens = self.derive(identifiers)?;
+        let (mut tokens, _) = self.derive(identifiers)?;
         if tokens.len() == 1 {
             return Ok(tokens);
         }
@@ -220,13 +220,13 @@ impl Tokenizer<'_> {
         identifiers: &'i [I],
         isolates: bool,
         is_stored: &dyn Fn(&SubjectToken) -> bool,
-    ) -> Result<Vec<SubjectToken>, Rejection>
+    ) -> Result<(Vec<SubjectToken>, CallingCodes), Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let mut tokens = self.derive(identifiers)?;
+        let (mut tokens, codes) = self.derive(identifiers)?;
         if tokens.len() == 1 {
-            return Ok(tokens);
+            return Ok((tokens, codes));
         }
         let groups = SubjectToken::identifiers(&tokens).zip(identifiers);
         let unused = groups.filter_map(|(group, identifier)| {
@@ -239,56 +239,36 @@ impl Tokenizer<'_> {
         if isolates {
             self.isolate_placeholders(&mut tokens, identifiers.iter().map(Into::into));
         }
-        distinct(tokens)
+        Ok((distinct(tokens)?, codes))
     }
 
-    /// Sets [`SubjectToken::suffix`] for each phone number among the tokens of `identifiers`.
-    pub fn add_suffixes<'i>(
+    fn derive<'i, I>(
         &self,
-        tokens: &mut [SubjectToken],
-        identifiers: impl Iterator<Item = IdentifierRef<'i>>,
-    ) {
-        let phone = IdentifierType::PHONE;
-        let codes = identifiers.filter_map(|identifier| {
-            let ("phone", Some(FormRef::Value(raw))) = (identifier.r#type, identifier.form) else {
-                return None;
-            };
-            let number = spellings(&phone, raw, self.country).ok()?.value;
-            Some((
-                self.key
-                    .token(self.namespace, &phone, &value_sha256(&number)),
-                calling_codes::of_number(&number)?,
-            ))
-        });
-        let codes: Vec<(Token, u16)> = codes.collect();
-        for group in tokens.chunk_by_mut(|_, next| next.role != TokenRole::Primary) {
-            let code = codes.iter().find(|(token, _)| *token == group[0].token);
-            let digits = group.iter().find(|one| one.role == TokenRole::PhoneSuffix);
-            group[0].suffix = digits.map(|digits| {
-                Box::new(Suffix {
-                    calling_code: code.map_or(0, |(_, code)| *code),
-                    token: digits.token.bytes,
-                    above: digits.above.map(|[_, _, bytes @ ..]| bytes),
-                })
-            });
-        }
-    }
-
-    fn derive<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
+        identifiers: &'i [I],
+    ) -> Result<(Vec<SubjectToken>, CallingCodes), Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
         let mut tokens = Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
+        let mut codes = CallingCodes::default();
         self.parse(identifiers, |identifier_type, source| {
+            let code = match (identifier_type.as_str(), &source) {
+                ("phone", Source::Text(TokenRole::Primary, number)) => {
+                    calling_codes::of_number(number)
+                }
+                _ => None,
+            };
             let (role, hash) = match source {
                 Source::Text(role, text) => (role, value_sha256(text)),
                 Source::Hash(role, hash) => (role, *hash),
                 Source::Token(subject) => return tokens.push(subject),
             };
             let token_in = |namespace| self.key.token(namespace, identifier_type, &hash);
+            let token = token_in(self.namespace);
+            codes.0.extend(code.map(|code| (token, code)));
             tokens.push(SubjectToken {
                 identifier_type: identifier_type.clone(),
-                token: token_in(self.namespace),
+                token,
                 above: self
                     .parent
                     .map(|(index, parent)| parent_part(*index, token_in(parent))),
@@ -296,7 +276,7 @@ impl Tokenizer<'_> {
                 suffix: None,
             });
         })?;
-        Ok(tokens)
+        Ok((tokens, codes))
     }
 
     /// Validates and normalizes a subject's identifiers, and calls `visit` once for each token.
@@ -349,6 +329,27 @@ impl Tokenizer<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// The calling code of each phone number in a request, by its primary token.
+#[derive(Default)]
+pub struct CallingCodes(Vec<(Token, u16)>);
+
+impl CallingCodes {
+    /// Sets [`SubjectToken::suffix`] for each phone number among `tokens`.
+    pub fn add_suffixes(&self, tokens: &mut [SubjectToken]) {
+        for group in tokens.chunk_by_mut(|_, next| next.role != TokenRole::Primary) {
+            let code = self.0.iter().find(|(token, _)| *token == group[0].token);
+            let digits = group.iter().find(|one| one.role == TokenRole::PhoneSuffix);
+            group[0].suffix = digits.map(|digits| {
+                Box::new(Suffix {
+                    calling_code: code.map_or(0, |(_, code)| *code),
+                    token: digits.token.bytes,
+                    above: digits.above.map(|[_, _, bytes @ ..]| bytes),
+                })
+            });
+        }
     }
 }
 

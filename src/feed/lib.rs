@@ -141,8 +141,12 @@ fn events(journal: &Journal, from: Revision, to: Revision) -> Result<Batch, Feed
         })
     };
     let present = leaves.iter().filter(|(_, leaf)| !is_marker(leaf));
+    let mut events = Vec::with_capacity(leaves.len());
+    for leaf in present {
+        events.push(decode(leaf)?);
+    }
     Ok(Batch {
-        events: present.map(decode).collect::<Result<_, _>>()?,
+        events,
         next: last + 1,
     })
 }

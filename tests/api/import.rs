@@ -266,6 +266,24 @@ async fn invalid_import_streams_are_rejected() {
 }
 
 #[tokio::test]
+async fn rows_that_overtake_earlier_ones_wait_for_them() {
+    let node = Node::start().await;
+    // The wait is bounded, so a stalled machine can miss it.
+    for _ in 0..5 {
+        let id = request_id();
+        let late = import(&node, vec![header(&id), rows(50, numbered(50..51))]);
+        let early = import(&node, vec![header(&id), rows(0, numbered(0..50))]);
+        let (late, early) = tokio::join!(late, early);
+        early.expect("the first rows");
+        if late.is_ok() {
+            assert_eq!(next_row(&node, &id).await, 51);
+            return;
+        }
+    }
+    panic!("the later rows were always rejected");
+}
+
+#[tokio::test]
 async fn failure_after_partial_import_reports_unknown_outcome() {
     let node = Node::start().await;
     let id = request_id();

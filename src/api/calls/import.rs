@@ -1,6 +1,10 @@
 //! `ImportOptOuts`: writes streamed rows in chunks of bounded size and reports the outcome.
 
-use std::{cmp::Reverse, collections::HashMap, ops::Range};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, VecDeque},
+    ops::Range,
+};
 
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
@@ -25,6 +29,9 @@ use crate::{
     limits,
     status::{Failure, Input, Transport},
 };
+
+/// Number of chunks in flight, so that one is replicated while the previous one is applied.
+const PENDING_WRITES: usize = 2;
 
 impl Api {
     pub async fn import_opt_outs(
@@ -85,7 +92,7 @@ impl Api {
                 Ok(()) => import.flush().await,
                 failed => failed,
             };
-            match import.finish_write().await.and(sent) {
+            match import.finish_writes(0).await.and(sent) {
                 Ok(()) => return Ok(import.report),
                 // The raw rows are still available, so convert them again.
                 Err(Failure::Rejected(rejection)) if rejection.reason() == "SETTINGS_CHANGED" => {
@@ -281,12 +288,14 @@ struct Import<'a> {
     rows: Vec<ImportRow>,
     /// Row numbers and errors of the rows that failed validation on this node.
     rejected: Vec<(u64, Rejection)>,
-    /// The chunk that is being written while the next rows are received.
-    pending_write: Option<PendingWrite>,
+    /// The chunks that are being written while the next rows are received, oldest first.
+    pending_writes: VecDeque<PendingWrite>,
     report: ImportOptOutsResponse,
 }
 
 struct PendingWrite {
+    /// The chunk and its settings digest, if it could overtake the previous chunk.
+    retry: Option<(ImportChunk, Option<u64>)>,
     rows: Range<u64>,
     until: AckLevel,
     outcome: AbortOnDropHandle<Result<CommandOutcome, Failure>>,
@@ -314,7 +323,7 @@ impl<'a> Import<'a> {
             first_row: 0,
             rows: Vec::new(),
             rejected: Vec::new(),
-            pending_write: None,
+            pending_writes: VecDeque::new(),
             report: ImportOptOutsResponse::default(),
         })
     }
@@ -324,7 +333,7 @@ impl<'a> Import<'a> {
         let read = self.read(messages).await;
         // Wait for the pending write even if the stream failed, so that the report counts every
         // imported row.
-        self.finish_write().await.and(read)
+        self.finish_writes(0).await.and(read)
     }
 
     async fn read(
@@ -332,7 +341,7 @@ impl<'a> Import<'a> {
         messages: &mut Streaming<ImportOptOutsRequest>,
     ) -> Result<(), Failure> {
         loop {
-            let message = if self.rows.is_empty() && self.pending_write.is_none() {
+            let message = if self.rows.is_empty() && self.pending_writes.is_empty() {
                 next_message(self.call, messages).await?
             } else {
                 // `next_message` is cancel-safe: dropping it never loses part of a message.
@@ -341,7 +350,7 @@ impl<'a> Import<'a> {
                         .await
                 else {
                     self.flush().await?;
-                    self.finish_write().await?;
+                    self.finish_writes(0).await?;
                     continue;
                 };
                 message?
@@ -422,14 +431,18 @@ impl<'a> Import<'a> {
             list: self.list.clone(),
         };
         for part in chunk.split() {
-            self.write(part).await?;
+            self.finish_writes(PENDING_WRITES - 1).await?;
+            let digest = self.converter.digest();
+            let retry = (!self.pending_writes.is_empty()).then(|| (part.clone(), digest));
+            let write = self.write(part, digest);
+            self.pending_writes
+                .push_back(PendingWrite { retry, ..write });
         }
         Ok(())
     }
 
-    /// Waits for the previous write to finish, then starts writing `part` in the background.
-    async fn write(&mut self, part: ImportChunk) -> Result<(), Failure> {
-        self.finish_write().await?;
+    /// Starts writing `part` in the background.
+    fn write(&self, part: ImportChunk, digest: Option<u64>) -> PendingWrite {
         let rows = part.first_row..part.first_row + part.rows.len() as u64;
         let deadline = self.call.deadline.long_call_step();
         let part = Body::ImportChunk(part);
@@ -438,7 +451,6 @@ impl<'a> Import<'a> {
         // the end of the import. Without gates, a full acknowledgment costs nothing extra, so
         // request it for each chunk and skip the final wait.
         let until = AckLevel::requested(api.authority().has_gates());
-        let digest = self.converter.digest();
         let write = async move {
             let written = api
                 .authority()
@@ -447,24 +459,42 @@ impl<'a> Import<'a> {
         };
         // Spawn the write so that its retries make progress while the next rows are received.
         let outcome = AbortOnDropHandle::new(tokio::spawn(write.in_current_span()));
-        self.pending_write = Some(PendingWrite {
+        PendingWrite {
+            retry: None,
             rows,
             until,
             outcome,
-        });
+        }
+    }
+
+    /// Waits until at most `remaining` writes are pending. A failure abandons the later writes,
+    /// which cannot be applied after a gap.
+    async fn finish_writes(&mut self, remaining: usize) -> Result<(), Failure> {
+        while self.pending_writes.len() > remaining
+            && let Some(mut write) = self.pending_writes.pop_front()
+        {
+            let retry = write.retry.take();
+            let result = match (self.finish_write(write).await, retry) {
+                (Err(Failure::Rejected(rejection)), Some((part, digest)))
+                    if rejection.reason() == "IMPORT_GAP" =>
+                {
+                    self.finish_write(self.write(part, digest)).await
+                }
+                (result, _) => result,
+            };
+            result.inspect_err(|_| self.pending_writes.clear())?;
+        }
         Ok(())
     }
 
-    /// Waits for the pending write, if any, and adds its outcome to the report.
-    async fn finish_write(&mut self) -> Result<(), Failure> {
-        let Some(PendingWrite {
+    /// Waits for a write, and adds its outcome to the report.
+    async fn finish_write(&mut self, write: PendingWrite) -> Result<(), Failure> {
+        let PendingWrite {
             rows,
             until,
             outcome,
-        }) = self.pending_write.take()
-        else {
-            return Ok(());
-        };
+            ..
+        } = write;
         let CommandOutcome::Import {
             changed,
             unchanged,

@@ -161,7 +161,7 @@ impl Api {
         let need = Requirement::within(Permission::Check, &namespace, AccessScope::Any);
         let read = self.read(&call, need, |state, _| {
             let settings = state.read_settings(&namespace);
-            let tokens = settings.tokenizer(&self.parts().token_key).lasting_tokens(
+            let (tokens, _) = settings.tokenizer(&self.parts().token_key).lasting_tokens(
                 &identifiers,
                 false,
                 &|one| state.is_stored(one),

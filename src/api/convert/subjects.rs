@@ -183,13 +183,12 @@ impl Converter<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let tokens = self
+        let (tokens, codes) = self
             .tokenizer()
-            .lasting_tokens(identifiers, true, &|one| self.is_stored(one));
-        let mut tokens = self.settings.own_parts(tokens?)?;
+            .lasting_tokens(identifiers, true, &|one| self.is_stored(one))?;
+        let mut tokens = self.settings.own_parts(tokens)?;
         if self.settings.shares_links && identifiers.len() > 1 {
-            self.tokenizer()
-                .add_suffixes(&mut tokens, identifiers.iter().map(Into::into));
+            codes.add_suffixes(&mut tokens);
         }
         Ok(tokens)
     }
@@ -263,10 +262,10 @@ impl Converter<'_> {
             };
             let usable = identifiers.iter().filter(is_usable);
             let (tokens, _) = convert_valid(usable, |some| {
-                let mut tokens =
+                let (mut tokens, codes) =
                     tokenizer.lasting_tokens(some, true, &|one| self.is_stored(one))?;
                 if self.settings.shares_links && some.len() > 1 {
-                    tokenizer.add_suffixes(&mut tokens, some.iter().copied());
+                    codes.add_suffixes(&mut tokens);
                 }
                 Ok(tokens)
             });

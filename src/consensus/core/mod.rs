@@ -122,6 +122,8 @@ pub struct Core {
     pub(super) leader_changes: watch::Receiver<()>,
     pub(super) clocks: Clocks,
     pub(super) syncs: Syncs,
+    /// The import of the last proposed chunk, and the row that follows that chunk.
+    pub(super) proposed_rows: watch::Sender<Option<(RequestId, u64)>>,
     /// Notified after each poll of the members.
     pub(super) polled: tokio::sync::Notify,
     /// The time of the last request from a cluster that this node does not belong to.

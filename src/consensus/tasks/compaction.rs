@@ -271,7 +271,7 @@ mod tests {
         assert!(!cooldown.poll(1, at(103)));
         assert!(cooldown.poll(1, at(104)));
 
-        let end = (105..200).find(|second| cooldown.poll(*second, at(*second)));
+        let end = (105..400).find(|second| cooldown.poll(*second, at(*second)));
         assert_eq!(end, Some(104 + 2 * u64::from(SNAPSHOT_COOLDOWN_FACTOR)));
     }
 }

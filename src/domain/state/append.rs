@@ -24,7 +24,7 @@ impl Apply<'_> {
         let capacity = self
             .state
             .check_list_capacity(namespace, &append.list, &append.rows);
-        let (mut changed, mut unchanged, mut refusals, mut plan) = (0, 0, Vec::new(), None);
+        let (mut changed, mut unchanged, mut refusals, mut plans) = (0, 0, Vec::new(), Vec::new());
         for (number, row) in (0..).zip(&append.rows) {
             let Some(row) = self.resolve_row(number, row) else {
                 continue;
@@ -36,7 +36,7 @@ impl Apply<'_> {
                     keeps_time: append.keep_times,
                     ..row.in_list(namespace, partition, &list)
                 };
-                self.import_list_row(&list_row, &mut plan)
+                self.import_list_row(&list_row, &mut plans)
             });
             match result {
                 Ok(recorded) if recorded.changed => changed += 1,

@@ -99,20 +99,43 @@ impl State {
     }
 }
 
+/// Number of rows whose table entries are loaded together.
+const PREFETCHED_ROWS: usize = 8;
+
 impl Apply<'_> {
+    fn prefetch(&self, rows: &[ImportRow]) {
+        let mut all = Vec::new();
+        for row in rows.iter().take(PREFETCHED_ROWS) {
+            let ImportRow::OptOut { tokens, .. } = row else {
+                continue;
+            };
+            for SubjectToken { token, suffix, .. } in tokens {
+                all.push(*token);
+                all.extend(suffix.as_ref().map(|digits| crate::Token {
+                    bytes: digits.token,
+                    ..*token
+                }));
+            }
+        }
+        self.state.records.prefetch(&all);
+    }
+
     /// Applies the rows of a chunk that no earlier attempt has applied.
     pub fn import(&mut self, chunk: &ImportChunk) -> Reply {
         let mut import = self.resume_import(chunk)?;
         let namespace_id = self.check_chunk(chunk, &import)?;
         // The list gets its partition with the first valid row.
         let mut target: Option<(NamespaceId, ListRef)> = None;
-        let mut plan = None;
+        let mut plans = Vec::new();
         let (mut changed, mut unchanged, mut skipped) = (0, 0, 0);
         let (mut rejections, mut results) = (Vec::new(), Vec::new());
         let has_results = self.state.supports(Feature::SideEffects);
         // Most rows produce one event.
         self.events.reserve(chunk.rows.len());
-        for (number, row) in (chunk.first_row..).zip(&chunk.rows) {
+        for (index, (number, row)) in (chunk.first_row..).zip(&chunk.rows).enumerate() {
+            if index % PREFETCHED_ROWS == 0 {
+                self.prefetch(&chunk.rows[index..]);
+            }
             let row = match self.resolve_row(number, row) {
                 Some(Ok(row)) if number >= import.next_row => row,
                 Some(Ok(_)) => {
@@ -136,7 +159,7 @@ impl Apply<'_> {
                     if has_results {
                         consents = self.state.consents_at_stake(&list_row);
                     }
-                    self.import_list_row(&list_row, &mut plan)
+                    self.import_list_row(&list_row, &mut plans)
                 }
                 None => self.import_stated_row(row, &chunk.namespace, namespace_id),
             };
@@ -344,10 +367,10 @@ impl Apply<'_> {
     pub(super) fn import_list_row(
         &mut self,
         row: &ListRow<'_>,
-        plan: &mut Option<RowPlan>,
+        plans: &mut Vec<RowPlan>,
     ) -> Result<Recorded, Rejection> {
         let join = self.state.find_join(row.partition, row.tokens);
-        let mut recorded = self.apply_planned_row(row, plan)?;
+        let mut recorded = self.apply_planned_row(row, plans)?;
         recorded.joined_accounts = self.report_join(row.namespace, join);
         if row.children.is_empty() {
             return Ok(recorded);

@@ -34,7 +34,7 @@ pub async fn visit(
     let (tokenizer, identifiers) = (converter.tokenizer(), &link.subject.identifiers);
     let mut tokens = tokenizer.tokens(identifiers)?;
     if converter.settings.shares_links && identifiers.len() > 1 {
-        tokenizer.add_suffixes(&mut tokens, std::iter::empty());
+        refrain_domain::CallingCodes::default().add_suffixes(&mut tokens);
     }
     let holder = LinkHolder {
         tokens,

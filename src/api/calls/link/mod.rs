@@ -114,9 +114,10 @@ impl Api {
             let settings = state.read_settings(&namespace);
             let tokenizer = settings.tokenizer(&self.parts().token_key);
             let tokens = tokenizer.lasting_tokens(&identifiers, true, &|one| state.is_stored(one));
-            let mut tokens = settings.own_parts(tokens?)?;
+            let (tokens, codes) = tokens?;
+            let mut tokens = settings.own_parts(tokens)?;
             if settings.shares_links && identifiers.len() > 1 {
-                tokenizer.add_suffixes(&mut tokens, identifiers.iter().map(Into::into));
+                codes.add_suffixes(&mut tokens);
             }
             Ok((
                 convert::writable_tokens(tokens, state.supports(Feature::AlternateTokens)),

@@ -88,10 +88,11 @@ impl Family {
             self.0.state.token_settings(&ns(name)),
         );
         let identifiers: Vec<_> = who.split(' ').map(identifier).collect();
-        let mut tokens = settings.tokenizer(&key).tokens(&identifiers).unwrap();
-        settings
+        let tokens = settings
             .tokenizer(&key)
-            .add_suffixes(&mut tokens, identifiers.iter().map(Into::into));
+            .lasting_tokens(&identifiers, true, &|_| true);
+        let (mut tokens, codes) = tokens.unwrap();
+        codes.add_suffixes(&mut tokens);
         tokens.retain(|one| one.role != TokenRole::PhoneSuffix);
         tokens
     }

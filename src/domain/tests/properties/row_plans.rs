@@ -6,6 +6,22 @@ use super::player::Player;
 use super::script::{NAMESPACES, PURPOSES, scripts};
 use crate::{fixtures::*, outcome::Applied, state::IGNORE_ROW_PLANS, *};
 
+/// Returns an address and two spellings of a number, whose last digits may be in use.
+fn address_and_number([address, number, alternate, digits]: [u8; 4]) -> Vec<SubjectToken> {
+    let phone = |number| SubjectToken {
+        identifier_type: IdentifierType::PHONE,
+        ..subject(number)
+    };
+    let mut tokens = vec![subject(address), phone(number), phone(alternate)];
+    tokens[2].role = TokenRole::Alternate;
+    tokens[1].suffix = Some(Box::new(crate::token::Suffix {
+        calling_code: 1,
+        token: subject(digits).token.bytes,
+        above: None,
+    }));
+    tokens
+}
+
 /// Generates rows with few distinct purposes, about subjects that a script may or may not know.
 fn rows() -> impl Strategy<Value = Vec<ImportRow>> {
     let tokens = prop_oneof![
@@ -15,6 +31,7 @@ fn rows() -> impl Strategy<Value = Vec<ImportRow>> {
             vec![SubjectToken { identifier_type, ..subject(number) }]
         }),
         1 => (0..20_u8, 20..40_u8).prop_map(|(one, other)| subjects(&[one, other])),
+        8 => any::<[u8; 4]>().prop_map(address_and_number),
     ];
     let offsets = prop::option::of(0..200_000_u64);
     (0..PURPOSES.len(), 1..3_usize).prop_flat_map(move |(usual, count)| {
@@ -36,7 +53,7 @@ proptest! {
     #[test]
     fn planned_rows_match_the_general_path(
         script in scripts(),
-        level in 4..=FEATURE_LEVEL,
+        level in prop_oneof![4..=FEATURE_LEVEL, Just(FEATURE_LEVEL)],
         links in prop::collection::vec((0..20_u8, 20..40_u8), 0..4),
         chunks in prop::collection::vec((0..NAMESPACES.len(), 0..2_u8, rows()), 1..4),
     ) {

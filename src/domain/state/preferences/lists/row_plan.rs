@@ -1,18 +1,23 @@
 //! A shortcut for imported rows about subjects that have no records, links or region.
 //!
 //! Such a row has no links to follow and no earlier records to compare with, so its event differs
-//! from that of the previous such row only in its ID, token and time.
+//! from that of the previous such row only in its ID, tokens and time.
 
 use super::super::store::record::Key;
 use super::rows::ListRow;
 use crate::state::apply::Apply;
 use crate::{
     event::{Event, EventToken},
+    feature::Feature,
+    limits,
     outcome::Recorded,
     registry::PurposeId,
     rejection::Rejection,
-    token::SubjectToken,
+    token::{SubjectToken, Token},
 };
+
+/// Maximum number of plans per chunk, one for each combination of purposes and identifier types.
+const PLANS_MAX: usize = 8;
 
 #[cfg(test)]
 thread_local! {
@@ -23,43 +28,44 @@ thread_local! {
 /// The result of applying one row about a new subject. Valid only within its import chunk.
 pub struct RowPlan {
     purposes: Vec<PurposeId>,
-    subject: SubjectToken,
-    /// The row's event, without its token. Its decisions are reused, so they must not depend on the
-    /// token or on the row's time.
+    tokens: Vec<SubjectToken>,
+    /// The row's event, without tokens. Its decisions are reused, so they must not depend on the
+    /// tokens or on the row's time.
     event: Event,
 }
 
 impl RowPlan {
-    fn fits(&self, purposes: &[PurposeId], subject: &SubjectToken) -> bool {
-        self.purposes == purposes
-            && self.subject.role == subject.role
-            && self.subject.identifier_type == subject.identifier_type
+    fn fits(&self, row: &ListRow<'_>) -> bool {
+        let is_alike = |(one, other): (&SubjectToken, &SubjectToken)| {
+            one.role == other.role && one.identifier_type == other.identifier_type
+        };
+        self.purposes == row.purposes
+            && self.tokens.len() == row.tokens.len()
+            && self.tokens.iter().zip(row.tokens).all(is_alike)
     }
 }
 
 impl Apply<'_> {
-    /// Has the same effect as [`Self::apply_list_row`], but reuses `plan` if possible and updates
-    /// it otherwise.
+    /// Has the same effect as [`Self::apply_list_row`], but reuses one of `plans` if possible and
+    /// adds one otherwise.
     pub fn apply_planned_row(
         &mut self,
         row: &ListRow<'_>,
-        plan: &mut Option<RowPlan>,
+        plans: &mut Vec<RowPlan>,
     ) -> Result<Recorded, Rejection> {
         #[cfg(test)]
-        plan.take_if(|_| IGNORE_ROW_PLANS.get());
-        let Some(subject) = self.new_subject(row) else {
+        plans.retain(|_| !IGNORE_ROW_PLANS.get());
+        if !self.is_new_subject(row) {
             return self.apply_list_row(row);
-        };
-        let Some(plan) = plan
-            .as_ref()
-            .filter(|plan| plan.fits(row.purposes, subject))
-        else {
+        }
+        let Some(plan) = plans.iter().find(|plan| plan.fits(row)) else {
             let before = self.events.len();
             let recorded = self.apply_list_row(row)?;
             if let [(event, _)] = &self.events[before..] {
-                *plan = Some(RowPlan {
+                plans.truncate(PLANS_MAX - 1);
+                plans.push(RowPlan {
                     purposes: row.purposes.to_vec(),
-                    subject: subject.clone(),
+                    tokens: row.tokens.to_vec(),
                     event: Event {
                         tokens: Vec::new(),
                         ..event.clone()
@@ -72,10 +78,13 @@ impl Apply<'_> {
         event.id = row.event_id;
         event.revision = self.state.revision + 1;
         event.expressed_at = row.stated_at.map(|at| at.min(self.state.log_time));
-        event.tokens = vec![EventToken {
-            subject: subject.clone(),
-            previous: 0,
-        }];
+        let tokens = row.tokens.iter().cloned();
+        event.tokens = tokens
+            .map(|subject| EventToken {
+                subject,
+                previous: 0,
+            })
+            .collect();
         // This also stores the import's number in the new records.
         self.state.fold(&event)?;
         let recorded = Recorded {
@@ -89,21 +98,34 @@ impl Apply<'_> {
         Ok(recorded)
     }
 
-    /// Returns the row's only token, if no record, link or region refers to it and the namespace
-    /// has no parent.
-    fn new_subject<'a>(&self, row: &ListRow<'a>) -> Option<&'a SubjectToken> {
-        let [subject] = row.tokens else {
-            return None;
+    /// Returns whether no record, link or region refers to the row's tokens, and the namespace has
+    /// no relatives.
+    fn is_new_subject(&self, row: &ListRow<'_>) -> bool {
+        let (state, records) = (&*self.state, &self.state.records);
+        let owner = state.namespaces.owner(row.partition);
+        let is_new = |subject: &SubjectToken| {
+            subject.above.is_none()
+                && records.numbers(subject.token).next().is_none()
+                && records.region(&Key::new(owner, subject.token)).is_none()
+                && !state.is_stored(subject)
         };
-        let (namespaces, records) = (&self.state.namespaces, &self.state.records);
-        let owner = namespaces.owner(row.partition);
-        let is_new = subject.above.is_none()
-            && namespaces.parent(owner).is_none()
-            && !self.state.is_in_family(owner)
-            && records.numbers(subject.token).next().is_none()
-            && records.region(&Key::new(owner, subject.token)).is_none()
-            && records.of_token(subject.token).next().is_none()
-            && records.linked_in(subject.token).next().is_none();
-        is_new.then_some(subject)
+        // A linked number inherits the opt-outs of its last ten digits.
+        let has_unused_digits = |subject: &SubjectToken| {
+            subject.suffix.as_ref().is_none_or(|suffix| {
+                let digits = Token {
+                    bytes: suffix.token,
+                    ..subject.token
+                };
+                row.tokens.iter().all(|one| one.token != digits)
+                    && !state.is_stored(&SubjectToken::new(subject.identifier_type.clone(), digits))
+            })
+        };
+        state.namespaces.parent(owner).is_none()
+            && !state.is_in_family(owner)
+            && row.tokens.iter().all(is_new)
+            && (row.tokens.len() == 1
+                || (state.supports(Feature::Inheritance)
+                    && row.tokens.len() <= limits::MAX_IDENTIFIERS
+                    && row.tokens.iter().all(has_unused_digits)))
     }
 }

@@ -1,7 +1,7 @@
 //! A compact copy-on-write map. There can be many millions of entries, and a standard hash table
 //! leaves up to half of its memory empty.
 
-use std::{cmp::Reverse, hash::BuildHasher as _, iter, sync::Arc};
+use std::{cmp::Reverse, hash::BuildHasher as _, hint::black_box, iter, sync::Arc};
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 
@@ -85,6 +85,34 @@ impl<V: Clone> CompactMap<V> {
         let sorted = self.sorted.iter().flat_map(move |all| all.of_token(token));
         let unchanged = sorted.filter(|(key, _)| self.changed(key).is_none());
         changed.chain(unchanged.map(|(key, value)| (key, value)))
+    }
+
+    /// Loads the memory that a lookup of each key in its map will read. One lookup is a chain of
+    /// cache misses, but the CPU overlaps the independent loads of these short loops.
+    pub fn prefetch<'a>(lookups: impl Iterator<Item = (&'a Self, Key)>)
+    where
+        V: 'a,
+    {
+        let lookups: Vec<_> = lookups.filter(|(map, _)| map.len > 0).collect();
+        let mut buckets = Vec::with_capacity(lookups.len());
+        for (map, key) in &lookups {
+            black_box(map.changes.iter_hash(map.hasher.hash_one(key.token())));
+            buckets.extend(map.sorted.as_deref().map(|all| (all, all.bucket_of(key))));
+        }
+        for (all, index) in &mut buckets {
+            *index = all.directory[*index] as usize;
+        }
+        for (all, index) in buckets {
+            let page = all.pages.get(index / Sorted::<V>::PAGE_ENTRIES);
+            let entries = page.and_then(|page| page.get(index % Sorted::<V>::PAGE_ENTRIES..));
+            for (key, _) in entries
+                .unwrap_or_default()
+                .iter()
+                .take(ENTRIES_PER_BUCKET + 1)
+            {
+                black_box(key.leading_bits());
+            }
+        }
     }
 
     fn changed(&self, key: &Key) -> Option<&Option<V>> {

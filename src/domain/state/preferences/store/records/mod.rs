@@ -130,6 +130,19 @@ impl Records {
         links.map(|(key, link)| link.next(key))
     }
 
+    /// Loads the memory that writes to `tokens` will read into the CPU's cache.
+    pub fn prefetch(&self, tokens: &[Token]) {
+        let shards = || {
+            tokens
+                .iter()
+                .map(|token| (self.token_shard(*token), Key::new(NamespaceId(0), *token)))
+        };
+        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.first, key)));
+        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.links, key)));
+        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.link_imports, key)));
+        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.numbers, key)));
+    }
+
     fn token_shard(&self, token: Token) -> &Shard {
         &self.shards[self.shard_of(&Key::new(NamespaceId(0), token))]
     }
