@@ -8,7 +8,8 @@ pub const JOINS: &str = "query path: joins in the view, lookups under the policy
     role that is not restricted";
 
 pub const LOOKUPS: &str = "query path: lookups. A full count takes about 200 times as long as on \
-    the plain table; for a faster view, apply the output of `refrain sync sql` with `readers` set";
+    the plain table; for a faster view, apply the output of `refrain sync sql` with `readers` set \
+    and no write privileges on the view";
 
 const BITMAP_PENDING: &str = "query path: lookups, until a run writes the row bitmap. A full count \
     takes about 200 times as long as on the plain table; if this persists, apply the output of \

@@ -81,7 +81,10 @@ fn details(connector: &Connector, status: &ConnectorStatus) -> Markup {
     let skipped = status.skipped.iter().map(|skipped| {
         vec![
             html! { code { (skipped.reason) } },
-            html! { (group_digits(skipped.count)) " " (with_code_spans(&skipped.message)) },
+            html! {
+                @if skipped.count > 0 { (group_digits(skipped.count)) " " }
+                (with_code_spans(&skipped.message))
+            },
         ]
     });
     html! {

@@ -47,6 +47,15 @@ BEGIN
   END IF;
   IF key IS NOT NULL THEN
     condition := format({bitmap_condition}, key);
+  END IF;
+  -- A view with joins is read-only, so one that somebody may write or lock keeps its lookups.
+  IF key IS NOT NULL OR EXISTS (
+    SELECT FROM pg_class, LATERAL (
+      SELECT relacl UNION ALL SELECT attacl FROM pg_attribute WHERE attrelid = pg_class.oid
+    ) AS grants (list), aclexplode(list)
+    WHERE oid = to_regclass({view_name}) AND grantee <> relowner
+      AND privilege_type IN ('INSERT', 'UPDATE', 'DELETE')
+  ) THEN
     view_condition := condition;
     joins := '';
   END IF;
@@ -63,7 +72,8 @@ BEGIN
     EXECUTE format('GRANT USAGE ON SCHEMA refrain TO %s', readers);
     EXECUTE format('GRANT SELECT ON %s, %s TO %s', {view_name}, {granted}, readers);
     IF key IS NULL THEN
-      EXECUTE format('GRANT SELECT ON %s TO %s', {joined_name}, readers);
+      -- Restricted roles may have been granted the view too.
+      EXECUTE format('GRANT SELECT ON %s TO %s', {joined_name}, concat_ws(', ', readers, roles));
     END IF;
     -- With the bitmap, the view also reads two system columns, which column grants do not include.
     FOR item IN SELECT reader FROM unnest(reader_names) AS reader
@@ -142,7 +152,7 @@ BEGIN
 
   RAISE INFO '{name}: %', CASE
     WHEN key IS NOT NULL THEN {bitmap_path}
-    WHEN readers IS NOT NULL THEN {joins_path}
+    WHEN readers IS NOT NULL AND joins <> '' THEN {joins_path}
     ELSE {lookups_path} END;
 END {$};
 

@@ -102,3 +102,18 @@ async fn joins_suit_the_query_keep_decisions_private_and_expire() {
     shop.apply();
     assert_eq!(shop.database.sql("app", COUNT), "0");
 }
+
+#[tokio::test]
+async fn additional_privileges_on_the_view_keep_working() {
+    let Some(shop) = Shop::without_script("").await else {
+        return;
+    };
+    shop.recreate("id uuid PRIMARY KEY)", 1);
+    shop.once(0);
+    shop.sql("GRANT USAGE ON SCHEMA refrain TO analyst; GRANT SELECT ON refrain.people TO analyst");
+    assert_eq!(shop.database.sql("analyst", COUNT), "1");
+    shop.sql("GRANT UPDATE (n) ON refrain.people, customers TO app");
+    shop.apply();
+    let update = "UPDATE refrain.people SET n = 7 WHERE NOT opted_out RETURNING n";
+    assert_contains(&shop.database.sql("app", update), &["7"]);
+}
