@@ -206,7 +206,7 @@ impl Core {
             }
         }
         let end = chunk.first_row.saturating_add(chunk.rows.len() as u64);
-        // `join` polls in order, so this chunk reaches Raft before the next one is released.
+        // `join` polls in order, so this chunk normally reaches Raft before the next one.
         let release = async { self.proposed_rows.send_replace(Some((id, end))) };
         join(self.commit(proposal), release).await.0
     }

@@ -300,6 +300,18 @@ async fn failure_after_partial_import_reports_unknown_outcome() {
         Some("unknown")
     );
     assert_eq!(next_row(&node, &id).await, 10);
+
+    let messages = vec![
+        header(&id),
+        rows(20, numbered(20..21)),
+        rows(10, numbered(10..11)),
+    ];
+    let status = import(&node, messages).await.expect_err("a gap");
+    let info = status.get_details_error_info().expect("info");
+    assert_eq!(
+        info.metadata["outcome"] == "unknown",
+        next_row(&node, &id).await == 11
+    );
 }
 
 #[tokio::test]

@@ -33,6 +33,8 @@ use crate::{
 /// Number of chunks in flight, so that one is replicated while the previous one is applied.
 const PENDING_WRITES: usize = 2;
 
+const RESUME: &str = "call `GetImport` to find the row to resume from";
+
 impl Api {
     pub async fn import_opt_outs(
         &self,
@@ -177,11 +179,10 @@ impl Api {
 
 /// Marks a failure as partial if rows were committed before it, because those are not rolled back.
 fn partial(failure: Failure, report: &ImportOptOutsResponse) -> Failure {
-    if report.rows == 0 {
+    if report.rows == 0 || matches!(failure, Failure::Partial(..)) {
         return failure;
     }
-    let next_step = "call `GetImport` to find the row to resume from";
-    Failure::Partial(Box::new(failure), next_step)
+    Failure::Partial(Box::new(failure), RESUME)
 }
 
 pub(super) async fn review_rows(
@@ -467,8 +468,7 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Waits until at most `remaining` writes are pending. A failure abandons the later writes,
-    /// which cannot be applied after a gap.
+    /// Waits until at most `remaining` writes are pending, or none if one fails.
     async fn finish_writes(&mut self, remaining: usize) -> Result<(), Failure> {
         while self.pending_writes.len() > remaining
             && let Some(mut write) = self.pending_writes.pop_front()
@@ -480,9 +480,25 @@ impl<'a> Import<'a> {
                 {
                     self.finish_write(self.write(part, digest)).await
                 }
+                // After an attempt with an unknown outcome, a gap is reported as unknown too.
+                (Err(unknown @ Failure::Unknown(_)), Some((part, digest))) => self
+                    .finish_write(self.write(part, digest))
+                    .await
+                    .or(Err(unknown)),
                 (result, _) => result,
             };
-            result.inspect_err(|_| self.pending_writes.clear())?;
+            let Err(mut failure) = result else { continue };
+            // A later chunk has no gap before it if an earlier call imported the failed rows.
+            while let Some(later) = self.pending_writes.pop_front() {
+                if !matches!(
+                    later.outcome.await,
+                    Ok(Err(Failure::Rejected(_) | Failure::Unavailable(_)))
+                ) {
+                    self.report.gates_pending |= later.until == AckLevel::Committed;
+                    failure = Failure::Partial(Box::new(failure), RESUME);
+                }
+            }
+            return Err(failure);
         }
         Ok(())
     }

@@ -229,6 +229,7 @@ impl PostgresConfig {
             ("bitmap_condition", literal(&self.bitmap_condition(name))),
             ("join_condition", literal(&self.join_condition())),
             ("joins", literal(&self.joins(name))),
+            ("allowed_name", literal(&allowed)),
             ("joined_name", literal(&relation(name, "_joined"))),
             ("bitmap_path", literal(query_path::BITMAP)),
             ("joins_path", literal(query_path::JOINS)),

@@ -71,10 +71,13 @@ BEGIN
       'FROM %4$s%5$s', {view_name}, view_condition, {view_column}, {source_name}, joins);
     EXECUTE format('GRANT USAGE ON SCHEMA refrain TO %s', readers);
     EXECUTE format('GRANT SELECT ON %s, %s TO %s', {view_name}, {granted}, readers);
-    IF key IS NULL THEN
-      -- Restricted roles may have been granted the view too.
-      EXECUTE format('GRANT SELECT ON %s TO %s', {joined_name}, concat_ws(', ', readers, roles));
-    END IF;
+    -- Other roles may have been granted the view, by hand or under an earlier configuration.
+    FOR item IN SELECT rolname FROM pg_roles WHERE joins <> '' AND (rolname = ANY (restricted)
+      OR oid IN (SELECT grantee FROM pg_class, aclexplode(relacl)
+        WHERE pg_class.oid = {allowed_name}::regclass AND privilege_type = 'SELECT'))
+    LOOP
+      EXECUTE format('GRANT SELECT ON %s TO %I', {joined_name}, item.rolname);
+    END LOOP;
     -- With the bitmap, the view also reads two system columns, which column grants do not include.
     FOR item IN SELECT reader FROM unnest(reader_names) AS reader
       WHERE key IS NOT NULL AND has_any_column_privilege(reader, source, 'SELECT')

@@ -16,7 +16,7 @@ use crate::{
     token::{SubjectToken, Token},
 };
 
-/// Maximum number of plans per chunk, one for each combination of purposes and identifier types.
+/// Maximum number of plans per chunk for rows with several tokens.
 const PLANS_MAX: usize = 8;
 
 #[cfg(test)]
@@ -61,8 +61,12 @@ impl Apply<'_> {
         let Some(plan) = plans.iter().find(|plan| plan.fits(row)) else {
             let before = self.events.len();
             let recorded = self.apply_list_row(row)?;
-            if let [(event, _)] = &self.events[before..] {
-                plans.truncate(PLANS_MAX - 1);
+            if let [(event, _)] = &self.events[before..]
+                && (row.tokens.len() == 1 || plans.len() < PLANS_MAX)
+            {
+                // A planned single token skips the opt-outs of its last digits. Every version must
+                // therefore plan the same such rows, by keeping only their latest plan.
+                plans.retain(|plan| plan.tokens.len() > 1 || row.tokens.len() > 1);
                 plans.push(RowPlan {
                     purposes: row.purposes.to_vec(),
                     tokens: row.tokens.to_vec(),
