@@ -492,7 +492,10 @@ impl<'a> Import<'a> {
             while let Some(later) = self.pending_writes.pop_front() {
                 if !matches!(
                     later.outcome.await,
-                    Ok(Err(Failure::Rejected(_) | Failure::Unavailable(_)))
+                    Ok(Err(Failure::Rejected(_)
+                        | Failure::Denied(_)
+                        | Failure::LimitExceeded(_)
+                        | Failure::Unavailable(_)))
                 ) {
                     self.report.gates_pending |= later.until == AckLevel::Committed;
                     failure = Failure::Partial(Box::new(failure), RESUME);

@@ -145,16 +145,18 @@ impl ScrubReader {
         self.cancellation.check()?;
         match &mut self.rows {
             Rows::JsonLines(objects) => objects.next(&mut self.unchecked),
-            Rows::Delimited(records, layout, others) => Ok(records.next_with_footer()?.map(|mut record| {
-                if records.is_in_footer {
-                    return ScrubRow::Comment;
-                }
-                others.skip(layout, &mut record.fields, &mut self.unchecked);
-                let row = parse_row(layout, &mut record);
-                self.unchecked.add_plain_ids(layout, &record.fields);
-                records.spare_fields = record.fields;
-                row
-            })),
+            Rows::Delimited(records, layout, others) => {
+                Ok(records.next_with_footer()?.map(|mut record| {
+                    if records.is_in_footer {
+                        return ScrubRow::Comment;
+                    }
+                    others.skip(layout, &mut record.fields, &mut self.unchecked);
+                    let row = parse_row(layout, &mut record);
+                    self.unchecked.add_plain_ids(layout, &record.fields);
+                    records.spare_fields = record.fields;
+                    row
+                }))
+            }
         }
     }
 
