@@ -1,17 +1,15 @@
 //! Sliding-window counters with one-second resolution, bounded memory and deterministic eviction.
 
-use std::collections::BTreeSet;
-use std::hash::Hash;
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::sync::Arc;
 
-use hashbrown::{HashMap, hash_map::Entry};
 use smallvec::SmallVec;
 
 use super::super::registry::NamespaceId;
 use crate::{names::Principal, token::Token};
 
 /// A key by which occurrences are counted.
-pub trait Key: Ord + Hash + Clone {
+pub trait Key: Ord + Clone {
     /// Number of shards. Shards are copy-on-write, so modifying a cloned counter copies at most one
     /// shard.
     const SHARDS: usize;
@@ -56,7 +54,7 @@ pub struct WindowCounter<K>(Vec<Arc<Shard<K>>>);
 
 #[derive(Debug, Clone)]
 struct Shard<K> {
-    by_key: HashMap<K, KeyCounts>,
+    by_key: BTreeMap<K, KeyCounts>,
     /// Keys ordered by the second in which they were last counted, for eviction.
     order: BTreeSet<(u64, K)>,
 }
@@ -76,7 +74,7 @@ pub struct KeyCounts {
 impl<K> Default for Shard<K> {
     fn default() -> Self {
         Self {
-            by_key: HashMap::new(),
+            by_key: BTreeMap::new(),
             order: BTreeSet::new(),
         }
     }
@@ -128,11 +126,7 @@ impl<K: Key> WindowCounter<K> {
 
     /// Iterates over all entries, ordered by shard and then by key.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &KeyCounts)> {
-        self.0.iter().flat_map(|shard| {
-            let mut entries: Vec<_> = shard.by_key.iter().collect();
-            entries.sort_unstable_by_key(|entry| entry.0);
-            entries
-        })
+        self.0.iter().flat_map(|shard| &shard.by_key)
     }
 
     /// Inserts an entry from a snapshot. Returns `false` if the key is a duplicate.
