@@ -142,11 +142,11 @@ impl Client {
         let combiner = self.0.combiner.as_ref().filter(|_| !request.want_stamp);
         drop(request);
         let active = combiner.map(Combiner::enter);
-        let combined = match &active {
+        let batched = match &active {
             Some(active) => active.combine(self, &call).await,
             None => Err(Progress::default()),
         };
-        let response = match combined {
+        let response = match batched {
             Ok(response) => response,
             Err(progress) => {
                 let (timeouts, mut response) = (self.0.settings.timeouts, CheckResponse::default());

@@ -119,7 +119,6 @@ impl Consensus {
         let (leader_notifier, leader_changes) = watch::channel(());
         let mut incarnation = [0; 8];
         entropy.fill(&mut incarnation);
-        let incarnation = u64::from_be_bytes(incarnation);
         let core = Arc::new(Core {
             raft,
             replica,
@@ -143,8 +142,8 @@ impl Consensus {
             health: watch::Sender::new(Err(Unavailable::Starting).into()),
             stopped: CancellationToken::new(),
             leases: watch::Sender::default(),
-            usage: Usage::new(incarnation),
-            violations: ViolationBuffer::new(incarnation),
+            usage: Usage::new(u64::from_be_bytes(incarnation)),
+            violations: ViolationBuffer::new(u64::from_be_bytes(incarnation)),
             site_audit_file,
             backups,
             connectors,

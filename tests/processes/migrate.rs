@@ -35,9 +35,9 @@ impl Fixture {
     }
 
     #[track_caller]
-    fn read(&self, line: &str, text: &str, status: i32) -> String {
+    fn read(&self, line: &str, csv: &str, status: i32) -> String {
         let path = self.files.path().join("export.csv");
-        fs::write(&path, text).unwrap();
+        fs::write(&path, csv).unwrap();
         self.run(&format!("{line} {}", path.display()), status)
     }
 
@@ -106,8 +106,8 @@ async fn doubtful_consent_is_rejected() {
         ("channel", "2024-03-02,form,sms", "--only-if"),
         ("email 2", "2024-03-02,x,bob@example.com", "several columns"),
     ] {
-        let text = format!("email,at,source,{column}\nada@example.com,{cells}\n");
-        assert_contains(&test.read(LOAD, &text, 65), &[expected]);
+        let csv = format!("email,at,source,{column}\nada@example.com,{cells}\n");
+        assert_contains(&test.read(LOAD, &csv, 65), &[expected]);
     }
     for column in [
         " updated_at",
@@ -115,9 +115,9 @@ async fn doubtful_consent_is_rejected() {
         " revoked_at",
         " SystemModstamp",
     ] {
-        let text = format!("email,{column},source\nada@example.com,2024-03-02,form\n");
+        let csv = format!("email,{column},source\nada@example.com,2024-03-02,form\n");
         assert_contains(
-            &test.read(&LOAD.replace(" at", column), &text, 65),
+            &test.read(&LOAD.replace(" at", column), &csv, 65),
             &["time of consent"],
         );
     }
@@ -128,11 +128,11 @@ async fn doubtful_consent_is_rejected() {
 async fn corrected_report_can_be_loaded() {
     let test = Fixture::start().await;
     let path = test.files.path().join("report.csv");
-    let text = "email,phone,at,source,unsubscribed_at,status
+    let csv = "email,phone,at,source,unsubscribed_at,status
         ada@example.com,555,2024-03-02,form,2023-01-01,subscribed
         bob@example.com,+12025550101,soon,form,,subscribed";
     let load = format!("{LOAD} --report {}", path.display());
-    assert_contains(&test.read(&load, text, 65), &["1 recorded"]);
+    assert_contains(&test.read(&load, csv, 65), &["1 recorded"]);
     let corrected = fs::read_to_string(&path)
         .unwrap()
         .replace("soon", "2024-03-02");
@@ -150,12 +150,12 @@ async fn comparison_explains_differences_in_both_directions() {
         0,
     );
     test.run("opt-out --phone +12025550101", 0);
-    let text = "id,email,out
+    let csv = "id,email,out
         1,ada@example.com,t
         2,bob@example.com,f
         3,eve@example.com,";
     let compare = format!("{COMPARE} --column account=id");
-    let output = test.read(&compare, text, 2);
+    let output = test.read(&compare, csv, 2);
     for expected in [
         "line 2: allowed: `id`: no preference is recorded; `email` is denied (DEFAULT_ALLOW)",
         "line 3: denied: `email`: opt-out of marketing.email",
@@ -164,7 +164,7 @@ async fn comparison_explains_differences_in_both_directions() {
     ] {
         assert_contains(&output, &[expected]);
     }
-    let output = test.read(&format!("{COMPARE} --exported-at 1h"), text, 0);
+    let output = test.read(&format!("{COMPARE} --exported-at 1h"), csv, 0);
     assert_contains(&output, &["line 3: changed"]);
     let output = test.read(COMPARE, "email,out\nada@example.com,f\n", 2);
     assert_contains(&output, &["from the list old"]);
@@ -184,7 +184,7 @@ async fn comparison_explains_differences_in_both_directions() {
 #[tokio::test]
 async fn consent_log_keeps_withdrawals_and_expiries() {
     let test = Fixture::start().await;
-    let text = "id,email,at,source,action,brand,expires_at
+    let csv = "id,email,at,source,action,brand,expires_at
         1,ada@example.com,2024-01-01,form,grant,a,
         2,na1990@example.com,2024-01-01,form,grant,a,2099-01-01
         3,eve@example.com,2024-01-01,form,grant,a,2024-07-01
@@ -192,34 +192,34 @@ async fn consent_log_keeps_withdrawals_and_expiries() {
         2,na1990@example.com,2023-06-01,form,withdraw,a,
         2,na1990@example.com,2024-06-01,form,withdraw,b,";
     let flags = "--only-if action=grant --only-if brand=a --column account=id --valid-for 30000";
-    let output = test.read(&format!("{LOAD} {flags}"), text, 65);
+    let output = test.read(&format!("{LOAD} {flags}"), csv, 65);
     assert_contains(&output, &["line 2: rejected: line 5 may withdraw"]);
     assert_eq!(test.check("ada", 0)["reason"], "DEFAULT_ALLOW");
     assert_eq!(test.check("na1990", 0)["reason"], "OPTED_IN");
     assert_eq!(test.check("eve", 3)["reason"], "CONSENT_ENDED");
-    let shortened = text.replace("2099", "2025");
+    let shortened = csv.replace("2099", "2025");
     test.read(&format!("{LOAD} {flags}"), &shortened, 65);
     assert_eq!(test.check("na1990", 3)["reason"], "CONSENT_ENDED");
 
     let path = test.files.path().join("report.csv");
     let flags = "--only-if list_status=subscribed --only-if channel=email";
     let load = format!("{LOAD} {flags} --report {}", path.display());
-    let mut text = "email,at,source,list_status,channel
+    let mut csv = "email,at,source,list_status,channel
         kim@example.com,2024-01-01,form,subscribed,email
         kim@example.com,,,unsubscribed,all"
         .to_owned();
     for _ in 0..3 {
-        assert_contains(&test.read(&load, &text, 65), &["1 ROW_WITHDRAWN"]);
-        text = fs::read_to_string(&path).unwrap();
+        assert_contains(&test.read(&load, &csv, 65), &["1 ROW_WITHDRAWN"]);
+        csv = fs::read_to_string(&path).unwrap();
     }
 }
 
 #[tokio::test]
 async fn unrelated_rows_and_columns_need_no_flags() {
     let test = Fixture::start().await;
-    let text = ",email,at,source,consent_type,OPTIN_IP,TIMEZONE
+    let csv = ",email,at,source,consent_type,OPTIN_IP,TIMEZONE
         0,ada@example.com,2024-01-01,form,email,192.0.2.1,UTC
         1,ada@example.com,2024-01-01,form,sms,192.0.2.1,UTC";
-    let output = test.read(&format!("{LOAD} --only-if consent_type=email"), text, 0);
+    let output = test.read(&format!("{LOAD} --only-if consent_type=email"), csv, 0);
     assert_contains(&output, &["1 recorded", "1 skipped"]);
 }

@@ -12,6 +12,7 @@ use super::{
 use crate::columns::{name_words, simplified};
 
 /// The facts about a list that inference uses.
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Context<'a> {
     names: &'a [String],
     survey: &'a Survey,

@@ -181,14 +181,14 @@ impl Matcher {
                 }
             }
         }
-        let role = roles::classify(&rule.column).0;
+        let kind = roles::classify(&rule.column).0;
         Self {
             listed,
             words: rule.words,
-            is_time: role == Role::Detail && !key(&rule.column).contains("reason"),
+            is_time: kind == Role::Detail && !key(&rule.column).contains("reason"),
             is_no_blank: other == Effect::OptedOut
                 && rule.words.is_none()
-                && matches!(role, Role::Detail | Role::OptOutFlag | Role::Cause),
+                && matches!(kind, Role::Detail | Role::OptOutFlag | Role::Cause),
             other,
         }
     }

@@ -394,11 +394,11 @@ pub fn question(cause: Cause, rule: &Rule, column: &ColumnSurvey) -> Question {
     let mut values = column.printable_values(&matcher);
     let mut hidden = column.total() - values.iter().map(|count| count.rows).sum::<u64>();
     // Treat the dates as one value.
-    let dated = match column.count(Word::Date) {
+    let with_date = match column.count(Word::Date) {
         0 if has_times(&rule.column, column) => hidden.saturating_sub(column.count(Word::Blank)),
         rows => rows,
     };
-    let dates = (ANY_VALUE, "2020-01-01", dated);
+    let dates = (ANY_VALUE, "2020-01-01", with_date);
     for (value, example, rows) in [dates, ("", "", column.count(Word::Blank))] {
         if rows > 0 || (value == ANY_VALUE && roles::is_opt_out_time(&rule.column)) {
             hidden = hidden.saturating_sub(rows);
