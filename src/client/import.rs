@@ -136,7 +136,8 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
-        self.import_steps(1, header, rows, on_commit, on_step).await
+        self.import_steps(1, u64::MAX, header, rows, on_commit, on_step)
+            .await
     }
 
     /// Like [`Self::import_observed`], but faster, because it keeps two steps in flight.
@@ -151,7 +152,8 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
-        self.import_steps(2, header, rows, on_commit, on_step).await
+        self.import_steps(2, u64::MAX, header, rows, on_commit, on_step)
+            .await
     }
 
     /// Like [`Self::import_pipelined`], but passes the result of each applied row to `on_commit`.
@@ -164,12 +166,27 @@ impl Client {
         rows: impl Stream<Item = TaggedRow>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
-        self.import_steps(2, header, rows, on_commit, |_| {}).await
+        self.import_from(u64::MAX, header, rows, on_commit).await
+    }
+
+    /// Like [`Self::import_with_results`], but resumes no later than `first_row`. The cluster skips
+    /// the rows that it has applied, and reports the rejected ones again.
+    #[doc(hidden)]
+    pub async fn import_from(
+        &self,
+        first_row: u64,
+        header: ImportHeader,
+        rows: impl Stream<Item = TaggedRow>,
+        on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
+    ) -> Result<Import, Error> {
+        self.import_steps(2, first_row, header, rows, on_commit, |_| {})
+            .await
     }
 
     async fn import_steps(
         &self,
         in_flight: usize,
+        latest_start: u64,
         mut header: ImportHeader,
         rows: impl Stream<Item = TaggedRow>,
         mut on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
@@ -182,7 +199,7 @@ impl Client {
             header.import_id = self.new_request_id();
         } else {
             let position = self.import_position(&header.import_id, &header.namespace);
-            total.next_row = position.await?;
+            total.next_row = position.await?.min(latest_start);
         }
         total.import_id.clone_from(&header.import_id);
 

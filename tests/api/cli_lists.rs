@@ -254,3 +254,22 @@ async fn import_id_counts_unverified_rows_as_skipped() {
         &["1 skipped because of --import-id, and not compared"],
     );
 }
+
+#[tokio::test]
+async fn resume_reports_a_rejection_that_the_interrupted_run_missed() {
+    let fixture = Fixture::start("US", false).await;
+    let (id, list) = (request_id(), "email,purposes\nada@example.com,sael\n");
+    fixture.write("list.csv", list);
+    fixture
+        .run("", &format!("{IMPORT} --import-id {id}"), 65)
+        .await;
+    let header = json!({
+        "import_id": id,
+        "namespace": "",
+        "purposes": ["sale"],
+        "size": list.len(),
+        "head_sha256": hex::encode(Sha256::digest(list)),
+    });
+    fixture.write("list.csv.refrain-import", &format!("{header}\n"));
+    assert_contains(&fixture.run("", IMPORT, 65).await, &["PURPOSE_UNKNOWN"]);
+}

@@ -174,26 +174,33 @@ impl ImportArgs {
         // as the bar.
         bar.set_draw_target(ProgressDrawTarget::stderr());
         let report = RefCell::new(report);
-        let client = &session.client;
-        let outcome = rows::send(client, header, table, &report, |step, results, sha256| {
-            let mut record = StepRecord::new(step, sha256, totals.tally.clone());
-            for (line, result) in results {
-                record.tally.add(*line, result);
-            }
-            totals.add(&record);
-            totals.retried += step.skipped;
-            bar.set_message(format!("{} rows", group_digits(record.next_row)));
-            if let Some(Err(error)) = plan
-                .resume_file
-                .as_mut()
-                .map(|resume_file| resume_file.write(&record))
-            {
-                bar.suspend(|| {
-                    output.note(format_args!("cannot save the import progress: {error}"));
-                });
-                plan.resume_file = None;
-            }
-        })
+        let (client, from) = (&session.client, plan.first_unreported_row());
+        let outcome = rows::send(
+            client,
+            header,
+            from,
+            table,
+            &report,
+            |step, results, sha256| {
+                let mut record = StepRecord::new(step, sha256, totals.tally.clone());
+                for (line, result) in results {
+                    record.tally.add(*line, result);
+                }
+                totals.add(&record);
+                totals.retried += step.skipped;
+                bar.set_message(format!("{} rows", group_digits(record.next_row)));
+                if let Some(Err(error)) = plan
+                    .resume_file
+                    .as_mut()
+                    .map(|resume_file| resume_file.write(&record))
+                {
+                    bar.suspend(|| {
+                        output.note(format_args!("cannot save the import progress: {error}"));
+                    });
+                    plan.resume_file = None;
+                }
+            },
+        )
         .await;
         bar.finish_and_clear();
         let mut report = report.into_inner();

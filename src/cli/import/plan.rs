@@ -229,3 +229,12 @@ pub fn resume_failure(error: refrain::client::Error) -> Failure {
          and pass --restart if the input is a file",
     )
 }
+
+impl ImportPlan {
+    /// Returns the first row whose result the resume file lacks. The cluster may have rejected
+    /// later rows without the earlier run learning of it.
+    pub fn first_unreported_row(&self) -> u64 {
+        let recorded = self.completed_steps.last().map_or(0, |step| step.next_row);
+        self.resume_file.as_ref().map_or(u64::MAX, |_| recorded)
+    }
+}

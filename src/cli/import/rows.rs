@@ -34,7 +34,8 @@ pub struct ImportOutcome {
     pub date_question: Option<Question>,
 }
 
-/// Imports `table` from the beginning, skipping rows that an earlier run already imported.
+/// Imports `table` from the beginning, skipping the rows before `first_unreported` that an
+/// earlier run already imported.
 ///
 /// Any row that is rejected, either locally or by the cluster, is added to `report`. After each
 /// batch of rows is committed, `on_step` is called with the results of its rows and the SHA-256
@@ -42,6 +43,7 @@ pub struct ImportOutcome {
 pub async fn send(
     client: &Client,
     header: ImportHeader,
+    first_unreported: u64,
     table: Table,
     report: &RefCell<RowReport>,
     mut on_step: impl FnMut(&ImportStep, &[TaggedResult], Option<[u8; 32]>),
@@ -82,7 +84,9 @@ pub async fn send(
             state.map(|state| state.clone().finalize().into()),
         );
     };
-    let import = client.import_with_results(header, rows, on_step).await;
+    let import = client
+        .import_from(first_unreported, header, rows, on_step)
+        .await;
     let (error, date_question) = end.take();
     let (read_error, questions) = match error {
         Some(TableError::Ambiguous(questions)) => (None, questions),

@@ -92,8 +92,7 @@ impl ImportTotals {
         }
         if imported_earlier > 0 {
             details.push(format!(
-                "{} imported by an earlier run or attempt; to list any rejected rows among them, \
-                 import the same input again without --import-id",
+                "{} imported by an earlier run or attempt",
                 group_digits(imported_earlier)
             ));
         }
