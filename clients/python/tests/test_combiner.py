@@ -9,6 +9,7 @@ import hashlib
 import multiprocessing
 from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import wraps
 from pathlib import Path
 from typing import Any
@@ -221,3 +222,15 @@ def test_check_sees_opt_out_across_event_loops_and_fork(node: Node) -> None:
     child.join(TIMEOUT)
     asyncio.run(client.close())
     assert child.exitcode == 0
+
+
+@pytest.mark.parametrize("count", [1, 4])
+@scenario
+async def test_caller_timeouts_cause_failover(stand_in: MockNode, node: Node, count: int) -> None:
+    Stall(stand_in)
+    async with combining([stand_in.address, node.address]) as client:
+        for _ in range(10):
+            with suppress(TimeoutError):
+                assert all(await asyncio.wait_for(asyncio.gather(*start(client, count, "service")), 0.5))
+                return
+    pytest.fail("the client never left the hung node")

@@ -18,6 +18,9 @@ from ._warnings import WarningLog
 
 A = TypeVar("A", bound=Message)
 
+# Seconds without any response after which a canceled call counts against its node.
+_SILENCE = 0.05
+
 # At DEBUG level, hpack logs every header, including the access token.
 if logging.getLogger("hpack").level == logging.NOTSET:
     logging.getLogger("hpack").setLevel(logging.INFO)
@@ -36,6 +39,7 @@ class Nodes:
         self.settings = settings
         self.count = len(settings.endpoints)
         self.preferred = 0
+        self._answered_at = 0.0
         self.closed = False
         self.warnings = WarningLog()
         self._channels: dict[int, Channel] = {}
@@ -78,6 +82,11 @@ class Nodes:
                 # Use a separate task. grpclib cancels the task whose call fails, which can break later timeouts in that
                 # task.
                 return await asyncio.create_task(self._attempt(index, method, request, response_type, timeout)), sent
+            except asyncio.CancelledError:
+                # Callers with shorter timeouts of their own would otherwise never leave a hung node.
+                if self.preferred == index and self._answered_at < sent < monotonic() - _SILENCE:
+                    self.preferred = (index + 1) % self.count
+                raise
             except Error as error:
                 errors.append(error)
             if not errors[-1].temporary:
@@ -125,6 +134,7 @@ class Nodes:
             raise from_transport(cause, needs_tls=channel.needs_tls) from None
         if received is None:
             raise from_transport(EOFError())
+        self._answered_at = monotonic()
         self.warnings.record(received)
         return received
 
