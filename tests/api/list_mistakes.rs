@@ -50,7 +50,10 @@ impl Fixture {
 
     async fn upload(&self, action: &str, fields: &[(&str, &str)]) -> String {
         let path = format!("/console/lists/{action}");
-        let fields = [fields, &[("purpose", "sale")]].concat();
+        let mut fields = fields.to_vec();
+        if fields.iter().all(|field| field.0 != "purpose") {
+            fields.push(("purpose", "sale"));
+        }
         post_file(
             &self.node,
             (&path, ""),
@@ -220,16 +223,21 @@ async fn scrub_names_unchecked_column_and_its_flag() {
 async fn scrub_names_skipped_column_and_its_flag() {
     let fixture = Fixture::start("email,rep\nbob@example.com,ada@example.com\n").await;
     let flag = "--column email=rep";
+    assert_contains(&fixture.run(SCRUB, 0).await, &["0 of 1 row"]);
+    fixture
+        .run("opt-out --email ada@example.com --all", 0)
+        .await;
+    let scrub = SCRUB.replace("sale", "marketing");
     for text in [
-        fixture.run(SCRUB, 0).await,
-        fixture.upload("scrub", &[]).await,
+        fixture.run(&scrub, 0).await,
+        fixture.upload("scrub", &[("purpose", "marketing")]).await,
     ] {
         assert_contains(&text, &["1 of 1 row", "someone else", "email=rep"]);
     }
-    let output = fixture.run(&format!("{SCRUB} -o json"), 0).await;
+    let output = fixture.run(&format!("{scrub} -o json"), 0).await;
     let summary: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(summary["skipped_columns"][0]["flag"], flag);
-    let output = fixture.run(&format!("{SCRUB} {flag}"), 0).await;
+    let output = fixture.run(&format!("{scrub} {flag}"), 0).await;
     assert_contains(&output, &["0 of 1 row"]);
 }
 

@@ -189,10 +189,7 @@ impl ImportArgs {
                 totals.add(&record);
                 totals.retried += step.skipped;
                 bar.set_message(format!("{} rows", group_digits(record.next_row)));
-                if let Some(Err(error)) = plan
-                    .resume_file
-                    .as_mut()
-                    .map(|resume_file| resume_file.write(&record))
+                if let Some(Err(error)) = plan.resume_file.as_mut().map(|file| file.write(&record))
                 {
                     bar.suspend(|| {
                         output.note(format_args!("cannot save the import progress: {error}"));
