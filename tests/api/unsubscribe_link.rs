@@ -177,7 +177,7 @@ async fn link_to_removed_purpose_confirms_only_remaining_purposes() {
         .expect("remove");
     for (method, headers) in [("GET", PAGE), ("POST", PAGE), ("POST", FORM)] {
         let page = send_raw(&node, method, &gone, headers, b"").await;
-        assert_page(&page, 410, "This list no longer exists");
+        assert_page(&page, 410, "This list is closed");
     }
     let page = send_raw(&node, "POST", &mixed, PAGE, b"").await;
     assert_page(&page, 200, "Sale of data");

@@ -1,6 +1,6 @@
 //! Reads the cluster's decisions and preferences for each identifier of a row.
 
-use std::{mem, slice, time::Duration};
+use std::{mem, slice};
 
 use refrain::{
     client::{Client, Error},
@@ -10,9 +10,7 @@ use refrain_lists::{migration::Row, partition::is_row_error};
 use tokio::time::{Instant, sleep};
 
 use super::findings::{Finding, Outcome};
-
-/// Maximum time for which one request waits for the principal's rate limit.
-const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
+use crate::cli::scrub::RATE_LIMIT_TIMEOUT;
 
 /// The decision about one identifier.
 pub struct Checked {

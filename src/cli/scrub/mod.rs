@@ -34,8 +34,8 @@ use super::{
 /// Maximum number of concurrent batch checks.
 const MAX_IN_FLIGHT: usize = 4;
 
-/// Maximum time for which one batch waits for the principal's rate limit.
-const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
+/// Maximum time for which one request waits for the principal's rate limit.
+pub const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 const ABOUT: &str = "Filter a list, keeping only the people whose data may be used for a given \
     purpose\n\nRun this command each time you use a list, for example before an email campaign. \
