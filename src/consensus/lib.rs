@@ -21,6 +21,7 @@
 mod core;
 mod errors;
 mod gates;
+mod in_flight;
 mod keys;
 mod limits;
 mod members;

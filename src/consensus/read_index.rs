@@ -9,11 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures::{FutureExt as _, future::BoxFuture};
 use openraft::{Raft, RaftState};
 use tokio::time::timeout;
 
 use super::errors::Unavailable;
+use super::in_flight;
 use super::peers::{Peers, link::PeerLink};
 use super::raft::state_machine::StateMachine;
 use super::raft::types::{Peer, StoredMembership, Types, Vote, term_and_index};
@@ -92,7 +93,7 @@ pub struct QuorumCheck {
     round: u64,
     /// The outstanding RPCs, one for each voter in `in_flight`. A round ends as soon as a quorum
     /// has confirmed, so slower RPCs complete during a later round.
-    calls: FuturesUnordered<BoxFuture<'static, Confirmation>>,
+    calls: Vec<BoxFuture<'static, Confirmation>>,
     in_flight: BTreeSet<u64>,
     /// The links to the voters that have no RPC in flight.
     idle: BTreeMap<u64, PeerLink>,
@@ -117,7 +118,7 @@ impl QuorumCheck {
             peers,
             node_id,
             round: 0,
-            calls: FuturesUnordered::new(),
+            calls: Vec::new(),
             in_flight: BTreeSet::new(),
             idle: BTreeMap::new(),
             selected: BTreeSet::new(),
@@ -163,7 +164,7 @@ impl QuorumCheck {
     /// remain.
     async fn await_quorum(&mut self, leader: &LeaderState) -> bool {
         while !leader.voters.is_quorum(&self.confirmed) {
-            let Some(response) = self.calls.next().await else {
+            let Some(response) = in_flight::next(&mut self.calls).await else {
                 return false;
             };
             self.in_flight.remove(&response.from);

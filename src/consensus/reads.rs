@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::errors::RaftError;
 use openraft::raft::linearizable_read::LinearizerOption;
 use refrain_domain::{Feature, Millis};
@@ -20,6 +19,7 @@ use super::core::{
     read_queue::{ReadPoint, WaitingRead},
 };
 use super::errors::Unavailable;
+use super::in_flight;
 use super::peers::{cadence::Cadence, pipe::Pipe, traced};
 use super::read_index::{LeaderState, QuorumCheck};
 use crate::limits::{
@@ -190,7 +190,7 @@ impl Core {
 /// A read that arrives during a round waits for the next round. The current round's read index
 /// could miss writes that were acknowledged after the round began.
 pub async fn serve(core: Arc<Core>, mut waiting: mpsc::Receiver<WaitingRead>) {
-    let (mut rounds, mut idle) = (FuturesUnordered::new(), Vec::new());
+    let (mut rounds, mut idle) = (Vec::new(), Vec::new());
     let mut cadence = Cadence::new();
     loop {
         let (in_flight, mut batch) = (rounds.len(), Vec::new());
@@ -200,7 +200,7 @@ pub async fn serve(core: Arc<Core>, mut waiting: mpsc::Receiver<WaitingRead>) {
         };
         tokio::select! {
             biased;
-            Some((lane, took)) = rounds.next() => {
+            Some((lane, took)) = in_flight::next(&mut rounds) => {
                 idle.push(lane);
                 if let Some(took) = took {
                     cadence.record_round_trip(took);
@@ -212,7 +212,7 @@ pub async fn serve(core: Arc<Core>, mut waiting: mpsc::Receiver<WaitingRead>) {
                 }
                 cadence.record_request();
                 let lane = idle.pop().unwrap_or_else(|| Lane::new(&core));
-                rounds.push(lane.serve(&core, batch));
+                rounds.push(Box::pin(lane.serve(&core, batch)));
             }
         }
     }
