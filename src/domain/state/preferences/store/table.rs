@@ -165,7 +165,7 @@ impl<V: Clone> CompactMap<V> {
     }
 
     /// Appends entries that are sorted and that follow all existing keys.
-    pub fn extend(&mut self, entries: Vec<(Key, V)>) {
+    pub fn extend(&mut self, entries: &[(Key, V)]) {
         if !entries.is_empty() {
             self.merge(entries);
         }
@@ -207,17 +207,34 @@ impl<V: Clone> CompactMap<V> {
     fn change(&mut self, key: Key, value: Option<V>) {
         *self.change_mut(key) = value;
         if self.is_merge_due() {
-            self.merge(Vec::new());
+            self.merge(&[]);
         }
     }
 
     /// Replaces the array with one that includes the changes, followed by `appended`.
-    fn merge(&mut self, appended: Vec<(Key, V)>) {
+    fn merge(&mut self, appended: &[(Key, V)]) {
         self.len += appended.len();
-        let entries = self.iter().map(|(key, value)| (*key, value.clone()));
-        let sorted = Sorted::new(entries.chain(appended), self.len);
-        self.sorted = Some(Arc::new(sorted));
-        self.changes = HashTable::new();
+        let mut changes: Vec<_> = std::mem::take(&mut self.changes).into_iter().collect();
+        changes.sort_unstable_by_key(|(key, _)| Reverse(*key));
+        let mut pages = Vec::with_capacity(self.len.div_ceil(Sorted::<V>::PAGE_ENTRIES));
+        let mut append = |run: &[_]| Sorted::append(&mut pages, self.len, run);
+        for page in self.sorted.iter().flat_map(|sorted| &sorted.pages) {
+            let mut rest = &page[..];
+            while let Some((next, _)) = changes.last()
+                && let Some(at) = rest.iter().position(|(key, _)| key >= next)
+                && let Some((key, value)) = changes.pop()
+            {
+                append(&rest[..at]);
+                append(value.map(|value| (key, value)).as_slice());
+                rest = &rest[at + usize::from(rest[at].0 == key)..];
+            }
+            append(rest);
+        }
+        while let Some((key, value)) = changes.pop() {
+            append(value.map(|value| (key, value)).as_slice());
+        }
+        append(appended);
+        self.sorted = Some(Arc::new(Sorted::new(pages, self.len)));
     }
 
     /// Returns the memory used by the entries, in bytes.
@@ -231,18 +248,28 @@ impl<V: Clone> CompactMap<V> {
     }
 }
 
-impl<V> Sorted<V> {
+impl<V: Clone> Sorted<V> {
     const PAGE_ENTRIES: usize = PAGE_BYTES / size_of::<(Key, V)>();
 
-    /// Builds an array from `len` sorted entries.
-    fn new(mut entries: impl Iterator<Item = (Key, V)>, len: usize) -> Self {
-        let pages = (0..len).step_by(Self::PAGE_ENTRIES).map(|start| {
-            let count = Self::PAGE_ENTRIES.min(len - start);
-            let mut page = Vec::with_capacity(count);
-            page.extend(entries.by_ref().take(count));
-            page
-        });
-        let pages: Vec<_> = pages.collect();
+    /// Copies `run` to the end of pages that will hold `len` entries.
+    fn append(pages: &mut Vec<Vec<(Key, V)>>, len: usize, mut run: &[(Key, V)]) {
+        while !run.is_empty() {
+            if let Some(page) = pages
+                .last_mut()
+                .filter(|page| page.len() < Self::PAGE_ENTRIES)
+            {
+                let count = run.len().min(Self::PAGE_ENTRIES - page.len());
+                page.extend_from_slice(&run[..count]);
+                run = &run[count..];
+            } else {
+                let remaining = len - pages.len() * Self::PAGE_ENTRIES;
+                pages.push(Vec::with_capacity(remaining.min(Self::PAGE_ENTRIES)));
+            }
+        }
+    }
+
+    /// Builds the directory for pages with `len` sorted entries.
+    fn new(pages: Vec<Vec<(Key, V)>>, len: usize) -> Self {
         let mut shards = pages
             .iter()
             .flatten()

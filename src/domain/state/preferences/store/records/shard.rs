@@ -131,8 +131,8 @@ impl Shard {
                 rests.push((key, rest));
             }
         }
-        self.first.extend(firsts);
-        self.pairs.extend(pairs);
-        self.more.extend(rests);
+        self.first.extend(&firsts);
+        self.pairs.extend(&pairs);
+        self.more.extend(&rests);
     }
 }
