@@ -166,11 +166,13 @@ impl Client {
         rows: impl Stream<Item = TaggedRow>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
-        self.import_from(u64::MAX, header, rows, on_commit).await
+        self.import_steps(2, u64::MAX, header, rows, on_commit, |_| {})
+            .await
     }
 
-    /// Like [`Self::import_with_results`], but resumes no later than `first_row`. The cluster skips
-    /// the rows that it has applied, and reports the rejected ones again.
+    /// Like [`Self::import_with_results`], but keeps three steps in flight and resumes no later
+    /// than `first_row`. The cluster skips the rows that it has applied, and reports the rejected
+    /// ones again.
     #[doc(hidden)]
     pub async fn import_from(
         &self,
@@ -179,7 +181,7 @@ impl Client {
         rows: impl Stream<Item = TaggedRow>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
-        self.import_steps(2, first_row, header, rows, on_commit, |_| {})
+        self.import_steps(3, first_row, header, rows, on_commit, |_| {})
             .await
     }
 

@@ -19,9 +19,9 @@ use super::report::RowReport;
 
 const READ_AHEAD: usize = 2_000;
 
-/// Number of row hashes to keep. It must exceed 1,000, the most rows that the client reads beyond a
+/// Number of row hashes to keep. It must exceed 2,000, the most rows that the client reads beyond a
 /// committed step.
-const RECENT_HASHES: usize = 2_000;
+const RECENT_HASHES: usize = 3_000;
 
 pub struct ImportOutcome {
     /// The cluster's import summary, or the error that interrupted the import.

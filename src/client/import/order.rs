@@ -14,7 +14,7 @@ pub struct StepOrder {
     /// overtake the step that is being resent, and so would every later step.
     was_overtaken: AtomicBool,
     /// Set when an early step fails with a temporary error. All later steps then wait for their
-    /// turn, because two steps in flight may exceed the caller's rate limit or stream limit.
+    /// turn, because concurrent steps may exceed the caller's rate limit or stream limit.
     is_sequential: AtomicBool,
 }
 
