@@ -94,7 +94,10 @@ impl Client {
             } else {
                 let limit = timeouts.attempt.min(deadline - Instant::now());
                 let (index, endpoint) = endpoints.preferred();
-                let Err(error) = attempt(endpoint, limit, call, response).await else {
+                let guard = endpoints.start_attempt(index);
+                let result = attempt(endpoint, limit, call, response).await;
+                guard.finish();
+                let Err(error) = result else {
                     endpoints.reached(true);
                     return Ok(());
                 };

@@ -160,6 +160,7 @@ async fn send(client: Client, unsent: Arc<Unsent>) {
     let (index, endpoint) = client.0.endpoints.preferred();
     let mut response = BatchCheckResponse::default();
     response.results.reserve(waiters.len());
+    let guard = client.0.endpoints.start_attempt(index);
     let result = {
         let limit = client.0.settings.timeouts.attempt;
         let sent = pin!(attempt(endpoint, limit, &call, &mut response));
@@ -173,6 +174,7 @@ async fn send(client: Client, unsent: Arc<Unsent>) {
             Either::Right(_) => return,
         }
     };
+    guard.finish();
     match result {
         Ok(()) if response.results.len() == waiters.len() => {
             client.0.endpoints.reached(true);

@@ -8,7 +8,7 @@ use std::{
 
 use hyper_util::rt::TokioIo;
 use refrain_net::{Connector, tls::Trust};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::{
     service::interceptor::InterceptedService,
     transport::{self, Uri},
@@ -19,6 +19,9 @@ use super::{
     headers::Headers,
 };
 use crate::limits::CONNECTION_WINDOW_BYTES;
+
+/// Time without any response after which a canceled attempt counts against its endpoint.
+const SILENCE: Duration = Duration::from_millis(50);
 
 /// A gRPC channel that adds the client's headers to every call.
 pub(super) type Channel = InterceptedService<transport::Channel, Headers>;
@@ -39,6 +42,33 @@ pub(super) struct Endpoints {
     preferred: AtomicUsize,
     /// Whether a connection to any endpoint has ever succeeded.
     reached: AtomicBool,
+    /// The number of attempts that have finished.
+    finished: AtomicUsize,
+}
+
+/// Fails over if it is dropped while its endpoint is silent. Callers with short timeouts of their
+/// own would otherwise never leave a hung node.
+pub(super) struct CancelGuard<'a> {
+    endpoints: &'a Endpoints,
+    index: usize,
+    started: Instant,
+    finished_before: usize,
+}
+
+impl CancelGuard<'_> {
+    pub(super) fn finish(self) {
+        self.endpoints.finished.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Drop for CancelGuard<'_> {
+    fn drop(&mut self) {
+        if self.endpoints.finished.load(Ordering::Relaxed) == self.finished_before
+            && self.started.elapsed() >= SILENCE
+        {
+            self.endpoints.fail_over(self.index, None);
+        }
+    }
 }
 
 /// Transport and keep-alive settings for connections.
@@ -75,6 +105,7 @@ impl Endpoints {
             all,
             preferred: AtomicUsize::new(0),
             reached: AtomicBool::new(false),
+            finished: AtomicUsize::new(0),
         })
     }
 
@@ -96,6 +127,16 @@ impl Endpoints {
     pub(super) fn preferred(&self) -> (usize, &Endpoint) {
         let index = self.preferred.load(Ordering::Relaxed) % self.all.len();
         (index, &self.all[index])
+    }
+
+    /// Starts an attempt on the endpoint at `index`.
+    pub(super) fn start_attempt(&self, index: usize) -> CancelGuard<'_> {
+        CancelGuard {
+            endpoints: self,
+            index,
+            started: Instant::now(),
+            finished_before: self.finished.load(Ordering::Relaxed),
+        }
     }
 
     /// Fails over from the endpoint at `index`. Switches to `leader` if it is a configured

@@ -223,3 +223,17 @@ async fn batch_outlives_the_runtime_of_its_first_check() {
     assert_allowed(start_many::<2>(&client)).await;
     assert_eq!(client.combined_checks(), 2);
 }
+
+#[tokio::test]
+async fn caller_timeout_fails_over_from_hung_node() {
+    for combines in [false, true] {
+        let (hung, other) = Fake::pair();
+        let client = builder(&[&hung, &other]).combine_checks(combines);
+        let client = client.build().unwrap();
+        let check = hang(&hung, &client).await;
+        let result = tokio::time::timeout(Duration::from_millis(60), check).await;
+        assert!(result.is_err());
+        client.check(request()).await.unwrap();
+        assert_eq!((hung.calls(), other.calls()), (1, 1));
+    }
+}
