@@ -94,9 +94,12 @@ impl Client {
             } else {
                 let limit = timeouts.attempt.min(deadline - Instant::now());
                 let (index, endpoint) = endpoints.preferred();
-                let guard = endpoints.start_attempt(index);
+                // A call with its own timeouts may be one that the node keeps open on purpose.
+                let guard = (timeouts == settings.timeouts).then(|| endpoints.start_attempt(index));
                 let result = attempt(endpoint, limit, call, response).await;
-                guard.finish();
+                if let Some(guard) = guard {
+                    guard.finish();
+                }
                 let Err(error) = result else {
                     endpoints.reached(true);
                     return Ok(());

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use refrain_base::clock::{Clock, Entropy};
 
 /// The timeouts for a whole call and for each of its attempts.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CallTimeouts {
     pub(super) call: Duration,
     pub(super) attempt: Duration,

@@ -226,14 +226,20 @@ async fn batch_outlives_the_runtime_of_its_first_check() {
 
 #[tokio::test]
 async fn caller_timeout_fails_over_from_hung_node() {
-    for combines in [false, true] {
+    for is_batched in [false, true] {
         let (hung, other) = Fake::pair();
-        let client = builder(&[&hung, &other]).combine_checks(combines);
-        let client = client.build().unwrap();
-        let check = hang(&hung, &client).await;
-        let result = tokio::time::timeout(Duration::from_millis(60), check).await;
-        assert!(result.is_err());
+        let client = builder(&[&hung, &other]).build().unwrap();
+        let mut checks = vec![hang(&hung, &client).await];
+        if is_batched {
+            hung.fail([Fault::Hang]);
+            checks.push(start(&client, request()));
+            until_calls(&hung, 2).await;
+        }
+        let last = tokio::time::timeout(Duration::from_millis(60), checks.pop().unwrap());
+        assert!(last.await.is_err());
+        // Lets the batch notice that its caller is gone.
+        yield_now().await;
         client.check(request()).await.unwrap();
-        assert_eq!((hung.calls(), other.calls()), (1, 1));
+        assert_eq!(other.calls(), 1);
     }
 }

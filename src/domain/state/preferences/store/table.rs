@@ -251,7 +251,7 @@ impl<V: Clone> CompactMap<V> {
 impl<V: Clone> Sorted<V> {
     const PAGE_ENTRIES: usize = PAGE_BYTES / size_of::<(Key, V)>();
 
-    /// Copies `run` to the end of pages that will hold `len` entries.
+    /// Appends `run` to `pages`. `len` is the final entry count, which sizes the last page.
     fn append(pages: &mut Vec<Vec<(Key, V)>>, len: usize, mut run: &[(Key, V)]) {
         while !run.is_empty() {
             if let Some(page) = pages
