@@ -167,8 +167,12 @@ impl Call {
     /// throttled instead of disconnected.
     pub async fn throttle_items(&self, count: usize) -> Result<(), Failure> {
         if let Some(rate_limiter) = &self.rate_limiter {
-            let ready_at =
-                rate_limiter.items(count, Instant::now() + limits::STREAM_THROTTLE_TIMEOUT)?;
+            // A call that times out while it waits would use up the quota that its retry needs.
+            let (now, mut wait) = (Instant::now(), limits::STREAM_THROTTLE_TIMEOUT);
+            if let Some(deadline) = self.deadline.requested {
+                wait = wait.min((deadline - now) * 3 / 4);
+            }
+            let ready_at = rate_limiter.items(count, now + wait)?;
             sleep_until(ready_at).await;
         }
         Ok(())

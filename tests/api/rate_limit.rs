@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use refrain::{
     node::auth::{Allowance, Permission, PrincipalEntry},
-    proto::v1::{BatchCheckRequest, WatchRequest},
+    proto::v1::{
+        BatchCheckRequest, ImportHeader, ImportOptOutsRequest, ImportRows, WatchRequest,
+        import_opt_outs_request::Part,
+    },
 };
 use test_support::{
-    builders::{check_request, opt_out, with_token},
+    builders::{check_request, import_row, opt_out, request_id, with_token},
     http,
 };
 use tonic::{Code, Status};
@@ -102,6 +105,25 @@ async fn each_batch_item_counts_against_limit() {
         .check(with_token("mailer", check_request(ADA, "sale")))
         .await
         .expect("a single check should not count against the item limit");
+
+    // An import is rejected if its turn would come after its deadline.
+    let header = Part::Header(ImportHeader {
+        import_id: request_id(),
+        ..ImportHeader::default()
+    });
+    let rows = Part::Rows(ImportRows {
+        first_row: 0,
+        rows: vec![import_row(ADA, "sale")],
+    });
+    let parts = [header, rows].map(|part| ImportOptOutsRequest { part: Some(part) });
+    let mut request = with_token("mailer", tokio_stream::iter(parts));
+    request.set_timeout(Duration::from_secs(3));
+    let status = node
+        .preferences()
+        .import_opt_outs(request)
+        .await
+        .unwrap_err();
+    assert_status(&status, Code::ResourceExhausted, "PRINCIPAL_LIMIT");
 }
 
 #[tokio::test]
