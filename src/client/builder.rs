@@ -143,7 +143,8 @@ impl ClientBuilder {
     /// A lone check is sent at once, and no check waits for a timer or an earlier request. Answers
     /// stay linearizable. Each call keeps its own deadline, cancellation, error and decision ID: a
     /// check that its batch does not decide is repeated alone. Checks that request a stamp, belong
-    /// to a sampled trace or exceed 1 KiB are always sent alone.
+    /// to a sampled trace or exceed 1 KiB are always sent alone. So are all checks for a minute
+    /// after a batch exceeds a quota.
     ///
     /// Leave this off for a gate sidecar, which forwards a whole batch to the cluster if it cannot
     /// decide one item.

@@ -11,6 +11,7 @@ use std::{
         Arc, Mutex, Weak,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use futures::future::{Either, select};
@@ -48,6 +49,9 @@ struct Unsent {
     _slot: OwnedSemaphorePermit,
 }
 
+/// Time without batches after one has exceeded a quota, which permits need too.
+const QUOTA_PAUSE: Duration = Duration::from_secs(60);
+
 /// The checks in progress of a client and its clones.
 pub(super) struct Combiner {
     /// The runtime that drives the connections. A caller's runtime could stop while others wait.
@@ -55,6 +59,7 @@ pub(super) struct Combiner {
     active: AtomicUsize,
     open: Mutex<Weak<Unsent>>,
     slots: Arc<Semaphore>,
+    paused_until: Mutex<Instant>,
     decided: AtomicU64,
 }
 
@@ -77,6 +82,7 @@ impl Combiner {
             active: AtomicUsize::new(0),
             open: Mutex::default(),
             slots: Arc::new(Semaphore::new(MAX_UNSENT_BATCHES)),
+            paused_until: Mutex::new(Instant::now()),
             decided: AtomicU64::new(0),
         }
     }
@@ -88,7 +94,7 @@ impl Combiner {
         }
     }
 
-    /// Adds `waiter` to the open batch or a new one, or drops it if the queue is full.
+    /// Adds `waiter` to the open batch or a new one, or drops it if no batch can start.
     fn enqueue(&self, client: &Client, waiter: Waiter) {
         let mut open = ignore_poison(self.open.lock());
         if let Some(batch) = open.upgrade() {
@@ -97,6 +103,9 @@ impl Combiner {
                 waiters.push(waiter);
                 return;
             }
+        }
+        if Instant::now() < *ignore_poison(self.paused_until.lock()) {
+            return;
         }
         let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
             return;
@@ -189,6 +198,11 @@ async fn send(client: Client, unsent: Arc<Unsent>) {
         Err(error) if error.is_temporary() && error.code() != Code::ResourceExhausted => {
             for waiter in waiters {
                 let _ = waiter.reply.send(Err((index, error.clone())));
+            }
+        }
+        Err(error) if error.reason() == "PRINCIPAL_LIMIT" => {
+            if let Some(combiner) = &client.0.combiner {
+                *ignore_poison(combiner.paused_until.lock()) = Instant::now() + QUOTA_PAUSE;
             }
         }
         // The cause may be one item, or the size of the batch.

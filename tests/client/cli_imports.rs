@@ -232,7 +232,10 @@ fn interrupted_import_resumes_with_same_command() {
     // The report lists two bad rows: one that the node rejected in the first run, and one that
     // fails to parse in both runs.
     assert_contains(&text, &["line 2: ", "line 3: "]);
-    assert!(text.contains("1,000 imported by an earlier run"), "{text}");
+    assert_contains(
+        &text,
+        &["1,000 imported by an earlier run", "are not counted"],
+    );
     assert!(!csv.sidecar().exists());
     assert_eq!(node.model().events.len(), 2_500);
 }

@@ -243,3 +243,16 @@ async fn caller_timeout_fails_over_from_hung_node() {
         assert_eq!(other.calls(), 1);
     }
 }
+
+#[tokio::test]
+async fn exceeded_quota_pauses_combining() {
+    let node = Fake::start();
+    let client = builder(&[&node]).build().unwrap();
+    let _first = hang(&node, &client).await;
+    let limit = error_status(Code::ResourceExhausted, "PRINCIPAL_LIMIT", "not_applied");
+    node.fail([Fault::Reject(limit)]);
+    for _ in 0..2 {
+        assert_allowed(start_many::<2>(&client)).await;
+    }
+    assert_eq!(client.combined_checks(), 0);
+}

@@ -135,6 +135,16 @@ async def test_failed_batch_is_retried_as_single_calls(stand_in: MockNode, failu
     assert batch_sizes(stand_in) == [2]
 
 
+@scenario
+async def test_exceeded_quota_pauses_combining(stand_in: MockNode) -> None:
+    limited = BatchCheckResponse(results=[BatchCheckItem(error=ItemError(code=8, reason="PRINCIPAL_LIMIT"))] * 2)
+    stand_in.respond = lambda request: limited if isinstance(request, BatchCheckRequest) else allow(request)
+    async with combining(stand_in.address) as client:
+        for _ in range(2):
+            assert all(await asyncio.gather(*start(client, 3)))
+    assert batch_sizes(stand_in) == [2]
+
+
 def test_item_quota_fails_no_check(tmp_path: Path) -> None:
     token = "secret" * 8
     (tmp_path / "node.toml").write_text(f"""

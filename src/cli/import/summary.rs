@@ -92,7 +92,8 @@ impl ImportTotals {
         }
         if imported_earlier > 0 {
             details.push(format!(
-                "{} imported by an earlier run or attempt",
+                "{} imported by an earlier run or attempt; any consents that these rows revoked \
+                 are not counted",
                 group_digits(imported_earlier)
             ));
         }

@@ -18,6 +18,9 @@ from ._error import Error
 from ._nodes import Nodes
 from .v1.decision_pb2 import CheckRequest
 
+# Seconds without batches after one has exceeded a quota, which permits need too.
+_QUOTA_PAUSE = 60
+
 
 class _Batch:
     def __init__(self, nodes: Nodes) -> None:
@@ -62,6 +65,7 @@ class Combiner:
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
         self._active = 0
+        self._paused_until = 0.0
         # Keyed by `want_stamp`, because a node that waits for its signing key delays the whole batch.
         self._latest: dict[bool, _Batch] = {}
 
@@ -70,10 +74,13 @@ class Combiner:
         deadline = monotonic() + settings.deadline
         self._active += 1
         try:
-            if self._active > 1 and (shared := await self._join(request)) is not None:
+            combines = self._active > 1 and monotonic() >= self._paused_until
+            if combines and (shared := await self._join(request)) is not None:
                 if shared.error is None:
                     # Without a copy, a retained decision would keep the whole response in memory.
                     return Decision(deepcopy(shared.answer))
+                if shared.error.reason == "PRINCIPAL_LIMIT":
+                    self._paused_until = monotonic() + _QUOTA_PAUSE
                 if shared.error.temporary and monotonic() >= deadline - settings.retry_margin:
                     # Raising an exception modifies it, so callers must not share one.
                     return Decision(error=deepcopy(shared.error))
