@@ -232,12 +232,13 @@ async fn caller_timeout_fails_over_from_hung_node() {
         let mut checks = vec![hang(&hung, &client).await];
         if is_batched {
             hung.fail([Fault::Hang]);
-            checks.push(start(&client, request()));
+            checks.extend(start_many::<2>(&client));
             until_calls(&hung, 2).await;
         }
-        let last = tokio::time::timeout(Duration::from_millis(60), checks.pop().unwrap());
+        let canceled = join_all(checks.split_off(usize::from(is_batched)));
+        let last = tokio::time::timeout(Duration::from_millis(60), canceled);
         assert!(last.await.is_err());
-        // Lets the batch notice that its caller is gone.
+        // Lets the batch notice that its callers are gone.
         yield_now().await;
         client.check(request()).await.unwrap();
         assert_eq!(other.calls(), 1);
