@@ -1,0 +1,83 @@
+//! The guides for service developers.
+
+use std::process::Command;
+
+use test_support::{script::Guide, skip};
+
+#[test]
+fn stamps_guide_works() {
+    Guide {
+        page: "stamps.md",
+        // The setup script defines a shell function that emulates `jq -r .stamp`, because jq may
+        // not be installed.
+        setup: r#"start
+            jq() { sed -n 's/.*"stamp": *"\([^"]*\)".*/\1/p'; }"#,
+        expect: &["ALLOW"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn integrate_guide_works() {
+    Guide {
+        page: "integrate.md",
+        setup: "start",
+        skip: &[
+            ("grpcurl", "needs grpcurl"),
+            ("pip install", "needs Python and a package registry"),
+            ("--go_out", "needs protoc and its Go plugins"),
+            ("openapi-generator", "the conformance suite runs it"),
+            ("curl -N", "never ends"),
+        ],
+        finish: "refrain check --id account:42 --purpose sale || test $? = 3
+            refrain check --id device:d-1 --purpose sale || test $? = 3",
+        expect: &[r#""allow""#, "/u/", "/u/", "DENY", "DENY"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn gates_guide_works() {
+    Guide {
+        page: "gates.md",
+        // The function replaces `openssl rand -hex 32`, because OpenSSL may not be installed.
+        setup: "openssl() { printf '%064x' 1; }",
+        replace: &[
+            ("refrain gate ", "refrain gate --listen 127.0.0.1:7410 "),
+            ("# DENY", "|| test $? = 3"),
+        ],
+        expect: &["ALLOW", "DENY"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn proxies_guide_works() {
+    if Command::new("/usr/sbin/nginx").arg("-v").output().is_err() {
+        return skip("balancers", "nginx is not installed");
+    }
+    Guide {
+        page: "proxies.md",
+        setup: r#"mkdir -p deploy/proxies docs
+            echo shop > docs/index.html
+            cp "$root/deploy/proxies/rules.toml" deploy/proxies
+            # Quoting splits the documented ports, so that only the new ones are substituted.
+            sed "s/:74""00/:7400/; s/:80""00/:8000/; s/:80""80/:8080/" \
+              "$root/deploy/proxies/nginx.conf" > deploy/proxies/nginx.conf"#,
+        skip: &[("envoy -c", "the authorization tests start these proxies")],
+        replace: &[
+            ("rules.toml\n", "rules.toml &\n"),
+            ("--directory docs\n", "--directory docs &\n"),
+            (
+                "nginx.pid;'\n",
+                "nginx.pid;' &\nretry curl -f -H 'X-Email: bob@example.com' 127.0.0.1:8080\n",
+            ),
+        ],
+        expect: &["200 OK", "shop", "403 Forbidden", "OPTED_OUT"],
+        ..Guide::default()
+    }
+    .run();
+}
