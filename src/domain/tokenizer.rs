@@ -1,5 +1,8 @@
 //! Converts the identifiers in a request to the subject tokens that are used to look up a person's
 //! records.
+//!
+//! An identifier's primary token must never change, because callers store it. Other spellings and
+//! type names add further tokens.
 
 mod batch;
 mod names;

@@ -1,4 +1,7 @@
 //! Journal access for verifiers: tiles, entry bundles and inclusion proofs.
+//!
+//! A receipt is built on demand. Its event, inclusion proof and root hash are all read from one
+//! version of the journal.
 
 use bytes::Bytes;
 use refrain_domain::Revision;

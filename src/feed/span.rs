@@ -1,4 +1,8 @@
 //! Finds the parts of the journal that an export must read.
+//!
+//! Event timestamps decrease only at a reset, so a binary search finds a time range. The export of
+//! one person follows the history chains and the index of the statistics, and scans only where they
+//! may be incomplete.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -1,4 +1,7 @@
 //! `BackupService`: exports the state and the journal in their storage format, and records backups.
+//!
+//! A backup makes three exports: the state at a single revision; the journal, with its encrypted
+//! evidence and a signed checkpoint; and the keys that decrypt the evidence.
 
 use std::pin::pin;
 

@@ -1,4 +1,7 @@
 //! `GetStatistics`: request counts from the journal, and current totals from the state.
+//!
+//! The totals come from a scan of a clone of the state. The result of an expensive scan is cached,
+//! so that scans use at most 1% of one CPU.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

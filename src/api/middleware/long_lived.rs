@@ -1,6 +1,9 @@
 //! The response body of a long-lived call. The body holds the call's concurrency permit, ends the
 //! stream when the caller's credentials become invalid, and shares the runtime thread with other
 //! tasks.
+//!
+//! A stream yields after each time slice. Watches and exports then wait in one queue, and backups
+//! and gate snapshots in another. Check and report streams do not wait for other streams.
 
 use std::{
     pin::Pin,

@@ -1,4 +1,7 @@
 //! External authorization for reverse proxies. Envoy uses gRPC, and other proxies use plain HTTP.
+//!
+//! The visitor's headers are separated from the proxy's own before the proxy is authenticated. The
+//! backend could extract any of several identifiers from a request, so one `Check` covers them all.
 
 mod cookie;
 pub mod envoy;

@@ -1,4 +1,6 @@
 //! Link payloads and their signed encoding, which is compact enough for an email header.
+//!
+//! The first byte determines the permitted actions. Nodes do not store links.
 
 use std::{sync::Mutex, time::Duration};
 

@@ -4,6 +4,13 @@
 //! The public half of each signing key is registered in the replicated state. A node signs with a
 //! key only while its own copy of the state lists that key as in use. It therefore never signs with
 //! an unregistered key, and it stops signing once it sees that another node has retired the key.
+//!
+//! Checkpoints are signed on demand. The node first reads the journal's size and root hash, and
+//! then verifies that the key is still in use. Retiring a key adds an event, so a key never signs a
+//! checkpoint that includes its own retirement.
+//!
+//! A node that loses a signing key registers a new one. The old public key stays in the state, so
+//! existing stamps and checkpoints remain verifiable.
 
 use std::io;
 use std::sync::{Arc, Mutex};

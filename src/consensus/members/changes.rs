@@ -1,4 +1,8 @@
 //! Membership changes and leadership transfer, as executed on the leader.
+//!
+//! Changes run one at a time. The Raft membership changes before the event is recorded, so a
+//! rejected change is never recorded. Both steps continue if the caller disconnects. A change that
+//! the state already reflects produces no event.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! Without this, the entries after a snapshot could be purged while the snapshot is in transit. The
 //! follower would need another snapshot, and would never catch up while writes continue.
+//!
+//! The leader purges anyway once the log exceeds 512 MiB or twice the snapshot's size, whichever is
+//! larger, or exceeds the free disk space. The purge after an erasure is never postponed.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

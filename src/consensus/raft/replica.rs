@@ -1,5 +1,9 @@
 //! The data that each node derives from the Raft log: the in-memory state and the event journal,
 //! which are updated under one lock.
+//!
+//! Commands are applied on the runtime thread. The exception is a write that visits thousands of
+//! records in lists or child namespaces: another thread applies it to a copy-on-write clone, which
+//! then replaces the state.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,9 @@
 //! Detects that the vote or the entire log is older than the other files in the data directory.
 //! The storage crate compares the log's own files with each other.
+//!
+//! A later term in the log or the snapshot reveals an older vote. If the node is the only voter, a
+//! later snapshot or journal bundle reveals an older log, and the node exits before it serves a
+//! request.
 
 use std::io;
 

@@ -1,5 +1,8 @@
 //! Disk space checks for building and receiving snapshots. A shortage is logged once when it starts
 //! and once when it ends.
+//!
+//! A node waits for space instead of attempting a build, because openraft treats a failed build as
+//! fatal, and the build would fail again after every restart.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,5 +1,7 @@
 //! Buffer for the violations found in processing reports. Similar violations are merged before they
 //! are committed.
+//!
+//! Each violation is committed exactly once, before the caller gets a response.
 
 use std::sync::{Mutex, MutexGuard};
 

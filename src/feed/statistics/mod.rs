@@ -3,6 +3,9 @@
 //! A background task folds the journal into daily aggregates, which are kept in memory and saved
 //! periodically. A query counts the few events that the task has not reached yet, and then sums
 //! the days of its period. Neither takes the lock on the replicated state.
+//!
+//! The task uses at most a tenth of one CPU. The aggregates are saved with the hash of the last
+//! counted event, and include an index of the events that name a person outside their history.
 
 mod file;
 mod index;

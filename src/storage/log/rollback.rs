@@ -2,6 +2,13 @@
 //!
 //! Each check compares the log with a fact that was recorded in another file only after it had
 //! become durable. A power failure can lose such a record, but cannot make it false.
+//!
+//! | Older file | Revealed by |
+//! | --- | --- |
+//! | `log/` | The last entry in `log.mark` |
+//! | `log.ring` | The ring's position at the last flush, in both `log.mark` and `log/` |
+//! | `log.mark` | Later batches in the ring |
+//! | Any combination of these | The last committed entry in `log.committed` |
 
 use std::path::Path;
 

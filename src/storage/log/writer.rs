@@ -1,5 +1,9 @@
 //! The storage thread. It drains the queue, writes the changes in order, syncs them as a group, and
 //! only then invokes their callbacks.
+//!
+//! Flushing sled wakes its thread pool and costs more than the sync itself, so a batch of up to 128
+//! KiB is acknowledged from the ring. A flush moves the entries to sled after 100 ms or a quarter
+//! of the ring, and before a large batch, a truncation, a purge or a shutdown.
 
 use std::collections::VecDeque;
 use std::io;

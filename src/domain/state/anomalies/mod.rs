@@ -2,6 +2,9 @@
 //!
 //! Detection runs while commands are applied, so each anomaly produces exactly one event for the
 //! whole cluster. The counters are replicated, but are not part of the state hash.
+//!
+//! Snapshots include the counters, because nodes with different counts would produce different
+//! events.
 
 mod imports;
 mod snapshot;

@@ -1,5 +1,8 @@
 //! Point-in-time restore. After the restore point, only changes that restrict processing are
 //! replayed.
+//!
+//! To identify those changes, the restore tracks the original cluster's state in a second copy, to
+//! which it applies every event.
 
 mod registry;
 mod subjects;
