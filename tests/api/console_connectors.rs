@@ -76,6 +76,18 @@ async fn page_shows_report_with_escaped_messages() {
 }
 
 #[tokio::test]
+async fn page_says_what_a_connector_enforces_and_what_to_do() {
+    let node = start().await;
+    let root = Browser::signed_in(&node, "root").await;
+    for (error, has_remedy) in [("", false), ("timeout", true)] {
+        report(&node, error, 0).await;
+        let page = root.get(PAGE).await;
+        page.assert_contains("Records replies such as STOP as opt-outs.");
+        assert_eq!(page.body.contains("fix the error above"), has_remedy);
+    }
+}
+
+#[tokio::test]
 async fn page_hides_connectors_of_other_principals() {
     let node = start().await;
     report(&node, "", 0).await;

@@ -81,9 +81,9 @@ async fn confirmation_lists_only_the_choices_that_the_person_made() {
 }
 
 #[tokio::test]
-async fn confirmation_names_its_namespace_and_attributes_an_entered_company() {
+async fn confirmation_states_its_scope_and_marks_an_entered_company() {
     let node = Node::start().await;
-    let scope = "Only the records of <code>default</code>";
+    let scope = "Records that we keep separately";
     assert!(!confirmation(&node).await.contains(scope));
     add_company_and_brand(&node).await;
     assert!(confirmation(&node).await.contains(scope));
@@ -93,10 +93,9 @@ async fn confirmation_names_its_namespace_and_attributes_an_entered_company() {
         .await
         .body;
     for text in [
-        "Shop (name entered by local)",
-        "Only the records of <code>brand</code>",
+        "Shop (name entered by staff)",
+        scope,
         "<code>/u/verify</code>",
-        "refrain verify FILE",
         ADA,
     ] {
         assert!(page.contains(text), "{text}: {page}");
@@ -105,6 +104,34 @@ async fn confirmation_names_its_namespace_and_attributes_an_entered_company() {
         .post("/console/person/confirmation", ADA_FORM)
         .await;
     assert_eq!(unnamed.status, 400);
+}
+
+fn assert_no_internal_names(document: &str) {
+    let (_, rest) = document.split_once("<body>").unwrap();
+    let (body, _) = rest.split_once("</body>").unwrap();
+    for name in [
+        "marketing.email",
+        "default",
+        "local",
+        "Namespace",
+        "Refrain",
+    ] {
+        assert!(!body.contains(name), "{name}: {body}");
+    }
+}
+
+#[tokio::test]
+async fn confirmation_uses_the_chosen_language_and_no_internal_names() {
+    let node = Node::start().await;
+    add_company_and_brand(&node).await;
+    set(&node, "marketing.email", "out").await;
+    let browser = Browser::new(&node);
+    for (language, choice) in [("de", "Widersprochen"), ("xx", "Opted out")] {
+        let form = format!("{ADA_FORM}&company=Shop&language={language}");
+        let page = browser.post("/console/person/confirmation", &form).await;
+        page.assert_contains(choice);
+        assert_no_internal_names(&page.body);
+    }
 }
 
 #[tokio::test]
@@ -119,7 +146,8 @@ async fn erasure_preview_and_confirmation_use_plain_words() {
     preview.assert_contains(counts);
     let erased = (call(&node, "POST", "/v1/default/people:erase", &body).await).ok();
     let page = erased["confirmation"].as_str().unwrap();
-    assert!(page.contains(counts) && page.contains("Reference number"));
+    assert!(page.contains("covered</dt><dd>3<") && page.contains("Reference number"));
+    assert_no_internal_names(page);
     assert!(!page.contains("Revision") && !page.contains("keyed hash"));
 }
 

@@ -474,7 +474,7 @@ async fn namespace_without_the_link_is_reported_as_incomplete() {
         erased["confirmation"]
             .as_str()
             .unwrap()
-            .contains("linked identifiers in brand")
+            .contains("Some linked addresses, accounts or devices were not erased.")
     );
 }
 

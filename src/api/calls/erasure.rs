@@ -1,10 +1,10 @@
 //! `ErasePerson`: previews or performs the erasure of a person.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use maud::{DOCTYPE, html};
 use refrain_auth::{AccessScope, Permission, Requirement};
-
+use refrain_config::pages::Pages;
 use refrain_domain::{
     Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, Feature, Millis,
     Namespace, Rejection, Revision, State, SubjectToken, TokenRole, TokenSettings,
@@ -121,10 +121,20 @@ fn event_counts(counts: EventCounts) -> v1::ErasedEventCounts {
 }
 
 impl Api {
-    pub async fn erase_person(
+    pub fn erase_person(
         &self,
         call: Call,
         request: ErasePersonRequest,
+    ) -> impl Future<Output = Result<ErasePersonResponse, Failure>> {
+        self.erase_person_in_language(call, request, "")
+    }
+
+    /// Writes the confirmation in `language` if it is available, or else in the default language.
+    pub async fn erase_person_in_language(
+        &self,
+        call: Call,
+        request: ErasePersonRequest,
+        language: &str,
     ) -> Result<ErasePersonResponse, Failure> {
         let identifiers = RawIdentifiers(request.identifiers);
         let namespace = convert::namespace(&request.namespace)?;
@@ -192,7 +202,7 @@ impl Api {
             )),
             ..preview
         };
-        self.confirm_erasure(response, state, &identifiers, deadline)
+        self.confirm_erasure(response, state, &identifiers, language, deadline)
             .await
             .map_err(|cause| {
                 Failure::Partial(
@@ -302,6 +312,7 @@ impl Api {
         mut response: ErasePersonResponse,
         state: Arc<State>,
         identifiers: &[Identifier],
+        language: &str,
         deadline: Instant,
     ) -> Result<ErasePersonResponse, Failure> {
         self.authority().catch_up(deadline).await?;
@@ -328,8 +339,9 @@ impl Api {
         response.events = erasure.counts.map(event_counts);
         response.other_identifiers = erasure.other_identifiers;
         let pages = self.parts().pages.current();
-        let url = pages.verify_url(first.namespace.as_ref().map_or("", Namespace::as_str));
-        let (page, summary) = confirmation(&response, first, identifiers, url.as_deref());
+        let language = pages.language_for(language);
+        let page = confirmation(&response, first, identifiers, &pages, language);
+        let summary = signed_summary(first, identifiers);
         let summary: Vec<_> = summary
             .iter()
             .map(|(name, value)| (*name, value.as_str()))
@@ -371,14 +383,8 @@ impl Api {
     }
 }
 
-/// Returns the HTML of a confirmation, and the summary for its signature.
-fn confirmation(
-    response: &ErasePersonResponse,
-    event: &Event,
-    identifiers: &[Identifier],
-    verify_url: Option<&str>,
-) -> (String, Vec<(&'static str, String)>) {
-    const TITLE: &str = "Confirmation of erasure";
+/// Returns the summary in a confirmation's signature. Unlike the page, it has internal names.
+fn signed_summary(event: &Event, identifiers: &[Identifier]) -> Vec<(&'static str, String)> {
     let named = identifiers.iter().map(|identifier| match &identifier.form {
         Some(Form::Value(value) | Form::Token(value)) => {
             format!("{} \"{}\"", identifier.r#type, escaped(value))
@@ -388,25 +394,75 @@ fn confirmation(
         }
         None => String::new(),
     });
-    let mut summary = vec![
-        ("Document", TITLE.to_owned()),
+    vec![
+        ("Document", "Confirmation of erasure".to_owned()),
         ("Concerns", named.collect::<Vec<_>>().join(", ")),
         (
             "Erased",
             labels::utc_minute(&responses::timestamp(event.received_at)),
         ),
         ("Erased by", event.principal.to_string()),
+        ("Revision", event.revision.to_string()),
+        (
+            "Namespace",
+            event.namespace.iter().map(ToString::to_string).collect(),
+        ),
+    ]
+}
+
+/// Returns the HTML of the confirmation for the erased person.
+fn confirmation(
+    response: &ErasePersonResponse,
+    event: &Event,
+    identifiers: &[Identifier],
+    pages: &Pages,
+    language: &str,
+) -> String {
+    let text = |name: &str| pages.text(language, name);
+    let named = identifiers.iter().map(|identifier| match &identifier.form {
+        Some(Form::Value(value)) => escaped(value).into_owned(),
+        Some(Form::Token(token)) => format!("{} ({})", escaped(token), text("erasure_coded")),
+        Some(Form::Sha256(hash)) => format!("{} ({})", hex::encode(hash), text("erasure_coded")),
+        None => String::new(),
+    });
+    let brands: BTreeSet<_> = response
+        .namespaces
+        .iter()
+        .map(|namespace| pages.brand(namespace).name.as_str())
+        .filter(|name| !name.is_empty())
+        .collect();
+    let erased_at = responses::timestamp(event.received_at);
+    let due = response.removed_by.unwrap_or_default();
+    let (removed, kept) = response
+        .events
+        .map(|counts| (counts.removed, counts.kept))
+        .unzip();
+    let number = |value: Option<u64>| {
+        value.map_or_else(
+            || text("record_unknown").to_owned(),
+            |value| value.to_string(),
+        )
+    };
+    let details = [
+        ("document_company", Vec::from_iter(brands).join(", ")),
+        ("document_concerns", named.collect::<Vec<_>>().join(", ")),
+        ("erasure_date", labels::utc_minute(&erased_at)),
+        ("erasure_reference", event.revision.to_string()),
+        ("erasure_count", response.identifier_types.len().to_string()),
+        ("erasure_due", labels::utc_minute(&due)),
+        ("erasure_removed", number(removed)),
+        ("erasure_kept", number(kept)),
     ];
-    let mut details = labels::erasure(response);
-    details.insert(0, ("Reference number", event.revision.to_string()));
+    let is_partial = response.other_identifiers > 0 || !response.incomplete_namespaces.is_empty();
+    let verify_url = pages.verify_url(event.namespace.as_ref().map_or("", Namespace::as_str));
     let page = html! {
         (DOCTYPE)
-        html lang="en" {
+        html lang=(language) {
             head {
                 meta charset="utf-8";
                 meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (TITLE) }
+                title { (text("erasure_title")) }
                 style {
                     "body{font:1rem/1.5 system-ui,sans-serif;max-width:42rem;margin:2rem auto;\
                      padding:0 1rem;overflow-wrap:anywhere}dt{font-weight:600}dd{margin:0 0 .6rem}"
@@ -414,35 +470,27 @@ fn confirmation(
             }
             body {
                 main {
-                    h1 { (TITLE) }
-                    p {
-                        "The consents, consent evidence, links, region, list memberships and \
-                         processing reports for these identifiers were erased from Refrain, the \
-                         system that records privacy choices. A coded form of each identifier \
-                         remains with an opt-out of all non-essential purposes, so that the \
-                         identifier is not used again. Other systems and earlier backups are not \
-                         covered, nor is evidence that an erased device shares with an identifier \
-                         that was not erased, or evidence of another account."
+                    h1 { (text("erasure_title")) }
+                    p { (text("erasure")) }
+                    p { (text("erasure_limits")) " " (text("document_scope")) }
+                    @if is_partial { p { (text("erasure_partial")) } }
+                    dl {
+                        @for (name, value) in details {
+                            @if !value.is_empty() { dt { (text(name)) } dd { (value) } }
+                        }
                     }
-                    dl { @for (name, value) in summary[1..].iter().chain(&details) { dt { (name) } dd { (value) } } }
                 }
                 footer {
-                    "This file is digitally signed. To verify it, keep the original and "
-                    @if let Some(url) = verify_url {
-                        "upload it at " a href=(url) { (url) } "."
+                    (text("document_signed")) " " (text("document_verify")) " "
+                    @if let Some(url) = &verify_url {
+                        a href=(url) { (url) }
                     } @else {
-                        "upload it at " code { "/u/verify" }
-                        " on the website that our unsubscribe links lead to."
+                        code { "/u/verify" } " " (text("document_website"))
                     }
-                    " To verify it offline, run " code { "refrain verify FILE --keys KEYS" } "."
+                    "."
                 }
             }
         }
     };
-    summary.push(("Revision", event.revision.to_string()));
-    summary.push((
-        "Namespace",
-        event.namespace.iter().map(ToString::to_string).collect(),
-    ));
-    (page.into_string(), summary)
+    page.into_string()
 }

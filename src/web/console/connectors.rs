@@ -77,6 +77,43 @@ pub fn health_badge(healthy: bool, status: &ConnectorStatus) -> Markup {
     }
 }
 
+/// Describes what a kind of connector enforces. Reports do not include its purposes or settings.
+fn enforces(kind: &str) -> &'static str {
+    match kind {
+        "postgres" => {
+            "Keeps opt-outs up to date in PostgreSQL. Only queries that filter by them leave out \
+             the people who opted out."
+        }
+        "postfix" => "Tells Postfix to stop mail to people who opted out of its purpose.",
+        "ses" | "sendgrid" | "mailgun" | "postmark" | "mailchimp" => {
+            "Records the provider's unsubscribes as opt-outs. If it has an audience, it also \
+             suppresses the addresses in it that Refrain denies."
+        }
+        "twilio" => {
+            "Records replies such as STOP as opt-outs. It blocks no texts, so senders must check \
+             with Refrain first."
+        }
+        "webhook" => {
+            "Records opt-outs from another system. If configured, it also sends opt-outs to that \
+             system, which must enforce them."
+        }
+        _ => "This is a custom connector. Ask its operator what it enforces.",
+    }
+}
+
+/// Says what to do about an unhealthy connector.
+fn remedy(status: &ConnectorStatus) -> &'static str {
+    if !status.error.is_empty() {
+        "Ask its operator to fix the error above. The log of `refrain sync` has the details."
+    } else if status.lag_ms.is_none() {
+        "Wait for its first run to finish. If the last report is old, ask its operator to check \
+         that `refrain sync` is running."
+    } else {
+        "Ask its operator to check that `refrain sync` is running and can reach both Refrain and \
+         the other system."
+    }
+}
+
 fn details(connector: &Connector, status: &ConnectorStatus) -> Markup {
     let skipped = status.skipped.iter().map(|skipped| {
         vec![
@@ -93,7 +130,14 @@ fn details(connector: &Connector, status: &ConnectorStatus) -> Markup {
                 h2 { (status.name) " " small { (status.kind) } }
                 (health_badge(connector.healthy, status))
             }
+            p.soft { (enforces(&status.kind)) }
             @if !status.error.is_empty() { div.notice.bad { (with_code_spans(&status.error)) } }
+            @if !connector.healthy {
+                p {
+                    strong { "What to do: " } (with_code_spans(remedy(status)))
+                    " Until it recovers, opt-outs may be missed, so hold campaigns that rely on it."
+                }
+            }
             dl {
                 dt { "Lag" }
                 dd {

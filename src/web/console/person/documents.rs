@@ -31,9 +31,9 @@ use refrain_proto::v1::{
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::{
-    LOOK_UP, PersonQuery, actions::READ, decisions::Choice, identifiers::Identifiers,
-    lookup::kind_noun, override_notices, render, reports, request_dates::RequestDates,
-    timeline::list_events,
+    LOOK_UP, PersonQuery, actions::READ, active_overrides, decisions::Choice,
+    identifiers::Identifiers, lookup::kind_noun, override_notices, render, reports,
+    request_dates::RequestDates, timeline::list_events,
 };
 use crate::{
     console::{
@@ -55,6 +55,23 @@ const MAX_NAME_CHARS: usize = 80;
 
 const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
 
+/// Renders the choice of a confirmation's language, among those of the preference center.
+pub fn language_selector(visitor: &Visitor, chosen: &str) -> Markup {
+    let pages = visitor.web.parts().pages.current();
+    let chosen = pages.language_for(chosen);
+    html! {
+        label { "Language of the confirmation"
+            select name="language" {
+                @for language in pages.languages() {
+                    option value=(language) lang=(language) selected[language == chosen] {
+                        (pages.text(language, "language_name"))
+                    }
+                }
+            }
+        }
+    }
+}
+
 /// Renders the download buttons for the documents that the user may create.
 pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> Markup {
     let can = |permission| visitor.has_all_purposes(permission, &person.namespace);
@@ -72,6 +89,7 @@ pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> M
                         input name="company" required maxlength=(MAX_NAME_CHARS);
                     }
                 }
+                @if can_confirm { (language_selector(visitor, "")) }
                 div.acts {
                     @if can_confirm {
                         button type="submit" { (Icon::DOWNLOAD) "Download confirmation" }
@@ -108,6 +126,14 @@ pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> M
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// In the person's language. Only the signature's summary has internal names.
+    Confirmation,
+    /// In English, with the names of namespaces, services and staff.
+    Dossier,
+}
+
 /// The parts that both documents share.
 struct Document<'a> {
     visitor: &'a Visitor,
@@ -115,25 +141,30 @@ struct Document<'a> {
     company: String,
     preferences: GetPreferencesResponse,
     choices: Vec<Choice>,
-    overrides: Markup,
+    kind: Kind,
+    language: String,
     dates: RequestDates,
     pages: Arc<Pages>,
 }
 
 impl<'a> Document<'a> {
-    async fn open(visitor: &'a Visitor, fields: &Fields) -> Result<Self, Failure> {
+    async fn open(visitor: &'a Visitor, fields: &Fields, kind: Kind) -> Result<Self, Failure> {
         let person = PersonQuery::from_fields(fields);
         // Authorize first, because the error for a missing company depends on the namespace.
         let require = |permission| visitor.require_all_purposes(permission, &person.namespace);
         require(Check)?;
         require(Audit).or_else(|_| require(OptOut))?;
         let pages = visitor.web.parts().pages.current();
+        let language = match kind {
+            Kind::Confirmation => pages.language_for(fields.get("language")).to_owned(),
+            Kind::Dossier => "en".to_owned(),
+        };
         let company = match &*pages.brand(&person.namespace).name {
             "" if !fields.has("company") => return Err(Input::CompanyRequired.into()),
             // The signature must not make the user's own words look like the company's.
             "" => {
                 let name: String = fields.get("company").chars().take(MAX_NAME_CHARS).collect();
-                format!("{name} (name entered by {})", visitor.name())
+                format!("{name} ({})", pages.text(&language, "document_entered"))
             }
             configured => configured.to_owned(),
         };
@@ -144,10 +175,24 @@ impl<'a> Document<'a> {
             dates: RequestDates::load(visitor, &person, &preferences).await?,
             preferences,
             choices,
-            overrides: override_notices(visitor, &person).await?,
+            kind,
+            language,
             person,
             company: escaped(&company).into_owned(),
         })
+    }
+
+    fn text(&self, name: &str) -> &str {
+        self.pages.text(&self.language, name)
+    }
+
+    fn purpose_title(&self, name: &str) -> String {
+        if name == "*" {
+            return self.text("everything").to_owned();
+        }
+        let registry = self.visitor.web.authority().registry();
+        let key = self.pages.title_key(&registry, &self.language, name);
+        self.pages.purpose_title(&self.language, &key)
     }
 
     /// Renders the person's choices with the same wording as the preference center.
@@ -159,53 +204,55 @@ impl<'a> Document<'a> {
                 .ok()
                 .and_then(|name| registry.get(&name));
             let description = purpose.map_or("", |purpose| &purpose.description);
-            let title_key = pages.title_key(&registry, "en", name);
-            let text_key = pages.description_key(&registry, "en", name);
+            let text_key = pages.description_key(&registry, &self.language, name);
             vec![
                 html! {
-                    strong { (pages.purpose_title("en", &title_key)) }
-                    small.more { (pages.purpose_description("en", &text_key, description)) }
+                    strong { (self.purpose_title(name)) }
+                    small.more { (pages.purpose_description(&self.language, &text_key, description)) }
                 },
                 html! {
                     @match choice.reason {
-                        Reason::OptedIn => "Opted in",
-                        Reason::ConsentEnded => "Consent ended",
-                        _ => "Opted out",
+                        Reason::OptedIn => (self.text("record_in")),
+                        Reason::ConsentEnded => (self.text("record_ended")),
+                        _ => (self.text("record_out")),
                     }
                     @if let Some(until) = record.and_then(|record| record.valid_until) {
-                        small.more { "until " (labels::day(&until)) }
+                        small.more { (self.text("record_until")) " " (labels::day(&until)) }
                     }
                 },
                 html! {
-                    @let (date, recorded) = self.dates.describe(&registry, choice).unzip();
-                    (date.as_deref().unwrap_or("Not available"))
+                    @let earlier = self.text("record_earlier");
+                    @let (date, recorded) = self.dates.describe(&registry, choice, earlier).unzip();
+                    (date.as_deref().unwrap_or(self.text("record_unknown")))
                     @if let Some(at) = recorded.or_else(|| record?.received_at) {
-                        small.more { "Recorded " (time(Some(&at))) }
+                        small.more { (self.text("record_recorded")) " " (time(Some(&at))) }
                     }
                 },
             ]
         });
+        let columns =
+            ["record_purpose", "record_choice", "record_date"].map(|name| self.text(name));
         html! {
-            @if self.choices.is_empty() { p { "No opt-out or opt-in is in effect." } } @else {
-                (table("Choices", &["Purpose", "Choice", "Date of request"], rows))
+            @if self.choices.is_empty() { p { (self.text("record_empty")) } } @else {
+                (table(self.text("record_choices"), &columns, rows))
             }
-            (self.overrides)
         }
     }
 
     /// Explains where to verify the document. The console's own address is usually not public.
     fn verification(&self) -> Markup {
         html! {
-            "This file is digitally signed, so any change to it can be detected. Keep the \
-             original: a printout or a copy saved from a browser has no signature. To verify it, \
-             upload it at "
+            (self.text("document_signed")) " " (self.text("document_verify")) " "
             @if let Some(url) = self.pages.verify_url(&self.person.namespace) {
-                a href=(url) { (url) } "."
+                a href=(url) { (url) }
             } @else {
-                code { "/u/verify" } " on the website that our unsubscribe links lead to."
+                code { "/u/verify" } " " (self.text("document_website"))
             }
-            " For a large file, or to verify offline, run "
-            code { "refrain verify FILE --keys KEYS" } " with the public keys from that page."
+            "."
+            @if self.kind == Kind::Dossier {
+                " For a large file, or to verify offline, run "
+                code { "refrain verify FILE --keys KEYS" } " with the public keys from that page."
+            }
         }
     }
 
@@ -230,9 +277,10 @@ impl<'a> Document<'a> {
         let namespace_count = web
             .read(&call, need, |state, _| Ok(state.namespaces().count()))
             .await?;
+        let is_dossier = self.kind == Kind::Dossier;
         let page = html! {
             (DOCTYPE)
-            html lang="en" {
+            html lang=(self.language) {
                 head {
                     meta charset="utf-8";
                     meta http-equiv="Content-Security-Policy"
@@ -251,15 +299,20 @@ impl<'a> Document<'a> {
                     main {
                         h1 { (title) }
                         dl {
-                            dt { "Concerns" }
-                            dd { strong { (identifier) } " (" (kind_noun(&person.kind)) ")" }
-                            @if namespace_count > 1 {
+                            dt { (self.text("document_concerns")) }
+                            dd {
+                                strong { (identifier) }
+                                @if is_dossier { " (" (kind_noun(&person.kind)) ")" }
+                            }
+                            @if is_dossier && namespace_count > 1 {
                                 dt { "Scope" }
                                 dd { "Only the records of " code { (person.namespace) } }
                             }
-                            dt { "Issued" } dd { (issued) " by " (principal) }
+                            dt { (self.text("document_issued")) }
+                            dd { (issued) @if is_dossier { " by " (principal) } }
                         }
                         (content)
+                        @if !is_dossier && namespace_count > 1 { p { (self.text("document_scope")) } }
                     }
                     footer { (self.verification()) }
                 }
@@ -273,15 +326,27 @@ impl<'a> Document<'a> {
 
 pub async fn confirmation(visitor: Visitor, fields: Fields) -> Response {
     let signed = async {
-        let document = Document::open(&visitor, &fields).await?;
+        let document = Document::open(&visitor, &fields, Kind::Confirmation).await?;
+        let overrides = active_overrides(&visitor, &document.person).await?;
         let content = html! {
-            p { "We confirm that these choices were on record for you at the time \
-                of issue. Choices do not apply to essential uses, such as legal notices." }
+            p { (document.text("record")) }
             (document.choices())
+            @if !overrides.is_empty() {
+                p.notice.warning { (document.text("record_exception")) }
+                ul {
+                    @for terms in &overrides {
+                        @let until = convert::responses::timestamp(terms.expires_at);
+                        @for purpose in &terms.purposes {
+                            li {
+                                (document.purpose_title(purpose.as_str())) ", "
+                                (document.text("record_until")) " " (time(Some(&until)))
+                            }
+                        }
+                    }
+                }
+            }
         };
-        document
-            .sign("Confirmation of your privacy choices", &content)
-            .await
+        document.sign(document.text("record_title"), &content).await
     };
     match signed.await {
         Ok(page) => attachment("confirmation.html", "text/html; charset=utf-8", page),
@@ -302,7 +367,8 @@ async fn dossier_files(
     fields: &Fields,
 ) -> Result<Vec<(String, String)>, Failure> {
     visitor.require_all_purposes(Audit, &PersonQuery::from_fields(fields).namespace)?;
-    let document = Document::open(visitor, fields).await?;
+    let document = Document::open(visitor, fields, Kind::Dossier).await?;
+    let overrides = override_notices(visitor, &document.person).await?;
     let (web, person, reason) = (
         &visitor.web,
         &document.person,
@@ -356,6 +422,7 @@ async fn dossier_files(
     let content = html! {
         h2 { "Current choices" }
         (document.choices())
+        (overrides)
         h2 { "History" }
         @if history.next_before_revision > 0 {
             p.no { "Only the latest " (MAX_DOSSIER_ENTRIES) " events are included. The CSV \

@@ -6,7 +6,7 @@ use refrain_api::middleware::access::CallPolicy;
 use refrain_formats::labels;
 use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
 
-use super::{PersonQuery, render};
+use super::{PersonQuery, documents::language_selector, render};
 use crate::{
     console::{components::Notice, visitor::Visitor},
     download::download,
@@ -50,7 +50,12 @@ fn details(erasure: &ErasePersonResponse) -> Markup {
     html! { dl { @for (name, value) in labels::erasure(erasure) { dt { (name) } dd { (value) } } } }
 }
 
-fn preview(person: &PersonQuery, fields: &Fields, erasure: &ErasePersonResponse) -> Markup {
+fn preview(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    fields: &Fields,
+    erasure: &ErasePersonResponse,
+) -> Markup {
     let others = [
         erasure.other_identifiers,
         erasure.other_namespaces,
@@ -69,14 +74,17 @@ fn preview(person: &PersonQuery, fields: &Fields, erasure: &ErasePersonResponse)
             p { "To erase only one customer, name their account and all of their identifiers in one "
                 code { "refrain erase" } " command, without " code { "--linked" } "." }
         }
-        form.acts method="post" action=(PATH) {
+        form method="post" action=(PATH) {
             (chosen)
             input type="hidden" name="request" value=(erasure.request_id);
-            @for ((name, label), others) in OPTIONS.into_iter().zip(others) {
-                @if others > 0 { button.quiet type="submit" name=(name) value="yes" { (label) } }
-            }
-            @if !erasure.needs_several_accounts {
-                button.stop type="submit" name="scope" value=(erasure.scope) { "Erase permanently" }
+            (language_selector(visitor, fields.get("language")))
+            div.acts {
+                @for ((name, label), others) in OPTIONS.into_iter().zip(others) {
+                    @if others > 0 { button.quiet type="submit" name=(name) value="yes" { (label) } }
+                }
+                @if !erasure.needs_several_accounts {
+                    button.stop type="submit" name="scope" value=(erasure.scope) { "Erase permanently" }
+                }
             }
         }
     }
@@ -103,11 +111,11 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
     let erased = async {
         visitor
             .web
-            .erase_person(visitor.call(ERASE)?, request)
+            .erase_person_in_language(visitor.call(ERASE)?, request, fields.get("language"))
             .await
     };
     let notice = match erased.await {
-        Ok(erasure) if is_preview => Notice::Preview(preview(&person, &fields, &erasure)),
+        Ok(erasure) if is_preview => Notice::Preview(preview(&visitor, &person, &fields, &erasure)),
         Ok(erasure) => Notice::Success(html! {
             p { strong { "The person was erased." } " Only an opt-out of all purposes remains." }
             (details(&erasure))

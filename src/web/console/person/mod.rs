@@ -30,7 +30,7 @@ use refrain_auth::{
     Permission::{Check, Erase, ErasePerson, OptOut, Registry},
     Requirement,
 };
-use refrain_domain::SubjectToken;
+use refrain_domain::{OverrideTerms, SubjectToken};
 use refrain_formats::labels;
 use refrain_proto::v1::{Decision, GetPreferencesResponse, ListPurposesRequest, Reason};
 
@@ -231,21 +231,7 @@ async fn lookup_result(
 /// Renders a notice for each active override that applies to this person. The notices are needed
 /// because the decisions shown on the page ignore overrides.
 async fn override_notices(visitor: &Visitor, person: &PersonQuery) -> Result<Markup, Failure> {
-    let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
-    let namespace = convert::namespace(&person.namespace)?;
-    let need = Requirement::over(Check, Some(&namespace));
-    let details = web.read(&call, need, |state, at| {
-        let tokens = web.tokens_at(state, &namespace, &person.identifiers())?;
-        let belongs_to_person =
-            |candidate: &SubjectToken| tokens.iter().any(|own| own.token == candidate.token);
-        let active = state.overrides().filter(|entry| {
-            entry.is_active(state.evaluation_time(at))
-                && entry.terms.namespace == namespace
-                && entry.terms.subject.as_ref().is_none_or(belongs_to_person)
-        });
-        Ok(active.map(|entry| entry.terms.clone()).collect::<Vec<_>>())
-    });
-    let active = details.await?;
+    let active = active_overrides(visitor, person).await?;
     let titles = Titles::new(visitor);
     Ok(html! {
         @for terms in &active {
@@ -261,6 +247,27 @@ async fn override_notices(visitor: &Visitor, person: &PersonQuery) -> Result<Mar
             }
         }
     })
+}
+
+async fn active_overrides(
+    visitor: &Visitor,
+    person: &PersonQuery,
+) -> Result<Vec<OverrideTerms>, Failure> {
+    let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
+    let namespace = convert::namespace(&person.namespace)?;
+    let need = Requirement::over(Check, Some(&namespace));
+    let details = web.read(&call, need, |state, at| {
+        let tokens = web.tokens_at(state, &namespace, &person.identifiers())?;
+        let belongs_to_person =
+            |candidate: &SubjectToken| tokens.iter().any(|own| own.token == candidate.token);
+        let active = state.overrides().filter(|entry| {
+            entry.is_active(state.evaluation_time(at))
+                && entry.terms.namespace == namespace
+                && entry.terms.subject.as_ref().is_none_or(belongs_to_person)
+        });
+        Ok(active.map(|entry| entry.terms.clone()).collect::<Vec<_>>())
+    });
+    details.await
 }
 
 /// Renders warnings about an identifier that may not be the one that the user meant.

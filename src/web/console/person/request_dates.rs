@@ -115,7 +115,12 @@ impl RequestDates {
 
     /// Returns the date of the first request that is still in force, or an upper bound if the
     /// request itself is not available, and the time of its recording.
-    pub fn describe(&self, registry: &Registry, choice: &Choice) -> Option<(String, Timestamp)> {
+    pub fn describe(
+        &self,
+        registry: &Registry,
+        choice: &Choice,
+        or_earlier: &str,
+    ) -> Option<(String, Timestamp)> {
         let mut requests = Vec::from_iter(self.deciding(choice));
         let is_opt_out = choice.reason == Reason::OptedOut;
         if is_opt_out {
@@ -136,7 +141,7 @@ impl RequestDates {
         let (at, is_bound, recorded) = dates.min()?;
         let mut day = labels::day(&convert::responses::timestamp(at));
         if is_bound || is_opt_out && !self.is_complete {
-            day += " or earlier";
+            day = format!("{day} {or_earlier}");
         }
         Some((day, convert::responses::timestamp(recorded)))
     }
