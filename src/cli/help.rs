@@ -4,6 +4,12 @@ use std::fmt::Write as _;
 
 use clap::Command;
 
+/// The commands in the short help.
+const EVERYDAY: [(&str, &str); 1] = [(
+    "Common commands",
+    "demo serve context check opt-out opt-in history import scrub purpose cluster health",
+)];
+
 /// The top-level commands, grouped by task.
 const GROUPS: [(&str, &str); 8] = [
     ("Get started", "demo serve context"),
@@ -103,21 +109,25 @@ pub fn apply(cli: Command) -> Command {
             command.after_help(text)
         });
     }
+    // The lists use `before-help`, which can differ between `-h` and `--help`.
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{}\n\
-         {header}Options:{header:#}\n{{options}}{{after-help}}",
-        command_list(&cli)
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{{before-help}}\
+         {header}Options:{header:#}\n{{options}}{{after-help}}"
     );
+    let (everyday, all) = (command_list(&cli, &EVERYDAY), command_list(&cli, &GROUPS));
     cli.help_template(template)
+        .before_help(everyday)
+        .before_long_help(all)
+        .after_help("Run `refrain --help` for all commands, and `refrain COMMAND --help` for one.")
 }
 
 /// Renders the command groups manually, because clap lists all subcommands under a single heading.
-fn command_list(cli: &Command) -> String {
+fn command_list(cli: &Command, groups: &[(&str, &str)]) -> String {
     let styles = cli.get_styles();
     let (header, literal) = (styles.get_header(), styles.get_literal());
     let mut list = String::new();
     // Writing to a `String` cannot fail.
-    for (heading, names) in GROUPS {
+    for (heading, names) in groups {
         let _ = writeln!(list, "\n{header}{heading}:{header:#}");
         for command in names
             .split(' ')
@@ -127,7 +137,7 @@ fn command_list(cli: &Command) -> String {
             let _ = writeln!(list, "  {literal}{name:<11}{literal:#}  {about}");
         }
     }
-    list
+    list.trim_end().to_owned()
 }
 
 fn hide_empty_defaults(command: Command) -> Command {
@@ -151,6 +161,18 @@ mod tests {
         commands.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, commands);
+    }
+
+    #[test]
+    fn short_help_fits_one_screen() {
+        let short = build_cli().term_width(0).render_help().to_string();
+        assert!(short.lines().count() < 24, "{short}");
+        assert!(short.lines().all(|line| line.len() <= 80), "{short}");
+        for name in EVERYDAY[0].1.split(' ') {
+            assert!(short.contains(&format!("\n  {name} ")), "{short}");
+        }
+        let long = build_cli().render_long_help().to_string();
+        assert!(long.contains("\n  gates "), "{long}");
     }
 
     #[test]

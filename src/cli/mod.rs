@@ -53,7 +53,7 @@ use self::{
 ///
 /// Services query Refrain to find out whether they may process a person's data.
 #[derive(Debug, Parser)]
-#[command(name = "refrain", version, after_help = exit::HELP, max_term_width = 110)]
+#[command(name = "refrain", version, after_long_help = exit::HELP, max_term_width = 110)]
 struct Cli {
     #[command(flatten)]
     client: ClientArgs,
@@ -99,7 +99,7 @@ enum ClientCommand {
     Check(check::CheckArgs),
     /// Opt a person out of purposes
     OptOut(change::OptOutArgs),
-    /// Record a person's opt-in to one or more purposes, with evidence of consent
+    /// Record a person's consent to purposes, with evidence
     ///
     /// To load consents from a file, use `refrain migrate consents`.
     OptIn(change::OptInArgs),
@@ -107,11 +107,11 @@ enum ClientCommand {
     Preferences(history::PreferencesArgs),
     /// Show a person's events, newest first
     History(history::HistoryArgs),
-    /// Link or unlink identifiers that belong to the same person
+    /// Link or unlink a person's identifiers, such as an address and an account
     #[command(subcommand)]
     Identifiers(identifiers::IdentifiersCommand),
     Import(import::ImportArgs),
-    /// List the most recent imports of each list
+    /// List recent runs of `import`, with the IDs for undoing them
     Imports,
     Scrub(scrub::ScrubArgs),
     /// Load consents from another system, and compare its decisions with Refrain's
@@ -128,9 +128,9 @@ enum ClientCommand {
     #[command(subcommand)]
     Evidence(evidence::EvidenceCommand),
     Erase(erase::EraseArgs),
-    /// Create a signed one-click unsubscribe link and its email headers
+    /// Create a one-click unsubscribe URL and its email headers
     Link(link::LinkArgs),
-    /// Create a short-lived link to a person's preference center
+    /// Create a short-lived URL for a person's preference center
     PageLink(link::PageLinkArgs),
 
     /// Manage purposes
@@ -145,7 +145,7 @@ enum ClientCommand {
     Schema(schema::SchemaCommand),
     /// List calling services with their schema versions and activity
     Services,
-    /// Manage changes that need a second approver
+    /// Review proposals that need a second approver
     #[command(subcommand)]
     Changes(changes::ChangesCommand),
     /// Suspend opt-outs temporarily, with two-person approval
@@ -154,9 +154,9 @@ enum ClientCommand {
 
     /// Stream events as they happen
     Watch(watch::WatchArgs),
-    /// Report a service's processing activity to detect violations
+    /// Submit a service's processing activity, to detect violations
     Report(report::ReportArgs),
-    /// List the processing that services reported for a person
+    /// List the processing of one person that was submitted with `report`
     Processing(processing::ProcessingArgs),
     /// List violations (processing that was not allowed)
     Violations(violations::ViolationsArgs),
@@ -295,7 +295,10 @@ impl Cli {
             }
             Command::Cert(args) => args.run(&output),
             // Validating a context builds a client, which needs a runtime.
-            Command::Context(command) => block_on(async { command.run(&client, &output) }),
+            Command::Context(command) => {
+                let replaces = on_command_line("endpoint");
+                block_on(async { command.run(client, replaces, &output) })
+            }
             Command::Completions(args) => args.run(build_cli(), &output),
             Command::Man(args) => args.run(build_cli(), &output),
         }

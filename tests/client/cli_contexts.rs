@@ -51,6 +51,19 @@ fn saved_context_supplies_endpoint_token_and_namespace() {
         .unwrap();
     assert_eq!(node.model().last_caller.0, "acme");
 
+    assert_eq!(status(&run("context set prod --namespace other")), 0);
+    assert_eq!(status(&run("context set prod --ca-file missing")), 64);
+    node.model().authorizations.clear();
+    assert_eq!(status(&run(&check_line)), 0);
+    assert_eq!(node.model().last_caller.0, "other");
+    assert_eq!(node.model().authorizations, ["s3cret"]);
+
+    let replaced = run(&format!("context set prod --endpoint {}", node.uri()));
+    assert_contains(
+        &stderr(&replaced),
+        &["dropped --token-file /", "--namespace other"],
+    );
+
     assert_eq!(status(&run("context remove prod")), 0);
     let listed = json(&run("context list --output json").stdout);
     assert_eq!(listed["contexts"], serde_json::json!({}));

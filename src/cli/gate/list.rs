@@ -9,7 +9,7 @@ use crate::cli::shared::{
     Bad, Bold, CommandResult, Plain, Session, format_duration, json, non_empty_or, rfc3339, time,
 };
 
-/// List gates and set their lease duration
+/// List the cluster's running gates, or set their lease duration
 ///
 /// A gate answers checks from a local replica while it holds a lease from the cluster. A write is
 /// not acknowledged until every gate has applied the write or lost its lease. Use this command to

@@ -27,7 +27,7 @@ use super::shared::{CommandResult, Failure, Session, exit, print_stderr, shutdow
 /// streams never end on their own.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Run a sidecar that serves checks from memory
+/// Run a gate, a sidecar that serves checks from a local replica
 ///
 /// While the gate holds a lease from the cluster, it answers checks from services on this machine
 /// using its local replica. All other calls are forwarded to the cluster.

@@ -19,7 +19,7 @@ const SOURCES: [(&str, &str); 5] = [
     ("import", "Imports and connectors"),
 ];
 
-/// Show opt-outs, opt-ins, imports, overrides and violations for a period
+/// Report on opt-outs, opt-ins, imports, overrides and violations for a period
 ///
 /// The period consists of whole UTC days and defaults to the last 30. A request counts once,
 /// however many linked identifiers it reached. Use `--output json` or --csv for daily counts and

@@ -53,7 +53,7 @@ const ABOUT: &str = "Filter a list, keeping only the people whose data may be us
 
 #[derive(Debug, Args)]
 #[command(
-    about = "Filter a list, keeping only the people whose data may be used for a given purpose",
+    about = "Filter a list down to the people whose data may be used",
     long_about = ABOUT
 )]
 pub struct ScrubArgs {

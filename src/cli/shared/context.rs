@@ -10,7 +10,7 @@ use super::{
     CommandResult, Failure,
     client::ClientArgs,
     context_store::{Context, SavedContexts, path, unknown},
-    output::Output,
+    output::{Format, Output, print_stderr},
     paint::Tone::Plain,
     token,
 };
@@ -20,6 +20,8 @@ pub enum ContextCommand {
     /// Save connection settings as a context and switch to it
     ///
     /// Saves the values of --endpoint, --token-file, --ca-file, --cert-file and --namespace.
+    /// Without --endpoint, changes only the given settings of an existing context. With
+    /// --endpoint, or with other nodes in `REFRAIN_ENDPOINT`, replaces the whole context.
     Set {
         /// Name of the context
         name: String,
@@ -39,19 +41,35 @@ pub enum ContextCommand {
 }
 
 impl ContextCommand {
-    pub fn run(self, client: &ClientArgs, output: &Output) -> CommandResult {
+    /// Runs the command. `replaces` is whether `--endpoint` is on the command line.
+    pub fn run(self, mut client: ClientArgs, replaces: bool, output: &Output) -> CommandResult {
         let path = path().ok_or_else(|| {
             Failure::other("cannot locate the configuration directory; set HOME or XDG_CONFIG_HOME")
         })?;
         let saved = match self {
             Self::List => SavedContexts::read(&path)?,
             Self::Set { name } => {
-                let context = Context::from_args(client)?;
-                SavedContexts::update(&path, |saved| {
+                let mut dropped = Vec::new();
+                let saved = SavedContexts::update(&path, |saved| {
+                    let old = saved.contexts.remove(&name);
+                    if let Some(old) = old.as_ref().filter(|_| !replaces) {
+                        old.fill_in(&mut client);
+                    }
+                    let context = Context::from_args(&client)?;
+                    dropped.extend(old.iter().flat_map(|old| old.dropped_by(&context)));
                     saved.contexts.insert(name.clone(), context);
                     saved.current = Some(name);
                     Ok(())
-                })?
+                })?;
+                if !dropped.is_empty() {
+                    let message =
+                        format!("replaced the context, and dropped {}", dropped.join(", "));
+                    print_stderr(&match output.format {
+                        Format::Table => message,
+                        Format::Json => json!({ "warning": { "message": message } }).to_string(),
+                    });
+                }
+                saved
             }
             Self::Use { name } => SavedContexts::update(&path, |saved| {
                 saved.contexts.get(&name).ok_or_else(|| unknown(&name))?;
@@ -69,11 +87,53 @@ impl ContextCommand {
 }
 
 impl Context {
+    /// Supplies the settings that `client` lacks, unless it names other nodes, which must not
+    /// receive these credentials.
+    fn fill_in(&self, client: &mut ClientArgs) {
+        if !client.endpoints().is_empty() && client.endpoints() != self.endpoints {
+            return;
+        }
+        client.endpoint.clone_from(&self.endpoints);
+        if client.namespace.as_ref().is_none_or(String::is_empty) {
+            client.namespace.clone_from(&self.namespace);
+        }
+        for (given, saved) in [
+            (&mut client.token_file, &self.token_file),
+            (&mut client.ca_file, &self.ca_file),
+            (&mut client.cert_file, &self.cert_file),
+        ] {
+            if given
+                .as_ref()
+                .is_none_or(|path| path.as_os_str().is_empty())
+            {
+                given.clone_from(saved);
+            }
+        }
+    }
+
+    /// Returns the flags and values of the settings that `new` lacks.
+    fn dropped_by(&self, new: &Self) -> Vec<String> {
+        let settings = |context: &Self| {
+            let text = |file: Option<&Path>| file.map(|path| path.display().to_string());
+            [
+                ("--token-file", text(context.token_file.as_deref())),
+                ("--ca-file", text(context.ca_file.as_deref())),
+                ("--cert-file", text(context.cert_file.as_deref())),
+                ("--namespace", context.namespace.clone()),
+            ]
+        };
+        let pairs = settings(self).into_iter().zip(settings(new));
+        pairs
+            .filter(|(_, (_, kept))| kept.is_none())
+            .filter_map(|((flag, value), _)| Some(format!("{flag} {}", value?)))
+            .collect()
+    }
+
     /// Builds a context from the command's flags.
     fn from_args(client: &ClientArgs) -> Result<Self, Failure> {
         if client.endpoints().is_empty() {
             return Err(Failure::usage(
-                "a context requires a node address; specify one with --endpoint HOST:PORT",
+                "a new context requires a node address; specify one with --endpoint HOST:PORT",
             ));
         }
         let token_file = absolute_existing("token", client.token_file.as_deref())?;
