@@ -1,4 +1,4 @@
-//! The guides for lists.
+//! The guides for lists and websites.
 
 use test_support::script::Guide;
 
@@ -7,7 +7,18 @@ fn import_and_scrub_guide_works() {
     Guide {
         page: "import-and-scrub.md",
         // Imports only the first rows of the sample list and the row for grace@example.com.
-        setup: r#"start
+        setup: r#"for name in proposer approver; do
+              hash=$(printf "$name-token" | sha256sum | cut -c1-64)
+              echo "[[principal]]
+                name = '$name'
+                token_sha256 = '$hash'
+                [[principal.grant]]
+                permissions = ['check', 'import', 'opt_in', 'registry']"
+            done > refrain.toml
+            export REFRAIN_TOKEN=proposer-token
+            start --config refrain.toml
+            printf 'email,status\nlin@example.com,paused\n' > contacts.csv
+            after() { sed -n "s/.*$1 \([0-9a-f-]*\).*/\1/p" "$2"; }
             mkdir examples
             grace=$(printf grace@example.com | sha256sum | cut -c1-64)
             sed -n "1,20p; /$grace/p" "$root/examples/suppression-list.csv" \
@@ -17,7 +28,18 @@ fn import_and_scrub_guide_works() {
             printf 'email\nada@example.com\ngrace@example.com\n' > customers.csv
             consume() { printf '{"email":"%s@example.com"}\n' grace ada; }
             send() { sed 's/^/sent /'; }"#,
-        skip: &[("import undo", "needs a proposer and an approver")],
+        replace: &[
+            ("--mapping crm.toml", "--mapping crm.toml > imported 2>&1"),
+            (
+                "IMPORT_ID",
+                "$(after 'import undo' imported) > proposed 2>&1",
+            ),
+            (
+                "refrain changes",
+                "REFRAIN_TOKEN=approver-token refrain changes",
+            ),
+            ("CHANGE_ID", "$(after 'changes approve' proposed)"),
+        ],
         finish: "sed 's/^/allowed /' customers.allowed.csv
             sed 's/^/denied /' customers.denied.csv",
         expect: &[
@@ -25,6 +47,39 @@ fn import_and_scrub_guide_works() {
             "allowed ada@example.com",
             "denied grace@example.com",
         ],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn website_guide_works() {
+    Guide {
+        page: "website.md",
+        setup: r#"sed -n '/^sites = /,/^purposes = /p' "$root/docs/guides/website.md" > pages.toml"#,
+        replace: &[("refrain serve", "start")],
+        finish: "cat refrain.js
+            curl -fsS http://127.0.0.1:7400/u/defaults/default",
+        expect: &["refrain_choices", "advertising.targeted"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn site_audit_guide_works() {
+    Guide {
+        page: "site-audit.md",
+        // Only the control's recording has a tracker, so the audit passes.
+        setup: r#"entry() {
+              printf '{"request":{"url":"%s","headers":[%s]},"response":{"status":200}}' "$1" "$2"
+            }
+            har() { printf '{"log":{"entries":[%s]}}' "$1"; }
+            har "$(entry https://shop.example/),$(entry https://doubleclick.net/ad)" > control.har
+            har "$(entry https://shop.example/ '{"name":"Sec-GPC","value":"1"}')" > gpc.har"#,
+        skip: &[("--page /products", "needs a browser and a website")],
+        finish: "cat site-audits/*.json",
+        expect: &[r#""pass""#],
         ..Guide::default()
     }
     .run();
