@@ -52,6 +52,7 @@ def assert_lookup_agrees(node: Node, people: list[tuple[str, str]], purposes: li
 
 def test_published_vectors_match_node_and_example(node: Node) -> None:
     guide = (ROOT / "docs/guides/export.md").read_text()
+    assert f"refrain {EXPORT} > " in guide
     vectors = re.findall(r"\| `(\w+)` \| `(\w+)` \| `(.+)` \| `(1:\w+)` \|", guide)
     assert len(vectors) == 4
     cli(node, "namespace add brand")

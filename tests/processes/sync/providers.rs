@@ -72,15 +72,26 @@ async fn webhook_with_an_undeclared_type_fails_but_records_its_opt_out() {
 }
 
 #[test]
-fn generic_webhook_guide_works() {
+fn provider_guide_works() {
     Guide {
-        page: "providers/webhook.md",
-        setup: "start",
+        page: "providers.md",
+        setup: "start
+            echo ada@example.com > unmapped.txt
+            refrain import unmapped.txt --list newsletter-unmapped --purpose marketing.email",
+        skip: &[
+            ("refrain sync test", "needs a provider account"),
+            ("api.mailchimp.com", "needs a Mailchimp account"),
+        ],
         replace: &[
+            // The person must be allowed again before the webhook arrives.
+            (
+                "umask",
+                "refrain check --email ada@example.com --purpose marketing.email; umask",
+            ),
             ("sleep 1", "retry bash -c ': < /dev/tcp/127.0.0.1/7411'"),
             ("# DENY", "|| true"),
         ],
-        expect: &["OK", "DENY"],
+        expect: &["ALLOW", "OK", "DENY"],
         ..Guide::default()
     }
     .run();
