@@ -61,4 +61,4 @@ def test_testing_guide_passes(tmp_path: Path, dead: str) -> None:
     for index, example in enumerate(code_blocks((ROOT / "docs/guides/testing.md").read_text(), "python")):
         (tmp_path / f"test_{index}.py").write_text(example.replace("127.0.0.1:7400", dead))
     (tmp_path / "refrain").symlink_to(binary())
-    assert "3 passed" in run(sys.executable, "-m", "pytest", cwd=tmp_path, PATH=str(tmp_path))
+    assert "2 passed" in run(sys.executable, "-m", "pytest", cwd=tmp_path, PATH=str(tmp_path))

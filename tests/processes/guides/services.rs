@@ -28,11 +28,24 @@ fn integrate_guide_works() {
             ("pip install", "needs Python and a package registry"),
             ("--go_out", "needs protoc and its Go plugins"),
             ("openapi-generator", "the conformance suite runs it"),
-            ("curl -N", "never ends"),
         ],
+        // The change feed never ends, so read it in the background.
+        replace: &[("from=1'", "from=1' > feed &\nretry grep sale feed")],
         finish: "refrain check --id account:42 --purpose sale || test $? = 3
             refrain check --id device:d-1 --purpose sale || test $? = 3",
         expect: &[r#""allow""#, "/u/", "/u/", "DENY", "DENY"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn permits_guide_works() {
+    Guide {
+        page: "permits.md",
+        setup: "start",
+        finish: "refrain check --email ada@example.com --purpose analytics || test $? = 3",
+        expect: &["DENY"],
         ..Guide::default()
     }
     .run();
