@@ -9,7 +9,9 @@ use std::{
 
 use test_support::{
     Node, binary, root,
-    script::{DEFAULT_ADDRESSES, assert_contains_in_order, blocks, run_script, shell_blocks},
+    script::{
+        DEFAULT_ADDRESSES, REQUIRES, assert_contains_in_order, blocks, run_script, shell_blocks,
+    },
     skip,
 };
 
@@ -77,6 +79,45 @@ async fn quick_start_output_matches_readme() {
 }
 
 #[test]
+fn readme_cluster_denies_over_grpc() {
+    if Command::new("grpcurl").arg("-version").output().is_err() {
+        return skip("grpcurl", "grpcurl is not installed");
+    }
+    let script = DEFAULT_ADDRESSES.to_owned() + &shell_blocks("../README.md")[1];
+    assert_contains_in_order(
+        &run_script(&script, &[]),
+        &["DECISION_DENY", r#""SERVING""#],
+    );
+}
+
+#[test]
+fn pages_with_unmarked_shell_blocks_have_tests() {
+    for (path, text) in pages() {
+        if blocks(&text, "sh")
+            .iter()
+            .all(|block| block[0].starts_with(REQUIRES))
+        {
+            continue;
+        }
+        let name = format!(r#"["/]{}""#, path.file_name().unwrap().display());
+        let mut search = Command::new("grep");
+        search.args([
+            "-rq",
+            "--include=*.rs",
+            "--include=*.py",
+            &name,
+            "tests",
+            "clients/python/tests",
+        ]);
+        assert!(
+            search.current_dir(root()).status().unwrap().success(),
+            "no test reads {}",
+            path.display()
+        );
+    }
+}
+
+#[test]
 fn documented_cluster_setup_works_in_ten_commands() {
     let setup = shell_blocks("guides/deploy.md").remove(0);
     // Indented lines continue the previous command.
@@ -98,8 +139,7 @@ fn tutorial_works_as_typed() {
     let Some(python) = env::var_os("TEST_PYTHON") else {
         return skip("python", "TEST_PYTHON is not set");
     };
-    let mut steps = shell_blocks("tutorial.md");
-    assert!(steps.remove(0).starts_with("cargo install"));
+    let steps = shell_blocks("tutorial.md");
     let script = format!(
         "{DEFAULT_ADDRESSES}PATH={}:$PATH\n{}cat node.log\n",
         Path::new(&python).parent().unwrap().display(),

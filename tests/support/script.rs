@@ -9,6 +9,9 @@ use crate::root;
 pub const DEFAULT_ADDRESSES: &str = "export REFRAIN_ENDPOINT=127.0.0.1:7400 \
     REFRAIN_LISTEN=127.0.0.1:7400 REFRAIN_PEER_LISTEN=127.0.0.1:7401\n";
 
+/// The start of a shell block that needs an outside service or tool.
+pub const REQUIRES: &str = "# Requires ";
+
 /// Returns the lines of each fenced code block tagged with `language`, including the indented
 /// blocks in lists.
 pub fn blocks<'a>(text: &'a str, language: &str) -> Vec<Vec<&'a str>> {
@@ -113,6 +116,7 @@ pub struct Guide<'a> {
     /// If not empty, only the blocks that contain one of these substrings run.
     pub only: &'a [&'a str],
     /// Blocks to skip, as pairs of an identifying substring and the reason for skipping.
+    /// Each must start with [`REQUIRES`].
     pub skip: &'a [(&'a str, &'a str)],
     /// Replacements for placeholders, example hosts and paths, and commands that exit with DENY.
     pub replace: &'a [(&'a str, &'a str)],
@@ -133,6 +137,12 @@ impl Guide<'_> {
         }
         for &(text, reason) in self.skip {
             let before = blocks.len();
+            for block in blocks.iter().filter(|block| block.contains(text)) {
+                assert!(
+                    block.starts_with(REQUIRES),
+                    "skipped, but not marked:\n{block}"
+                );
+            }
             blocks.retain(|block| !block.contains(text));
             assert!(blocks.len() < before, "no block has `{text}` ({reason})");
         }

@@ -9,13 +9,24 @@ fn cli_guide_works() {
         setup: "start
             echo unused > ~/.refrain-token
             refrain opt-in --email ada@example.com --purpose marketing --evidence form",
-        skip: &[("completions zsh", "needs Zsh")],
         replace: &[
             ("https://node-1.example.org", "http://127.0.0.1"),
             ("https://node-2.example.org", "http://localhost"),
         ],
         finish: "ls ~/.local/share/man/man1",
         expect: &["production", "sending the newsletter", "ALLOW", "refrain.1"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn benchmark_examples_work() {
+    Guide {
+        page: "../reference/performance.md",
+        setup: "start",
+        replace: &[("--duration 1m", "--duration 1s")],
+        expect: &["check", "opt-out"],
         ..Guide::default()
     }
     .run();
