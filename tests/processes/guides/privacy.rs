@@ -96,10 +96,6 @@ fn drop_guide_works() {
         variables: &[("AGENCY", &agency.uri()), ("KEY", KEY)],
         setup: r"start
             printf 'id,email\n1,ada@example.com\n' > customers.csv",
-        skip: &[
-            ("--sandbox", "needs the agency's sandbox"),
-            ("--again", "needs the agency to reject an upload"),
-        ],
         replace: &[
             ("KEY=...", "KEY=$KEY"),
             ("drop download", "drop download --server $AGENCY"),
