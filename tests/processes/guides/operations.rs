@@ -10,9 +10,9 @@ fn back_up_guide_works() {
             refrain opt-out --email ada@example.com --purpose marketing
             refrain journal keys > keys
             cp refrain-data/token.key .",
-        skip: &[("cluster bring-in", "needs the spool of a lost cluster")],
         replace: &[
             ("/mnt/backup", "backup"),
+            ("/var/lib/private/refrain.old", "refrain-data"),
             // The restored node uses the same ports as the original node.
             (
                 "refrain backup verify",
@@ -28,15 +28,47 @@ fn back_up_guide_works() {
     .run();
 }
 
+/// Runs the workstation's steps of the systemd deployment against three local nodes.
+#[test]
+fn deploy_guide_works() {
+    Guide {
+        page: "deploy.md",
+        setup: r#"unset REFRAIN_ENDPOINT
+            ln -s "$root/deploy" deploy
+            openssl() { printf '%064x\n' $RANDOM; }
+            serve() {
+              refrain serve --config refrain.toml --data n$1 --tls-cert tls/localhost.pem \
+                --token-key-file token.key --peer-key-file peer.key --link-key-file link.key \
+                --listen 127.0.0.1:$1 --advertise localhost:$1 \
+                --peer-listen 127.0.0.1:$2 --peer-advertise 127.0.0.1:$2 &
+            }"#,
+        only: &["refrain-setup", "context set production"],
+        replace: &[
+            ("node-$n.example.org", "localhost"),
+            ("node-1.example.org", "localhost"),
+            ("node-2.example.org:7400", "localhost:7420"),
+            ("node-3.example.org:7400", "localhost:7430"),
+            ("node-2.example.org:7401", "127.0.0.1:7421"),
+            ("node-3.example.org:7401", "127.0.0.1:7431"),
+            (
+                "refrain context",
+                "serve 7400 7401; serve 7420 7421; serve 7430 7431; refrain context",
+            ),
+            ("refrain cluster status", "retry refrain cluster status"),
+        ],
+        finish: "refrain check --email ada@example.com --purpose sale",
+        expect: &["ALLOW"],
+        ..Guide::default()
+    }
+    .run();
+}
+
 #[test]
 fn monitor_guide_works() {
     Guide {
         page: "monitor.md",
         setup: "start",
-        skip: &[
-            ("prometheus", "the Prometheus deployment test runs it"),
-            ("kubectl", "needs Kubernetes"),
-        ],
+        skip: &[("/etc/prometheus", "the Prometheus deployment test runs it")],
         replace: &[("# run continuously", "&")],
         finish: "passed() { curl -fsS 127.0.0.1:9101/metrics | grep '^refrain_probe_ok 1'; }
             retry passed
@@ -89,10 +121,7 @@ fn operate_guide_works() {
             refrain cluster remove \
               "$(refrain cluster status | awk '/127.0.0.1:7421/ {{ print $1; exit }}')""#
         ),
-        skip: &[
-            ("docker", "the Compose test runs it"),
-            ("kubectl", "needs Kubernetes"),
-        ],
+        skip: &[("docker", "the Compose test runs it")],
         replace: &[
             ("/var/lib/private/refrain", "n2"),
             // The next block replays the spool of a stopped node.
