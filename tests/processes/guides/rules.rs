@@ -1,4 +1,4 @@
-//! The guides for purposes, identifiers and upgrades.
+//! The guides for purposes, identifiers, erasure and upgrades.
 
 use test_support::script::Guide;
 
@@ -19,6 +19,48 @@ fn upgrade_guide_works() {
         page: "upgrade.md",
         setup: "start",
         expect: &["leader", "is active"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn decision_examples_work() {
+    Guide {
+        page: "../design/decisions.md",
+        setup: "start",
+        finish: "refrain check --namespace brand --email ada@example.com --purpose sale || true",
+        expect: &["DENY"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn identifiers_guide_works() {
+    Guide {
+        page: "identifiers.md",
+        setup: r"start
+            refrain namespace add brand
+            refrain namespace configure brand --parent default
+            printf 'email,customer_id\nada@example.com,42\n' > customers.csv",
+        finish: "refrain opt-out --email ada@example.com --all
+            refrain check --id account_id:42 --purpose sale || true",
+        expect: &["DENY"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn erasure_guide_works() {
+    Guide {
+        page: "erase-a-person.md",
+        setup: "start
+            refrain identifiers link --email ada@example.com --id account:42",
+        finish: "test -s erasure.html
+            refrain check --id account:42 --purpose sale || true",
+        expect: &["DENY"],
         ..Guide::default()
     }
     .run();
