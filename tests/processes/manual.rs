@@ -17,15 +17,9 @@ use test_support::{
 
 /// Returns the path and text of the README and of every page of the manual.
 fn pages() -> Vec<(PathBuf, String)> {
-    let docs = [
-        "docs",
-        "docs/design",
-        "docs/guides",
-        "docs/guides/providers",
-        "docs/reference",
-    ]
-    .into_iter()
-    .flat_map(|dir| fs::read_dir(root().join(dir)).unwrap());
+    let docs = ["docs", "docs/design", "docs/guides", "docs/reference"]
+        .into_iter()
+        .flat_map(|dir| fs::read_dir(root().join(dir)).unwrap());
     let docs = docs.map(|page| page.unwrap().path());
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     let pages = docs.chain([root().join("README.md")]);
