@@ -94,8 +94,9 @@ impl Client {
             } else {
                 let limit = timeouts.attempt.min(deadline - Instant::now());
                 let (index, endpoint) = endpoints.preferred();
-                // A call with its own timeouts may be one that the node keeps open on purpose.
-                let guard = (timeouts == settings.timeouts).then(|| endpoints.start_attempt(index));
+                // A healthy node may delay a write, or a call that has its own timeouts.
+                let is_quick = effect == Effect::Read && timeouts == settings.timeouts;
+                let guard = is_quick.then(|| endpoints.start_attempt(index));
                 let result = attempt(endpoint, limit, call, response).await;
                 if let Some(guard) = guard {
                     guard.finish();

@@ -49,7 +49,7 @@ struct Unsent {
     _slot: OwnedSemaphorePermit,
 }
 
-/// Time without batches after one has exceeded a quota, which permits need too.
+/// Time without batches after one has exceeded a quota. Permit renewals share that quota.
 const QUOTA_PAUSE: Duration = Duration::from_secs(60);
 
 /// The checks in progress of a client and its clones.

@@ -18,7 +18,7 @@ from ._error import Error
 from ._nodes import Nodes
 from .v1.decision_pb2 import CheckRequest
 
-# Seconds without batches after one has exceeded a quota, which permits need too.
+# Seconds without batches after one has exceeded a quota. Permit renewals share that quota.
 _QUOTA_PAUSE = 60
 
 
