@@ -64,6 +64,13 @@ fn saved_context_supplies_endpoint_token_and_namespace() {
         &["dropped --token-file /", "--namespace other"],
     );
 
+    let mut command = refrain_command(&node);
+    command
+        .env("XDG_CONFIG_HOME", home.path())
+        .env("REFRAIN_ENDPOINT", "other.example:7400");
+    let switched = command.args(["context", "use", "prod"]).output().unwrap();
+    assert_contains(&stderr(&switched), &["REFRAIN_ENDPOINT overrides"]);
+
     assert_eq!(status(&run("context remove prod")), 0);
     let listed = json(&run("context list --output json").stdout);
     assert_eq!(listed["contexts"], serde_json::json!({}));

@@ -18,7 +18,7 @@ use crate::cli::{
     shared::{Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize},
 };
 
-/// Diagnose problems with node settings, versions, keys, clocks, disks and identifier types
+/// Diagnose settings, versions, keys, clocks, disks and identifier types
 ///
 /// Compares the nodes with each other and, optionally, with a template. Unreachable nodes are
 /// skipped. Also tries a check, which requires the `check` permission, and reports mistakes in

@@ -79,14 +79,14 @@ impl PrincipalCommand {
         output.show(token.as_str(), json)?;
         match config {
             Some(file) => output.note(format_args!(
-                "\nSave the token above; it will not be shown again. The token's hash was added \
+                "\nKeep the printed token; it will not be shown again. The token's hash was added \
                  to {}. Copy the lines added to that file into the configuration of every other \
                  node.",
                 file.display()
             )),
             None => output.note(format_args!(
                 "\n\
-                 Save the token above; it will not be shown again. Add these lines to every node's \
+                 Keep the printed token; it will not be shown again. Add these lines to every node's \
                  configuration:\n\n\
                  {lines}"
             )),

@@ -68,7 +68,8 @@ pub async fn status(session: &Session) -> Result<(StatusResponse, TrialCheck), F
     if let Some((_, member)) = members.first().filter(|_| status.cluster_id.is_empty()) {
         // A node that has lost its data knows nothing about the cluster.
         let alarm = format!(
-            "node {} is one of the endpoints, but not a member",
+            "node {} is one of the endpoints, but not a member; add it with `refrain cluster add \
+             PEER_ADDRESS`",
             status.answered_by
         );
         status = member.clone();

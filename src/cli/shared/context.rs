@@ -41,7 +41,7 @@ pub enum ContextCommand {
 }
 
 impl ContextCommand {
-    /// Runs the command. `replaces` is whether `--endpoint` is on the command line.
+    /// Runs the command. If `replaces` is true, `set` keeps none of the saved settings.
     pub fn run(self, mut client: ClientArgs, replaces: bool, output: &Output) -> CommandResult {
         let path = path().ok_or_else(|| {
             Failure::other("cannot locate the configuration directory; set HOME or XDG_CONFIG_HOME")
@@ -62,12 +62,11 @@ impl ContextCommand {
                     Ok(())
                 })?;
                 if !dropped.is_empty() {
-                    let message =
-                        format!("replaced the context, and dropped {}", dropped.join(", "));
-                    print_stderr(&match output.format {
-                        Format::Table => message,
-                        Format::Json => json!({ "warning": { "message": message } }).to_string(),
-                    });
+                    let dropped = dropped.join(", ");
+                    warn(
+                        output,
+                        &format!("replaced the context, and dropped {dropped}"),
+                    );
                 }
                 saved
             }
@@ -82,8 +81,27 @@ impl ContextCommand {
                 Ok(())
             })?,
         };
+        let current = saved
+            .current
+            .as_ref()
+            .and_then(|name| saved.contexts.get(name));
+        let nodes = std::env::var("REFRAIN_ENDPOINT").unwrap_or_default();
+        if !nodes.is_empty() && current.is_some_and(|context| context.endpoints.join(",") != nodes)
+        {
+            warn(
+                output,
+                "REFRAIN_ENDPOINT overrides the current context; unset it",
+            );
+        }
         saved.show(output)
     }
+}
+
+fn warn(output: &Output, message: &str) {
+    print_stderr(&match output.format {
+        Format::Table => format!("warning: {message}"),
+        Format::Json => json!({ "warning": { "message": message } }).to_string(),
+    });
 }
 
 impl Context {
@@ -123,9 +141,14 @@ impl Context {
             ]
         };
         let pairs = settings(self).into_iter().zip(settings(new));
+        let nodes = self
+            .endpoints
+            .iter()
+            .filter(|node| !new.endpoints.contains(node));
         pairs
             .filter(|(_, (_, kept))| kept.is_none())
             .filter_map(|((flag, value), _)| Some(format!("{flag} {}", value?)))
+            .chain(nodes.map(|node| format!("--endpoint {node}")))
             .collect()
     }
 
