@@ -131,6 +131,12 @@ async fn confirmation_uses_the_chosen_language_and_no_internal_names() {
         let page = browser.post("/console/person/confirmation", &form).await;
         page.assert_contains(choice);
         assert_no_internal_names(&page.body);
+        let verified = post_file(&node, ("/u/verify?lang=de", ""), &[], page.body.as_bytes()).await;
+        assert!(
+            verified.body.contains("Bearbeitet von"),
+            "{}",
+            verified.body
+        );
     }
 }
 

@@ -305,13 +305,13 @@ async fn related_namespaces_need_their_own_permission() {
                 "PERMISSION_DENIED",
             );
         }
-        assert_eq!(
-            erase("brand", false, preview)
-                .await
-                .unwrap()
-                .into_inner()
-                .other_namespaces,
-            1
+        let response = erase("brand", false, preview).await.unwrap().into_inner();
+        assert_eq!(response.other_namespaces, 1);
+        assert!(
+            preview
+                || response
+                    .confirmation
+                    .contains("related brands were not erased")
         );
         assert_eq!(
             erase("officer", true, preview)

@@ -341,7 +341,10 @@ impl Api {
         let pages = self.parts().pages.current();
         let language = pages.language_for(language);
         let page = confirmation(&response, first, identifiers, &pages, language);
-        let summary = signed_summary(first, identifiers);
+        let mut summary = signed_summary(first, identifiers);
+        if response.namespaces.len() > 1 {
+            summary.push(("All namespaces", response.namespaces.join(", ")));
+        }
         let summary: Vec<_> = summary
             .iter()
             .map(|(name, value)| (*name, value.as_str()))
@@ -474,6 +477,7 @@ fn confirmation(
                     p { (text("erasure")) }
                     p { (text("erasure_limits")) " " (text("document_scope")) }
                     @if is_partial { p { (text("erasure_partial")) } }
+                    @if response.other_namespaces > 0 { p { (text("erasure_brands")) } }
                     dl {
                         @for (name, value) in details {
                             @if !value.is_empty() { dt { (text(name)) } dd { (value) } }

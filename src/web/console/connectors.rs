@@ -81,13 +81,13 @@ pub fn health_badge(healthy: bool, status: &ConnectorStatus) -> Markup {
 fn enforces(kind: &str) -> &'static str {
     match kind {
         "postgres" => {
-            "Keeps opt-outs up to date in PostgreSQL. Only queries that filter by them leave out \
-             the people who opted out."
+            "Hides the rows of people who opted out from its restricted PostgreSQL roles. Other \
+             roles must filter through its view."
         }
-        "postfix" => "Tells Postfix to stop mail to people who opted out of its purpose.",
+        "postfix" => "Makes Postfix stop mail to people who opted out of its purpose.",
         "ses" | "sendgrid" | "mailgun" | "postmark" | "mailchimp" => {
-            "Records the provider's unsubscribes as opt-outs. If it has an audience, it also \
-             suppresses the addresses in it that Refrain denies."
+            "Records the provider's unsubscribes as opt-outs. If an audience is configured, also \
+             suppresses the audience's denied addresses."
         }
         "twilio" => {
             "Records replies such as STOP as opt-outs. It blocks no texts, so senders must check \
@@ -115,13 +115,11 @@ fn remedy(status: &ConnectorStatus) -> &'static str {
 }
 
 fn details(connector: &Connector, status: &ConnectorStatus) -> Markup {
-    let skipped = status.skipped.iter().map(|skipped| {
+    let (notes, skipped): (Vec<_>, Vec<_>) = status.skipped.iter().partition(|one| one.count == 0);
+    let rows = skipped.iter().map(|skipped| {
         vec![
             html! { code { (skipped.reason) } },
-            html! {
-                @if skipped.count > 0 { (group_digits(skipped.count)) " " }
-                (with_code_spans(&skipped.message))
-            },
+            html! { (group_digits(skipped.count)) " " (with_code_spans(&skipped.message)) },
         ]
     });
     html! {
@@ -158,22 +156,25 @@ fn details(connector: &Connector, status: &ConnectorStatus) -> Markup {
                         " " small { (group_digits(status.invalid_identifiers)) " invalid" }
                     }
                 }
-                dt { "Pending" }
-                dd { (number(status.pending)) " " small { "waiting to be suppressed" } }
-                dt { "Drift" }
-                dd { (number(status.drift)) " " small { "suppressed, but allowed by Refrain" } }
-                dt { "Replies to review" }
-                dd {
-                    (number(status.to_review))
-                    @if status.to_review > 0 {
-                        " " small { "oldest has waited " (duration(status.review_wait_ms)) }
+                @if !matches!(&*status.kind, "postgres" | "postfix") {
+                    dt { "Pending" }
+                    dd { (number(status.pending)) " " small { "waiting to be suppressed" } }
+                    dt { "Drift" }
+                    dd { (number(status.drift)) " " small { "suppressed, but allowed by Refrain" } }
+                    dt { "Replies to review" }
+                    dd {
+                        (number(status.to_review))
+                        @if status.to_review > 0 {
+                            " " small { "oldest has waited " (duration(status.review_wait_ms)) }
+                        }
+                        @if is_review_overdue(status) { " " span.warn { "Overdue" } }
                     }
-                    @if is_review_overdue(status) { " " span.warn { "Overdue" } }
                 }
             }
-            @if !status.skipped.is_empty() {
+            @for note in notes { p.soft { (with_code_spans(&note.message)) } }
+            @if !skipped.is_empty() {
                 @let label = format!("Items skipped by {}", status.name);
-                (table(&label, &["Skipped", "Details"], skipped))
+                (table(&label, &["Skipped", "Details"], rows))
             }
         }
     }

@@ -94,7 +94,11 @@ fn summary(ctx: &PageContext, file: &VerifiedFile) -> Markup {
     match file {
         VerifiedFile::Receipt(receipt) => event_summary(ctx, &receipt.event),
         VerifiedFile::Document(document, attachments) => html! {
-            ul { @for (name, value) in &document.summary { li { (name) ": " (value) } } }
+            ul {
+                @for (name, value) in &document.summary {
+                    li { @if name == "Document" { (label(ctx, value)) } @else { (label(ctx, name)) ": " (value) } }
+                }
+            }
             @if let Some(attachments) = attachments {
                 p { (ctx.text("dossier_signed")) }
                 @if !attachments.unsigned.is_empty() {
@@ -103,6 +107,22 @@ fn summary(ctx: &PageContext, file: &VerifiedFile) -> Markup {
             }
         },
     }
+}
+
+/// Translates a title or a field name of a signed summary, which is always in English.
+fn label<'a>(ctx: &'a PageContext, name: &'a str) -> &'a str {
+    ctx.text(match name {
+        "Confirmation of your privacy choices" => "record_title",
+        "Confirmation of erasure" => "erasure_title",
+        "Company" => "document_company",
+        "Concerns" => "document_concerns",
+        "Issued" => "document_issued",
+        "Issued by" | "Erased by" => "document_staff",
+        "Namespace" | "All namespaces" => "document_records",
+        "Erased" => "erasure_date",
+        "Revision" => "erasure_reference",
+        _ => return name,
+    })
 }
 
 fn event_summary(ctx: &PageContext, event: &Event) -> Markup {

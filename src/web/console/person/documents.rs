@@ -263,8 +263,13 @@ impl<'a> Document<'a> {
         let identifier = escaped(&person.value);
         let concerns = format!("{} \"{identifier}\"", kind_noun(&person.kind));
         let principal = self.visitor.name();
+        // Programs read the summary, so it is never translated.
+        let name = match self.kind {
+            Kind::Confirmation => "Confirmation of your privacy choices",
+            Kind::Dossier => title,
+        };
         let summary = [
-            ("Document", title),
+            ("Document", name),
             ("Company", &self.company),
             ("Concerns", &concerns),
             ("Namespace", &person.namespace),

@@ -70,6 +70,9 @@ fn preview(
     html! {
         p { strong { "Nothing has been erased yet." } " The erasure cannot be undone. It would cover:" }
         (details(erasure))
+        @if visitor.web.parts().pages.current().brand(&person.namespace).name.is_empty() {
+            p { "The confirmation will name no company until an administrator sets one in the pages file." }
+        }
         @if erasure.needs_several_accounts {
             p { "To erase only one customer, name their account and all of their identifiers in one "
                 code { "refrain erase" } " command, without " code { "--linked" } "." }
