@@ -359,7 +359,7 @@ def test_accounts_stay_apart_across_subdomains_and_history(browser):
             device.wait(f"!refrain.allows('profiling') && !refrain.allows('{purpose}')", blog)
         device.visit("", second, shared, host="www.shop.localhost")
         until(lambda: reason(second, "sharing") == "opted_out", "the upload")
-        device.page.evaluate("history.go(-3)")
+        device.page.evaluate("setTimeout(() => history.go(-3))")
         device.wait("document.querySelector('[data-refrain=profiling]')")
         device.expect_running([])
         # Firefox does not tell a page that it came from the cache.
