@@ -68,8 +68,12 @@ fn saved_context_supplies_endpoint_token_and_namespace() {
     command
         .env("XDG_CONFIG_HOME", home.path())
         .env("REFRAIN_ENDPOINT", "other.example:7400");
-    let switched = command.args(["context", "use", "prod"]).output().unwrap();
-    assert_contains(&stderr(&switched), &["REFRAIN_ENDPOINT overrides"]);
+    let updated = command
+        .args(["context", "set", "prod", "--namespace=acme"])
+        .output()
+        .unwrap();
+    assert_contains(&stdout(&updated), &[&node.uri(), "acme"]);
+    assert_contains(&stderr(&updated), &["REFRAIN_ENDPOINT overrides"]);
 
     assert_eq!(status(&run("context remove prod")), 0);
     let listed = json(&run("context list --output json").stdout);

@@ -21,7 +21,7 @@ pub enum ContextCommand {
     ///
     /// Saves the values of --endpoint, --token-file, --ca-file, --cert-file and --namespace.
     /// Without --endpoint, changes only the given settings of an existing context. With
-    /// --endpoint, or with other nodes in `REFRAIN_ENDPOINT`, replaces the whole context.
+    /// --endpoint, or with `REFRAIN_ENDPOINT` and none of these flags, replaces the whole context.
     Set {
         /// Name of the context
         name: String,
@@ -105,12 +105,8 @@ fn warn(output: &Output, message: &str) {
 }
 
 impl Context {
-    /// Supplies the settings that `client` lacks, unless it names other nodes, which must not
-    /// receive these credentials.
+    /// Supplies the endpoints, and the other settings that `client` lacks.
     fn fill_in(&self, client: &mut ClientArgs) {
-        if !client.endpoints().is_empty() && client.endpoints() != self.endpoints {
-            return;
-        }
         client.endpoint.clone_from(&self.endpoints);
         if client.namespace.as_ref().is_none_or(String::is_empty) {
             client.namespace.clone_from(&self.namespace);

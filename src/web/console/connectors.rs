@@ -81,7 +81,7 @@ pub fn health_badge(healthy: bool, status: &ConnectorStatus) -> Markup {
 fn enforces(kind: &str) -> &'static str {
     match kind {
         "postgres" => {
-            "Hides the rows of people who opted out from its restricted PostgreSQL roles. Other \
+            "Restricted PostgreSQL roles cannot see the rows of people who opted out. Other \
              roles must filter through its view."
         }
         "postfix" => "Makes Postfix stop mail to people who opted out of its purpose.",
@@ -104,7 +104,8 @@ fn enforces(kind: &str) -> &'static str {
 /// Says what to do about an unhealthy connector.
 fn remedy(status: &ConnectorStatus) -> &'static str {
     if !status.error.is_empty() {
-        "Ask its operator to fix the error above. The log of `refrain sync` has the details."
+        "Ask its operator to fix the error above, which clears at the next run. If the last \
+         report is old, `refrain sync` may also have stopped."
     } else if status.lag_ms.is_none() {
         "Wait for its first run to finish. If the last report is old, ask its operator to check \
          that `refrain sync` is running."
