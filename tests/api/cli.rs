@@ -375,7 +375,7 @@ async fn probe_without_namespace_suggests_prepare() {
 
 #[tokio::test]
 async fn missing_command_prints_help_despite_environment() {
-    for (arguments, heading) in [("", "Decisions and preferences:"), ("cluster", "Commands:")] {
+    for (arguments, heading) in [("", "Common commands:"), ("cluster", "Commands:")] {
         let mut command = refrain_command(arguments);
         let (status, _, stderr) = run(command.env("REFRAIN_ENDPOINT", "127.0.0.1:7400")).await;
         assert_eq!(status, 64);

@@ -49,6 +49,10 @@ impl ContextCommand {
         let saved = match self {
             Self::List => SavedContexts::read(&path)?,
             Self::Set { name } => {
+                // Invalid settings must not create the configuration directory.
+                if !path.exists() {
+                    Context::from_args(&client)?;
+                }
                 let mut dropped = Vec::new();
                 let saved = SavedContexts::update(&path, |saved| {
                     let old = saved.contexts.remove(&name);
