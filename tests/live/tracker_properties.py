@@ -6,6 +6,7 @@ TEST_SEQUENCES sets the number of sequences.
 import json
 import os
 import random
+from datetime import UTC, datetime
 from pathlib import Path
 
 from browser import call
@@ -138,7 +139,8 @@ def act(random_source, model, device, tags):
             model.choose(model.account, purpose, is_opt_in)
         return f"choose {purpose} {is_opt_in}"
     if action == "remote choice":
-        prefer(account, {purpose: "in" if is_opt_in else "out"})
+        # Without a time, the node dates an opt-in up to a second earlier, possibly before the previous step.
+        prefer(account, {purpose: "in" if is_opt_in else "out"}, expressed_at=datetime.now(UTC).isoformat())
         model.choose(account, purpose, is_opt_in)
         if account == model.account and not is_opt_in:
             device.wait(f"document.cookie.includes('{purpose}-a-') && !document.cookie.includes('{purpose}-c-')")
