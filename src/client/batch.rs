@@ -17,7 +17,7 @@ use refrain_proto::{
 
 use super::{
     Client,
-    check::{is_allowed, item_error, miscounted, protocol_error},
+    decision::{is_allowed, item_error, miscounted, protocol_error},
     encoded::{CallKind, EncodedCall},
     error::{Effect, Error},
 };

@@ -25,7 +25,7 @@ use tower::{Layer, Service};
 
 use super::{
     Client, Error,
-    check::{Allowed, Cause, Denied},
+    decision::{Allowed, Cause, Denied},
     error::reason,
 };
 

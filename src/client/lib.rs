@@ -27,6 +27,7 @@ mod check;
 mod cluster;
 mod combine;
 mod composite;
+mod decision;
 mod encoded;
 mod endpoints;
 mod error;
@@ -60,7 +61,7 @@ use prost_types::Timestamp;
 #[doc(hidden)]
 pub use batch::EncodedBatch;
 pub use builder::ClientBuilder;
-pub use check::{Allowed, Cause, Denied};
+pub use decision::{Allowed, Cause, Denied};
 pub use error::{Error, Outcome, reason};
 pub use import::{Import, ImportRefused, ImportStep, TaggedResult, TaggedRow};
 pub use permit::Permit;

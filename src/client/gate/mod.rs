@@ -19,7 +19,7 @@ use refrain_domain::{Decision, SubjectToken};
 use refrain_proto::v1::{CheckRequest, CheckResponse, Identifier};
 
 use self::{renewal::LeaseRenewer, state::Shared};
-use super::{Allowed, Client, Denied, Error, check::evaluate_response};
+use super::{Allowed, Client, Denied, Error, decision::evaluate_response};
 
 /// Options that select the data that a gate replicates.
 #[derive(Debug, Clone)]

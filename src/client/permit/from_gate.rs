@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Permit, PermitInner};
 use crate::{
     Denied, Error,
-    check::evaluate_response,
+    decision::evaluate_response,
     gate::{Gate, ResolvedCheck},
 };
 

@@ -86,7 +86,7 @@ use refrain_stamp::Wanted;
 
 use super::{
     Client,
-    check::{Allowed, Denied, evaluate_response},
+    decision::{Allowed, Denied, evaluate_response},
     error::Effect,
     error::Error,
     settings::CallTimeouts,
