@@ -1,45 +1,18 @@
 //! Display labels and value formatting shared by the CLI and the console.
 
-use prost_types::Timestamp;
-use refrain_base::clock::DAY_MS;
+mod registry;
+mod values;
+
 use refrain_proto::v1::{
-    AnomalyKind, Channel, Derivation, ErasePersonResponse, Event, EventKind, Identifier,
-    MembershipAct, NamespaceSettings, Pending, Purpose, PurposeRule, Reason, Signal, UnlinkEffect,
-    ViolationKind, identifier::Form, pending_change::Change,
+    AnomalyKind, Channel, Derivation, ErasePersonResponse, Event, EventKind, MembershipAct,
+    PurposeRule, Reason, Signal, ViolationKind,
 };
 
-/// Formats a number with thousands separators: `12,345`.
-pub fn group_digits(number: u64) -> String {
-    indicatif::HumanCount(number).to_string()
-}
-
-/// Formats a count with a singular or plural noun: `1 row`, `2,000 rows`.
-pub fn pluralize(number: u64, noun: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{} {noun}{plural}", group_digits(number))
-}
-
-/// Formats a size in bytes: `12.3 MiB`.
-pub fn size(bytes: u64) -> String {
-    indicatif::BinaryBytes(bytes).to_string()
-}
-
-/// Formats a timestamp as RFC 3339, or returns an empty string for `None`.
-pub fn rfc3339(time: Option<&Timestamp>) -> String {
-    time.map(ToString::to_string).unwrap_or_default()
-}
-
-/// Formats a timestamp with minute precision: `2026-03-12 09:41 UTC`.
-pub fn utc_minute(time: &Timestamp) -> String {
-    let time = time.to_string();
-    time.get(..16).unwrap_or(&time).replace('T', " ") + " UTC"
-}
-
-/// Formats the UTC date of a timestamp as `YYYY-MM-DD`.
-pub fn day(time: &Timestamp) -> String {
-    let time = time.to_string();
-    time.split('T').next().unwrap_or_default().to_owned()
-}
+pub use registry::{
+    change_effect, describe_default, describe_identifier, describe_pending, purpose_annotations,
+    settings, unseen_services,
+};
+pub use values::{day, days, delay, group_digits, pluralize, rfc3339, size, utc_minute};
 
 /// Strips the prefix from a protobuf enum value, so that `REASON_OPTED_OUT` becomes `OPTED_OUT`.
 pub fn short_enum_name<'a>(name: &'a str, prefix: &str) -> &'a str {
@@ -340,23 +313,6 @@ pub fn source(signal: Signal, through: Channel) -> String {
     }
 }
 
-/// Formats a delay in the largest unit that fits: `Immediate`, `45 minutes`, `2.5 days`.
-pub fn delay(ms: u64) -> String {
-    match ms {
-        0..1_000 => "Immediate".to_owned(),
-        1_000..120_000 => pluralize(ms / 1_000, "second"),
-        120_000..7_200_000 => pluralize(ms / 60_000, "minute"),
-        7_200_000..172_800_000 => pluralize(ms / 3_600_000, "hour"),
-        _ => format!("{}.{} days", ms / DAY_MS, ms % DAY_MS * 10 / DAY_MS),
-    }
-}
-
-/// Formats a delay in days, rounded to two decimal places: `0.25`.
-pub fn days(ms: u64) -> String {
-    let hundredths = ms.saturating_add(DAY_MS / 200) / (DAY_MS / 100);
-    format!("{}.{:02}", hundredths / 100, hundredths % 100)
-}
-
 /// Returns the label for an event kind in a form that needs no purposes after it.
 pub fn event_type(kind: EventKind) -> &'static str {
     let label = event_kind(kind);
@@ -404,199 +360,4 @@ pub fn membership_action(membership_action: MembershipAct) -> &'static str {
         MembershipAct::RemovedByForce => "forcibly removed:",
         MembershipAct::Founded => "founded the cluster:",
     }
-}
-
-/// Summarizes a change that is awaiting approval.
-pub fn describe_pending(pending: &Pending) -> String {
-    match pending
-        .change
-        .as_ref()
-        .and_then(|wrapper| wrapper.change.as_ref())
-    {
-        Some(Change::Purpose(purpose)) => format!(
-            "purpose {}: {}{}",
-            purpose.name,
-            describe_default(purpose),
-            purpose_annotations(purpose)
-        ),
-        Some(Change::Floor(floor)) if floor.purpose.is_empty() => {
-            format!("cluster schema floor: {}", floor.version)
-        }
-        Some(Change::Floor(floor)) => {
-            format!("schema floor for {}: {}", floor.purpose, floor.version)
-        }
-        Some(Change::Settings(change)) => {
-            let settings = change.settings.clone().unwrap_or_default();
-            format!(
-                "settings for {}: {}",
-                change.namespace,
-                self::settings(&settings)
-            )
-        }
-        Some(Change::Unlink(unlink)) => {
-            let tokens = unlink.identifiers.iter().map(describe_identifier);
-            let tokens = tokens.collect::<Vec<_>>().join(", ");
-            format!("namespace {}: unlink {tokens}", unlink.namespace)
-        }
-        Some(Change::UnlinkWithOptions(unlink)) => {
-            let mut parts: Vec<_> = unlink.identifiers.iter().map(describe_identifier).collect();
-            parts.extend(unlink.together.then(|| "together".to_owned()));
-            parts.extend(unlink.keep_opt_outs.then(|| "keeping opt-outs".to_owned()));
-            format!(
-                "namespace {}: unlink {}",
-                unlink.namespace,
-                parts.join(", ")
-            )
-        }
-        Some(Change::UndoImport(undo)) => {
-            format!(
-                "namespace {}: undo import {}",
-                undo.namespace, undo.import_id
-            )
-        }
-        None => "unknown change type; upgrade Refrain so that you can review this change before \
-            you approve it"
-            .to_owned(),
-    }
-}
-
-/// Describes the effect of a proposed unlink or undo in sentences. Returns none for other changes.
-pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
-    match change {
-        Change::Unlink(_) | Change::UnlinkWithOptions(_) => {}
-        Change::UndoImport(_) => {
-            return vec!["Opt-outs inherited through the import's links would end too.".to_owned()];
-        }
-        _ => return Vec::new(),
-    }
-    let Some(effect) = effect else {
-        return vec!["Cannot determine which opt-outs would end.".to_owned()];
-    };
-    let ended = effect.ended.iter().map(|one| {
-        let which = if one.named { "named" } else { "remaining" };
-        format!(
-            "In {}, a {which} {} identifier would lose its opt-out of {}.",
-            one.namespace,
-            one.identifier_type,
-            one.purposes.join(", ")
-        )
-    });
-    let notes = [
-        effect.ended.is_empty().then_some("No opt-outs would end."),
-        effect.truncated.then_some("More opt-outs would end."),
-        effect
-            .omits_namespaces
-            .then_some("This excludes related namespaces that you do not manage."),
-        effect.stays_linked.then_some(
-            "A related namespace would still link the identifiers, so unlink them in the parent.",
-        ),
-    ];
-    let unknown = effect
-        .unknown_types
-        .iter()
-        .map(|name| format!("A named {name} identifier has no links here; check its spelling."));
-    unknown
-        .chain(ended)
-        .chain(notes.into_iter().flatten().map(String::from))
-        .collect()
-}
-
-/// Returns the warning for an override's unseen services, or `None` if there are none.
-pub fn unseen_services(services: &[String]) -> Option<String> {
-    (!services.is_empty()).then(|| {
-        format!(
-            "no service named `{}` has been seen; check the spelling, because an override applies \
-             only to the exact name",
-            services.join("` or `")
-        )
-    })
-}
-
-/// Formats an identifier as its type and subject token. Raw values are omitted.
-pub fn describe_identifier(identifier: &Identifier) -> String {
-    match &identifier.form {
-        Some(Form::Token(token)) => format!("{} {token}", identifier.r#type),
-        _ => identifier.r#type.clone(),
-    }
-}
-
-/// Describes a purpose's default decision, including regional defaults.
-pub fn describe_default(purpose: &Purpose) -> String {
-    let decision = |denied| if denied { "denied" } else { "allowed" };
-    if purpose.essential {
-        return "always allowed (essential)".to_owned();
-    }
-    let regions = purpose.regions.iter();
-    let regions =
-        regions.map(|regional| format!(", {} in {}", decision(regional.deny), regional.region));
-    decision(purpose.default_deny()).to_owned() + &regions.collect::<String>()
-}
-
-/// Describes a purpose's `also_denied_by` list, consent text and former names. Returns an empty
-/// string if none is set.
-pub fn purpose_annotations(purpose: &Purpose) -> String {
-    let annotation = |prefix, names: &[String]| match names {
-        [] => String::new(),
-        names => format!(" ({prefix} {})", names.join(", ")),
-    };
-    let text = match &*purpose.consent_text {
-        "" => String::new(),
-        text => format!(" (consent text {text})"),
-    };
-    let denied = annotation("also denied by", &purpose.also_denied_by);
-    denied + &text + &annotation("formerly", &purpose.former_names)
-}
-
-/// Describes namespace settings, omitting the fields that are unset.
-pub fn settings(settings: &NamespaceSettings) -> String {
-    let NamespaceSettings {
-        gpc_purposes,
-        linked_types,
-        ask_again_after_days,
-        parent,
-        phone_country,
-        identifier_types,
-        type_aliases,
-    } = settings;
-    let clauses = [
-        (!gpc_purposes.is_empty()).then(|| {
-            let purposes = gpc_purposes.join(", ");
-            format!("Global Privacy Control applies only to {purposes}")
-        }),
-        (!linked_types.is_empty()).then(|| {
-            format!(
-                "the following identifier types can be linked: {}",
-                linked_types.join(", ")
-            )
-        }),
-        ask_again_after_days.map(|days| {
-            format!(
-                "after an opt-out, {days} days must pass before the person can be asked to \
-                opt in again"
-            )
-        }),
-        match &**parent {
-            "" => None,
-            "-" => Some("the namespace has no parent".to_owned()),
-            parent => Some(format!(
-                "opt-outs in the parent namespace {parent} also apply"
-            )),
-        },
-        (!phone_country.is_empty())
-            .then(|| format!("the default country for phone numbers is {phone_country}")),
-        match &*identifier_types.join(", ") {
-            "" => None,
-            "any" => Some("any identifier type is accepted".to_owned()),
-            types => Some(format!(
-                "checks and opt-ins accept only the identifier types {types}"
-            )),
-        },
-        match &*type_aliases.join(", ") {
-            "" => None,
-            "none" => Some("the namespace has no type aliases".to_owned()),
-            aliases => Some(format!("the type aliases are {aliases}")),
-        },
-    ];
-    let clauses = clauses.into_iter().flatten();
-    clauses.collect::<Vec<_>>().join("; ")
 }

@@ -1,0 +1,201 @@
+//! Descriptions of purposes, namespace settings and proposals.
+
+use refrain_proto::v1::{
+    Identifier, NamespaceSettings, Pending, Purpose, UnlinkEffect, identifier::Form,
+    pending_change::Change,
+};
+
+/// Summarizes a change that is awaiting approval.
+pub fn describe_pending(pending: &Pending) -> String {
+    match pending
+        .change
+        .as_ref()
+        .and_then(|wrapper| wrapper.change.as_ref())
+    {
+        Some(Change::Purpose(purpose)) => format!(
+            "purpose {}: {}{}",
+            purpose.name,
+            describe_default(purpose),
+            purpose_annotations(purpose)
+        ),
+        Some(Change::Floor(floor)) if floor.purpose.is_empty() => {
+            format!("cluster schema floor: {}", floor.version)
+        }
+        Some(Change::Floor(floor)) => {
+            format!("schema floor for {}: {}", floor.purpose, floor.version)
+        }
+        Some(Change::Settings(change)) => {
+            let settings = change.settings.clone().unwrap_or_default();
+            format!(
+                "settings for {}: {}",
+                change.namespace,
+                self::settings(&settings)
+            )
+        }
+        Some(Change::Unlink(unlink)) => {
+            let tokens = unlink.identifiers.iter().map(describe_identifier);
+            let tokens = tokens.collect::<Vec<_>>().join(", ");
+            format!("namespace {}: unlink {tokens}", unlink.namespace)
+        }
+        Some(Change::UnlinkWithOptions(unlink)) => {
+            let mut parts: Vec<_> = unlink.identifiers.iter().map(describe_identifier).collect();
+            parts.extend(unlink.together.then(|| "together".to_owned()));
+            parts.extend(unlink.keep_opt_outs.then(|| "keeping opt-outs".to_owned()));
+            format!(
+                "namespace {}: unlink {}",
+                unlink.namespace,
+                parts.join(", ")
+            )
+        }
+        Some(Change::UndoImport(undo)) => {
+            format!(
+                "namespace {}: undo import {}",
+                undo.namespace, undo.import_id
+            )
+        }
+        None => "unknown change type; upgrade Refrain so that you can review this change before \
+            you approve it"
+            .to_owned(),
+    }
+}
+
+/// Describes the effect of a proposed unlink or undo in sentences. Returns none for other changes.
+pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
+    match change {
+        Change::Unlink(_) | Change::UnlinkWithOptions(_) => {}
+        Change::UndoImport(_) => {
+            return vec!["Opt-outs inherited through the import's links would end too.".to_owned()];
+        }
+        _ => return Vec::new(),
+    }
+    let Some(effect) = effect else {
+        return vec!["Cannot determine which opt-outs would end.".to_owned()];
+    };
+    let ended = effect.ended.iter().map(|one| {
+        let which = if one.named { "named" } else { "remaining" };
+        format!(
+            "In {}, a {which} {} identifier would lose its opt-out of {}.",
+            one.namespace,
+            one.identifier_type,
+            one.purposes.join(", ")
+        )
+    });
+    let notes = [
+        effect.ended.is_empty().then_some("No opt-outs would end."),
+        effect.truncated.then_some("More opt-outs would end."),
+        effect
+            .omits_namespaces
+            .then_some("This excludes related namespaces that you do not manage."),
+        effect.stays_linked.then_some(
+            "A related namespace would still link the identifiers, so unlink them in the parent.",
+        ),
+    ];
+    let unknown = effect
+        .unknown_types
+        .iter()
+        .map(|name| format!("A named {name} identifier has no links here; check its spelling."));
+    unknown
+        .chain(ended)
+        .chain(notes.into_iter().flatten().map(String::from))
+        .collect()
+}
+
+/// Returns the warning for an override's unseen services, or `None` if there are none.
+pub fn unseen_services(services: &[String]) -> Option<String> {
+    (!services.is_empty()).then(|| {
+        format!(
+            "no service named `{}` has been seen; check the spelling, because an override applies \
+             only to the exact name",
+            services.join("` or `")
+        )
+    })
+}
+
+/// Formats an identifier as its type and subject token. Raw values are omitted.
+pub fn describe_identifier(identifier: &Identifier) -> String {
+    match &identifier.form {
+        Some(Form::Token(token)) => format!("{} {token}", identifier.r#type),
+        _ => identifier.r#type.clone(),
+    }
+}
+
+/// Describes a purpose's default decision, including regional defaults.
+pub fn describe_default(purpose: &Purpose) -> String {
+    let decision = |denied| if denied { "denied" } else { "allowed" };
+    if purpose.essential {
+        return "always allowed (essential)".to_owned();
+    }
+    let regions = purpose.regions.iter();
+    let regions =
+        regions.map(|regional| format!(", {} in {}", decision(regional.deny), regional.region));
+    decision(purpose.default_deny()).to_owned() + &regions.collect::<String>()
+}
+
+/// Describes a purpose's `also_denied_by` list, consent text and former names. Returns an empty
+/// string if none is set.
+pub fn purpose_annotations(purpose: &Purpose) -> String {
+    let annotation = |prefix, names: &[String]| match names {
+        [] => String::new(),
+        names => format!(" ({prefix} {})", names.join(", ")),
+    };
+    let text = match &*purpose.consent_text {
+        "" => String::new(),
+        text => format!(" (consent text {text})"),
+    };
+    let denied = annotation("also denied by", &purpose.also_denied_by);
+    denied + &text + &annotation("formerly", &purpose.former_names)
+}
+
+/// Describes namespace settings, omitting the fields that are unset.
+pub fn settings(settings: &NamespaceSettings) -> String {
+    let NamespaceSettings {
+        gpc_purposes,
+        linked_types,
+        ask_again_after_days,
+        parent,
+        phone_country,
+        identifier_types,
+        type_aliases,
+    } = settings;
+    let clauses = [
+        (!gpc_purposes.is_empty()).then(|| {
+            let purposes = gpc_purposes.join(", ");
+            format!("Global Privacy Control applies only to {purposes}")
+        }),
+        (!linked_types.is_empty()).then(|| {
+            format!(
+                "the following identifier types can be linked: {}",
+                linked_types.join(", ")
+            )
+        }),
+        ask_again_after_days.map(|days| {
+            format!(
+                "after an opt-out, {days} days must pass before the person can be asked to \
+                opt in again"
+            )
+        }),
+        match &**parent {
+            "" => None,
+            "-" => Some("the namespace has no parent".to_owned()),
+            parent => Some(format!(
+                "opt-outs in the parent namespace {parent} also apply"
+            )),
+        },
+        (!phone_country.is_empty())
+            .then(|| format!("the default country for phone numbers is {phone_country}")),
+        match &*identifier_types.join(", ") {
+            "" => None,
+            "any" => Some("any identifier type is accepted".to_owned()),
+            types => Some(format!(
+                "checks and opt-ins accept only the identifier types {types}"
+            )),
+        },
+        match &*type_aliases.join(", ") {
+            "" => None,
+            "none" => Some("the namespace has no type aliases".to_owned()),
+            aliases => Some(format!("the type aliases are {aliases}")),
+        },
+    ];
+    let clauses = clauses.into_iter().flatten();
+    clauses.collect::<Vec<_>>().join("; ")
+}
