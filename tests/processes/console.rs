@@ -129,15 +129,16 @@ async fn demo_has_something_to_show_on_every_page() {
     super::site_audit::audit_demo_shop(shop).await;
 }
 
-/// Writes the example `pages.toml` with its optional brand, logo and mailer, and returns its path.
+/// Writes the example `pages.toml` with its optional settings, and returns its path.
 /// The shop and mailer URLs point at `company`.
 fn pages(dir: &Path, company: &TcpListener) -> String {
     let company = format!("http://{}", company.local_addr().unwrap());
     let mut pages = include_str!("../../deploy/pages.toml")
         .replace("https://mailer.example.com", &company)
         .replacen("https://shop.example.com", &company, 1);
-    for start in "[published] outlet logo [brands.outlet] name [mailer] url secret_file".split(' ')
-    {
+    let optional = "[published] outlet logo public_url [brands.outlet] name [mailer] url secret_file \
+        [texts.en] choices_title [titles.en] [purposes.de] \"marketing.email\"";
+    for start in optional.split(' ') {
         let end = if start.starts_with('[') { "" } else { " =" };
         pages = pages.replace(&format!("\n# {start}{end}"), &format!("\n{start}{end}"));
     }

@@ -55,6 +55,9 @@ fn example_loads_with_bom_and_crlf() {
         "name =",
         "url =",
         "secret_file =",
+        "public_url =",
+        "choices_title =",
+        "\"marketing.email\" =",
     ] {
         example = example.replace(&format!("\n# {start}"), &format!("\n{start}"));
     }
