@@ -270,7 +270,7 @@ full_features() {
     cp "$source/Cargo.lock" .
     cargo add refrain --git "file://$source" --no-default-features --features client
     cargo add tokio --features macros,rt-multi-thread
-    sed -n '/^```rust/,/^```$/{/^```/!p}' "$source/README.md" >src/main.rs
+    sed -n '/^```rust/,/^```$/{/^```/!p}' "$source/docs/guides/integrate.md" >src/main.rs
     step "git dependency" cargo check
     mkdir .cargo
     cargo vendor --quiet >/dev/null

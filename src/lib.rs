@@ -87,8 +87,6 @@ pub mod node {
 /// Compiles the examples in the manual as doctests.
 #[cfg(all(doctest, feature = "client"))]
 mod manual {
-    #[doc = include_str!("../README.md")]
-    struct Readme;
     #[doc = include_str!("../docs/guides/integrate.md")]
     struct Calls;
     #[doc = include_str!("../docs/guides/permits.md")]
