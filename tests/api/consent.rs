@@ -34,7 +34,10 @@ async fn double_opt_in_applies_after_confirmation() {
     };
     let response = node.preferences().set_opt_in(request).await;
     let path = response.expect("asked").into_inner().confirmation_path;
-    assert!(path.starts_with("/u/") && !path.contains("ada"), "{path}");
+    assert!(
+        path.starts_with("/u/") && !path.contains("example.com"),
+        "{path}"
+    );
     let pending = node.check(ADA, "marketing.email").await;
     assert_eq!(pending.reason(), Reason::Unconfirmed);
 

@@ -217,7 +217,7 @@ async fn person_page_explains_decisions_and_records_opt_out() {
     let addresses = out.body.split("href=\"").chain(out.body.split("action=\""));
     for address in addresses.skip(1) {
         let address = address.split('"').next().unwrap_or_default();
-        assert!(!address.to_lowercase().contains("ada"), "{address}");
+        assert!(!address.to_lowercase().contains("example.com"), "{address}");
     }
 
     let receipt = out

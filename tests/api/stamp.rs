@@ -132,7 +132,7 @@ async fn stamp_contains_decision_and_is_issued_on_request() {
             decision_id: allowed.decision_id.clone(),
         }
     );
-    assert!(!allowed.stamp.contains("ada"));
+    assert!(!allowed.stamp.contains("example.com"));
 
     node.opt_out(ADA, "marketing").await;
     let denied = stamped(&node, ADA, NEWS).await;

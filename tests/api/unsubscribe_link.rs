@@ -82,7 +82,7 @@ async fn revision(node: &Node) -> u64 {
 async fn one_click_opt_out_is_idempotent() {
     let node = Node::start().await;
     let path = link(&node, link_request(ADA, &["marketing.email", "sale"])).await;
-    assert!(!path.contains("ada") && path.len() < 200, "{path}");
+    assert!(!path.contains("example.com") && path.len() < 200, "{path}");
     let before = revision(&node).await;
 
     let response = send_raw(&node, "POST", &path, FORM, ONE_CLICK).await;

@@ -15,7 +15,10 @@ async fn link_hides_identifier_and_opts_out_only_on_post() {
     let body = json!({ "identifiers": [email("ada@example.com")], "purposes": ["marketing"] });
     let created = json(&node, "POST", LINKS, &body).await.ok();
     let path = created["path"].as_str().expect("path");
-    assert!(path.starts_with("/u/") && !path.contains("ada"), "{path}");
+    assert!(
+        path.starts_with("/u/") && !path.contains("example.com"),
+        "{path}"
+    );
 
     assert_eq!(get(&node, path).await.status, 200);
     assert_eq!(
