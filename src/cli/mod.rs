@@ -296,11 +296,7 @@ impl Cli {
             Command::Cert(args) => args.run(&output),
             // Validating a context builds a client, which needs a runtime.
             Command::Context(command) => {
-                // A script that sets only environment variables replaces the context too.
-                let flags = ["namespace", "token_file", "ca_file", "cert_file"];
-                let replaces = on_command_line("endpoint")
-                    || !(client.endpoints().is_empty() || flags.into_iter().any(&on_command_line));
-                block_on(async { command.run(client, replaces, &output) })
+                block_on(async { command.run(client, &output, on_command_line) })
             }
             Command::Completions(args) => args.run(build_cli(), &output),
             Command::Man(args) => args.run(build_cli(), &output),

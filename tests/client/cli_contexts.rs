@@ -3,10 +3,11 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
 
 use test_support::assert_contains;
+use tonic::Code;
 
 use super::{
     cli::{ADA, json, refrain_command, status, stderr, stdout},
-    fake::Fake,
+    fake::{Fake, Fault, error_status},
 };
 
 /// Runs the CLI with `home` as its configuration directory and without `REFRAIN_ENDPOINT`.
@@ -151,6 +152,25 @@ fn explicit_endpoint_does_not_receive_context_token() {
         .output()
         .unwrap();
     assert_eq!(one.model().authorizations, ["s3cret"]);
+}
+
+#[test]
+fn connection_failure_names_the_context() {
+    let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
+    let run = |line: &str| stderr(&run(home.path(), &node, line));
+    node.kill();
+    let endpoint = format!("--endpoint {}", node.uri());
+    let explicit = format!("check {ADA} {endpoint}");
+    assert!(!run(&explicit).contains("context"));
+    assert_eq!(run(&format!("context set prod {endpoint}")), "");
+    assert_contains(&run(&format!("check {ADA}")), &["using context `prod`"]);
+    assert_contains(&run(&explicit), &["--endpoint disables context `prod`"]);
+
+    let other = Fake::start();
+    let rejection = error_status(Code::Unauthenticated, "UNAUTHENTICATED", "not_applied");
+    other.fail([Fault::Reject(rejection)]);
+    let rejected = run(&format!("check {ADA} --endpoint {}", other.uri()));
+    assert_contains(&rejected, &["--endpoint disables context `prod`"]);
 }
 
 #[test]

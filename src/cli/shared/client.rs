@@ -13,7 +13,8 @@ use refrain::{
 use zeroize::Zeroizing;
 
 use super::{
-    Failure, context_store,
+    Failure,
+    context_store::{self, Context},
     output::{Format, print_warning},
     time, token,
 };
@@ -55,6 +56,10 @@ pub struct ClientArgs {
     /// endpoints.
     #[arg(skip)]
     pub context_token: Option<PathBuf>,
+
+    /// Hint for connection errors that names the context in use, or the setting that disables it.
+    #[arg(skip)]
+    pub context_hint: Option<String>,
 
     /// Whether to keep retrying connections until the request deadline. True if the user set a
     /// timeout explicitly.
@@ -133,28 +138,50 @@ impl ClientArgs {
         let name = self.context.as_deref().filter(|name| !name.is_empty());
         // Use the access token from the saved context only if the endpoints also come from that
         // context. Otherwise, the token could be sent to a different cluster.
-        if !on_command_line("endpoint")
-            && (name.is_some() || self.endpoint.is_empty())
-            && let Some(context) = context_store::find(name)?
-        {
-            self.endpoint = context.endpoints;
+        let disabled_by = if on_command_line("endpoint") {
+            Some("--endpoint")
+        } else {
+            (name.is_none() && !self.endpoint.is_empty()).then_some("REFRAIN_ENDPOINT")
+        };
+        let found = context_store::find(name);
+        if let Some(setting) = disabled_by {
+            // The context is not needed, so an unreadable file is not an error.
+            if let Ok(Some((name, _))) = found {
+                self.context_hint = Some(format!(
+                    "{setting} disables context `{name}`, including its credentials and CA file"
+                ));
+            }
+        } else if let Some((name, context)) = found? {
+            self.inherit(&context);
             self.context_token = context.token_file;
-            let take_non_empty = |file: &mut Option<PathBuf>| {
-                file.take().filter(|path| !path.as_os_str().is_empty())
-            };
-            self.ca_file = take_non_empty(&mut self.ca_file).or(context.ca_file);
-            self.cert_file = take_non_empty(&mut self.cert_file).or(context.cert_file);
-            let name = self
-                .namespace
-                .take()
-                .filter(|namespace| !namespace.is_empty());
-            self.namespace = name.or(context.namespace);
+            self.context_hint = Some(format!(
+                "using context `{name}`; see `refrain context list`"
+            ));
         }
         if self.endpoint.is_empty() {
             self.endpoint.push(DEFAULT_ENDPOINT.to_owned());
         }
         self.patient = on_command_line("timeout") || std::env::var_os("REFRAIN_TIMEOUT").is_some();
         Ok(())
+    }
+
+    /// Takes the context's endpoints, and its namespace and certificates unless they are set.
+    pub(super) fn inherit(&mut self, context: &Context) {
+        self.endpoint.clone_from(&context.endpoints);
+        if self.namespace.as_ref().is_none_or(String::is_empty) {
+            self.namespace.clone_from(&context.namespace);
+        }
+        for (given, saved) in [
+            (&mut self.ca_file, &context.ca_file),
+            (&mut self.cert_file, &context.cert_file),
+        ] {
+            if given
+                .as_ref()
+                .is_none_or(|path| path.as_os_str().is_empty())
+            {
+                given.clone_from(saved);
+            }
+        }
     }
 
     pub fn endpoints(&self) -> Vec<&str> {

@@ -41,8 +41,12 @@ pub enum ContextCommand {
 }
 
 impl ContextCommand {
-    /// Runs the command. If `replaces` is true, `set` keeps none of the saved settings.
-    pub fn run(self, mut client: ClientArgs, replaces: bool, output: &Output) -> CommandResult {
+    pub fn run(
+        self,
+        mut client: ClientArgs,
+        output: &Output,
+        on_command_line: impl Fn(&str) -> bool,
+    ) -> CommandResult {
         let path = path().ok_or_else(|| {
             Failure::other("cannot locate the configuration directory; set HOME or XDG_CONFIG_HOME")
         })?;
@@ -53,11 +57,17 @@ impl ContextCommand {
                 if !path.exists() {
                     Context::from_args(&client)?;
                 }
+                // A script that sets only environment variables replaces the context too.
+                let flags = ["namespace", "token_file", "ca_file", "cert_file"];
+                let replaces = on_command_line("endpoint")
+                    || !(client.endpoints().is_empty() || flags.into_iter().any(&on_command_line));
                 let mut dropped = Vec::new();
                 let saved = SavedContexts::update(&path, |saved| {
                     let old = saved.contexts.remove(&name);
                     if let Some(old) = old.as_ref().filter(|_| !replaces) {
-                        old.fill_in(&mut client);
+                        client.inherit(old);
+                        client.token_file =
+                            client.token_file.take().or_else(|| old.token_file.clone());
                     }
                     let context = Context::from_args(&client)?;
                     dropped.extend(old.iter().flat_map(|old| old.dropped_by(&context)));
@@ -109,26 +119,6 @@ fn warn(output: &Output, message: &str) {
 }
 
 impl Context {
-    /// Supplies the endpoints, and the other settings that `client` lacks.
-    fn fill_in(&self, client: &mut ClientArgs) {
-        client.endpoint.clone_from(&self.endpoints);
-        if client.namespace.as_ref().is_none_or(String::is_empty) {
-            client.namespace.clone_from(&self.namespace);
-        }
-        for (given, saved) in [
-            (&mut client.token_file, &self.token_file),
-            (&mut client.ca_file, &self.ca_file),
-            (&mut client.cert_file, &self.cert_file),
-        ] {
-            if given
-                .as_ref()
-                .is_none_or(|path| path.as_os_str().is_empty())
-            {
-                given.clone_from(saved);
-            }
-        }
-    }
-
     /// Returns the flags and values of the settings that `new` lacks.
     fn dropped_by(&self, new: &Self) -> Vec<String> {
         let settings = |context: &Self| {

@@ -32,8 +32,8 @@ pub struct SavedContexts {
     pub contexts: BTreeMap<String, Context>,
 }
 
-/// Returns the named context, or the current context (if any) when `name` is `None`.
-pub fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
+/// Returns a context and its name. Without `name`, returns the current context, if there is one.
+pub fn find(name: Option<&str>) -> Result<Option<(String, Context)>, Failure> {
     let Some(path) = path() else {
         return name.map_or(Ok(None), |name| Err(unknown(name)));
     };
@@ -41,7 +41,7 @@ pub fn find(name: Option<&str>) -> Result<Option<Context>, Failure> {
     let Some(name) = name.map(str::to_owned).or(saved.current.take()) else {
         return Ok(None);
     };
-    let context = saved.contexts.remove(&name);
+    let context = saved.contexts.remove_entry(&name);
     context.map(Some).ok_or_else(|| unknown(&name))
 }
 

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use refrain::client::Client;
+use refrain::client::{Client, reason};
 use refrain_config::closest_match;
 
 use super::{Failure, client::ClientArgs, output::Output};
@@ -42,6 +42,14 @@ impl Session {
             failure = failure.advise(format!(
                 "the outcome is unknown; run the command again with {flags} to retry it safely"
             ));
+        }
+        if let Some(hint) = &self.flags.context_hint
+            && matches!(
+                failure.reason(),
+                reason::CONNECTION_FAILED | reason::CONNECTION_BROKEN | "UNAUTHENTICATED"
+            )
+        {
+            failure = failure.advise(hint);
         }
         match self.suggest_name(&failure).await {
             Some(name) => failure.advise(format!("did you mean `{name}`?")),
