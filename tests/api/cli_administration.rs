@@ -227,6 +227,8 @@ async fn override_is_proposed_listed_and_revoked() {
     let list = || run_text(&node, "override list");
     assert_contains(&list().await, &["No overrides"]);
     run_text(&node, "namespace add acme").await;
+    let subject = "--email ada@example.com --purpose sale --namespace acme";
+    run_text(&node, &format!("opt-out {subject}")).await;
     let until = prost_types::Timestamp {
         nanos: 0,
         ..(SystemTime::now() + Duration::from_secs(3_600)).into()
@@ -266,6 +268,11 @@ async fn override_is_proposed_listed_and_revoked() {
     assert_contains(&list().await, &["ACTIVE", "grace", "ada"]);
     let all = run_json(&node, "override list").await;
     assert_eq!(all["overrides"][0]["subject"]["type"], "email");
+
+    let check = format!("check {subject} --service recall");
+    assert_contains(&run_text(&node, &check).await, &["OVERRIDDEN", id]);
+    // The check may have marked `recall` as seen.
+    let warning = "no service named `mailer`";
 
     assert_contains(&run_text(&node, &revoke).await, &["revoked, revision"]);
     assert_contains(&run_text(&node, &revoke).await, &["already"]);

@@ -252,11 +252,12 @@ async fn erased_person_leaves_every_file_of_every_node() {
     );
 
     expect(&cluster.nodes[0].run(&["erase", ADA]), 64);
-    run_ok(
+    let erased = run_ok(
         &cluster,
         0,
         &["erase", ADA, "--yes", "--confirmation", &confirmation],
     );
+    assert!(erased.contains(&confirmation), "{erased}");
     wait_for_removal(&cluster.nodes[0]).await;
     cluster.nodes[2].restart().await;
     cluster.nodes[2].until_ready().await;

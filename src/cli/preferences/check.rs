@@ -93,6 +93,8 @@ pub fn as_text(
     ];
     let part = &response.refused_part;
     lines.extend((!part.is_empty()).then(|| paint.field("denied by", part)));
+    let id = &response.override_id;
+    lines.extend((!id.is_empty()).then(|| paint.field("override", id)));
     let service = &response.no_override_for;
     lines.extend((!service.is_empty()).then(|| {
         let text =

@@ -158,8 +158,8 @@ impl EraseArgs {
             group_digits(erased.revision),
             describe(&erased, named, false),
         );
-        match file {
-            Some(file) => {
+        match file.zip(path) {
+            Some((file, path)) => {
                 let written = (&*file.file).write_all(erased.confirmation.as_bytes());
                 written
                     .map_err(Failure::from)
@@ -169,6 +169,9 @@ impl EraseArgs {
                             "the person was erased; repeat the command with {again}"
                         ))
                     })?;
+                if !target::is_pipe(path) {
+                    text = format!("{text}\nwrote the confirmation to {}", path.display());
+                }
             }
             None => {
                 text = format!(
