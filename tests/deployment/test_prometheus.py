@@ -12,7 +12,7 @@ from harness import ROOT, binary, free_port, probe, running, wait_until
 
 
 def test_shipped_configuration_scrapes_tls_cluster(tmp_path: Path) -> None:
-    ports = {port: free_port() for port in (7400, 7401, 7420, 7421, 7430, 7431, 9090, 9101)}
+    ports = {port: free_port() for port in (7400, 7401, 7412, 7420, 7421, 7430, 7431, 9090, 9101)}
 
     def localize(text: str) -> str:
         text = re.sub(r":(\d{4})\b", lambda port: f":{ports[int(port[1])]}", text)
