@@ -336,15 +336,18 @@ impl Attempts {
         }
     }
 
-    /// Returns whether `error` is a client-side timeout, or comes from a node without a cluster and
-    /// would hide another node's response.
+    /// Returns whether `error` is a client-side timeout, or would hide a more useful earlier error.
     fn is_uninformative(&self, error: &Error) -> bool {
-        let has_response = self
-            .informative
-            .as_ref()
-            .is_some_and(|earlier| earlier.0.reached);
-        error.0.reason == reason::CLIENT_DEADLINE
-            || (has_response && error.reason() == "WAITING_FOR_CLUSTER")
+        let earlier = self.informative.as_ref();
+        match error.reason() {
+            reason::CLIENT_DEADLINE => true,
+            "WAITING_FOR_CLUSTER" => earlier.is_some_and(|earlier| earlier.0.reached),
+            // Hyper drops the text of a `GOAWAY` frame that arrives before the request is sent.
+            reason::CONNECTION_BROKEN => {
+                earlier.is_some_and(|earlier| earlier.message().contains("port requires TLS"))
+            }
+            _ => false,
+        }
     }
 
     /// Returns the error to report for the whole call: `last`, unless an earlier one is more
@@ -415,5 +418,18 @@ mod tests {
         let error = Error::from_status(&Status::unimplemented(""));
         assert!(error.message().contains("peer port"), "{error}");
         assert!(!error.is_temporary());
+    }
+
+    #[test]
+    fn closed_connection_does_not_hide_tls_mismatch() {
+        let mismatch = "connection lost: this port requires TLS: use https://";
+        let closed = Error::broken("connection lost: connection closed");
+        let mut attempts = Attempts::new(Effect::Write);
+        for error in [&closed, &Error::broken(mismatch), &closed] {
+            attempts.record("http://node", error);
+        }
+        let error = attempts.failed(closed);
+        assert_eq!(error.message(), mismatch);
+        assert_eq!(error.outcome(), Outcome::Unknown);
     }
 }
