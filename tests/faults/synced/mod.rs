@@ -125,6 +125,9 @@ async fn single_node_syncs_before_acknowledging() {
         client.set_opt_out(request).await.unwrap();
         request_ids.push(id);
     }
+    // A response can arrive before strace has logged it, so the last write is not checked.
+    let last = retryable_opt_out("last@example.com");
+    client.set_opt_out(last).await.unwrap();
     let calls = trace.end();
     for id in request_ids {
         let found = exchanges(&calls, |message| contains(message, &id));
