@@ -70,7 +70,9 @@ fn panel(svg: &mut String, title: &str, lines: &[(&str, Metric)], results: &[Siz
     let values = lines
         .iter()
         .flat_map(|(_, metric)| results.iter().map(metric));
-    let max = values.fold(0.0, f64::max) * 1.1;
+    let largest = values.fold(1.0, f64::max);
+    let step = 10_f64.powf(largest.log10().floor());
+    let max = (largest / step).ceil() * step;
     let x = |point: &SizeResult| (log(point) - first) / (last - first) * WIDTH;
     let y = |metric: f64| HEIGHT - metric / max * HEIGHT;
     let _ = writeln!(svg, "<text y=\"-14\" font-weight=\"bold\">{title}</text>");
@@ -89,7 +91,14 @@ fn panel(svg: &mut String, title: &str, lines: &[(&str, Metric)], results: &[Siz
             "<text x=\"{x:.0}\" y=\"{y}\" text-anchor=\"middle\">{people}</text>"
         );
     }
-    for ((name, metric), color) in lines.iter().zip(COLORS) {
+    for tick in [0.0, max / 2.0, max] {
+        let y = y(tick) + 4.0;
+        let _ = writeln!(
+            svg,
+            "<text x=\"-6\" y=\"{y}\" text-anchor=\"end\">{tick}</text>"
+        );
+    }
+    for (((name, metric), color), legend_y) in lines.iter().zip(COLORS).zip([12, 26]) {
         let points = results
             .iter()
             .map(|point| format!("{:.0},{:.0}", x(point), y(metric(point))));
@@ -100,22 +109,15 @@ fn panel(svg: &mut String, title: &str, lines: &[(&str, Metric)], results: &[Siz
             points.join(" ")
         );
         for point in results {
-            let (x, y, metric) = (x(point), y(metric(point)), metric(point));
-            let digits = usize::from(metric < 20.0);
+            let (x, y) = (x(point), y(metric(point)));
             let _ = writeln!(
                 svg,
-                "<circle cx=\"{x:.0}\" cy=\"{y:.0}\" r=\"3\" fill=\"{color}\"/><text x=\"{x:.0}\" \
-                 y=\"{:.0}\" fill=\"{color}\" text-anchor=\"middle\">{metric:.digits$}</text>",
-                y - 7.0
+                "<circle cx=\"{x:.0}\" cy=\"{y:.0}\" r=\"3\" fill=\"{color}\"/>"
             );
         }
-        if let (Some(last), false) = (results.last(), name.is_empty()) {
-            let _ = writeln!(
-                svg,
-                "<text x=\"{WIDTH}\" y=\"{:.0}\" fill=\"{color}\" \
-                 text-anchor=\"end\">{name}</text>",
-                y(metric(last)) + 14.0
-            );
-        }
+        let _ = writeln!(
+            svg,
+            "<text x=\"10\" y=\"{legend_y}\" fill=\"{color}\">{name}</text>"
+        );
     }
 }
