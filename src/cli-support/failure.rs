@@ -209,6 +209,9 @@ impl From<Error> for Failure {
             _ => advice.extend(specific_advice(error.metadata()).cloned()),
         }
         match error.reason() {
+            reason::CONNECTION_BROKEN if error.message().contains("requires TLS") => advice.push(
+                format!("tried {tried}; if this is a peer port, use the client port instead"),
+            ),
             reason::CONNECTION_BROKEN => advice.push(format!(
                 "if this persists, something other than a node may be listening at {tried}: \
                  connect to the node's client port, and use https:// if TLS is enabled"
@@ -284,6 +287,8 @@ fn specific_advice(metadata: &HashMap<String, String>) -> Option<&String> {
 fn connection_advice(cause: &str) -> &'static str {
     if cause.contains("UnknownIssuer") || cause.contains("root certificates") {
         "specify the CA that signed the node's certificate with --ca-file FILE or REFRAIN_CA_FILE"
+    } else if cause.contains("AccessDenied") {
+        "if this is a peer port, use the client port instead"
     } else if cause.contains("certificate") || cause.contains("TLS") {
         "check the scheme and host name in --endpoint, and the certificates in --ca-file and \
          --cert-file"

@@ -6,6 +6,9 @@ use refrain_proto::v1::ItemError;
 use tonic::{Code, Status, TimeoutExpired};
 use tonic_types::StatusExt as _;
 
+/// The debug data of the `GOAWAY` frame that a node sends to a client without TLS.
+const TLS_REQUIRED: &str = "this port requires TLS: use https://";
+
 /// The side effect of a call, which determines how the call is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
@@ -243,7 +246,12 @@ impl Error {
         // the status code of a transport failure, because it is unreliable. For example, tonic maps
         // an unexpected EOF to `OUT_OF_RANGE`.
         if status.source().is_some() {
-            return Self::broken(format!("connection lost: {}", root_cause(status)));
+            let cause = format!("connection lost: {}", root_cause(status));
+            return Self::broken(if cause.contains(TLS_REQUIRED) {
+                TLS_REQUIRED
+            } else {
+                &cause
+            });
         }
         let code = status.code();
         let info = status.get_details_error_info();
@@ -344,7 +352,7 @@ impl Attempts {
             "WAITING_FOR_CLUSTER" => earlier.is_some_and(|earlier| earlier.0.reached),
             // Hyper drops the text of a `GOAWAY` frame that arrives before the request is sent.
             reason::CONNECTION_BROKEN => {
-                earlier.is_some_and(|earlier| earlier.message().contains("port requires TLS"))
+                earlier.is_some_and(|earlier| earlier.message() == TLS_REQUIRED)
             }
             _ => false,
         }
@@ -422,7 +430,7 @@ mod tests {
 
     #[test]
     fn closed_connection_does_not_hide_tls_mismatch() {
-        let mismatch = "connection lost: this port requires TLS: use https://";
+        let mismatch = TLS_REQUIRED;
         let closed = Error::broken("connection lost: connection closed");
         let mut attempts = Attempts::new(Effect::Write);
         for error in [&closed, &Error::broken(mismatch), &closed] {

@@ -52,7 +52,16 @@ async fn client_verifies_server_issuer_and_name() {
     }
     let plain = format!("http://{}", node.client);
     let output = expect(&cluster_status(&plain, &[]), 69);
-    assert!(output.contains("https://"), "{output}");
+    assert!(
+        output.contains("refrain: this port requires TLS: use https://"),
+        "{output}"
+    );
+    assert!(!output.contains("other than a node"), "{output}");
+    let output = expect(
+        &cluster_status(&format!("https://{}", node.peer), &["--ca-file", &ca]),
+        69,
+    );
+    assert!(output.contains("use the client port"), "{output}");
 }
 
 #[tokio::test]
