@@ -157,7 +157,12 @@ impl SyncArgs {
             flags.ca_file = flags.ca_file.or(cluster.ca_file.clone());
             flags.cert_file = flags.cert_file.or(cluster.cert_file.clone());
         }
-        flags.resolve(|flag| on_command_line(flag) || (flag == "endpoint" && has_endpoints))?;
+        // The file's endpoints replace any context.
+        if has_endpoints {
+            flags.resolve_timeout(&on_command_line);
+        } else {
+            flags.resolve(&on_command_line)?;
+        }
         if let (None, Some(config), Some(name)) = (&self.command, &config, &flags.namespace)
             && !name.is_empty()
             && config.uses("default")
@@ -173,7 +178,7 @@ impl SyncArgs {
             output.note(format_args!("warning: {text}"));
         }
         let session = Session::new(flags, output)?;
-        match (&self.command, config) {
+        let result = match (&self.command, config) {
             (None, Some(config)) => self.run_connectors(&config, &session).await,
             (Some(SyncCommand::Drift { name }), Some(config)) => {
                 drift(select(config, name)?, &session).await
@@ -189,15 +194,12 @@ impl SyncArgs {
                 let wait = Duration::from_secs((*wait).into());
                 round_trip(select(config, name)?, (address, wait), &session).await
             }
-            (Some(SyncCommand::Remove { name }), _) => {
-                if !session.client.remove_connector(name).await? {
-                    return Err(Failure::data(format!("no connector is named `{name}`")));
-                }
-                session
-                    .output
-                    .show(format_args!("Removed {name}."), json!({ "removed": name }))
-            }
+            (Some(SyncCommand::Remove { name }), _) => remove(name, &session).await,
             _ => status(&session).await,
+        };
+        match result {
+            Ok(status) => Ok(status),
+            Err(failure) => Err(session.advise(failure).await),
         }
     }
 
@@ -440,6 +442,15 @@ fn healthy(status: &ConnectorStatus) -> String {
     counts.fold("ok".to_owned(), |text, (count, label)| {
         format!("{text}, {} {label}", group_digits(count))
     })
+}
+
+async fn remove(name: &str, session: &Session) -> CommandResult {
+    if !session.client.remove_connector(name).await? {
+        return Err(Failure::data(format!("no connector is named `{name}`")));
+    }
+    session
+        .output
+        .show(format_args!("Removed {name}."), json!({ "removed": name }))
 }
 
 async fn status(session: &Session) -> CommandResult {

@@ -163,14 +163,71 @@ fn connection_failure_names_the_context() {
     let explicit = format!("check {ADA} {endpoint}");
     assert!(!run(&explicit).contains("context"));
     assert_eq!(run(&format!("context set prod {endpoint}")), "");
-    assert_contains(&run(&format!("check {ADA}")), &["using context `prod`"]);
-    assert_contains(&run(&explicit), &["--endpoint disables context `prod`"]);
+    for line in [&*format!("check {ADA}"), "sync status", "sync remove crm"] {
+        assert_contains(&run(line), &["using context `prod`"]);
+    }
+    assert_contains(&run(&explicit), &["`prod` is ignored because --endpoint"]);
 
     let other = Fake::start();
     let rejection = error_status(Code::Unauthenticated, "UNAUTHENTICATED", "not_applied");
     other.fail([Fault::Reject(rejection)]);
     let rejected = run(&format!("check {ADA} --endpoint {}", other.uri()));
-    assert_contains(&rejected, &["--endpoint disables context `prod`"]);
+    assert_contains(&rejected, &["`prod` is ignored because --endpoint"]);
+
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    run(&format!(
+        "context set prod --endpoint {}",
+        silent.local_addr().unwrap()
+    ));
+    let late = run(&format!("check {ADA} --timeout 500ms"));
+    assert_contains(&late, &["using context `prod`"]);
+}
+
+#[test]
+fn ignored_settings_cause_warnings() {
+    let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
+    let token = home.path().join("token");
+    fs::write(&token, "s3cret").unwrap();
+    fs::set_permissions(&token, fs::Permissions::from_mode(0o600)).unwrap();
+    let (uri, check) = (node.uri(), format!("check {ADA}"));
+    let set = format!(
+        "context set outlet --namespace outlet --token-file {}",
+        token.display()
+    );
+    // Correcting the scheme drops no node.
+    for uri in [&uri.replace("http://", ""), &uri] {
+        let output = run(home.path(), &node, &format!("{set} --endpoint {uri}"));
+        assert_eq!(stderr(&output), "");
+    }
+    let explicit = format!("{check} --namespace outlet");
+    for (variable, value, line, warning) in [
+        (
+            "REFRAIN_ENDPOINT",
+            &*uri,
+            "context list",
+            "REFRAIN_ENDPOINT overrides",
+        ),
+        ("REFRAIN_ENDPOINT", &uri, &check, "`default`, not `outlet`"),
+        ("REFRAIN_ENDPOINT", &uri, &explicit, ""),
+        (
+            "REFRAIN_CONTEXT",
+            "prod",
+            "context use outlet",
+            "REFRAIN_CONTEXT overrides",
+        ),
+        ("REFRAIN_CONTEXT", "outlet", "context use outlet", ""),
+        ("REFRAIN_TOKEN", "other", &check, "REFRAIN_TOKEN is ignored"),
+        ("REFRAIN_TOKEN", "", &check, ""),
+    ] {
+        let mut command = refrain_command(&node);
+        command.env_remove("REFRAIN_ENDPOINT").env(variable, value);
+        command.env("XDG_CONFIG_HOME", home.path());
+        let output = command.args(line.split_whitespace()).output().unwrap();
+        let printed = stderr(&output);
+        assert_eq!(status(&output), 0, "{printed}");
+        assert_eq!(printed.is_empty(), warning.is_empty(), "{line}: {printed}");
+        assert_contains(&printed, &[warning]);
+    }
 }
 
 #[test]

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::{
     Failure,
     context_store::{self, Context},
-    output::{Format, print_warning},
+    output::{Format, print_warning, warn},
     time, token,
 };
 
@@ -146,12 +146,33 @@ impl ClientArgs {
         let found = context_store::find(name);
         if let Some(setting) = disabled_by {
             // The context is not needed, so an unreadable file is not an error.
-            if let Ok(Some((name, _))) = found {
-                self.context_hint = Some(format!(
-                    "{setting} disables context `{name}`, including its credentials and CA file"
-                ));
+            if let Ok(Some((name, context))) = found {
+                let hint = format!(
+                    "context `{name}` is ignored because {setting} is set; to use it, pass \
+                     --context {name} instead"
+                );
+                if self.namespace.as_ref().is_none_or(String::is_empty)
+                    && let Some(saved) = context.namespace
+                    && !matches!(&*saved, "" | "default")
+                {
+                    let text = format!("using namespace `default`, not `{saved}`: {hint}");
+                    warn(self.output, &text);
+                } else {
+                    self.context_hint = Some(hint);
+                }
             }
         } else if let Some((name, context)) = found? {
+            if !on_command_line("context")
+                && self.token_file.is_none()
+                && context.token_file.is_some()
+                && matches!(token::find(None), Ok(Some(_)))
+            {
+                let text = format!(
+                    "REFRAIN_TOKEN is ignored because context `{name}` has a token file; unset it, \
+                     or pass --token-file"
+                );
+                warn(self.output, &text);
+            }
             self.inherit(&context);
             self.context_token = context.token_file;
             self.context_hint = Some(format!(
@@ -161,8 +182,13 @@ impl ClientArgs {
         if self.endpoint.is_empty() {
             self.endpoint.push(DEFAULT_ENDPOINT.to_owned());
         }
-        self.patient = on_command_line("timeout") || std::env::var_os("REFRAIN_TIMEOUT").is_some();
+        self.resolve_timeout(on_command_line);
         Ok(())
+    }
+
+    /// Records whether the user set a timeout.
+    pub fn resolve_timeout(&mut self, on_command_line: impl Fn(&str) -> bool) {
+        self.patient = on_command_line("timeout") || std::env::var_os("REFRAIN_TIMEOUT").is_some();
     }
 
     /// Takes the context's endpoints, and its namespace and certificates unless they are set.

@@ -10,7 +10,7 @@ use super::{
     CommandResult, Failure,
     client::ClientArgs,
     context_store::{Context, SavedContexts, path, unknown},
-    output::{Format, Output, print_stderr},
+    output::{Output, warn},
     paint::Tone::Plain,
     token,
 };
@@ -78,7 +78,7 @@ impl ContextCommand {
                 if !dropped.is_empty() {
                     let dropped = dropped.join(", ");
                     warn(
-                        output,
+                        output.format,
                         &format!("replaced the context, and dropped {dropped}"),
                     );
                 }
@@ -95,27 +95,21 @@ impl ContextCommand {
                 Ok(())
             })?,
         };
-        let current = saved
-            .current
-            .as_ref()
-            .and_then(|name| saved.contexts.get(name));
-        let nodes = std::env::var("REFRAIN_ENDPOINT").unwrap_or_default();
-        if !nodes.is_empty() && current.is_some_and(|context| context.endpoints.join(",") != nodes)
-        {
-            warn(
-                output,
-                "REFRAIN_ENDPOINT overrides the current context; unset it",
-            );
+        if let Some(variable) = saved.current.as_deref().and_then(overriding_variable) {
+            let text = format!("{variable} overrides the current context; unset it");
+            warn(output.format, &text);
         }
         saved.show(output)
     }
 }
 
-fn warn(output: &Output, message: &str) {
-    print_stderr(&match output.format {
-        Format::Table => format!("warning: {message}"),
-        Format::Json => json!({ "warning": { "message": message } }).to_string(),
-    });
+/// Returns the environment variable that keeps commands from using the current context.
+fn overriding_variable(current: &str) -> Option<&'static str> {
+    let value = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    match value("REFRAIN_CONTEXT") {
+        Some(name) => (name != current).then_some("REFRAIN_CONTEXT"),
+        None => value("REFRAIN_ENDPOINT").map(|_| "REFRAIN_ENDPOINT"),
+    }
 }
 
 impl Context {
@@ -131,10 +125,12 @@ impl Context {
             ]
         };
         let pairs = settings(self).into_iter().zip(settings(new));
-        let nodes = self
-            .endpoints
-            .iter()
-            .filter(|node| !new.endpoints.contains(node));
+        let nodes = self.endpoints.iter().filter(|node| {
+            let address = node.rsplit("://").next();
+            !new.endpoints
+                .iter()
+                .any(|kept| kept.rsplit("://").next() == address)
+        });
         pairs
             .filter(|(_, (_, kept))| kept.is_none())
             .filter_map(|((flag, value), _)| Some(format!("{flag} {}", value?)))

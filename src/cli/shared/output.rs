@@ -115,6 +115,14 @@ pub fn print_warning(format: Format, warning: &IdentifierWarning) {
     }
 }
 
+/// Prints a warning to standard error in either output format.
+pub fn warn(format: Format, message: &str) {
+    print_stderr(&match format {
+        Format::Table => format!("warning: {message}"),
+        Format::Json => serde_json::json!({ "warning": { "message": message } }).to_string(),
+    });
+}
+
 /// Converts a protobuf message to its `--output json` representation.
 pub fn json<M: Message + Name>(message: &M) -> Value {
     value(message, JsonStyle::Cli)

@@ -46,7 +46,10 @@ impl Session {
         if let Some(hint) = &self.flags.context_hint
             && matches!(
                 failure.reason(),
-                reason::CONNECTION_FAILED | reason::CONNECTION_BROKEN | "UNAUTHENTICATED"
+                reason::CONNECTION_FAILED
+                    | reason::CONNECTION_BROKEN
+                    | reason::CLIENT_DEADLINE
+                    | "UNAUTHENTICATED"
             )
         {
             failure = failure.advise(hint);
