@@ -29,14 +29,14 @@ pub fn draw(results: &[SizeResult]) -> String {
         (
             "Startup and snapshot time, seconds",
             &[
-                ("start", |result| result.start),
+                ("startup", |result| result.start),
                 ("snapshot", |result| result.snapshot),
             ],
         ),
         (
             "Check latency (p99), ms",
             &[
-                ("at rest", |result| result.p99[0]),
+                ("idle", |result| result.p99[0]),
                 ("during snapshots", |result| result.p99[1]),
             ],
         ),

@@ -84,7 +84,7 @@ fn enforces(kind: &str) -> &'static str {
             "Restricted PostgreSQL roles cannot see the rows of people who opted out. Other \
              roles must filter through its view."
         }
-        "postfix" => "Makes Postfix stop mail to recipients with an opt-out of its purpose.",
+        "postfix" => "Makes Postfix stop mail to people who opted out of the configured purpose.",
         "ses" | "sendgrid" | "mailgun" | "postmark" | "mailchimp" => {
             "Records the provider's unsubscribes as opt-outs. If an audience is configured, also \
              suppresses the audience's denied addresses."
@@ -97,7 +97,7 @@ fn enforces(kind: &str) -> &'static str {
             "Records opt-outs from another system. If configured, it also sends opt-outs to that \
              system, which must enforce them."
         }
-        _ => "This is a custom connector. Ask its operator about its rules.",
+        _ => "This is a custom connector. Ask its operator which opt-outs it enforces.",
     }
 }
 
