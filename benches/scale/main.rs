@@ -87,7 +87,7 @@ async fn grow(binary: &Path, sizes: &[u64]) -> anyhow::Result<Vec<SizeResult>> {
     let mut cluster = Cluster::start_as(binary, 3, &[]).await;
     println!(
         "| people | import, rows/s | scrub, rows/s | memory, MiB: after import, after restart | \
-         check p99, ms: at rest, during snapshots | snapshot, s | startup, s | elections |"
+         check p99, ms: idle, during snapshots | snapshot, s | startup, s | elections |"
     );
     println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
     let (mut results, mut before) = (Vec::new(), 0);

@@ -216,10 +216,9 @@ impl From<Error> for Failure {
                 "if this persists, something other than a node may be listening at {tried}: \
                  connect to the node's client port, and use https:// if TLS is enabled"
             )),
-            reason::CLIENT_DEADLINE => advice.push(
-                "check the node's log, try another node with --endpoint, or increase --timeout"
-                    .to_owned(),
-            ),
+            reason::CLIENT_DEADLINE => {
+                advice.push("check the node's log, or increase --timeout".to_owned())
+            }
             "WIDENS_ALLOW" => advice
                 .push("add --propose, then have another principal approve the change".to_owned()),
             "EXPRESSED_AT_REQUIRED" => advice.push(

@@ -207,7 +207,7 @@ fn ignored_settings_cause_warnings() {
             "context list",
             "REFRAIN_ENDPOINT overrides",
         ),
-        ("REFRAIN_ENDPOINT", &uri, &check, "`default`, not `outlet`"),
+        ("REFRAIN_ENDPOINT", &uri, &check, "pass --namespace outlet"),
         ("REFRAIN_ENDPOINT", &uri, &explicit, ""),
         (
             "REFRAIN_CONTEXT",

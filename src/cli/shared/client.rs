@@ -147,29 +147,29 @@ impl ClientArgs {
         if let Some(setting) = disabled_by {
             // The context is not needed, so an unreadable file is not an error.
             if let Ok(Some((name, context))) = found {
-                let hint = format!(
-                    "context `{name}` is ignored because {setting} is set; to use it, pass \
-                     --context {name} instead"
-                );
+                let ignored = format!("context `{name}` is ignored because {setting} is set");
                 if self.namespace.as_ref().is_none_or(String::is_empty)
                     && let Some(saved) = context.namespace
                     && !matches!(&*saved, "" | "default")
                 {
-                    let text = format!("using namespace `default`, not `{saved}`: {hint}");
+                    let text = format!("{ignored}; to use its namespace, pass --namespace {saved}");
                     warn(self.output, &text);
-                } else {
-                    self.context_hint = Some(hint);
                 }
+                self.context_hint = Some(format!(
+                    "{ignored}; to use its nodes, credentials and CA file, pass --context {name} \
+                     instead"
+                ));
             }
         } else if let Some((name, context)) = found? {
             if !on_command_line("context")
                 && self.token_file.is_none()
-                && context.token_file.is_some()
+                && let Some(file) = &context.token_file
                 && matches!(token::find(None), Ok(Some(_)))
             {
                 let text = format!(
-                    "REFRAIN_TOKEN is ignored because context `{name}` has a token file; unset it, \
-                     or pass --token-file"
+                    "REFRAIN_TOKEN is ignored because context `{name}` has the token file {}; to \
+                     use another token, pass --token-file",
+                    file.display()
                 );
                 warn(self.output, &text);
             }

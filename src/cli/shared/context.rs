@@ -125,11 +125,12 @@ impl Context {
             ]
         };
         let pairs = settings(self).into_iter().zip(settings(new));
-        let nodes = self.endpoints.iter().filter(|node| {
-            let address = node.rsplit("://").next();
+        // Adding a scheme to an address keeps the node.
+        let nodes = self.endpoints.iter().filter(|&node| {
+            let suffix = format!("://{node}");
             !new.endpoints
                 .iter()
-                .any(|kept| kept.rsplit("://").next() == address)
+                .any(|kept| kept == node || kept.ends_with(&suffix))
         });
         pairs
             .filter(|(_, (_, kept))| kept.is_none())
