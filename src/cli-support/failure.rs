@@ -217,7 +217,7 @@ impl From<Error> for Failure {
                  connect to the node's client port, and use https:// if TLS is enabled"
             )),
             reason::CLIENT_DEADLINE => {
-                advice.push("check the node's log, or increase --timeout".to_owned())
+                advice.push("check the node's log, or increase --timeout".to_owned());
             }
             "WIDENS_ALLOW" => advice
                 .push("add --propose, then have another principal approve the change".to_owned()),
