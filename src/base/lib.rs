@@ -19,3 +19,6 @@ pub use poison::ignore_poison;
 
 /// The connector kind under which `refrain audit site` reports its result.
 pub const SITE_AUDIT_KIND: &str = "site-audit";
+
+/// A node's response to a plaintext connection on a TLS port. Clients match this text.
+pub const TLS_REQUIRED: &str = "this port requires TLS: use https://";

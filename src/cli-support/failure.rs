@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, io, path::Path};
 
+use refrain_base::TLS_REQUIRED;
 use refrain_client::{Error, Outcome, reason};
 use refrain_domain::escaped;
 use refrain_formats::json::with;
@@ -19,6 +20,8 @@ const FLAGS: [(&str, &str); 6] = [
     ("`expressed_at`", "--said-at"),
     ("`from_revision`", "--from"),
 ];
+
+const PEER_PORT_HINT: &str = "if this is a peer port, use the client port instead";
 
 #[derive(Debug)]
 pub struct Failure {
@@ -209,9 +212,9 @@ impl From<Error> for Failure {
             _ => advice.extend(specific_advice(error.metadata()).cloned()),
         }
         match error.reason() {
-            reason::CONNECTION_BROKEN if error.message().contains("requires TLS") => advice.push(
-                format!("tried {tried}; if this is a peer port, use the client port instead"),
-            ),
+            reason::CONNECTION_BROKEN if error.message() == TLS_REQUIRED => {
+                advice.push(format!("tried {tried}; {PEER_PORT_HINT}"));
+            }
             reason::CONNECTION_BROKEN => advice.push(format!(
                 "if this persists, something other than a node may be listening at {tried}: \
                  connect to the node's client port, and use https:// if TLS is enabled"
@@ -287,7 +290,7 @@ fn connection_advice(cause: &str) -> &'static str {
     if cause.contains("UnknownIssuer") || cause.contains("root certificates") {
         "specify the CA that signed the node's certificate with --ca-file FILE or REFRAIN_CA_FILE"
     } else if cause.contains("AccessDenied") {
-        "if this is a peer port, use the client port instead"
+        PEER_PORT_HINT
     } else if cause.contains("certificate") || cause.contains("TLS") {
         "check the scheme and host name in --endpoint, and the certificates in --ca-file and \
          --cert-file"

@@ -2,12 +2,10 @@
 
 use std::{collections::HashMap, error::Error as _, fmt, io, time::Duration};
 
+use refrain_base::TLS_REQUIRED;
 use refrain_proto::v1::ItemError;
 use tonic::{Code, Status, TimeoutExpired};
 use tonic_types::StatusExt as _;
-
-/// The debug data of the `GOAWAY` frame that a node sends to a client without TLS.
-const TLS_REQUIRED: &str = "this port requires TLS: use https://";
 
 /// The side effect of a call, which determines how the call is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -430,14 +428,13 @@ mod tests {
 
     #[test]
     fn closed_connection_does_not_hide_tls_mismatch() {
-        let mismatch = TLS_REQUIRED;
         let closed = Error::broken("connection lost: connection closed");
         let mut attempts = Attempts::new(Effect::Write);
-        for error in [&closed, &Error::broken(mismatch), &closed] {
+        for error in [&closed, &Error::broken(TLS_REQUIRED), &closed] {
             attempts.record("http://node", error);
         }
         let error = attempts.failed(closed);
-        assert_eq!(error.message(), mismatch);
+        assert_eq!(error.message(), TLS_REQUIRED);
         assert_eq!(error.outcome(), Outcome::Unknown);
     }
 }

@@ -4,6 +4,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
+use refrain_base::TLS_REQUIRED;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     time::timeout,
@@ -108,25 +109,24 @@ impl Door {
 /// Builds the error response for a client that connected without TLS. The client's first bytes
 /// determine whether the response uses HTTP/1.1 or HTTP/2.
 fn tls_required_response(first: &[u8]) -> Vec<u8> {
-    const MESSAGE: &str = "this port requires TLS: use https://";
     if !first.starts_with(b"PRI") {
-        let length = MESSAGE.len() + 1;
+        let length = TLS_REQUIRED.len() + 1;
         let text = format!(
             "HTTP/1.1 400 Bad Request\r\n\
              content-type: text/plain\r\n\
              content-length: {length}\r\n\
              connection: close\r\n\
              \r\n\
-             {MESSAGE}\n"
+             {TLS_REQUIRED}\n"
         );
         return text.into_bytes();
     }
     // An empty HTTP/2 `SETTINGS` frame, followed by `GOAWAY` with `INADEQUATE_SECURITY` (RFC 9113,
     // sections 6.5 and 6.8).
-    let length = u8::try_from(8 + MESSAGE.len()).unwrap_or(8);
+    let length = u8::try_from(8 + TLS_REQUIRED.len()).unwrap_or(8);
     let settings: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     let go_away: [u8; 17] = [0, 0, length, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 12];
-    [&settings[..], &go_away, MESSAGE.as_bytes()].concat()
+    [&settings[..], &go_away, TLS_REQUIRED.as_bytes()].concat()
 }
 
 #[cfg(test)]
