@@ -183,7 +183,10 @@ impl Status {
     }
 
     pub fn finish_run(&self, is_full: bool, identifiers: u64, invalid: u64) {
-        let message = "identifiers in the audience are invalid and cannot be checked";
+        let message = match invalid {
+            1 => "identifier in the audience is invalid and cannot be checked",
+            _ => "identifiers in the audience are invalid and cannot be checked",
+        };
         let count = usize::try_from(invalid).unwrap_or(usize::MAX);
         self.set_skipped("invalid_identifier", count, message);
         let report = &mut self.state.borrow_mut().report;
@@ -249,4 +252,19 @@ pub fn abridge(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 
 fn millis(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_identifier_message_agrees_with_count() {
+        let status = Status::new("crm", "postgres", Duration::from_secs(5), |_| {});
+        for (invalid, expected) in [(1, "identifier in"), (2, "identifiers in")] {
+            status.finish_run(true, 10, invalid);
+            let message = &status.report().skipped[0].message;
+            assert!(message.starts_with(expected), "{message}");
+        }
+    }
 }
