@@ -6,6 +6,8 @@
 
 export TEST_REQUIRE=${TEST_REQUIRE:-}
 venv=$target/python
+# Python packages are installed without bytecode, which must be cached on first import.
+unset PYTHONDONTWRITEBYTECODE
 
 need() {
     local tool
@@ -40,7 +42,7 @@ apt_install() {
 
 pip_install() {
     [[ -x $venv/bin/pip ]] || python3 -m venv "$venv" || return
-    "$venv/bin/pip" install --quiet --disable-pip-version-check --retries 3 --timeout 30 "$@"
+    "$venv/bin/pip" install --quiet --no-compile --disable-pip-version-check --retries 3 --timeout 30 "$@"
 }
 
 have_python() {
