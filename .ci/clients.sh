@@ -29,7 +29,7 @@ test_go() (
 
 # Uses the environment in which `clients/python/check` has installed the Python client.
 conformance() {
-    REFRAIN_BIN=$target/debug/refrain PYTHONDONTWRITEBYTECODE=1 "$target/python-client/bin/pytest" -q -p no:cacheprovider "$@"
+    REFRAIN_BIN=$target/debug/refrain "$target/python-client/bin/pytest" -q -p no:cacheprovider "$@"
 }
 
 test_clients() {

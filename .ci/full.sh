@@ -126,7 +126,7 @@ full_migration() {
     step "types" "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir /dev/null examples/export
     step "Java style" java_style
     step "build" cargo build --locked --bin refrain
-    step "migration" env REFRAIN_BIN="$target/debug/refrain" PATH="$venv/bin:$PATH" PYTHONDONTWRITEBYTECODE=1 \
+    step "migration" env REFRAIN_BIN="$target/debug/refrain" PATH="$venv/bin:$PATH" \
         pytest -q -rs -p no:cacheprovider tests/migration
 }
 
@@ -138,7 +138,7 @@ java_style() {
 
 deployment() {
     pip_install -r tests/deployment/requirements.txt
-    PYTHONDONTWRITEBYTECODE=1 "$venv/bin/pytest" -q -p no:cacheprovider "tests/deployment/$1"
+    "$venv/bin/pytest" -q -p no:cacheprovider "tests/deployment/$1"
 }
 
 full_kubernetes() {

@@ -6,7 +6,7 @@
 
 export TEST_REQUIRE=${TEST_REQUIRE:-}
 venv=$target/python
-# Python packages are installed without bytecode, which must be cached on first import.
+# `pip_install` skips compilation, so let Python cache bytecode on first import.
 unset PYTHONDONTWRITEBYTECODE
 
 need() {
