@@ -125,7 +125,7 @@ impl Context {
             ]
         };
         let pairs = settings(self).into_iter().zip(settings(new));
-        // Adding a scheme to an address keeps the node.
+        // Do not report an endpoint as dropped if it only gained a scheme.
         let nodes = self.endpoints.iter().filter(|&node| {
             let suffix = format!("://{node}");
             !new.endpoints

@@ -84,7 +84,7 @@ fn enforces(kind: &str) -> &'static str {
             "Restricted PostgreSQL roles cannot see the rows of people who opted out. Other \
              roles must filter through its view."
         }
-        "postfix" => "Makes Postfix stop mail of the configured purpose to opted-out recipients.",
+        "postfix" => "Makes Postfix stop mail to recipients opted out of the configured purpose.",
         "ses" | "sendgrid" | "mailgun" | "postmark" | "mailchimp" => {
             "Records the provider's unsubscribes as opt-outs. If an audience is configured, also \
              suppresses the audience's denied addresses."
