@@ -94,6 +94,8 @@ async fn report_batch_with_unknown_outcome_is_not_retried() {
     let error = client.report_processing(batch()).await.unwrap_err();
     assert_eq!((error.outcome(), error.attempts()), (Outcome::Unknown, 1));
     assert_eq!(one.model().reported, 2);
+    // Until its port is closed, the crashed node can accept a connection and then reset it.
+    two.kill();
     // A batch that is known not to have been applied is retried.
     one.fail([Fault::Reject(no_quorum())]);
     let response = client.report_processing(batch()).await.unwrap();
