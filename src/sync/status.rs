@@ -183,12 +183,21 @@ impl Status {
     }
 
     pub fn finish_run(&self, is_full: bool, identifiers: u64, invalid: u64) {
-        let message = match invalid {
-            1 => "identifier in the audience is invalid and cannot be checked",
-            _ => "identifiers in the audience are invalid and cannot be checked",
+        let subject = match invalid {
+            1 => "identifier in the audience is",
+            _ => "identifiers in the audience are",
         };
+        let advice = match &self.state.borrow().report {
+            report if report.kind == "postgres" => format!(
+                "such rows count as opted out, and have the reason `IDENTIFIER_INVALID` in \
+                 `refrain_internal.{}_decisions`",
+                report.name
+            ),
+            _ => "correct the audience".to_owned(),
+        };
+        let message = format!("{subject} invalid and cannot be checked; {advice}");
         let count = usize::try_from(invalid).unwrap_or(usize::MAX);
-        self.set_skipped("invalid_identifier", count, message);
+        self.set_skipped("invalid_identifier", count, &message);
         let report = &mut self.state.borrow_mut().report;
         (report.identifiers, report.invalid_identifiers) = (identifiers, invalid);
         if is_full {
@@ -259,12 +268,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invalid_identifier_message_agrees_with_count() {
-        let status = Status::new("crm", "postgres", Duration::from_secs(5), |_| {});
-        for (invalid, expected) in [(1, "identifier in"), (2, "identifiers in")] {
+    fn invalid_identifier_message_fits_count_and_connector() {
+        for (kind, invalid, start, end) in [
+            ("postgres", 1, "identifier in", ".crm_decisions`"),
+            ("ses", 2, "identifiers in", "checked; correct the audience"),
+        ] {
+            let status = Status::new("crm", kind, Duration::from_secs(5), |_| {});
             status.finish_run(true, 10, invalid);
-            let message = &status.report().skipped[0].message;
-            assert!(message.starts_with(expected), "{message}");
+            let text = &status.report().skipped[0].message;
+            assert!(text.starts_with(start) && text.ends_with(end), "{text}");
         }
     }
 }
