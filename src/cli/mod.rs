@@ -254,6 +254,7 @@ impl Cli {
                     }
                     _ => Builder::new_current_thread(),
                 };
+                client.is_cluster_wide = matches!(*command, ClientCommand::Cluster(_));
                 let resolved = client.resolve(on_command_line);
                 let result = resolved.and_then(|()| {
                     let run = async {
@@ -283,6 +284,7 @@ impl Cli {
             }
             Command::Backup(args) => {
                 if args.needs_cluster() {
+                    client.is_cluster_wide = true;
                     client.resolve(on_command_line)?;
                 }
                 block_on(args.run(client, output))

@@ -172,7 +172,9 @@ impl SyncArgs {
                 "the connectors use the namespace `default`, not `{name}`; set `namespace` in \
                  their sections of the configuration file"
             );
-            if on_command_line("namespace") {
+            if on_command_line("namespace")
+                || (on_command_line("context") && config.omits_namespace)
+            {
                 return Err(Failure::usage(text));
             }
             output.note(format_args!("warning: {text}"));

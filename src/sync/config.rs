@@ -28,6 +28,8 @@ const MAX_NAME_BYTES: usize = 40;
 
 pub struct Config {
     pub cluster: ClusterConfig,
+    /// Whether any connector has no `namespace` setting, and so uses `default`.
+    pub omits_namespace: bool,
     pub(crate) postgres: BTreeMap<String, PostgresConfig>,
     pub(crate) postfix: BTreeMap<String, PostfixConfig>,
     pub(crate) providers: Vec<(String, ProviderConfig)>,
@@ -57,7 +59,7 @@ struct File {
 }
 
 impl File {
-    fn into_config(mut self, directory: &Path) -> Config {
+    fn into_config(mut self, directory: &Path, omits_namespace: bool) -> Config {
         fn erase<P: Provider + 'static>(
             kind: &'static str,
             sections: Sections<P>,
@@ -80,6 +82,7 @@ impl File {
         ];
         Config {
             cluster: self.cluster,
+            omits_namespace,
             postgres: self.postgres,
             postfix: self.postfix,
             providers: providers.into_iter().flatten().collect(),
@@ -88,6 +91,17 @@ impl File {
             state_dir: directory.join(self.state_dir.unwrap_or("refrain-sync-state".into())),
         }
     }
+}
+
+/// Returns whether any `[KIND.NAME]` section of a valid file lacks `namespace`.
+fn omits_namespace(text: &str) -> bool {
+    text.parse::<toml::Table>().is_ok_and(|file| {
+        file.values()
+            .filter_map(toml::Value::as_table)
+            .flat_map(toml::Table::values)
+            .filter_map(toml::Value::as_table)
+            .any(|section| !section.contains_key("namespace"))
+    })
 }
 
 /// The connection to the cluster. Command-line flags take precedence.
@@ -126,7 +140,7 @@ impl Config {
             let line = before.map_or(0, |before| before.matches('\n').count()) + 1;
             anyhow!("line {line}: {}", error.message())
         })?;
-        let mut config = file.into_config(directory);
+        let mut config = file.into_config(directory, omits_namespace(text));
         config.check_names()?;
         config.check_providers()?;
         let cluster = &mut config.cluster;

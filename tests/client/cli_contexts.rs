@@ -200,6 +200,7 @@ fn ignored_settings_cause_warnings() {
         assert_eq!(stderr(&output), "");
     }
     let explicit = format!("{check} --namespace outlet");
+    let renew = format!("context set outlet --token-file {}", token.display());
     for (variable, value, line, warning) in [
         (
             "REFRAIN_ENDPOINT",
@@ -213,11 +214,21 @@ fn ignored_settings_cause_warnings() {
             "REFRAIN_CONTEXT",
             "prod",
             "context use outlet",
-            "REFRAIN_CONTEXT overrides",
+            "REFRAIN_CONTEXT=prod overrides",
         ),
         ("REFRAIN_CONTEXT", "outlet", "context use outlet", ""),
         ("REFRAIN_TOKEN", "other", &check, "REFRAIN_TOKEN is ignored"),
         ("REFRAIN_TOKEN", "", &check, ""),
+        ("REFRAIN_NAMESPACE", "shop", &check, "=shop overrides"),
+        (
+            "REFRAIN_NAMESPACE",
+            "shop",
+            "context list",
+            "=shop overrides",
+        ),
+        ("REFRAIN_NAMESPACE", "shop", &renew, "=shop overrides"),
+        ("REFRAIN_NAMESPACE", "shop", &explicit, ""),
+        ("REFRAIN_NAMESPACE", "outlet", &check, ""),
     ] {
         let mut command = refrain_command(&node);
         command.env_remove("REFRAIN_ENDPOINT").env(variable, value);
@@ -248,4 +259,64 @@ fn unknown_context_and_malformed_file_are_usage_errors() {
     let output = run(home.path(), &node, &format!("check {ADA}"));
     assert_eq!(status(&output), 64);
     assert_contains(&stderr(&output), &["contexts.json"]);
+}
+
+#[test]
+fn cluster_commands_do_not_warn_about_the_namespace() {
+    let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
+    let run = |line| {
+        run(
+            home.path(),
+            &node,
+            &format!("{line} --endpoint {}", node.uri()),
+        )
+    };
+    assert_eq!(status(&run("context set outlet --namespace outlet")), 0);
+    let printed = stderr(&run("cluster status"));
+    assert!(!printed.contains("--namespace"), "{printed}");
+}
+
+#[test]
+fn ca_file_with_plaintext_endpoint_causes_warning() {
+    let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
+    let ca = home.path().join("ca.pem");
+    let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    fs::write(&ca, signed.cert.pem()).unwrap();
+    for (scheme, warns) in [("", true), ("http://", true), ("https://", false)] {
+        let flags = format!(
+            "--ca-file {} --endpoint {scheme}{}",
+            ca.display(),
+            node.address
+        );
+        let output = run(home.path(), &node, &format!("context set prod {flags}"));
+        assert_eq!(status(&output), 0, "{}", stderr(&output));
+        assert_eq!(
+            stderr(&output).contains("does not use TLS"),
+            warns,
+            "{scheme}"
+        );
+    }
+}
+
+#[test]
+fn connector_needs_a_namespace_if_the_named_context_has_one() {
+    let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
+    let run = |line: &str| run(home.path(), &node, line);
+    run(&format!(
+        "context set outlet --namespace outlet --endpoint {}",
+        node.uri()
+    ));
+    let config = home.path().join("sync.toml");
+    for (setting, is_rejected) in [
+        ("", true),
+        ("namespace = 'default'", false),
+        ("namespace = 'outlet'", false),
+    ] {
+        let section = "[postfix.mail]\nlisten = '127.0.0.1:0'\npurpose = 'marketing'";
+        fs::write(&config, format!("{section}\n{setting}")).unwrap();
+        let line = format!("sync --once --context outlet --config {}", config.display());
+        let printed = stderr(&run(&line));
+        let error = "refrain: the connectors use the namespace `default`, not `outlet`";
+        assert_eq!(printed.contains(error), is_rejected, "{setting}: {printed}");
+    }
 }

@@ -61,6 +61,10 @@ pub struct ClientArgs {
     #[arg(skip)]
     pub context_hint: Option<String>,
 
+    /// Whether the command ignores the namespace, and so needs no warning about it.
+    #[arg(skip)]
+    pub is_cluster_wide: bool,
+
     /// Whether to keep retrying connections until the request deadline. True if the user set a
     /// timeout explicitly.
     #[arg(skip)]
@@ -148,7 +152,8 @@ impl ClientArgs {
             // The context is not needed, so an unreadable file is not an error.
             if let Ok(Some((name, context))) = found {
                 let ignored = format!("context `{name}` is ignored because {setting} is set");
-                if self.namespace.as_ref().is_none_or(String::is_empty)
+                if !self.is_cluster_wide
+                    && self.namespace.as_ref().is_none_or(String::is_empty)
                     && let Some(saved) = context.namespace
                     && !matches!(&*saved, "" | "default")
                 {
@@ -171,6 +176,12 @@ impl ClientArgs {
                      use another token, pass --token-file",
                     file.display()
                 );
+                warn(self.output, &text);
+            }
+            if !self.is_cluster_wide
+                && !on_command_line("namespace")
+                && let Some(text) = context.namespace_warning(&name)
+            {
                 warn(self.output, &text);
             }
             self.inherit(&context);

@@ -59,12 +59,17 @@ impl ContextCommand {
                 }
                 // A script that sets only environment variables replaces the context too.
                 let flags = ["namespace", "token_file", "ca_file", "cert_file"];
-                let replaces = on_command_line("endpoint")
-                    || !(client.endpoints().is_empty() || flags.into_iter().any(&on_command_line));
+                let has_flags = flags.into_iter().any(&on_command_line);
+                let replaces =
+                    on_command_line("endpoint") || !(client.endpoints().is_empty() || has_flags);
                 let mut dropped = Vec::new();
                 let saved = SavedContexts::update(&path, |saved| {
                     let old = saved.contexts.remove(&name);
                     if let Some(old) = old.as_ref().filter(|_| !replaces) {
+                        // A leftover `REFRAIN_NAMESPACE` must not change the saved namespace.
+                        if has_flags && !on_command_line("namespace") {
+                            client.namespace = None;
+                        }
                         client.inherit(old);
                         client.token_file =
                             client.token_file.take().or_else(|| old.token_file.clone());
@@ -82,6 +87,15 @@ impl ContextCommand {
                         &format!("replaced the context, and dropped {dropped}"),
                     );
                 }
+                let is_plaintext = |node: &&str| !node.starts_with("https://");
+                if let Some(node) = client.endpoints().into_iter().find(is_plaintext)
+                    && (client.ca_file.is_some() || client.cert_file.is_some())
+                {
+                    let text = format!(
+                        "{node} does not use TLS, so the certificates are ignored; use https://"
+                    );
+                    warn(output.format, &text);
+                }
                 saved
             }
             Self::Use { name } => SavedContexts::update(&path, |saved| {
@@ -95,21 +109,25 @@ impl ContextCommand {
                 Ok(())
             })?,
         };
-        if let Some(variable) = saved.current.as_deref().and_then(overriding_variable) {
-            let text = format!("{variable} overrides the current context; unset it");
+        if let Some(text) = override_warning(&saved) {
             warn(output.format, &text);
         }
         saved.show(output)
     }
 }
 
-/// Returns the environment variable that keeps commands from using the current context.
-fn overriding_variable(current: &str) -> Option<&'static str> {
-    let value = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    match value("REFRAIN_CONTEXT") {
-        Some(name) => (name != current).then_some("REFRAIN_CONTEXT"),
-        None => value("REFRAIN_ENDPOINT").map(|_| "REFRAIN_ENDPOINT"),
-    }
+/// Returns a warning if an environment variable overrides the current context or its namespace.
+fn override_warning(saved: &SavedContexts) -> Option<String> {
+    let current = saved.current.as_deref()?;
+    let value = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let variable = match value("REFRAIN_CONTEXT") {
+        Some(name) if name != current => format!("REFRAIN_CONTEXT={name}"),
+        None if value("REFRAIN_ENDPOINT").is_some() => "REFRAIN_ENDPOINT".to_owned(),
+        _ => return saved.contexts.get(current)?.namespace_warning(current),
+    };
+    Some(format!(
+        "{variable} overrides the current context; unset it"
+    ))
 }
 
 impl Context {

@@ -25,6 +25,20 @@ pub struct Context {
     pub cert_file: Option<PathBuf>,
 }
 
+impl Context {
+    /// Returns a warning if `REFRAIN_NAMESPACE` differs from the saved namespace.
+    pub fn namespace_warning(&self, name: &str) -> Option<String> {
+        let saved = self.namespace.as_ref().filter(|saved| !saved.is_empty())?;
+        let used = std::env::var("REFRAIN_NAMESPACE").ok()?;
+        (!used.is_empty() && used != *saved).then(|| {
+            format!(
+                "REFRAIN_NAMESPACE={used} overrides the namespace `{saved}` of context `{name}`; \
+                 unset the variable, or pass --namespace"
+            )
+        })
+    }
+}
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SavedContexts {
