@@ -254,7 +254,13 @@ impl Cli {
                     }
                     _ => Builder::new_current_thread(),
                 };
-                client.is_cluster_wide = matches!(*command, ClientCommand::Cluster(_));
+                client.is_cluster_wide = matches!(
+                    *command,
+                    ClientCommand::Cluster(_)
+                        | ClientCommand::Health(_)
+                        | ClientCommand::Namespace(_)
+                        | ClientCommand::Purpose(_)
+                );
                 let resolved = client.resolve(on_command_line);
                 let result = resolved.and_then(|()| {
                     let run = async {

@@ -157,27 +157,15 @@ impl SyncArgs {
             flags.ca_file = flags.ca_file.or(cluster.ca_file.clone());
             flags.cert_file = flags.cert_file.or(cluster.cert_file.clone());
         }
+        flags.is_cluster_wide = self.command.is_some();
         // The file's endpoints replace any context.
         if has_endpoints {
             flags.resolve_timeout(&on_command_line);
         } else {
             flags.resolve(&on_command_line)?;
         }
-        if let (None, Some(config), Some(name)) = (&self.command, &config, &flags.namespace)
-            && !name.is_empty()
-            && config.uses("default")
-            && !config.uses(name)
-        {
-            let text = format!(
-                "the connectors use the namespace `default`, not `{name}`; set `namespace` in \
-                 their sections of the configuration file"
-            );
-            if on_command_line("namespace")
-                || (on_command_line("context") && config.omits_namespace)
-            {
-                return Err(Failure::usage(text));
-            }
-            output.note(format_args!("warning: {text}"));
+        if let (None, Some(config), Some(name)) = (&self.command, &config, &flags.namespace) {
+            check_namespace(config, name, on_command_line("namespace"), &output)?;
         }
         let session = Session::new(flags, output)?;
         let result = match (&self.command, config) {
@@ -424,6 +412,29 @@ fn run_offline(command: &SyncCommand, config: &Config, output: &Output) -> Comma
         }
         _ => Err(Failure::usage("this command needs a cluster")),
     }
+}
+
+/// Checks the namespace that a flag, variable or context selects. Connectors do not inherit it, so
+/// one that falls back to `default` would miss its opt-outs.
+fn check_namespace(
+    config: &Config,
+    name: &str,
+    is_flag: bool,
+    output: &Output,
+) -> Result<(), Failure> {
+    let is_unused = config.uses("default") && !config.uses(name);
+    if matches!(name, "" | "default") || !(is_unused || config.omits_namespace) {
+        return Ok(());
+    }
+    let text = format!(
+        "a connector uses the namespace `default`, not `{name}`; set `namespace` in each \
+         connector's section of the configuration file"
+    );
+    if is_unused && (is_flag || config.omits_namespace) {
+        return Err(Failure::usage(text));
+    }
+    output.note(format_args!("warning: {text}"));
+    Ok(())
 }
 
 /// Describes a healthy connector, with the counts that deserve a look.

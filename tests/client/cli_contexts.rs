@@ -219,6 +219,7 @@ fn ignored_settings_cause_warnings() {
         ("REFRAIN_CONTEXT", "outlet", "context use outlet", ""),
         ("REFRAIN_TOKEN", "other", &check, "REFRAIN_TOKEN is ignored"),
         ("REFRAIN_TOKEN", "", &check, ""),
+        ("REFRAIN_CA_FILE", "", &renew, ""),
         ("REFRAIN_NAMESPACE", "shop", &check, "=shop overrides"),
         (
             "REFRAIN_NAMESPACE",
@@ -272,8 +273,10 @@ fn cluster_commands_do_not_warn_about_the_namespace() {
         )
     };
     assert_eq!(status(&run("context set outlet --namespace outlet")), 0);
-    let printed = stderr(&run("cluster status"));
-    assert!(!printed.contains("--namespace"), "{printed}");
+    for line in ["cluster status", "health", "namespace list", "sync status"] {
+        let printed = stderr(&run(line));
+        assert!(!printed.contains("--namespace"), "{line}: {printed}");
+    }
 }
 
 #[test]
@@ -299,7 +302,7 @@ fn ca_file_with_plaintext_endpoint_causes_warning() {
 }
 
 #[test]
-fn connector_needs_a_namespace_if_the_named_context_has_one() {
+fn connector_needs_a_namespace_if_the_context_has_one() {
     let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
     let run = |line: &str| run(home.path(), &node, line);
     run(&format!(
@@ -307,16 +310,21 @@ fn connector_needs_a_namespace_if_the_named_context_has_one() {
         node.uri()
     ));
     let config = home.path().join("sync.toml");
-    for (setting, is_rejected) in [
-        ("", true),
-        ("namespace = 'default'", false),
-        ("namespace = 'outlet'", false),
+    let section = "listen = '127.0.0.1:0'\npurpose = 'marketing'";
+    let (outlet, default) = ("namespace = 'outlet'", "namespace = 'default'");
+    for (first, second, expected) in [
+        ("", "", "refrain: a connector uses the namespace `default`"),
+        (outlet, "", "warning: a connector uses"),
+        (default, default, "warning: a connector uses"),
+        // This error comes after the namespace check.
+        (outlet, default, "refrain: a single run needs"),
     ] {
-        let section = "[postfix.mail]\nlisten = '127.0.0.1:0'\npurpose = 'marketing'";
-        fs::write(&config, format!("{section}\n{setting}")).unwrap();
-        let line = format!("sync --once --context outlet --config {}", config.display());
-        let printed = stderr(&run(&line));
-        let error = "refrain: the connectors use the namespace `default`, not `outlet`";
-        assert_eq!(printed.contains(error), is_rejected, "{setting}: {printed}");
+        let text = format!("[postfix.a]\n{section}\n{first}\n[postfix.b]\n{section}\n{second}");
+        fs::write(&config, text).unwrap();
+        let printed = stderr(&run(&format!("sync --once --config {}", config.display())));
+        assert!(
+            printed.starts_with(expected),
+            "{first}, {second}: {printed}"
+        );
     }
 }

@@ -40,7 +40,7 @@ failures! {
               limits::MAX_SERVICE_BYTES);
         ConnectorNameTaken "CONNECTOR_NAME_TAKEN"
             ("another principal has reported a connector with this name; choose another name, or \
-              run `refrain sync remove NAME`");
+              run `refrain sync remove NAME` as that principal or with the `cluster` permission");
         TooManyConnectors "TOO_MANY_CONNECTORS"
             ("the limit of {} connectors per principal or {} per cluster has been reached; remove \
               one that is out of use",

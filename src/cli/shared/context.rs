@@ -87,9 +87,10 @@ impl ContextCommand {
                         &format!("replaced the context, and dropped {dropped}"),
                     );
                 }
+                let mut certificates = client.ca_file.iter().chain(&client.cert_file);
                 let is_plaintext = |node: &&str| !node.starts_with("https://");
                 if let Some(node) = client.endpoints().into_iter().find(is_plaintext)
-                    && (client.ca_file.is_some() || client.cert_file.is_some())
+                    && certificates.any(|file| !file.as_os_str().is_empty())
                 {
                     let text = format!(
                         "{node} does not use TLS, so the certificates are ignored; use https://"
@@ -188,6 +189,7 @@ impl Context {
 /// Makes the path absolute, so that the context works from any directory. Fails if the file does
 /// not exist.
 fn absolute_existing(kind: &str, file: Option<&Path>) -> Result<Option<PathBuf>, Failure> {
+    let file = file.filter(|file| !file.as_os_str().is_empty());
     let file = file.map(std::path::absolute).transpose()?;
     match file.as_ref().filter(|file| !file.exists()) {
         Some(missing) => Err(Failure::usage(format!(

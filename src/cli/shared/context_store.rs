@@ -33,7 +33,7 @@ impl Context {
         (!used.is_empty() && used != *saved).then(|| {
             format!(
                 "REFRAIN_NAMESPACE={used} overrides the namespace `{saved}` of context `{name}`; \
-                 unset the variable, or pass --namespace"
+                 unset the variable"
             )
         })
     }
