@@ -157,15 +157,16 @@ impl SyncArgs {
             flags.ca_file = flags.ca_file.or(cluster.ca_file.clone());
             flags.cert_file = flags.cert_file.or(cluster.cert_file.clone());
         }
-        flags.is_cluster_wide = self.command.is_some();
+        // Connectors take their namespaces from the file.
+        flags.is_cluster_wide = true;
         // The file's endpoints replace any context.
         if has_endpoints {
             flags.resolve_timeout(&on_command_line);
         } else {
             flags.resolve(&on_command_line)?;
         }
-        if let (None, Some(config), Some(name)) = (&self.command, &config, &flags.namespace) {
-            check_namespace(config, name, on_command_line("namespace"), &output)?;
+        if let (None, Some(config)) = (&self.command, &config) {
+            check_namespace(config, &flags, on_command_line("namespace"), &output)?;
         }
         let session = Session::new(flags, output)?;
         let result = match (&self.command, config) {
@@ -418,11 +419,15 @@ fn run_offline(command: &SyncCommand, config: &Config, output: &Output) -> Comma
 /// one that falls back to `default` would miss its opt-outs.
 fn check_namespace(
     config: &Config,
-    name: &str,
+    flags: &ClientArgs,
     is_flag: bool,
     output: &Output,
 ) -> Result<(), Failure> {
-    let is_unused = config.uses("default") && !config.uses(name);
+    let selected = flags.namespace.as_deref().filter(|name| !name.is_empty());
+    // A bypassed context may belong to another cluster, so it causes at most a warning.
+    let saved = flags.saved_namespace();
+    let name = selected.or(saved.as_deref()).unwrap_or_default();
+    let is_unused = selected.is_some() && config.uses("default") && !config.uses(name);
     if matches!(name, "" | "default") || !(is_unused || config.omits_namespace) {
         return Ok(());
     }

@@ -312,11 +312,14 @@ fn connector_needs_a_namespace_if_the_context_has_one() {
     let config = home.path().join("sync.toml");
     let section = "listen = '127.0.0.1:0'\npurpose = 'marketing'";
     let (outlet, default) = ("namespace = 'outlet'", "namespace = 'default'");
+    let cluster = format!("{outlet}\n[cluster]\nendpoints = ['{}']", node.uri());
     for (first, second, expected) in [
         ("", "", "refrain: a connector uses the namespace `default`"),
         (outlet, "", "warning: a connector uses"),
         (default, default, "warning: a connector uses"),
+        ("", &cluster, "warning: a connector uses"),
         // This error comes after the namespace check.
+        (outlet, &cluster, "refrain: a single run needs"),
         (outlet, default, "refrain: a single run needs"),
     ] {
         let text = format!("[postfix.a]\n{section}\n{first}\n[postfix.b]\n{section}\n{second}");

@@ -197,6 +197,13 @@ impl ClientArgs {
         Ok(())
     }
 
+    /// Returns the context's namespace for a warning, even if the context is not in use.
+    pub fn saved_namespace(&self) -> Option<String> {
+        let name = self.context.as_deref().filter(|name| !name.is_empty());
+        let (_, context) = context_store::find(name).ok()??;
+        context.namespace
+    }
+
     /// Records whether the user set a timeout.
     pub fn resolve_timeout(&mut self, on_command_line: impl Fn(&str) -> bool) {
         self.patient = on_command_line("timeout") || std::env::var_os("REFRAIN_TIMEOUT").is_some();
