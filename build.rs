@@ -38,11 +38,7 @@ const INTERNAL: [&str; 2] = ["internal/peer.proto", "internal/persisted.proto"];
 pub fn main() -> anyhow::Result<()> {
     // `proto` is normally a symlink to the top-level `proto` directory. Fall back to the relative
     // path if the checkout does not support symlinks.
-    let include = if Path::new("proto").is_dir() {
-        ["proto"]
-    } else {
-        ["../../proto"]
-    };
+    let include = if Path::new("proto").is_dir() { ["proto"] } else { ["../../proto"] };
     println!("cargo:rerun-if-changed={}", include[0]);
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
 
@@ -63,10 +59,7 @@ pub fn main() -> anyhow::Result<()> {
         .compile_fds_with_config(public, named)?;
 
     let health = protox::compile([HEALTH], include)?;
-    tonic_prost_build::configure()
-        .build_server(false)
-        .build_client(false)
-        .compile_fds(health)?;
+    tonic_prost_build::configure().build_server(false).build_client(false).compile_fds(health)?;
 
     if server {
         tonic_prost_build::configure()
@@ -78,11 +71,7 @@ pub fn main() -> anyhow::Result<()> {
         // The internal protos import files from `refrain.v1`. Remove the service definitions from
         // the imported files. Otherwise, code would be generated for those services, and would
         // overwrite the code that was already generated for the whole `refrain.v1` package.
-        for file in internal
-            .file
-            .iter_mut()
-            .filter(|file| file.package() == "refrain.v1")
-        {
+        for file in internal.file.iter_mut().filter(|file| file.package() == "refrain.v1") {
             file.service.clear();
         }
         tonic_prost_build::configure()
@@ -107,9 +96,6 @@ fn list_rpcs(public: &FileDescriptorSet) -> String {
         services.push(name);
     }
     lines.push("/// The full names of the public services.".to_owned());
-    lines.push(format!(
-        "pub const SERVICES: [&str; {}] = {services:?};",
-        services.len()
-    ));
+    lines.push(format!("pub const SERVICES: [&str; {}] = {services:?};", services.len()));
     lines.join("\n")
 }

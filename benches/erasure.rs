@@ -33,18 +33,12 @@ async fn main() -> anyhow::Result<()> {
     let events = args.next().map_or(Ok(10_000_000), |one| one.parse());
     let events: usize = events.context("expected a number of events")?;
     let temporary = tempfile::tempdir()?;
-    let dir = args
-        .next()
-        .map_or_else(|| temporary.path().to_owned(), PathBuf::from);
+    let dir = args.next().map_or_else(|| temporary.path().to_owned(), PathBuf::from);
     let (data, config) = (dir.join("node"), dir.join("refrain.toml"));
     let is_new = !data.exists();
     std::fs::write(&config, "")?;
-    let mut node = Node::start(
-        &data,
-        &token_key(&dir),
-        &["--config", &config.display().to_string()],
-    )
-    .await;
+    let mut node =
+        Node::start(&data, &token_key(&dir), &["--config", &config.display().to_string()]).await;
     node.until_ready().await;
     let client = Client::builder().endpoint(&node.client).build()?;
     if is_new {
@@ -60,10 +54,7 @@ async fn main() -> anyhow::Result<()> {
     node.until_ready().await;
     let ready = started.elapsed();
     ensure!(statistics(&client).await? == before);
-    println!(
-        "after a restart: ready in {ready:.1?}, statistics in {:.1?}",
-        started.elapsed()
-    );
+    println!("after a restart: ready in {ready:.1?}, statistics in {:.1?}", started.elapsed());
 
     let mut idle = idle_rates(&client).await?;
     let erasures = async {
@@ -72,10 +63,7 @@ async fn main() -> anyhow::Result<()> {
             ticks.tick().await;
             let identifiers = vec![email(&format!("{person}@example.com"))];
             client
-                .erase_person(v1::ErasePersonRequest {
-                    identifiers,
-                    ..Default::default()
-                })
+                .erase_person(v1::ErasePersonRequest { identifiers, ..Default::default() })
                 .await?;
         }
         Ok(())
@@ -113,10 +101,7 @@ fn import(node: &Node, path: &Path, people: usize) -> anyhow::Result<()> {
     writeln!(file, "email")?;
     (0..people).try_for_each(|person| writeln!(file, "{person}@example.com"))?;
     file.flush()?;
-    expect(
-        &node.run(&["import", &path.display().to_string(), "--purpose=sale"]),
-        0,
-    );
+    expect(&node.run(&["import", &path.display().to_string(), "--purpose=sale"]), 0);
     Ok(())
 }
 

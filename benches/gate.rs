@@ -43,17 +43,12 @@ fn main() -> anyhow::Result<()> {
 
 async fn measure() -> anyhow::Result<()> {
     let gated = Gated::start(3).await;
-    let (node, list) = (
-        &gated.cluster.nodes[0],
-        gated.cluster.dir.path().join("list.csv"),
-    );
+    let (node, list) = (&gated.cluster.nodes[0], gated.cluster.dir.path().join("list.csv"));
     std::fs::write(
         &list,
         (0..PEOPLE)
             .step_by(OPT_OUT_EVERY)
-            .fold("email".to_owned(), |csv, person| {
-                csv + "\n" + &address(person)
-            }),
+            .fold("email".to_owned(), |csv, person| csv + "\n" + &address(person)),
     )?;
     test_support::expect(
         &node.run(&["import", list.to_str().unwrap(), "--purpose", "marketing"]),
@@ -63,10 +58,8 @@ async fn measure() -> anyhow::Result<()> {
     let gate = client.gate().await?;
     let addresses: Vec<String> = (0..PEOPLE).map(address).collect();
     let raw: Vec<_> = addresses.iter().map(|address| [email(address)]).collect();
-    let tokenized: Vec<_> = raw
-        .iter()
-        .map(|identifiers| gate.person(identifiers).unwrap())
-        .collect();
+    let tokenized: Vec<_> =
+        raw.iter().map(|identifiers| gate.person(identifiers).unwrap()).collect();
     let cache = Mutex::new(lru::LruCache::new(PEOPLE.try_into()?));
     for person in 0..PEOPLE {
         cache.lock().unwrap().put(address(person), expected(person));
@@ -76,17 +69,14 @@ async fn measure() -> anyhow::Result<()> {
         let rounds = [(); ROUNDS].map(|()| {
             [
                 nanos_per_check(threads, |person| gate.check(&raw[person], PURPOSE)),
-                nanos_per_check(threads, |person| {
-                    gate.check_person(&tokenized[person], PURPOSE)
-                }),
+                nanos_per_check(threads, |person| gate.check_person(&tokenized[person], PURPOSE)),
                 nanos_per_check(threads, |person| {
                     *cache.lock().unwrap().get(&addresses[person]).unwrap()
                 }),
             ]
         });
-        for (index, name) in ["gate, raw address", "gate, subject token", "LRU cache"]
-            .iter()
-            .enumerate()
+        for (index, name) in
+            ["gate, raw address", "gate, subject token", "LRU cache"].iter().enumerate()
         {
             print(
                 &format!("{threads} threads, ns per check: {name}"),
@@ -96,11 +86,8 @@ async fn measure() -> anyhow::Result<()> {
     }
     gate.close().await;
 
-    let (sidecar, echo, mut rounds) = (
-        gated.sidecar(&[]),
-        echo_server::Process::start()?,
-        Vec::new(),
-    );
+    let (sidecar, echo, mut rounds) =
+        (gated.sidecar(&[]), echo_server::Process::start()?, Vec::new());
     for _ in 0..ROUNDS {
         rounds.push([
             check_rate(&echo.address, 64).await,
@@ -109,22 +96,13 @@ async fn measure() -> anyhow::Result<()> {
             check_rate(&node.client, 1).await,
         ]);
     }
-    print(
-        "concurrency 1, ns per check: node",
-        rounds.iter().map(|round| 1e9 / round[3]),
-    );
-    print(
-        "concurrency 64, checks per second: echo",
-        rounds.iter().map(|round| round[0]),
-    );
+    print("concurrency 1, ns per check: node", rounds.iter().map(|round| 1e9 / round[3]));
+    print("concurrency 64, checks per second: echo", rounds.iter().map(|round| round[0]));
     print(
         "concurrency 64, relative to echo: refrain gate",
         rounds.iter().map(|round| round[1] / round[0]),
     );
-    print(
-        "concurrency 64, relative to echo: node",
-        rounds.iter().map(|round| round[2] / round[0]),
-    );
+    print("concurrency 64, relative to echo: node", rounds.iter().map(|round| round[2] / round[0]));
     sidecar.signal(rustix::process::Signal::TERM);
 
     for callers in [1, 64] {
@@ -156,11 +134,7 @@ async fn measure() -> anyhow::Result<()> {
 }
 
 fn expected(person: usize) -> Answer {
-    if person.is_multiple_of(OPT_OUT_EVERY) {
-        Answer::Deny
-    } else {
-        Answer::Allow
-    }
+    if person.is_multiple_of(OPT_OUT_EVERY) { Answer::Deny } else { Answer::Allow }
 }
 
 /// Runs a check for every person, using `threads` threads. Returns the wall-clock time per check in

@@ -32,9 +32,7 @@ const WRITER_FLAG: &str = "--write";
 
 fn main() -> anyhow::Result<()> {
     // Ignore the `--bench` flag that `cargo bench` passes to the binary.
-    let mut arguments = std::env::args()
-        .skip(1)
-        .filter(|argument| argument != "--bench");
+    let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
     let (mut dir, mut batches) = (None, Vec::new());
     let mut builds = vec![std::env::current_exe()?];
     while let Some(argument) = arguments.next() {
@@ -42,23 +40,14 @@ fn main() -> anyhow::Result<()> {
             WRITER_FLAG => {
                 let (dir, batch) = (arguments.next(), arguments.next());
                 let dir = PathBuf::from(dir.context("--write requires a directory")?);
-                return write(
-                    &dir,
-                    batch.context("--write requires a batch size")?.parse()?,
-                );
+                return write(&dir, batch.context("--write requires a batch size")?.parse()?);
             }
-            "--batch" => batches.push(
-                arguments
-                    .next()
-                    .context("--batch requires a number")?
-                    .parse()?,
-            ),
+            "--batch" => {
+                batches.push(arguments.next().context("--batch requires a number")?.parse()?)
+            }
             "--against" => {
                 builds.push(
-                    arguments
-                        .next()
-                        .context("--against requires the path of a binary")?
-                        .into(),
+                    arguments.next().context("--against requires the path of a binary")?.into(),
                 );
             }
             _ => dir = Some(argument),
@@ -166,27 +155,14 @@ impl WriterProcess {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
-        let commands = process
-            .stdin
-            .take()
-            .context("cannot open the writer's stdin")?;
-        let replies = process
-            .stdout
-            .take()
-            .context("cannot capture the writer's stdout")?;
-        Ok(Self {
-            process,
-            commands,
-            replies: BufReader::new(replies).lines(),
-        })
+        let commands = process.stdin.take().context("cannot open the writer's stdin")?;
+        let replies = process.stdout.take().context("cannot capture the writer's stdout")?;
+        Ok(Self { process, commands, replies: BufReader::new(replies).lines() })
     }
 
     fn turn(&mut self, times: &mut Vec<Duration>) -> anyhow::Result<()> {
         writeln!(self.commands)?;
-        let line = self
-            .replies
-            .next()
-            .context("a writer process exited unexpectedly")??;
+        let line = self.replies.next().context("a writer process exited unexpectedly")??;
         for time in line.split(' ') {
             times.push(Duration::from_nanos(time.parse()?));
         }
@@ -196,15 +172,9 @@ impl WriterProcess {
     /// Stops the writer subprocess and returns its report of how long it took to close and reopen
     /// the log.
     fn finish(self) -> anyhow::Result<String> {
-        let Self {
-            mut process,
-            commands,
-            mut replies,
-        } = self;
+        let Self { mut process, commands, mut replies } = self;
         drop(commands);
-        let report = replies
-            .next()
-            .context("a writer process exited unexpectedly")??;
+        let report = replies.next().context("a writer process exited unexpectedly")??;
         process.wait()?;
         Ok(report)
     }
@@ -230,10 +200,7 @@ fn write(dir: &Path, batch: u32) -> anyhow::Result<()> {
     let start = Instant::now();
     let store = open(dir)?;
     let time = start.elapsed();
-    anyhow::ensure!(
-        store.bytes() == bytes,
-        "the log has a different size after reopening"
-    );
+    anyhow::ensure!(store.bytes() == bytes, "the log has a different size after reopening");
     println!("reopened with {bytes} bytes of records in {time:.0?}");
     Ok(())
 }
@@ -266,14 +233,7 @@ impl LogWriter {
         );
         vote.recv()??;
         let (sender, receiver) = channel();
-        Ok(Self {
-            store,
-            batch,
-            next: 0,
-            payload: vec![7; ENTRY_BYTES].into(),
-            sender,
-            receiver,
-        })
+        Ok(Self { store, batch, next: 0, payload: vec![7; ENTRY_BYTES].into(), sender, receiver })
     }
 
     fn write(&mut self) -> anyhow::Result<()> {
@@ -290,9 +250,7 @@ impl LogWriter {
         });
         self.store.append(entries.collect(), done)?;
         self.next = end;
-        self.receiver
-            .recv()
-            .context("the log stopped before the append completed")??;
+        self.receiver.recv().context("the log stopped before the append completed")??;
         Ok(())
     }
 }

@@ -22,14 +22,7 @@ use tokio::time::sleep;
 
 use self::check_rate::{check_rate, median};
 
-const PURPOSES: [&str; 6] = [
-    "*",
-    "marketing",
-    "marketing.email",
-    "sale",
-    "sharing",
-    "analytics",
-];
+const PURPOSES: [&str; 6] = ["*", "marketing", "marketing.email", "sale", "sharing", "analytics"];
 const SIGNALS: [Signal; 3] = [Signal::User, Signal::ListUnsubscribe, Signal::Operator];
 const ROUNDS: usize = 9;
 
@@ -61,10 +54,8 @@ async fn main() -> anyhow::Result<()> {
     for _ in 0..ROUNDS {
         rebuilding.push(check_rate(&client).await?);
     }
-    let query = v1::GetStatisticsRequest {
-        since: Some(year_ago.timestamp()),
-        ..Default::default()
-    };
+    let query =
+        v1::GetStatisticsRequest { since: Some(year_ago.timestamp()), ..Default::default() };
     let mut total = client.statistics(query.clone()).await;
     let was_rebuilding = total.is_err();
     while total.is_err() && started.elapsed() < Duration::from_secs(3_600) {
@@ -86,10 +77,7 @@ async fn main() -> anyhow::Result<()> {
     }
 
     // Let the count of people finish, which the first page started.
-    let totals = v1::GetStatisticsRequest {
-        totals: true,
-        ..query
-    };
+    let totals = v1::GetStatisticsRequest { totals: true, ..query };
     while client.statistics(totals.clone()).await?.totals.is_none() {}
     // Alternate between the two cases, so that both see the same drift in the machine's speed.
     let (mut idle, mut reading) = (Vec::new(), Vec::new());
@@ -123,10 +111,7 @@ fn request(person: u64, year_ago: Millis) -> v1::SetOptOutRequest {
     v1::SetOptOutRequest {
         signal: (*SIGNALS.choose(&mut random).unwrap()).into(),
         expressed_at: Some(at.timestamp()),
-        ..opt_out(
-            &format!("{person}@example.com"),
-            PURPOSES.choose(&mut random).unwrap(),
-        )
+        ..opt_out(&format!("{person}@example.com"), PURPOSES.choose(&mut random).unwrap())
     }
 }
 

@@ -57,11 +57,7 @@ async fn main() -> anyhow::Result<()> {
     let cases = arguments.map(|case| parse_case(&case));
     let mut cases = cases.collect::<anyhow::Result<Vec<_>>>()?;
     if cases.is_empty() {
-        cases = vec![
-            (Key::Integer, 1_000_000),
-            (Key::Integer, 10_000_000),
-            (Key::Uuid, 1_000_000),
-        ];
+        cases = vec![(Key::Integer, 1_000_000), (Key::Integer, 10_000_000), (Key::Uuid, 1_000_000)];
     }
     println!(
         "| Key | Rows | First run | Run after a restart | Peak memory | Slowest opt-out \
@@ -127,10 +123,7 @@ async fn time_count(client: &Client, source: &str, expected: i64) -> anyhow::Res
         let started = Instant::now();
         let count: i64 = client.query_one(&query, &[]).await?.get(0);
         times.push(started.elapsed());
-        ensure!(
-            count == expected,
-            "{query} returned {count}, not {expected}"
-        );
+        ensure!(count == expected, "{query} returned {count}, not {expected}");
     }
     times.sort_unstable();
     Ok(times[COUNT_RUNS / 2])

@@ -56,8 +56,5 @@ fn build_check(request: &Request) -> Option<CheckRequest> {
 /// Runs only after the guard has received an ALLOW for this request. The decision is available as a
 /// request extension.
 async fn recommendations(Extension(allowed): Extension<Allowed>) -> String {
-    format!(
-        "Picked for you, as of revision {}.\n",
-        allowed.answer().revision
-    )
+    format!("Picked for you, as of revision {}.\n", allowed.answer().revision)
 }

@@ -91,11 +91,7 @@ fn suppression_list() -> String {
         let purposes = random.weighted(&PURPOSES);
         // The row that `refrain demo` looks up is always the simplest case: an opt-out from
         // marketing email.
-        let purposes = if row == KNOWN.0 {
-            PURPOSES[0].1
-        } else {
-            purposes
-        };
+        let purposes = if row == KNOWN.0 { PURPOSES[0].1 } else { purposes };
         let day = DAYS.0 + row * (DAYS.1 - DAYS.0) / ROWS;
         let source = random.weighted(&SOURCES);
         let _ = writeln!(text, "{hash},{purposes},{},{source}", date(day));
@@ -137,11 +133,8 @@ impl Random {
     }
 
     fn address(&mut self) -> String {
-        let (first, last, domain) = (
-            self.choose(&FIRST_NAMES),
-            self.choose(&LAST_NAMES),
-            self.choose(&DOMAINS),
-        );
+        let (first, last, domain) =
+            (self.choose(&FIRST_NAMES), self.choose(&LAST_NAMES), self.choose(&DOMAINS));
         let number = self.below(90) + 10;
         match self.below(5) {
             0 => format!("{first}.{last}@{domain}"),
@@ -166,11 +159,7 @@ fn date(day: u64) -> String {
     let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let month_from_march = (5 * of_year + 2) / 153;
     let day = of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
+    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
     let year = year_of_era + era * 400 + u64::from(month <= 2);
     format!("{year:04}-{month:02}-{day:02}")
 }
@@ -184,10 +173,7 @@ fn main() -> std::io::Result<()> {
 fn example_list_matches_generator_output() {
     const SHIPPED: &str = include_str!("suppression-list.csv");
     // Avoid `assert_eq!`, which would print both megabyte-sized strings on failure.
-    assert!(
-        suppression_list() == SHIPPED,
-        "run `cargo run --example make_suppression_list`"
-    );
+    assert!(suppression_list() == SHIPPED, "run `cargo run --example make_suppression_list`");
     assert!(SHIPPED.len() < 2 << 20);
     let rows = SHIPPED.lines().filter(|line| !line.starts_with('#'));
     assert!(rows.count() > 10_000);

@@ -34,10 +34,7 @@ const PURPOSE: &str = "personalization";
 const HEADER: &str = "Refrain-Stamp";
 
 /// The namespace and purpose that a stamp must cover for the consumer to use the event.
-const WANTED: Wanted<'_> = Wanted {
-    namespace: "default",
-    purpose: PURPOSE,
-};
+const WANTED: Wanted<'_> = Wanted { namespace: "default", purpose: PURPOSE };
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -54,9 +51,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (queue, mut events) = mpsc::channel::<Value>(16);
     let run = client.new_request_id();
     for name in ["ada", "grace"] {
-        queue
-            .send(page_view_event(&client, &format!("{name}-{run}")).await?)
-            .await?;
+        queue.send(page_view_event(&client, &format!("{name}-{run}")).await?).await?;
     }
     drop(queue);
 
@@ -80,10 +75,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let name = name.trim_end_matches(&run).trim_end_matches('-');
         println!("by stamp:  {name:<6} {}", by_stamp(&stamps, &event).await);
         println!("by check:  {name:<6} {}", by_check(&client, &event).await);
-        println!(
-            "by header: {name:<6} {}",
-            by_header(&stamps, &to_http_request(&event)?).await
-        );
+        println!("by header: {name:<6} {}", by_header(&stamps, &to_http_request(&event)?).await);
     }
     Ok(())
 }
@@ -92,15 +84,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 /// person by subject token (a keyed hash), so it contains no raw identifier.
 async fn page_view_event(client: &Client, account: &str) -> Result<Value, Box<dyn Error>> {
     let identifiers = vec![identifier::value("account", account)];
-    let tokens_request = GetTokensRequest {
-        identifiers: identifiers.clone(),
-        ..Default::default()
-    };
+    let tokens_request =
+        GetTokensRequest { identifiers: identifiers.clone(), ..Default::default() };
     let tokens = client.get_tokens(tokens_request).await?.tokens;
-    let token = match tokens
-        .first()
-        .and_then(|identifier| identifier.form.as_ref())
-    {
+    let token = match tokens.first().and_then(|identifier| identifier.form.as_ref()) {
         Some(Form::Token(token)) => token.clone(),
         _ => return Err("the response contains no subject token".into()),
     };
@@ -170,9 +157,7 @@ fn to_http_request(event: &Value) -> Result<Request<String>, http::Error> {
 async fn by_header(stamps: &LiveStamps, request: &Request<String>) -> String {
     let header = |name: &str| {
         let value = request.headers().get(name);
-        value
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default()
+        value.and_then(|value| value.to_str().ok()).unwrap_or_default()
     };
     let subject = Whose::Token(header("ce-subject"));
     match stamps.check(header(HEADER), WANTED, subject).await {

@@ -66,10 +66,7 @@ pub mod node {
             sealing_key: key(),
             ..config::Config::with_data_dir("never-made".as_ref())
         };
-        let (log, files) = (
-            storage::log::MemoryLog::new(),
-            storage::memory::MemoryFiles::new(),
-        );
+        let (log, files) = (storage::log::MemoryLog::new(), storage::memory::MemoryFiles::new());
         let port = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let injected = server::NodeDependencies {
             client_listener: Listener::tcp(port).await?,

@@ -37,10 +37,7 @@ pub async fn imports(options: &Options, rows: u32) -> anyhow::Result<()> {
     })?;
     for (nodes, name) in [(1, "one node"), (3, "three nodes")] {
         for _ in (0..options.rounds).filter(|_| options.selects(name)) {
-            for program in [&test_support::binary().into()]
-                .into_iter()
-                .chain(&options.binaries)
-            {
+            for program in [&test_support::binary().into()].into_iter().chain(&options.binaries) {
                 let program = program.canonicalize()?;
                 let cluster = Refrain::with_nodes(nodes, String::new(), &program, Duration::ZERO);
                 let rate = rate(&cluster.await?, "import", file.path(), ("changed", rows))?;
@@ -73,9 +70,7 @@ fn rate(
     (field, rows): (&str, u32),
 ) -> anyhow::Result<f64> {
     let (file, started) = (file.display().to_string(), Instant::now());
-    let args = command
-        .split(' ')
-        .chain([&file, "--purpose=sale", "-ojson"]);
+    let args = command.split(' ').chain([&file, "--purpose=sale", "-ojson"]);
     let summary = cluster.run(&args.collect::<Vec<_>>())?;
     let rate = f64::from(rows) / started.elapsed().as_secs_f64();
     let summary: serde_json::Value = serde_json::from_slice(&summary)?;

@@ -124,10 +124,7 @@ impl NodePool {
             });
             connections.collect::<anyhow::Result<Vec<_>>>()
         });
-        Ok(Self {
-            connections: nodes.collect::<anyhow::Result<_>>()?,
-            next: Arc::default(),
-        })
+        Ok(Self { connections: nodes.collect::<anyhow::Result<_>>()?, next: Arc::default() })
     }
 
     /// Returns a sequence number for the next call, and the connection that `caller` should use for

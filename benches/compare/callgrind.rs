@@ -21,11 +21,7 @@ const SLOW_NODE: &str = "--heartbeat-ms 1000 --election-timeout-min-ms 10000 \
                          --election-timeout-max-ms 20000 --deadline-default-ms 60000";
 
 /// The functions of the global allocator that return new memory.
-const ALLOCATING: [&str; 3] = [
-    "mi_malloc_aligned",
-    "mi_zalloc_aligned",
-    "mi_realloc_aligned",
-];
+const ALLOCATING: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
 
 /// Parts of the names of the SHA-256 compression functions, also in earlier versions.
 const SHA_256: [&str; 3] = ["sha2::", "sha256::compress::", "sha256_block"];
@@ -52,9 +48,7 @@ pub async fn report(name: &str, program: &Path, duration: Duration) -> anyhow::R
         dumps += 1;
         let (mut instructions, mut allocations) = (0.0, 0.0);
         for process in counted {
-            let counts = parse(&fs::read_to_string(
-                dir.path().join(format!("{process}.{dumps}")),
-            )?);
+            let counts = parse(&fs::read_to_string(dir.path().join(format!("{process}.{dumps}")))?);
             instructions += counts.0 / results;
             allocations += counts.1 / results;
         }
@@ -63,11 +57,7 @@ pub async fn report(name: &str, program: &Path, duration: Duration) -> anyhow::R
     };
     control("--instr=on", &processes)?;
     for (operation, workload, callers) in [
-        (
-            "one of 64 concurrent opt-outs, all nodes",
-            Workload::OptOut,
-            64,
-        ),
+        ("one of 64 concurrent opt-outs, all nodes", Workload::OptOut, 64),
         ("batch item, all nodes", Workload::Batch, 64),
     ] {
         let load = refrain.load(workload, callers).context("no such load")?;
@@ -82,11 +72,7 @@ pub async fn report(name: &str, program: &Path, duration: Duration) -> anyhow::R
     });
     fs::write(&list, rows)?;
     refrain.import(&list).await?;
-    print(
-        "import row, one follower",
-        &processes[1..2],
-        IMPORT_ROWS.into(),
-    )
+    print("import row, one follower", &processes[1..2], IMPORT_ROWS.into())
 }
 
 fn control(command: &str, processes: &[u32]) -> anyhow::Result<()> {

@@ -43,10 +43,7 @@ impl System for RustClient {
                     Err(denied) if denied.error().is_some() => return Err(denied.into()),
                     result => result.is_err(),
                 };
-                ensure!(
-                    denied == is_opted_out(person),
-                    "wrong decision for {person}"
-                );
+                ensure!(denied == is_opted_out(person), "wrong decision for {person}");
                 anyhow::Ok(())
             }
         };

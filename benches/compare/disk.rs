@@ -15,9 +15,7 @@ pub struct Disk {
 impl Disk {
     pub fn new() -> anyhow::Result<Self> {
         let file = tempfile::tempfile_in(env!("CARGO_TARGET_TMPDIR"))?;
-        Ok(Self {
-            file: Arc::new(Mutex::new(file)),
-        })
+        Ok(Self { file: Arc::new(Mutex::new(file)) })
     }
 }
 

@@ -14,10 +14,7 @@ pub struct Echo {
 impl Echo {
     pub fn start() -> anyhow::Result<Self> {
         let process = Process::start()?;
-        Ok(Self {
-            nodes: NodePool::connect_lazy([process.address.as_str()])?,
-            process,
-        })
+        Ok(Self { nodes: NodePool::connect_lazy([process.address.as_str()])?, process })
     }
 }
 
@@ -27,11 +24,8 @@ impl System for Echo {
     }
 
     fn load(&self, workload: Workload, callers: usize) -> Option<Load> {
-        matches!(
-            workload,
-            Workload::Check | Workload::Batch | Workload::Stream
-        )
-        .then(|| requests::load(&self.nodes, false, workload, callers))
+        matches!(workload, Workload::Check | Workload::Batch | Workload::Stream)
+            .then(|| requests::load(&self.nodes, false, workload, callers))
     }
 
     fn processes(&self) -> Vec<u32> {

@@ -25,12 +25,8 @@ const TXN: &str = "/etcdserverpb.KV/Txn";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 static BATCHES: LazyLock<Arc<[Bytes]>> = LazyLock::new(|| {
-    let lookup = |person| RequestOp {
-        range: Some(key(person)),
-    };
-    batches(|people| Txn {
-        success: people.into_iter().map(lookup).collect(),
-    })
+    let lookup = |person| RequestOp { range: Some(key(person)) };
+    batches(|people| Txn { success: people.into_iter().map(lookup).collect() })
 });
 
 /// The message types from here on are copied from etcd's `rpc.proto` and `kv.proto`. They include
@@ -107,9 +103,7 @@ impl Etcd {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let ports = free_ports(6)?;
         let url = |index: usize| format!("http://127.0.0.1:{}", ports[index]);
-        let peers = ports[3..]
-            .iter()
-            .map(|port| delay::proxy(*port, round_trip));
+        let peers = ports[3..].iter().map(|port| delay::proxy(*port, round_trip));
         let peers = peers.collect::<io::Result<Vec<_>>>()?;
         let peer_url = |index: usize| format!("http://{}", peers[index]);
         let cluster = (0..3).map(|index| format!("n{index}={}", peer_url(index)));
@@ -120,12 +114,7 @@ impl Etcd {
             let log = File::create(dir.path().join(format!("{name}.log")))?;
             let server = Command::new("etcd")
                 .args(["--name", &name, "--initial-cluster", &cluster])
-                .args([
-                    "--listen-client-urls",
-                    &url(index),
-                    "--advertise-client-urls",
-                    &url(index),
-                ])
+                .args(["--listen-client-urls", &url(index), "--advertise-client-urls", &url(index)])
                 .args(["--listen-peer-urls", &url(index + 3)])
                 .args(["--initial-advertise-peer-urls", &peer_url(index)])
                 .arg("--data-dir")
@@ -165,9 +154,7 @@ impl Etcd {
             for index in 0..nodes.len() {
                 let status = nodes[index][0].call::<Status>(STATUS, frame(&()));
                 if let Ok(Ok(status)) = timeout(Duration::from_secs(1), status).await
-                    && status
-                        .header
-                        .is_some_and(|header| header.member_id == status.leader)
+                    && status.header.is_some_and(|header| header.member_id == status.leader)
                 {
                     nodes.swap(0, index);
                     return Ok(());
@@ -181,10 +168,7 @@ impl Etcd {
 
 /// Builds a put request with a value about as large as a Refrain opt-out record.
 fn put(key: &str) -> Bytes {
-    frame(&PutRequest {
-        key: key.as_bytes().to_vec(),
-        value: vec![b'x'; 150],
-    })
+    frame(&PutRequest { key: key.as_bytes().to_vec(), value: vec![b'x'; 150] })
 }
 
 impl System for Etcd {
@@ -221,11 +205,7 @@ impl System for Etcd {
                 Ok(())
             }
         };
-        let results_per_call = if workload == Workload::Batch {
-            BATCH
-        } else {
-            1
-        };
+        let results_per_call = if workload == Workload::Batch { BATCH } else { 1 };
         let supported = !matches!(workload, Workload::Stream | Workload::Sync);
         supported.then(|| Load::new(callers, results_per_call, call))
     }
@@ -236,9 +216,7 @@ impl System for Etcd {
 }
 
 fn key(person: u64) -> RangeRequest {
-    RangeRequest {
-        key: person.to_string().into_bytes(),
-    }
+    RangeRequest { key: person.to_string().into_bytes() }
 }
 
 fn verify_lookup(person: u64, response: &RangeResponse) -> anyhow::Result<()> {

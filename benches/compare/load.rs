@@ -51,13 +51,7 @@ impl Load {
         F: Future<Output = anyhow::Result<()>> + Send + 'static,
     {
         let call: Call = Arc::new(move |caller| Box::pin(call(caller)));
-        Self {
-            callers,
-            results_per_call,
-            call,
-            max_pause: Duration::ZERO,
-            background: None,
-        }
+        Self { callers, results_per_call, call, max_pause: Duration::ZERO, background: None }
     }
 
     pub fn with_pauses_up_to(self, max_pause: Duration) -> Self {

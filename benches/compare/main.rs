@@ -88,10 +88,7 @@ fn is_opted_out(person: u64) -> bool {
 fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
     let listeners = listeners.collect::<io::Result<Vec<_>>>()?;
-    listeners
-        .iter()
-        .map(|listener| Ok(listener.local_addr()?.port()))
-        .collect()
+    listeners.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }
 
 /// Workloads to run, each with its number of concurrent callers.
@@ -171,9 +168,7 @@ fn main() -> anyhow::Result<()> {
     if options.sync_delay_us > 0 {
         slow_disk::enable(options.sync_delay_us)?;
     }
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     println!("SHA instructions: {}", has_sha_instructions());
     match options.mode {
         Mode::Compare => runtime.block_on(compare(&options)),
@@ -198,9 +193,8 @@ fn has_sha_instructions() -> &'static str {
 
 /// Returns the row name, workload and number of callers of each selected row.
 fn selected(options: &Options) -> impl Iterator<Item = (String, Workload, usize)> {
-    let rows = WORKLOADS
-        .into_iter()
-        .map(|(workload, callers)| (workload.row(callers), workload, callers));
+    let rows =
+        WORKLOADS.into_iter().map(|(workload, callers)| (workload.row(callers), workload, callers));
     rows.filter(move |(name, _, _)| options.selects(name))
 }
 
@@ -220,10 +214,7 @@ async fn count(options: &Options) -> anyhow::Result<()> {
 
 async fn profile(options: &Options) -> anyhow::Result<()> {
     println!("| per operation | binary | instructions | allocations |\n| --- | --- | --- | --- |");
-    for binary in [&test_support::binary().into()]
-        .into_iter()
-        .chain(&options.binaries)
-    {
+    for binary in [&test_support::binary().into()].into_iter().chain(&options.binaries) {
         let name = binary.file_name().unwrap_or_default().to_string_lossy();
         callgrind::report(&name, &binary.canonicalize()?, options.duration).await?;
     }
@@ -280,10 +271,7 @@ async fn compare(options: &Options) -> anyhow::Result<()> {
     let table = Table { rows, names };
     print!("{table}");
     if let Some(path) = &options.plot {
-        anyhow::ensure!(
-            !table.systems().is_empty(),
-            "--plot requires a workload that ran on etcd"
-        );
+        anyhow::ensure!(!table.systems().is_empty(), "--plot requires a workload that ran on etcd");
         std::fs::write(path, plot::draw(&table))
             .with_context(|| format!("cannot write {}", path.display()))?;
     }

@@ -39,9 +39,7 @@ impl Options {
             filters: Vec::new(),
         };
         // Ignore the `--bench` flag that `cargo bench` passes to the binary.
-        let mut arguments = std::env::args()
-            .skip(1)
-            .filter(|argument| argument != "--bench");
+        let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().context("the last flag requires a value");
             match argument.as_str() {
@@ -79,10 +77,6 @@ impl Options {
 
     /// Returns whether the filters select the row with the given name.
     pub fn selects(&self, row: &str) -> bool {
-        self.filters.is_empty()
-            || self
-                .filters
-                .iter()
-                .any(|filter| row.contains(filter.as_str()))
+        self.filters.is_empty() || self.filters.iter().any(|filter| row.contains(filter.as_str()))
     }
 }

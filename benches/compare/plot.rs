@@ -20,11 +20,10 @@ pub fn draw(table: &Table) -> String {
         let (median, _, _) = row.ratio(system, |round| round.rate)?;
         Some(median)
     };
-    let ratios = table.rows.iter().flat_map(|row| {
-        systems
-            .iter()
-            .filter_map(move |system| throughput(row, system))
-    });
+    let ratios = table
+        .rows
+        .iter()
+        .flat_map(|row| systems.iter().filter_map(move |system| throughput(row, system)));
     let scale = WIDTH / ratios.fold(1.0, f64::max);
     let (mut bars, mut y) = (String::new(), TOP);
     for row in table.compared_rows() {
@@ -38,10 +37,7 @@ pub fn draw(table: &Table) -> String {
             let Some(ratio) = throughput(row, system) else {
                 continue;
             };
-            let (length, name) = (
-                ratio * scale,
-                system.replace('&', "&amp;").replace('<', "&lt;"),
-            );
+            let (length, name) = (ratio * scale, system.replace('&', "&amp;").replace('<', "&lt;"));
             let _ = writeln!(
                 bars,
                 "<g transform=\"translate(0 {y})\" fill=\"{color}\"><rect width=\"{length:.0}\" \

@@ -45,10 +45,7 @@ impl Session {
 
     async fn check(&self, person: u64) -> anyhow::Result<()> {
         let identifier = address(person);
-        let row = self
-            .client
-            .query_opt(&self.check, &[&identifier, &PURPOSE])
-            .await?;
+        let row = self.client.query_opt(&self.check, &[&identifier, &PURPOSE]).await?;
         ensure!(
             row.is_some() == is_opted_out(person),
             "PostgreSQL returned the wrong result for {identifier}"
@@ -58,10 +55,7 @@ impl Session {
 
     async fn batch_check(&self, from: u64) -> anyhow::Result<()> {
         let identifiers: Vec<String> = people(from, BATCH).map(address).collect();
-        let rows = self
-            .client
-            .query(&self.batch_check, &[&identifiers, &PURPOSE])
-            .await?;
+        let rows = self.client.query(&self.batch_check, &[&identifiers, &PURPOSE]).await?;
         let mut found: Vec<&str> = rows.iter().map(|row| row.get(0_usize)).collect();
         found.sort_unstable();
         for (person, identifier) in people(from, BATCH).zip(&identifiers) {
@@ -75,10 +69,7 @@ impl Session {
 
     async fn opt_out(&self, number: u64) -> anyhow::Result<()> {
         let identifier = format!("new{number}@example.com");
-        let inserted = self
-            .client
-            .execute(&self.opt_out, &[&identifier, &PURPOSE])
-            .await?;
+        let inserted = self.client.execute(&self.opt_out, &[&identifier, &PURPOSE]).await?;
         ensure!(inserted == 1, "PostgreSQL inserted {inserted} rows");
         Ok(())
     }
@@ -107,11 +98,7 @@ impl Postgres {
         for _ in 0..CONNECTIONS {
             sessions.push(Arc::new(Session::prepare(servers.connect().await?).await?));
         }
-        Ok(Some(Self {
-            sessions,
-            next: Arc::default(),
-            servers,
-        }))
+        Ok(Some(Self { sessions, next: Arc::default(), servers }))
     }
 }
 

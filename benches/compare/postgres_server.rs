@@ -58,10 +58,7 @@ impl Servers {
         servers.run("initdb", "-D primary -U bench -A trust -E UTF8 --locale=C")?;
         servers.spawn("primary", ports[0], "*")?;
         servers.wait_for_row("SELECT 1").await?;
-        let backup = format!(
-            "-D standby -U bench -h 127.0.0.1 -p {} -R -c fast",
-            ports[0]
-        );
+        let backup = format!("-D standby -U bench -h 127.0.0.1 -p {} -R -c fast", ports[0]);
         servers.run("pg_basebackup", &backup)?;
         servers.spawn("standby", ports[1], "")?;
         let synchronous = "SELECT 1 FROM pg_stat_replication WHERE sync_state = 'sync'";
@@ -139,10 +136,8 @@ impl Servers {
 /// Searches `PATH` and then Debian's directories, newest version first.
 fn find_programs() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
-    let mut debian: Vec<PathBuf> = versions
-        .flatten()
-        .map(|entry| entry.path().join("bin"))
-        .collect();
+    let mut debian: Vec<PathBuf> =
+        versions.flatten().map(|entry| entry.path().join("bin")).collect();
     debian.sort();
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut directories = std::env::split_paths(&path).chain(debian.into_iter().rev());
@@ -150,9 +145,7 @@ fn find_programs() -> Option<PathBuf> {
 }
 
 fn has_programs(directory: &Path) -> bool {
-    PROGRAMS
-        .iter()
-        .all(|program| directory.join(program).is_file())
+    PROGRAMS.iter().all(|program| directory.join(program).is_file())
 }
 
 /// Returns the user and group IDs of `postgres`, or else of `nobody`.

@@ -20,9 +20,7 @@ fn read_stat(process: u32) -> Option<String> {
 /// Returns the process or thread IDs in `directory`.
 fn ids(directory: &str) -> Vec<u32> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
-        .collect()
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
 /// Returns `parents` and their direct children.

@@ -6,11 +6,8 @@ use anyhow::{Context as _, ensure};
 
 use super::{System, Workload, etcd::Etcd, options::Options, refrain::Refrain};
 
-const ROUND_TRIPS: [Duration; 3] = [
-    Duration::from_millis(2),
-    Duration::from_millis(30),
-    Duration::from_millis(80),
-];
+const ROUND_TRIPS: [Duration; 3] =
+    [Duration::from_millis(2), Duration::from_millis(30), Duration::from_millis(80)];
 
 const WORKLOADS: [(Workload, usize); 5] = [
     (Workload::Check, 1),
@@ -28,10 +25,7 @@ async fn start(options: &Options, round_trip: Duration) -> anyhow::Result<(Etcd,
 
 /// Prints the median and the 99th percentile of each workload's latency, in round trips.
 pub async fn latency(options: &Options) -> anyhow::Result<()> {
-    println!(
-        "| round trip | workload | system | median | p99 |\n|{}",
-        " --- |".repeat(5)
-    );
+    println!("| round trip | workload | system | median | p99 |\n|{}", " --- |".repeat(5));
     for round_trip in ROUND_TRIPS {
         let (etcd, clusters) = start(options, round_trip).await?;
         let clusters = clusters.iter().map(|cluster| cluster as &dyn System);
@@ -64,10 +58,7 @@ pub async fn elections(options: &Options) -> anyhow::Result<()> {
     tokio::time::sleep(options.duration).await;
     let mut total = 0;
     for (round_trip, refrain, etcd, terms) in started {
-        let (own, others) = (
-            refrain.term().await? - terms.0,
-            etcd.term().await? - terms.1,
-        );
+        let (own, others) = (refrain.term().await? - terms.0, etcd.term().await? - terms.1);
         println!("elections at {round_trip:?}: refrain {own}, etcd {others}");
         total += own;
     }

@@ -27,9 +27,7 @@ const SET_OPT_OUT: &str = "/refrain.v1.PreferenceService/SetOptOut";
 const CHECKS_PER_STREAM: usize = 20_000;
 
 static BATCHES: LazyLock<Arc<[Bytes]>> = LazyLock::new(|| {
-    batches(|people| BatchCheckRequest {
-        items: people.into_iter().map(check).collect(),
-    })
+    batches(|people| BatchCheckRequest { items: people.into_iter().map(check).collect() })
 });
 
 static STREAM: LazyLock<Bytes> = LazyLock::new(|| {
@@ -77,11 +75,8 @@ pub fn check(person: u64) -> CheckRequest {
 pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: usize) -> Load {
     let nodes = nodes.clone();
     let verify = move |person: u64, response: Option<CheckResponse>| {
-        let expected = if has_opt_outs && is_opted_out(person) {
-            Decision::Deny
-        } else {
-            Decision::Allow
-        };
+        let expected =
+            if has_opt_outs && is_opted_out(person) { Decision::Deny } else { Decision::Allow };
         let decision = response.context("a check has no decision")?.decision;
         ensure!(decision == expected as i32, "wrong decision for {person}");
         Ok(())
@@ -119,10 +114,7 @@ pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: u
                         verify(response.correlation_id.parse()?, response.ok)
                     };
                     (connection.exchange(CHECK_STREAM, STREAM.clone(), visit)).await?;
-                    ensure!(
-                        count == CHECKS_PER_STREAM,
-                        "the stream ended after {count} responses"
-                    );
+                    ensure!(count == CHECKS_PER_STREAM, "the stream ended after {count} responses");
                 }
                 _ => {
                     let response = connection.call(CHECK, frame(&check(first))).await?;

@@ -16,11 +16,7 @@ pub async fn report(options: &Options, rows: u64) -> anyhow::Result<()> {
     let list = dir.path().join("list.csv");
     let is_denied = |row: u64| row.is_multiple_of(ROWS_PER_OPT_OUT);
     let line = |row: u64| {
-        let person = if is_denied(row) {
-            row % PEOPLE
-        } else {
-            PEOPLE + row
-        };
+        let person = if is_denied(row) { row % PEOPLE } else { PEOPLE + row };
         format!("{},Ada,Lovelace,{}", address(person), row % 1_000)
     };
     let mut file = BufWriter::new(File::create(&list)?);

@@ -14,9 +14,7 @@ type Metric = fn(&Measurement) -> f64;
 const METRICS: [(&str, Metric); 3] = [
     ("throughput (higher is better)", |round| round.rate),
     ("p99 (lower is better)", |round| round.p99),
-    ("CPU per result (lower is better)", |round| {
-        round.cpu_per_result
-    }),
+    ("CPU per result (lower is better)", |round| round.cpu_per_result),
 ];
 
 /// Per-round measurements of one workload, by system.
@@ -27,17 +25,11 @@ pub struct Row {
 
 impl Row {
     pub fn new(name: String) -> Self {
-        Self {
-            name,
-            systems: BTreeMap::new(),
-        }
+        Self { name, systems: BTreeMap::new() }
     }
 
     pub fn add(&mut self, system: &str, measurement: Measurement) {
-        self.systems
-            .entry(system.to_owned())
-            .or_default()
-            .push(measurement);
+        self.systems.entry(system.to_owned()).or_default().push(measurement);
     }
 
     /// Returns the median, minimum and maximum of the per-round ratios between `system` and the
@@ -48,20 +40,10 @@ impl Row {
 
     /// Like [`Self::ratio`], but relative to any system.
     pub fn ratio_to(&self, system: &str, base: &str, metric: Metric) -> Option<(f64, f64, f64)> {
-        let pairs = self
-            .systems
-            .get(system)?
-            .iter()
-            .zip(self.systems.get(base)?);
-        let mut ratios: Vec<f64> = pairs
-            .map(|(own, other)| metric(own) / metric(other))
-            .collect();
+        let pairs = self.systems.get(system)?.iter().zip(self.systems.get(base)?);
+        let mut ratios: Vec<f64> = pairs.map(|(own, other)| metric(own) / metric(other)).collect();
         ratios.sort_by(f64::total_cmp);
-        Some((
-            ratios[ratios.len() / 2],
-            ratios[0],
-            ratios[ratios.len() - 1],
-        ))
+        Some((ratios[ratios.len() / 2], ratios[0], ratios[ratios.len() - 1]))
     }
 
     fn median(&self, system: &str, metric: Metric) -> f64 {
@@ -75,16 +57,10 @@ impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:", self.name)?;
         for system in self.systems.keys() {
-            let (rate, p99) = (
-                self.median(system, |round| round.rate),
-                self.median(system, |round| round.p99),
-            );
+            let (rate, p99) =
+                (self.median(system, |round| round.rate), self.median(system, |round| round.p99));
             let cpu_us = self.median(system, |round| round.cpu_per_result) * 1e6;
-            write!(
-                f,
-                " {system} {rate:.0}/s, p99 {:.2} ms, {cpu_us:.1} us CPU;",
-                p99 * 1e3
-            )?;
+            write!(f, " {system} {rate:.0}/s, p99 {:.2} ms, {cpu_us:.1} us CPU;", p99 * 1e3)?;
         }
         Ok(())
     }
@@ -100,19 +76,14 @@ pub struct Table {
 impl Table {
     /// Returns the rows that include the baseline.
     pub fn compared_rows(&self) -> impl Iterator<Item = &Row> {
-        self.rows
-            .iter()
-            .filter(|row| row.systems.contains_key(BASELINE))
+        self.rows.iter().filter(|row| row.systems.contains_key(BASELINE))
     }
 
     /// Returns the systems that share at least one row with the baseline.
     pub fn systems(&self) -> Vec<&str> {
         let mut names: Vec<&str> = self.names.iter().map(String::as_str).collect();
         names.retain(|name| {
-            *name != BASELINE
-                && self
-                    .compared_rows()
-                    .any(|row| row.systems.contains_key(*name))
+            *name != BASELINE && self.compared_rows().any(|row| row.systems.contains_key(*name))
         });
         names
     }

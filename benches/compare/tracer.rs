@@ -37,14 +37,7 @@ impl Tracer {
     pub fn perf(events: &str, processes: &[u32]) -> Option<Self> {
         // The counters start disabled. `perf` acknowledges the `enable` command once they run.
         let mut command = Command::new("perf");
-        command.args([
-            "stat",
-            "-x,",
-            "--delay=-1",
-            "--control=fd:0,1",
-            "-e",
-            events,
-        ]);
+        command.args(["stat", "-x,", "--delay=-1", "--control=fd:0,1", "-e", events]);
         let mut perf = Self::spawn(&mut command, processes)?;
         perf.child.stdin.as_mut()?.write_all(b"enable\n").ok()?;
         let mut reply = [0; 3];

@@ -51,9 +51,7 @@ pub struct SizeResult {
 
 fn main() -> anyhow::Result<()> {
     // Ignore the `--bench` flag that `cargo bench` passes to the binary.
-    let mut arguments = std::env::args()
-        .skip(1)
-        .filter(|argument| argument != "--bench");
+    let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
     let (mut sizes, mut plot) = (Vec::new(), None);
     let mut binary = test_support::binary().to_owned();
     while let Some(argument) = arguments.next() {
@@ -62,20 +60,14 @@ fn main() -> anyhow::Result<()> {
         } else if argument == "--binary" {
             binary = fs::canonicalize(arguments.next().context("--binary requires a path")?)?;
         } else {
-            sizes.push(
-                argument
-                    .parse()
-                    .with_context(|| format!("`{argument}` is not a number"))?,
-            );
+            sizes.push(argument.parse().with_context(|| format!("`{argument}` is not a number"))?);
         }
     }
     if sizes.is_empty() {
         sizes = vec![100_000, 1_000_000, 10_000_000];
     }
     sizes.sort_unstable();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let results = runtime.block_on(grow(&binary, &sizes))?;
     if let Some(file) = plot {
         fs::write(file, plot::draw(&results))?;
@@ -139,11 +131,8 @@ async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Res
     let scrub = scrub_rate(cluster, people)?;
 
     let at_rest = p99(&finish(start_bench(cluster, "5s")?)?)?;
-    let snapshots: Vec<usize> = cluster
-        .nodes
-        .iter()
-        .map(|node| snapshot_durations(node).len())
-        .collect();
+    let snapshots: Vec<usize> =
+        cluster.nodes.iter().map(|node| snapshot_durations(node).len()).collect();
     // Erase consent evidence to trigger a snapshot on every node. An erasure requires purging the
     // Raft log, which in turn requires a snapshot. The nodes were just restarted, so they take that
     // snapshot immediately.
@@ -173,20 +162,13 @@ fn scrub_rate(cluster: &Cluster, people: u64) -> anyhow::Result<f64> {
     let started = Instant::now();
     let args = ["scrub", &list.display().to_string(), "--force"];
     let summary = finish(refrain(cluster, &args)?)?;
-    ensure!(
-        summary["denied"] == rows,
-        "not every row was denied: {summary}"
-    );
+    ensure!(summary["denied"] == rows, "not every row was denied: {summary}");
     Ok(as_float(rows) / started.elapsed().as_secs_f64())
 }
 
 async fn term(cluster: &Cluster) -> anyhow::Result<u64> {
     let leader = &cluster.nodes[cluster.leader().await];
-    Ok(leader
-        .status()
-        .await
-        .context("cannot get the leader's status")?
-        .term)
+    Ok(leader.status().await.context("cannot get the leader's status")?.term)
 }
 
 fn write_list(dir: &Path, from: u64, to: u64) -> anyhow::Result<PathBuf> {
@@ -210,10 +192,7 @@ fn refrain(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Child> {
     if args[0] != "evidence" {
         command.args(["--purpose", PURPOSE]);
     }
-    Ok(command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()?)
+    Ok(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
 }
 
 /// Waits for the CLI to exit successfully and parses its JSON output.
@@ -287,10 +266,7 @@ fn memory_of(node: &Node) -> anyhow::Result<f64> {
     let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero()))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.split_whitespace().next());
-    Ok(kib
-        .context("VmRSS is missing from the process status")?
-        .parse::<f64>()?
-        / 1024.0)
+    Ok(kib.context("VmRSS is missing from the process status")?.parse::<f64>()? / 1024.0)
 }
 
 #[allow(clippy::cast_precision_loss, reason = "the value is only displayed")]

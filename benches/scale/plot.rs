@@ -22,23 +22,14 @@ pub fn draw(results: &[SizeResult]) -> String {
                 ("after restart", |result| result.memory[1]),
             ],
         ),
-        (
-            "Import rate, thousand rows per second",
-            &[("", |result| result.import / 1e3)],
-        ),
+        ("Import rate, thousand rows per second", &[("", |result| result.import / 1e3)]),
         (
             "Startup and snapshot time, seconds",
-            &[
-                ("startup", |result| result.start),
-                ("snapshot", |result| result.snapshot),
-            ],
+            &[("startup", |result| result.start), ("snapshot", |result| result.snapshot)],
         ),
         (
             "Check latency (p99), ms",
-            &[
-                ("idle", |result| result.p99[0]),
-                ("during snapshots", |result| result.p99[1]),
-            ],
+            &[("idle", |result| result.p99[0]), ("during snapshots", |result| result.p99[1])],
         ),
     ];
     let (full_width, full_height) = (2.0 * (WIDTH + 2.0 * MARGIN), 2.0 * (HEIGHT + 2.0 * MARGIN));
@@ -67,41 +58,29 @@ fn panel(svg: &mut String, title: &str, lines: &[(&str, Metric)], results: &[Siz
         [first, .., last] => (log(first), log(last)),
         _ => return,
     };
-    let values = lines
-        .iter()
-        .flat_map(|(_, metric)| results.iter().map(metric));
+    let values = lines.iter().flat_map(|(_, metric)| results.iter().map(metric));
     let largest = values.fold(1.0, f64::max);
     let step = 10_f64.powf(largest.log10().floor());
     let max = (largest / step).ceil() * step;
     let x = |point: &SizeResult| (log(point) - first) / (last - first) * WIDTH;
     let y = |metric: f64| HEIGHT - metric / max * HEIGHT;
     let _ = writeln!(svg, "<text y=\"-14\" font-weight=\"bold\">{title}</text>");
-    let _ = writeln!(
-        svg,
-        "<path d=\"M0 0V{HEIGHT}H{WIDTH}\" fill=\"none\" stroke=\"#888\"/>"
-    );
+    let _ = writeln!(svg, "<path d=\"M0 0V{HEIGHT}H{WIDTH}\" fill=\"none\" stroke=\"#888\"/>");
     for point in results {
         let people = match point.people {
             people if people % 1_000_000 == 0 => format!("{} million", people / 1_000_000),
             people => format!("{} thousand", people / 1_000),
         };
         let (x, y) = (x(point), HEIGHT + 16.0);
-        let _ = writeln!(
-            svg,
-            "<text x=\"{x:.0}\" y=\"{y}\" text-anchor=\"middle\">{people}</text>"
-        );
+        let _ =
+            writeln!(svg, "<text x=\"{x:.0}\" y=\"{y}\" text-anchor=\"middle\">{people}</text>");
     }
     for tick in [0.0, max / 2.0, max] {
         let y = y(tick) + 4.0;
-        let _ = writeln!(
-            svg,
-            "<text x=\"-6\" y=\"{y}\" text-anchor=\"end\">{tick}</text>"
-        );
+        let _ = writeln!(svg, "<text x=\"-6\" y=\"{y}\" text-anchor=\"end\">{tick}</text>");
     }
     for (((name, metric), color), legend_y) in lines.iter().zip(COLORS).zip([12, 26]) {
-        let points = results
-            .iter()
-            .map(|point| format!("{:.0},{:.0}", x(point), y(metric(point))));
+        let points = results.iter().map(|point| format!("{:.0},{:.0}", x(point), y(metric(point))));
         let points: Vec<String> = points.collect();
         let _ = writeln!(
             svg,
@@ -110,14 +89,8 @@ fn panel(svg: &mut String, title: &str, lines: &[(&str, Metric)], results: &[Siz
         );
         for point in results {
             let (x, y) = (x(point), y(metric(point)));
-            let _ = writeln!(
-                svg,
-                "<circle cx=\"{x:.0}\" cy=\"{y:.0}\" r=\"3\" fill=\"{color}\"/>"
-            );
+            let _ = writeln!(svg, "<circle cx=\"{x:.0}\" cy=\"{y:.0}\" r=\"3\" fill=\"{color}\"/>");
         }
-        let _ = writeln!(
-            svg,
-            "<text x=\"10\" y=\"{legend_y}\" fill=\"{color}\">{name}</text>"
-        );
+        let _ = writeln!(svg, "<text x=\"10\" y=\"{legend_y}\" fill=\"{color}\">{name}</text>");
     }
 }

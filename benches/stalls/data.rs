@@ -40,11 +40,7 @@ pub fn put_purpose(name: &str, default_deny: bool) -> v1::PutPurposeRequest {
 }
 
 pub fn row(identifiers: Vec<v1::Identifier>, purposes: Vec<String>) -> v1::ImportRow {
-    v1::ImportRow {
-        identifiers,
-        purposes,
-        expressed_at: None,
-    }
+    v1::ImportRow { identifiers, purposes, expressed_at: None }
 }
 
 /// Returns the ID and the messages of an import into the list with the given number.

@@ -150,10 +150,7 @@ async fn launch(options: &Options, dir: &TempDir, name: &str) -> Node {
         &format!("--tls-cert={}", file("localhost.pem")),
         &format!("--peer-key-file={}", file("peer.key")),
     ];
-    let mut launch = LaunchOptions {
-        program: options.binary.clone(),
-        ..LaunchOptions::default()
-    };
+    let mut launch = LaunchOptions { program: options.binary.clone(), ..LaunchOptions::default() };
     // A node uses the current-thread runtime only on one or two cores.
     if std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 2) {
         launch.wrapper = ["taskset", "-c", "0,1"].map(str::to_owned).into();

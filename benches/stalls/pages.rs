@@ -34,30 +34,18 @@ const UNLISTED: [&str; 11] = [
     "/openapi.json",
 ];
 
-const PERSON_FORMS: [&str; 6] = [
-    "",
-    "/confirmation",
-    "/dossier",
-    "/opt-out",
-    "/opt-in",
-    "/erase",
-];
+const PERSON_FORMS: [&str; 6] = ["", "/confirmation", "/dossier", "/opt-out", "/opt-in", "/erase"];
 
 pub async fn all(driver: &Driver) -> Result<()> {
     let http = refrain::net::http::plaintext()?.build()?;
     let url = |path: &str| format!("http://{}{path}", driver.node.client);
     let form = |path: &str, fields: &[(&str, &str)]| {
         let mut body = form_urlencoded::Serializer::new(String::new());
-        let post = http
-            .post(url(path))
-            .body(body.extend_pairs(fields).finish());
+        let post = http.post(url(path)).body(body.extend_pairs(fields).finish());
         post.header("content-type", "application/x-www-form-urlencoded")
     };
     let sign_in = form("/console/sign-in", &[("token", OPERATOR)]);
-    let signed_in = sign_in
-        .header("sec-fetch-site", "same-origin")
-        .send()
-        .await?;
+    let signed_in = sign_in.header("sec-fetch-site", "same-origin").send().await?;
     let cookie = signed_in.headers().get(SET_COOKIE).context("no session")?;
     let cookie = cookie.to_str()?.split(';').next().unwrap_or_default();
     let open = async |name: &str, request: RequestBuilder| {
@@ -79,9 +67,7 @@ pub async fn all(driver: &Driver) -> Result<()> {
     };
 
     let overview = open("GET /console", http.get(url("/console"))).await?;
-    let links = overview
-        .split("href=\"")
-        .filter_map(|rest| rest.split(['"', '?']).next());
+    let links = overview.split("href=\"").filter_map(|rest| rest.split(['"', '?']).next());
     let menu: BTreeSet<_> = links.filter(|path| path.starts_with("/console/")).collect();
     ensure!(menu.len() > 10, "the menu was not found: {menu:?}");
     for path in menu.into_iter().chain(UNLISTED) {
@@ -108,19 +94,10 @@ pub async fn all(driver: &Driver) -> Result<()> {
     }
     for action in ["scrub", "import"] {
         let file = multipart::Part::text(upload(driver.options.items)?).file_name("list.csv");
-        let fields = multipart::Form::new()
-            .text("purpose", "p0")
-            .text("what", action);
-        let fields = fields
-            .text("list", "list0")
-            .text("email", "email")
-            .part("file", file);
+        let fields = multipart::Form::new().text("purpose", "p0").text("what", action);
+        let fields = fields.text("list", "list0").text("email", "email").part("file", file);
         let path = format!("/console/lists/{action}");
-        open(
-            &format!("POST {path}"),
-            http.post(url(&path)).multipart(fields),
-        )
-        .await?;
+        open(&format!("POST {path}"), http.post(url(&path)).multipart(fields)).await?;
     }
 
     let link = v1::CreatePageLinkRequest {
@@ -131,22 +108,15 @@ pub async fn all(driver: &Driver) -> Result<()> {
     let link: v1::CreatePageLinkResponse = link.await?;
     open("GET /u/LINK", http.get(url(&link.path))).await?;
 
-    let named = listed
-        .iter()
-        .map(|one| json!({ "type": one.r#type, "value": value(one) }));
+    let named = listed.iter().map(|one| json!({ "type": one.r#type, "value": value(one) }));
     let named: Value = named.collect();
     let check = json!({ "identifiers": named, "purpose": "p0", "want_stamp": true });
     for (route, body) in [
-        (
-            "batch-check",
-            json!({ "items": vec![check; driver.options.items] }),
-        ),
+        ("batch-check", json!({ "items": vec![check; driver.options.items] })),
         ("preferences:query", json!({ "identifiers": named })),
     ] {
         let path = format!("/v1/default/{route}");
-        let post = http
-            .post(url(&path))
-            .header("content-type", "application/json");
+        let post = http.post(url(&path)).header("content-type", "application/json");
         open(&format!("POST {path}"), post.body(body.to_string())).await?;
     }
     Ok(())

@@ -137,9 +137,7 @@ pub async fn reads(driver: &Driver) -> Result<()> {
         ("WatchService/Watch, filtered snapshot", unused()),
     ] {
         let watch = message!(WatchRequest, snapshot: true, purposes: purposes);
-        driver
-            .stream(name, OPERATOR, vec![watch], is_synced)
-            .await?;
+        driver.stream(name, OPERATOR, vec![watch], is_synced).await?;
     }
     let status = fetch!(driver, "ClusterService/Status" -> StatusResponse, StatusRequest);
     let revision = status.members.first().context("no members")?.revision;
@@ -173,24 +171,12 @@ pub async fn reads(driver: &Driver) -> Result<()> {
     rpc!(driver, "MonitorService/GetScores", GetScoresRequest);
     rpc!(driver, "PreferenceService/ListImports", ListImportsRequest);
     rpc!(driver, "RegistryService/ListPurposes", ListPurposesRequest);
-    rpc!(
-        driver,
-        "RegistryService/ListNamespaces",
-        ListNamespacesRequest
-    );
-    rpc!(
-        driver,
-        "RegistryService/GetPhoneCountry",
-        GetPhoneCountryRequest
-    );
+    rpc!(driver, "RegistryService/ListNamespaces", ListNamespacesRequest);
+    rpc!(driver, "RegistryService/GetPhoneCountry", GetPhoneCountryRequest);
     rpc!(driver, "RegistryService/ListServices", ListServicesRequest);
     rpc!(driver, "StampService/ListKeys", ListStampKeysRequest);
     rpc!(driver, "JournalService/GetCheckpoint", GetCheckpointRequest);
-    rpc!(
-        driver,
-        "JournalService/ListJournalKeys",
-        ListJournalKeysRequest
-    );
+    rpc!(driver, "JournalService/ListJournalKeys", ListJournalKeysRequest);
     rpc!(driver, "ClusterService/Replaced", ReplacedRequest);
     Ok(())
 }
@@ -210,11 +196,7 @@ pub async fn administration(driver: &Driver) -> Result<()> {
     let widening = data::put_purpose("p1", false).purpose.map(Change::Purpose);
     let proposed = fetch!(driver, "RegistryService/ProposeChange" -> ProposeChangeResponse,
         ProposeChangeRequest, change: v1::PendingChange { change: widening });
-    rpc!(
-        driver,
-        "RegistryService/ListPendingChanges",
-        ListPendingChangesRequest
-    );
+    rpc!(driver, "RegistryService/ListPendingChanges", ListPendingChangesRequest);
     rpc!(driver, "RegistryService/WithdrawChange", WithdrawChangeRequest,
         change_id: proposed.change_id);
 
@@ -227,11 +209,7 @@ pub async fn administration(driver: &Driver) -> Result<()> {
     let approve = vec![message!(ApproveOverrideRequest, override_id: id.clone())];
     let name = "OverrideService/ApproveOverride";
     driver.stream(name, APPROVER, approve, |()| true).await?;
-    rpc!(
-        driver,
-        "OverrideService/ListOverrides",
-        ListOverridesRequest
-    );
+    rpc!(driver, "OverrideService/ListOverrides", ListOverridesRequest);
     rpc!(driver, "OverrideService/RevokeOverride", RevokeOverrideRequest, override_id: id);
 
     let current = fetch!(driver, "MonitorService/GetAnomalySettings" -> GetAnomalySettingsResponse,
@@ -271,9 +249,7 @@ pub async fn bulk_writes(driver: &Driver, import_id: String) -> Result<()> {
 
     let rows = |first: usize| -> Vec<_> {
         let people = (first..).take(items).map(person);
-        people
-            .map(|named| data::row(named, max_purposes()))
-            .collect()
+        people.map(|named| data::row(named, max_purposes())).collect()
     };
     let (_, messages) = data::import(0, &rows(BATCHED));
     let name = "PreferenceService/ImportOptOuts";
@@ -294,9 +270,7 @@ pub async fn bulk_writes(driver: &Driver, import_id: String) -> Result<()> {
         call(&driver.channel, method, APPROVER, approve, |()| true).await?;
         until_quiet(driver).await
     };
-    driver
-        .measure("RegistryService/ApproveChange, undo", undo)
-        .await
+    driver.measure("RegistryService/ApproveChange, undo", undo).await
 }
 
 /// Gives the default namespace the maximum number of children, and writes to it.
@@ -307,10 +281,7 @@ pub async fn children(driver: &Driver) -> Result<()> {
         let configure = message!(ConfigureNamespaceRequest, namespace: name,
             settings: message!(NamespaceSettings, parent: "default"));
         let method = "RegistryService/ConfigureNamespace";
-        call(&driver.channel, method, OPERATOR, vec![configure], |()| {
-            true
-        })
-        .await?;
+        call(&driver.channel, method, OPERATOR, vec![configure], |()| true).await?;
     }
     rpc!(driver, "PreferenceService/LinkIdentifiers, 64 children", LinkIdentifiersRequest,
         identifiers: person(LISTED));
@@ -331,10 +302,8 @@ pub async fn children(driver: &Driver) -> Result<()> {
 /// Fills the namespace table with lists, and makes the calls that read or copy the whole table.
 pub async fn slots(driver: &Driver) -> Result<()> {
     let append = |namespace: String, list: usize| async move {
-        let row = data::row(
-            vec![identifier::email(format!("{list}@example.net"))],
-            data::purposes(1),
-        );
+        let row =
+            data::row(vec![identifier::email(format!("{list}@example.net"))], data::purposes(1));
         let request = message!(AppendOptOutsRequest, namespace: namespace,
             list: format!("list{list}"), rows: vec![row]);
         let method = "SyncService/AppendOptOuts";
@@ -355,11 +324,7 @@ pub async fn slots(driver: &Driver) -> Result<()> {
     };
     (driver.measure("SyncService/AppendOptOuts, filling the slots", fill)).await?;
     rpc!(driver, "ClusterService/Status, full slots", StatusRequest);
-    rpc!(
-        driver,
-        "BackupService/GetState, full slots",
-        GetStateRequest
-    );
+    rpc!(driver, "BackupService/GetState, full slots", GetStateRequest);
     rpc!(driver, "RegistryService/AddNamespace, full slots", AddNamespaceRequest, namespace: "last");
     Ok(())
 }

@@ -84,14 +84,12 @@ pub async fn serve<S>(
                 continue;
             };
             let remote = connection.connect_info();
-            let service = service
-                .clone()
-                .map_request(move |request: Request<Incoming>| {
-                    let mut request = request.map(Body::new);
-                    request.extensions_mut().insert(remote.clone());
-                    request.extensions_mut().insert(ingress);
-                    request
-                });
+            let service = service.clone().map_request(move |request: Request<Incoming>| {
+                let mut request = request.map(Body::new);
+                request.extensions_mut().insert(remote.clone());
+                request.extensions_mut().insert(ingress);
+                request
+            });
             let service = TowerToHyperService::new(service);
             let serving = http.serve_connection(TokioIo::new(connection), service);
             let serving = graceful.watch(serving.into_owned());

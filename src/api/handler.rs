@@ -13,9 +13,7 @@ pub struct ErasedHandler<S>(pub(crate) Arc<dyn Fn(S, Request) -> ResponseFuture 
 
 /// Erases the type of a handler. This adds no allocation to a request.
 pub fn erased<T, S>(handler: impl Handler<T, S, Future = ResponseFuture>) -> ErasedHandler<S> {
-    ErasedHandler(Arc::new(move |state, request| {
-        handler.clone().call(request, state)
-    }))
+    ErasedHandler(Arc::new(move |state, request| handler.clone().call(request, state)))
 }
 
 impl<S: Clone + 'static> Handler<(), S> for ErasedHandler<S> {

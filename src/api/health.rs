@@ -31,9 +31,7 @@ const LINKS: &str = "links";
 
 /// Returns the service names that a health check can query. The empty name means the whole node.
 fn service_names() -> impl Iterator<Item = &'static str> {
-    ["", "live", LINKS]
-        .into_iter()
-        .chain(refrain_proto::SERVICES)
+    ["", "live", LINKS].into_iter().chain(refrain_proto::SERVICES)
 }
 
 /// The node's readiness. It mirrors the health of the consensus layer, except that a draining node
@@ -50,11 +48,7 @@ impl Readiness {
     fn current(&self) -> Health {
         if self.drain.is_cancelled() {
             let reason = "draining".to_owned();
-            return Health {
-                ready: false,
-                reason,
-                accepts_opt_outs: false,
-            };
+            return Health { ready: false, reason, accepts_opt_outs: false };
         }
         self.consensus.borrow().clone()
     }
@@ -65,11 +59,7 @@ impl Readiness {
         if spooled > 0 {
             body["opt_outs_not_in_force"] = spooled.into();
         }
-        let code = if ready {
-            StatusCode::OK
-        } else {
-            StatusCode::SERVICE_UNAVAILABLE
-        };
+        let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         json_response(code, &body)
     }
 }
@@ -90,11 +80,7 @@ impl HealthPublisher {
                 LINKS => health.accepts_opt_outs,
                 name => health.ready || ALWAYS_SERVING.contains(&name),
             };
-            let status = if serving {
-                ServingStatus::Serving
-            } else {
-                ServingStatus::NotServing
-            };
+            let status = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
             self.reporter.set_service_status(name, status).await;
         }
         health
@@ -160,11 +146,7 @@ async fn readyz(State(readiness): State<Readiness>) -> impl IntoResponse {
 /// AWS load balancers.
 async fn grpc_readyz(State(readiness): State<Readiness>) -> Response<Body> {
     let Health { ready, reason, .. } = readiness.current();
-    let status = if ready {
-        Status::ok(reason)
-    } else {
-        Status::unavailable(reason)
-    };
+    let status = if ready { Status::ok(reason) } else { Status::unavailable(reason) };
     status.into_http()
 }
 

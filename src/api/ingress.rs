@@ -22,11 +22,7 @@ impl Ingress {
     pub fn error_for_path(self, path: &str) -> Option<Failure> {
         match self {
             Self::Reserve if !is_probe(path) => Some(Unavailable::Overloaded.into()),
-            Self::Public
-                if !PUBLIC_PREFIXES
-                    .iter()
-                    .any(|prefix| path.starts_with(prefix)) =>
-            {
+            Self::Public if !PUBLIC_PREFIXES.iter().any(|prefix| path.starts_with(prefix)) => {
                 Some(Transport::RouteUnknown.into())
             }
             Self::Clients | Self::Reserve | Self::Public => None,

@@ -128,11 +128,7 @@ impl Call {
     /// Creates the context for a caller that was authenticated by a console session or a signed
     /// link instead of by the middleware.
     pub fn new(caller: Caller, deadline: Deadline, rate_limiter: Option<RateLimiter>) -> Self {
-        Self {
-            caller,
-            deadline,
-            rate_limiter,
-        }
+        Self { caller, deadline, rate_limiter }
     }
 
     pub fn caller(&self) -> &Caller {
@@ -229,8 +225,7 @@ impl Api {
         required: impl Into<Requirements<'a>>,
         query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
     ) -> Result<T, Failure> {
-        self.read_with_deadline(call, call.deadline.step(), required, query)
-            .await
+        self.read_with_deadline(call, call.deadline.step(), required, query).await
     }
 
     pub async fn read_with_deadline<'a, T>(
@@ -240,16 +235,13 @@ impl Api {
         required: impl Into<Requirements<'a>>,
         query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
     ) -> Result<T, Failure> {
-        let read = self
-            .authority()
-            .read(&call.caller, required, deadline, query);
+        let read = self.authority().read(&call.caller, required, deadline, query);
         Ok(read.await?)
     }
 
     /// Commits a write under the deadline of a unary call. See [`Authority::write`].
     async fn write(&self, call: &Call, body: Body) -> Result<CommandOutcome, Failure> {
-        self.write_with_deadline(call, call.deadline.step(), body)
-            .await
+        self.write_with_deadline(call, call.deadline.step(), body).await
     }
 
     async fn write_with_deadline(

@@ -64,10 +64,7 @@ impl Wake for Wakeup {
 
 impl Offload {
     pub fn new(threads: usize) -> Self {
-        Self(Arc::new(Mutex::new(Queue {
-            jobs: VecDeque::new(),
-            unused_threads: threads,
-        })))
+        Self(Arc::new(Mutex::new(Queue { jobs: VecDeque::new(), unused_threads: threads })))
     }
 
     /// Returns whether another call or a thread is using this result of [`Offloads::of`], which
@@ -89,11 +86,8 @@ impl Offload {
         let (wakeup, caller) = (Arc::new(Wakeup(Notify::new())), Arc::new(()));
         loop {
             let waker = Waker::from(Arc::clone(&wakeup));
-            let (woken, queue, caller) = (
-                Arc::clone(&wakeup),
-                Arc::downgrade(&self.0),
-                Arc::downgrade(&caller),
-            );
+            let (woken, queue, caller) =
+                (Arc::clone(&wakeup), Arc::downgrade(&self.0), Arc::downgrade(&caller));
             let polled = self.execute(move || {
                 loop {
                     if let Poll::Ready(output) =
@@ -103,9 +97,7 @@ impl Offload {
                     }
                     // A future that only yielded keeps an uncontended thread, because the runtime
                     // may be too busy to reschedule it.
-                    let is_idle = queue
-                        .upgrade()
-                        .is_some_and(|queue| lock(&queue).jobs.is_empty());
+                    let is_idle = queue.upgrade().is_some_and(|queue| lock(&queue).jobs.is_empty());
                     if !is_idle
                         || caller.strong_count() == 0
                         || woken.0.notified().now_or_never().is_none()
@@ -138,9 +130,7 @@ impl Offload {
                 tokio::spawn(off_thread(move || executor.drain()));
             }
         }
-        result
-            .await
-            .map_err(|_| io::Error::other("a task panicked"))
+        result.await.map_err(|_| io::Error::other("a task panicked"))
     }
 
     /// Runs jobs until the queue is empty. Under load, this saves waking a thread for each job.

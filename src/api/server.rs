@@ -86,10 +86,7 @@ impl ApiServer {
         Ok(Self {
             dispatcher: Dispatcher::new(api, Routes::from(app)),
             middleware,
-            health: HealthPublisher {
-                readiness,
-                reporter,
-            },
+            health: HealthPublisher { readiness, reporter },
         })
     }
 
@@ -130,12 +127,7 @@ impl ApiServer {
             .into_axum_router()
             .merge(health::probes(readiness.clone()))
             .fallback(starting);
-        HealthPublisher {
-            readiness,
-            reporter,
-        }
-        .publish()
-        .await;
+        HealthPublisher { readiness, reporter }.publish().await;
         let clients = clients.map(|accepted| (accepted, Ingress::Clients));
         connections::serve(clients, Routes::from(app), stop.cancelled()).await;
     }
@@ -148,11 +140,7 @@ impl ApiServer {
         public: Option<BoxStream<'static, io::Result<Connection>>>,
         stop: impl Future<Output = ()>,
     ) {
-        let Self {
-            dispatcher,
-            middleware,
-            mut health,
-        } = self;
+        let Self { dispatcher, middleware, mut health } = self;
         // Publish the health status before the first health check can arrive.
         health.publish().await;
         let stopping = CancellationToken::new();
@@ -177,10 +165,6 @@ fn descriptors() -> tonic_reflection::server::Builder<'static> {
 
 async fn fallback(headers: HeaderMap) -> Response<tonic::body::Body> {
     let grpc = is_grpc(&headers);
-    let failure = if grpc {
-        Transport::MethodUnknown
-    } else {
-        Transport::RouteUnknown
-    };
+    let failure = if grpc { Transport::MethodUnknown } else { Transport::RouteUnknown };
     error_response(failure.into(), grpc)
 }

@@ -41,11 +41,7 @@ impl View {
         requested: Vec<PurposeName>,
     ) -> Self {
         let caller = caller.clone();
-        Self {
-            caller,
-            permissions,
-            requested,
-        }
+        Self { caller, permissions, requested }
     }
 
     /// Returns whether the caller can see all purposes in `namespace`. Pass `None` for a
@@ -68,10 +64,7 @@ impl View {
         registry: &Registry,
     ) -> bool {
         self.covers(namespace, AccessScope::One(purpose), Some(registry))
-            || self
-                .requested
-                .iter()
-                .any(|requested| registry.decides(purpose, requested))
+            || self.requested.iter().any(|requested| registry.decides(purpose, requested))
     }
 
     fn covers(
@@ -82,11 +75,7 @@ impl View {
     ) -> bool {
         let namespace = namespace.map_or(AccessScope::Any, AccessScope::One);
         self.permissions.iter().any(|permission| {
-            let need = Requirement {
-                permission: *permission,
-                namespace,
-                purpose,
-            };
+            let need = Requirement { permission: *permission, namespace, purpose };
             self.caller.authorize(&need.into(), registry).is_ok()
         })
     }
@@ -139,10 +128,7 @@ impl Api {
             let mut event = view.redact(event, &self.authority().registry());
             for token in &mut event.tokens {
                 if let Some(namespace) = namespace.as_ref().filter(|_| token.previous > 0) {
-                    let head = Head {
-                        token: token.subject.token,
-                        revision: token.previous,
-                    };
+                    let head = Head { token: token.subject.token, revision: token.previous };
                     let deadline = Instant::now() + limits::EARLIER_EVENT_TIMEOUT;
                     let earlier = self.last_visible_revision(view, namespace, vec![head], deadline);
                     // The `previous` field is only a hint that helps clients find earlier events.
@@ -180,9 +166,6 @@ impl Api {
         let (view, namespace) = (view.clone(), namespace.clone());
         let registry = self.authority().registry();
         let is_visible = move |event: &Event| view.sees(&namespace, event, &registry);
-        self.parts()
-            .feed
-            .newest(histories, deadline, is_visible)
-            .await
+        self.parts().feed.newest(histories, deadline, is_visible).await
     }
 }

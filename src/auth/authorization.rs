@@ -200,10 +200,7 @@ fn with_parents<'a>(
 /// Returns the permission required to change the registry. All namespaces share the same purposes,
 /// so the grant must cover every namespace.
 fn registry(purpose: AccessScope<&PurposeName>) -> Requirement<'_> {
-    Requirement {
-        purpose,
-        ..Requirement::everywhere(Permission::Registry)
-    }
+    Requirement { purpose, ..Requirement::everywhere(Permission::Registry) }
 }
 
 /// Returns the permission required to change a purpose.
@@ -213,12 +210,7 @@ pub fn purpose(name: &PurposeName) -> Requirement<'_> {
 
 /// Returns the permission required to change a schema floor.
 pub fn floor(floor: &SchemaFloor) -> Requirement<'_> {
-    registry(
-        floor
-            .purpose
-            .as_ref()
-            .map_or(AccessScope::All, AccessScope::One),
-    )
+    registry(floor.purpose.as_ref().map_or(AccessScope::All, AccessScope::One))
 }
 
 /// Returns the permission required to configure a namespace. The grant must cover all purposes,

@@ -28,11 +28,7 @@ impl<'a> Bearer<'a> {
         let valid = scheme.eq_ignore_ascii_case(b"bearer")
             && !token.is_empty()
             && token.iter().all(u8::is_ascii_graphic);
-        if valid {
-            Self::Token(token)
-        } else {
-            Self::Malformed
-        }
+        if valid { Self::Token(token) } else { Self::Malformed }
     }
 }
 
@@ -74,10 +70,7 @@ mod tests {
         ] {
             assert_eq!(parse_headers(&[bad]), Bearer::Malformed, "{bad}");
         }
-        assert_eq!(
-            parse_headers(&["Bearer abc", "Bearer abc"]),
-            Bearer::Malformed
-        );
+        assert_eq!(parse_headers(&["Bearer abc", "Bearer abc"]), Bearer::Malformed);
     }
 
     #[test]

@@ -34,12 +34,7 @@ pub(super) enum AuthLevel {
 
 impl Caller {
     pub(super) fn new(entry: impl Into<Arc<PrincipalEntry>>, auth_level: AuthLevel) -> Self {
-        Self {
-            entry: entry.into(),
-            auth_level,
-            credential: None,
-            expires: None,
-        }
+        Self { entry: entry.into(), auth_level, credential: None, expires: None }
     }
 
     pub(super) fn with_credential(self, credential: Credential) -> Self {
@@ -116,10 +111,7 @@ impl Caller {
         requirements: &Requirements<'_>,
         registry: Option<&Registry>,
     ) -> Result<(), PermissionDenied> {
-        match requirements
-            .iter()
-            .find(|requirement| !self.is_granted(requirement, registry))
-        {
+        match requirements.iter().find(|requirement| !self.is_granted(requirement, registry)) {
             None => Ok(()),
             Some(missing) => Err(PermissionDenied::new(self.principal().clone(), missing)),
         }
@@ -136,10 +128,7 @@ impl Caller {
     ) -> Result<(), PermissionDenied> {
         let need = |permission| Requirement::within(permission, namespace, AccessScope::Any);
         let mut candidates = permissions.iter().copied();
-        if candidates
-            .clone()
-            .any(|permission| self.is_granted(&need(permission), None))
-        {
+        if candidates.clone().any(|permission| self.is_granted(&need(permission), None)) {
             return Ok(());
         }
         let missing = candidates.find(|permission| self.has_permission(*permission));
@@ -180,11 +169,7 @@ impl PermissionDenied {
             AccessScope::One(name) if !name.is_root() => format!(" for `{name}`"),
             AccessScope::One(_) | AccessScope::All => " for all purposes".to_owned(),
         };
-        Self {
-            principal,
-            permission: missing.permission,
-            scope: purpose + &namespace,
-        }
+        Self { principal, permission: missing.permission, scope: purpose + &namespace }
     }
 }
 
@@ -211,28 +196,18 @@ mod tests {
             grant(Permission::OptOut, "sale"),
             grant(Permission::OptIn, "analytics"),
         ];
-        let caller = Caller::new(
-            PrincipalEntry::new(mailer, Vec::new(), grants),
-            AuthLevel::Authenticated,
-        );
+        let caller =
+            Caller::new(PrincipalEntry::new(mailer, Vec::new(), grants), AuthLevel::Authenticated);
         let namespace = Namespace::default_namespace();
         let names = |all: &[&str]| -> Vec<PurposeName> {
-            all.iter()
-                .map(|name| PurposeName::parse(name).unwrap())
-                .collect()
+            all.iter().map(|name| PurposeName::parse(name).unwrap()).collect()
         };
         let authorize = |permission, purposes: &[&str]| {
             let purposes = names(purposes);
-            caller.authorize(
-                &Requirements::for_each(permission, &namespace, &purposes),
-                None,
-            )
+            caller.authorize(&Requirements::for_each(permission, &namespace, &purposes), None)
         };
         // Each purpose is covered by a different grant.
-        assert_eq!(
-            authorize(Permission::OptOut, &["marketing.email", "sale"]),
-            Ok(())
-        );
+        assert_eq!(authorize(Permission::OptOut, &["marketing.email", "sale"]), Ok(()));
         // Grants cannot be combined: the same grant must cover both the permission and the purpose.
         let denied = authorize(Permission::OptOut, &["sale", "analytics"]).unwrap_err();
         assert_eq!(
@@ -244,10 +219,7 @@ mod tests {
         assert_eq!(denied.scope, " for all purposes in the namespace `default`");
         let everywhere =
             caller.authorize(&Requirement::everywhere(Permission::Cluster).into(), None);
-        assert_eq!(
-            everywhere.unwrap_err().scope,
-            " for all purposes in all namespaces"
-        );
+        assert_eq!(everywhere.unwrap_err().scope, " for all purposes in all namespaces");
         assert!(
             caller.has_permission(Permission::OptIn) && !caller.has_permission(Permission::Check)
         );

@@ -89,9 +89,7 @@ impl PrincipalEntry {
 
     pub(super) fn has_permission(&self, permission: Permission) -> bool {
         let requirement = Requirement::anywhere(permission);
-        self.grants
-            .iter()
-            .any(|grant| grant.covers(&requirement, None))
+        self.grants.iter().any(|grant| grant.covers(&requirement, None))
     }
 
     /// Returns a canonical text form of the principal, with one line per credential, for computing

@@ -84,9 +84,7 @@ impl Permission {
     }
 
     pub fn parse(name: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|permission| permission.name() == name)
+        Self::ALL.into_iter().find(|permission| permission.name() == name)
     }
 }
 
@@ -102,11 +100,7 @@ pub struct Permissions(u16);
 
 impl Permissions {
     pub fn of(permissions: &[Permission]) -> Self {
-        Self(
-            permissions
-                .iter()
-                .fold(0, |set, permission| set | bit(*permission)),
-        )
+        Self(permissions.iter().fold(0, |set, permission| set | bit(*permission)))
     }
 
     #[must_use]

@@ -31,11 +31,7 @@ pub struct PoolSlot {
 
 impl Pool {
     pub fn new(capacity: usize) -> Self {
-        Self(Arc::new(Mutex::new(Slots {
-            capacity,
-            used: 0,
-            held: HashMap::new(),
-        })))
+        Self(Arc::new(Mutex::new(Slots { capacity, used: 0, held: HashMap::new() })))
     }
 
     /// Acquires a slot. Returns `None` if the pool is full or the caller has used up its share. On

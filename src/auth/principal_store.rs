@@ -81,10 +81,7 @@ impl PrincipalStore {
         insecure: bool,
     ) -> Result<Caller, AuthenticationError> {
         let principals = self.current();
-        match (
-            principals.authenticate(presented, insecure),
-            presented.bearer,
-        ) {
+        match (principals.authenticate(presented, insecure), presented.bearer) {
             (Err(AuthenticationError::TokenUnknown), Bearer::Token(token)) => {
                 self.authenticate_jwt(&principals, token, None)
             }
@@ -121,19 +118,13 @@ impl PrincipalStore {
             return Err(AuthenticationError::TokenUnknown);
         }
         let unverified = UnverifiedJwt::parse(token).ok_or(AuthenticationError::TokenUnknown)??;
-        let issuer = issuers
-            .iter()
-            .find(|issuer| issuer.url == unverified.issuer);
+        let issuer = issuers.iter().find(|issuer| issuer.url == unverified.issuer);
         let issuer = issuer.ok_or(AuthenticationError::TokenUnknown)?;
-        let keys = self
-            .key_cache
-            .find(issuer, &unverified.key_id, unverified.algorithm);
+        let keys = self.key_cache.find(issuer, &unverified.key_id, unverified.algorithm);
         let keys = keys.map_err(|error| match error {
             KeyLookupError::Unknown => JwtError::Signature.into(),
             KeyLookupError::Fetching | KeyLookupError::Unavailable => {
-                AuthenticationError::IssuerUnavailable {
-                    issuer: issuer.url.clone(),
-                }
+                AuthenticationError::IssuerUnavailable { issuer: issuer.url.clone() }
             }
         })?;
         let now = session.map_or_else(|| self.clock.now(), |(started_at, _)| started_at);
@@ -153,9 +144,7 @@ impl PrincipalStore {
     /// new set.
     pub async fn issuers_changed(&self, known: &BTreeSet<Arc<Issuer>>) -> BTreeSet<Arc<Issuer>> {
         let mut principals = self.principals.subscribe();
-        let changed = principals
-            .wait_for(|current| current.issuers() != known)
-            .await;
+        let changed = principals.wait_for(|current| current.issuers() != known).await;
         let issuers = changed.map(|current| current.issuers().clone());
         match issuers {
             Ok(issuers) => issuers,
@@ -217,9 +206,7 @@ impl PrincipalStore {
     pub fn invalidated(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
         let (mut principals, caller) = (self.principals.subscribe(), caller.clone());
         let now = self.clock.now();
-        let remaining_ms = caller
-            .expires()
-            .map(|expires| expires.0.saturating_sub(now.0));
+        let remaining_ms = caller.expires().map(|expires| expires.0.saturating_sub(now.0));
         async move {
             let changed = async {
                 let changed = principals.wait_for(|now| !now.is_current(&caller));
@@ -259,9 +246,7 @@ mod tests {
             let grant = Grant::unlimited(Permissions::of(&[*permission]));
             let token = TokenHash::of(name.as_bytes());
             let name = Principal::parse(name).unwrap();
-            principals
-                .add(PrincipalEntry::new(name, vec![token], vec![grant]))
-                .unwrap();
+            principals.add(PrincipalEntry::new(name, vec![token], vec![grant])).unwrap();
         }
         principals
     }
@@ -277,11 +262,7 @@ mod tests {
     #[tokio::test]
     async fn reload_invalidates_only_changed_or_removed_principals() {
         let mailer = ("mailer", Permission::Watch);
-        let known = [
-            mailer,
-            ("shop", Permission::Watch),
-            ("bank", Permission::Watch),
-        ];
+        let known = [mailer, ("shop", Permission::Watch), ("bank", Permission::Watch)];
         let store = PrincipalStore::new(principals(&known), Arc::new(SystemClock));
         let mut calls =
             ["mailer", "shop", "bank"].map(|name| store.invalidated(&caller(&store, name)).boxed());
@@ -303,10 +284,7 @@ mod tests {
         assert!((&mut local).now_or_never().is_none());
         let mailer = principals(&[("mailer", Permission::Watch)]);
         store.replace(mailer.clone()).unwrap();
-        assert!(
-            local.now_or_never().is_some(),
-            "adding a principal must invalidate `local`"
-        );
+        assert!(local.now_or_never().is_some(), "adding a principal must invalidate `local`");
         assert_eq!(store.replace(Principals::default()), Err(NoPrincipalsLeft));
         assert_eq!(*store.current(), mailer);
     }
@@ -331,10 +309,7 @@ mod tests {
             store.authenticate(&presented, false)
         };
         let Millis(now) = SystemClock.now();
-        assert_eq!(
-            authenticate(Millis(now)).unwrap_err(),
-            AuthenticationError::CertificateExpired
-        );
+        assert_eq!(authenticate(Millis(now)).unwrap_err(), AuthenticationError::CertificateExpired);
         let later = Millis(now + 3_600_000);
         assert_eq!(authenticate(later).unwrap().expires(), Some(later));
     }

@@ -36,12 +36,7 @@ pub struct PresentedCredentials<'a> {
 impl<'a> PresentedCredentials<'a> {
     /// Creates credentials that consist only of an `authorization` header.
     pub fn from_bearer(bearer: Bearer<'a>) -> Self {
-        Self {
-            bearer,
-            address: None,
-            certificate: None,
-            proxied: None,
-        }
+        Self { bearer, address: None, certificate: None, proxied: None }
     }
 }
 
@@ -176,8 +171,7 @@ impl Principals {
         self.by_token
             .extend(tokens.map(|token| (*token, (Arc::clone(&entry), token.credential()))));
         let names = entry.certificate.iter();
-        self.by_certificate
-            .extend(names.map(|name| (name.clone(), Arc::clone(&entry))));
+        self.by_certificate.extend(names.map(|name| (name.clone(), Arc::clone(&entry))));
         self.entries.insert(entry.name.clone(), entry);
         Ok(())
     }
@@ -268,12 +262,8 @@ impl Principals {
         certificate: Option<(&[String], Millis)>,
     ) -> Result<Caller, AuthenticationError> {
         let (names, expires) = certificate.ok_or(AuthenticationError::TokenMissing)?;
-        let mut found = names
-            .iter()
-            .filter_map(|name| self.by_certificate.get(name));
-        let entry = found
-            .next()
-            .ok_or(AuthenticationError::CertificateUnknown)?;
+        let mut found = names.iter().filter_map(|name| self.by_certificate.get(name));
+        let entry = found.next().ok_or(AuthenticationError::CertificateUnknown)?;
         if let Some(other) = found.find(|other| other.name != entry.name) {
             return Err(ambiguous(entry, other));
         }
@@ -301,9 +291,9 @@ impl Principals {
         };
         // Exact matches come first, so that rules for `read` and `read write` do not overlap.
         match find(false).or_else(|| find(true)) {
-            Some((entry, None)) => Ok(self
-                .authenticated_caller(entry, jwt.credential)
-                .with_expiry(jwt.expires)),
+            Some((entry, None)) => {
+                Ok(self.authenticated_caller(entry, jwt.credential).with_expiry(jwt.expires))
+            }
             Some((entry, Some(other))) => Err(ambiguous(entry, other)),
             None => Err(AuthenticationError::ClaimsUnknown),
         }

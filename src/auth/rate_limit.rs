@@ -83,11 +83,7 @@ impl RateLimiter {
         allowance: Allowance,
         usage: Arc<PrincipalUsage>,
     ) -> Self {
-        Self {
-            principal,
-            allowance,
-            usage,
-        }
+        Self { principal, allowance, usage }
     }
 
     /// Reserves capacity for one call and returns the time at which it may start. Fails if that
@@ -144,12 +140,7 @@ impl RateLimiter {
     }
 
     fn exceeded(&self, unit: &'static str, limit: u32, retry_after: Duration) -> RateLimitExceeded {
-        RateLimitExceeded {
-            principal: self.principal.clone(),
-            unit,
-            limit,
-            retry_after,
-        }
+        RateLimitExceeded { principal: self.principal.clone(), unit, limit, retry_after }
     }
 }
 
@@ -191,11 +182,7 @@ mod tests {
     use super::*;
 
     fn limiter(allowance: Allowance) -> RateLimiter {
-        RateLimiter::new(
-            Principal::parse("mailer").unwrap(),
-            allowance,
-            Arc::default(),
-        )
+        RateLimiter::new(Principal::parse("mailer").unwrap(), allowance, Arc::default())
     }
 
     /// Converts the result of a reservation to a delay in milliseconds. `Ok` contains the delay
@@ -209,10 +196,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn calls_beyond_burst_are_queued_or_rejected() {
-        let limiter = limiter(Allowance {
-            calls_per_second: Some(10),
-            ..Allowance::default()
-        });
+        let limiter = limiter(Allowance { calls_per_second: Some(10), ..Allowance::default() });
         let now = Instant::now();
         for _ in 0..10 {
             assert_eq!(delay_ms(limiter.call(now)), Ok(0));
@@ -232,10 +216,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn oversized_batch_passes_and_delays_later_items() {
-        let limiter = limiter(Allowance {
-            items_per_second: Some(100),
-            ..Allowance::default()
-        });
+        let limiter = limiter(Allowance { items_per_second: Some(100), ..Allowance::default() });
         let now = Instant::now();
         assert_eq!(delay_ms(limiter.items(1_000, now)), Ok(0));
         assert_eq!(delay_ms(limiter.items(1, now)), Err(9_010));
@@ -247,10 +228,7 @@ mod tests {
 
     #[tokio::test]
     async fn dropped_slot_is_released() {
-        let limiter = limiter(Allowance {
-            watches: Some(2),
-            ..Allowance::default()
-        });
+        let limiter = limiter(Allowance { watches: Some(2), ..Allowance::default() });
         let one = limiter.open(StreamKind::Watch).unwrap();
         let two = limiter.open(StreamKind::Watch).unwrap();
         assert!(one.is_some() && two.is_some());

@@ -30,20 +30,12 @@ pub struct Requirement<'a> {
 impl<'a> Requirement<'a> {
     /// Requires `permission` for at least one namespace and purpose.
     pub fn anywhere(permission: Permission) -> Self {
-        Self {
-            permission,
-            namespace: AccessScope::Any,
-            purpose: AccessScope::Any,
-        }
+        Self { permission, namespace: AccessScope::Any, purpose: AccessScope::Any }
     }
 
     /// Requires `permission` for all namespaces and purposes.
     pub fn everywhere(permission: Permission) -> Self {
-        Self {
-            permission,
-            namespace: AccessScope::All,
-            purpose: AccessScope::All,
-        }
+        Self { permission, namespace: AccessScope::All, purpose: AccessScope::All }
     }
 
     /// Requires `permission` for all purposes in `namespace`, or in all namespaces if `namespace`
@@ -60,11 +52,7 @@ impl<'a> Requirement<'a> {
         namespace: &'a Namespace,
         purpose: AccessScope<&'a PurposeName>,
     ) -> Self {
-        Self {
-            permission,
-            namespace: AccessScope::One(namespace),
-            purpose,
-        }
+        Self { permission, namespace: AccessScope::One(namespace), purpose }
     }
 }
 
@@ -90,12 +78,9 @@ impl<'a> Requirements<'a> {
         purposes: impl IntoIterator<Item = &'a PurposeName>,
     ) -> Self {
         let requirement = |purpose| Requirement::within(permission, namespace, purpose);
-        let mut requirements = purposes
-            .into_iter()
-            .map(|purpose| requirement(AccessScope::One(purpose)));
-        let first = requirements
-            .next()
-            .unwrap_or_else(|| requirement(AccessScope::Any));
+        let mut requirements =
+            purposes.into_iter().map(|purpose| requirement(AccessScope::One(purpose)));
+        let first = requirements.next().unwrap_or_else(|| requirement(AccessScope::Any));
         Self::from(first).and(requirements)
     }
 
@@ -136,21 +121,12 @@ impl Grant {
             .map(Permission::name)
             .collect();
         let (namespaces, purposes) = (self.namespaces.as_deref(), self.purposes.as_deref());
-        format!(
-            "{} {} {}",
-            permissions.join(","),
-            all(namespaces),
-            all(purposes)
-        )
+        format!("{} {} {}", permissions.join(","), all(namespaces), all(purposes))
     }
 
     /// Grants `permissions` for all namespaces and purposes.
     pub fn unlimited(permissions: Permissions) -> Self {
-        Self {
-            permissions,
-            namespaces: None,
-            purposes: None,
-        }
+        Self { permissions, namespaces: None, purposes: None }
     }
 
     /// Returns `true` if this grant satisfies `requirement`. With a `registry`, a renamed purpose
@@ -208,10 +184,7 @@ mod tests {
             let purpose = name.map(purpose);
             move |grant: &Grant| {
                 let purpose = purpose.as_ref().map_or(AccessScope::All, AccessScope::One);
-                grant.covers(
-                    &Requirement::within(Permission::OptOut, namespace, purpose),
-                    None,
-                )
+                grant.covers(&Requirement::within(Permission::OptOut, namespace, purpose), None)
             }
         };
         let everything = grant(None, None);
@@ -220,10 +193,7 @@ mod tests {
         let nothing = grant(Some(&[]), Some(&[]));
         for (requirement, [all, some, rooted]) in [
             (requested(&ours, Some("marketing")), [true, true, true]),
-            (
-                requested(&ours, Some("marketing.email")),
-                [true, true, true],
-            ),
+            (requested(&ours, Some("marketing.email")), [true, true, true]),
             (requested(&theirs, Some("marketing")), [true, false, true]),
             (requested(&ours, Some("sale")), [true, false, true]),
             (requested(&ours, Some("marketing2")), [true, false, true]),

@@ -46,16 +46,10 @@ fn without_principals_remote_callers_need_insecure() {
         let caller = authenticate(local, false).unwrap();
         assert_eq!(caller.principal().as_str(), "local");
         for permission in Permission::ALL {
-            assert_eq!(
-                caller.has_permission(permission),
-                permission != Permission::Override
-            );
+            assert_eq!(caller.has_permission(permission), permission != Permission::Override);
         }
     }
-    assert_eq!(
-        authenticate(REMOTE, false).unwrap_err(),
-        AuthenticationError::NotLoopback
-    );
+    assert_eq!(authenticate(REMOTE, false).unwrap_err(), AuthenticationError::NotLoopback);
     let caller = authenticate(REMOTE, true).unwrap();
     assert_eq!(caller.principal().as_str(), "anonymous");
     assert!(
@@ -69,13 +63,8 @@ fn without_principals_remote_callers_need_insecure() {
 #[test]
 fn proxied_request_is_never_local() {
     let unconfigured = Principals::default();
-    let proxied = |address| PresentedCredentials {
-        proxied: Some("via"),
-        ..from_address(address)
-    };
-    let rejected = unconfigured
-        .authenticate(&proxied(LOOPBACK), false)
-        .unwrap_err();
+    let proxied = |address| PresentedCredentials { proxied: Some("via"), ..from_address(address) };
+    let rejected = unconfigured.authenticate(&proxied(LOOPBACK), false).unwrap_err();
     let header = "via".to_owned();
     assert_eq!(rejected, AuthenticationError::Proxied { header });
     let rejected = unconfigured.authenticate(&proxied(REMOTE), false);
@@ -84,10 +73,7 @@ fn proxied_request_is_never_local() {
     assert_eq!(caller.principal().as_str(), "anonymous");
     // A valid token authenticates the caller even through a proxy.
     let configured = principals(&[entry("mailer", &["m"], &[])]);
-    let presented = PresentedCredentials {
-        bearer: Bearer::Token(b"m"),
-        ..proxied(LOOPBACK)
-    };
+    let presented = PresentedCredentials { bearer: Bearer::Token(b"m"), ..proxied(LOOPBACK) };
     configured.authenticate(&presented, false).unwrap();
 }
 
@@ -98,10 +84,7 @@ fn certificate_name_authenticates_principal() {
         ..entry(name, &[], &[Permission::Check])
     };
     let mut configured = principals(&[
-        certified(
-            "mailer",
-            &["mailer.example.org", "spiffe://example.org/mailer"],
-        ),
+        certified("mailer", &["mailer.example.org", "spiffe://example.org/mailer"]),
         certified("shop", &["shop.example.org"]),
         entry("root", &["r"], &[]),
     ]);
@@ -116,18 +99,12 @@ fn certificate_name_authenticates_principal() {
     let name = |caller: Result<Caller, _>| caller.unwrap().principal().to_string();
     let mailer = ["other", "mailer.example.org", "spiffe://example.org/mailer"];
     assert_eq!(name(authenticate(Bearer::Missing, &mailer)), "mailer");
-    assert_eq!(
-        name(authenticate(Bearer::Missing, &["shop.example.org"])),
-        "shop"
-    );
+    assert_eq!(name(authenticate(Bearer::Missing, &["shop.example.org"])), "shop");
     for (names, expected) in [
         (&[][..], AuthenticationError::CertificateUnknown),
         (&["example.org"], AuthenticationError::CertificateUnknown),
         (&[""], AuthenticationError::CertificateUnknown),
-        (
-            &["mailer.example.org", "shop.example.org"],
-            AuthenticationError::Ambiguous,
-        ),
+        (&["mailer.example.org", "shop.example.org"], AuthenticationError::Ambiguous),
     ] {
         assert_eq!(authenticate(Bearer::Missing, names).unwrap_err(), expected);
     }
@@ -157,10 +134,7 @@ fn configured_principals_require_valid_token() {
     ]);
     for (token, name) in [("old", "mailer"), ("new", "mailer"), ("shop's", "shop")] {
         let bearer = Bearer::Token(token.as_bytes());
-        let presented = PresentedCredentials {
-            bearer,
-            ..from_address(REMOTE)
-        };
+        let presented = PresentedCredentials { bearer, ..from_address(REMOTE) };
         let caller = configured.authenticate(&presented, false);
         assert_eq!(caller.unwrap().principal().as_str(), name);
     }
@@ -173,10 +147,7 @@ fn configured_principals_require_valid_token() {
             (Bearer::Token(b"olD"), AuthenticationError::TokenUnknown),
             (Bearer::Token(b"mailer"), AuthenticationError::TokenUnknown),
         ] {
-            let presented = PresentedCredentials {
-                bearer,
-                ..from_address(remote)
-            };
+            let presented = PresentedCredentials { bearer, ..from_address(remote) };
             let rejected = configured.authenticate(&presented, insecure);
             assert_eq!(rejected.unwrap_err(), expected);
         }
@@ -186,43 +157,21 @@ fn configured_principals_require_valid_token() {
 #[test]
 fn invalid_or_duplicate_entries_are_rejected() {
     let mut configured = principals(&[entry("mailer", &["a"], &[])]);
-    let too_many_tokens: Vec<String> = (0..=limits::MAX_TOKENS_PER_PRINCIPAL)
-        .map(|n| n.to_string())
-        .collect();
+    let too_many_tokens: Vec<String> =
+        (0..=limits::MAX_TOKENS_PER_PRINCIPAL).map(|n| n.to_string()).collect();
     let too_many_tokens: Vec<&str> = too_many_tokens.iter().map(String::as_str).collect();
     let mut too_many_grants = entry("x", &["b"], &[]);
     too_many_grants.grants = vec![too_many_grants.grants[0].clone(); limits::MAX_GRANTS + 1];
     for (bad, expected) in [
-        (
-            entry("mailer", &["b"], &[]),
-            PrincipalEntryError::DuplicateName,
-        ),
+        (entry("mailer", &["b"], &[]), PrincipalEntryError::DuplicateName),
         (entry("x", &["a"], &[]), PrincipalEntryError::DuplicateToken),
-        (
-            entry("x", &["b", "b"], &[]),
-            PrincipalEntryError::DuplicateToken,
-        ),
+        (entry("x", &["b", "b"], &[]), PrincipalEntryError::DuplicateToken),
         (entry("x", &[], &[]), PrincipalEntryError::TokenCount),
-        (
-            entry("x", &too_many_tokens, &[]),
-            PrincipalEntryError::TokenCount,
-        ),
-        (
-            entry("local", &["b"], &[]),
-            PrincipalEntryError::ReservedName,
-        ),
-        (
-            entry("anonymous", &["b"], &[]),
-            PrincipalEntryError::ReservedName,
-        ),
-        (
-            entry("cluster", &["b"], &[]),
-            PrincipalEntryError::ReservedName,
-        ),
-        (
-            entry("link", &["b"], &[]),
-            PrincipalEntryError::ReservedName,
-        ),
+        (entry("x", &too_many_tokens, &[]), PrincipalEntryError::TokenCount),
+        (entry("local", &["b"], &[]), PrincipalEntryError::ReservedName),
+        (entry("anonymous", &["b"], &[]), PrincipalEntryError::ReservedName),
+        (entry("cluster", &["b"], &[]), PrincipalEntryError::ReservedName),
+        (entry("link", &["b"], &[]), PrincipalEntryError::ReservedName),
         (too_many_grants, PrincipalEntryError::TooManyGrants),
     ] {
         assert_eq!(configured.add(bad), Err(expected));
@@ -234,10 +183,7 @@ fn invalid_or_duplicate_entries_are_rejected() {
         configured.add(entry(&name, &[&name], &[])).unwrap();
     }
     let one_more = entry("y", &["y"], &[]);
-    assert_eq!(
-        configured.add(one_more),
-        Err(PrincipalEntryError::TooManyPrincipals)
-    );
+    assert_eq!(configured.add(one_more), Err(PrincipalEntryError::TooManyPrincipals));
 }
 
 #[test]
@@ -265,21 +211,14 @@ fn service_list_restricts_acting_as_service() {
     let configured = principals(&[listed, entry("older", &["o"], &[Permission::Check])]);
     let can_act_as = |token: &str, service: &str| {
         let bearer = Bearer::Token(token.as_bytes());
-        let caller = configured
-            .authenticate(&PresentedCredentials::from_bearer(bearer), false)
-            .unwrap();
+        let caller =
+            configured.authenticate(&PresentedCredentials::from_bearer(bearer), false).unwrap();
         caller.can_act_as(&ServiceName::parse(service).unwrap())
     };
     assert!(can_act_as("m", "mailer") && can_act_as("m", "mailer-batch"));
     assert!(!can_act_as("m", "fraud") && !can_act_as("m", "Mailer") && !can_act_as("m", ""));
     assert!(can_act_as("o", "mailer") && can_act_as("o", "fraud"));
-    assert_eq!(
-        configured
-            .without_services()
-            .into_iter()
-            .collect::<Vec<_>>(),
-        ["older"]
-    );
+    assert_eq!(configured.without_services().into_iter().collect::<Vec<_>>(), ["older"]);
 }
 
 #[test]
@@ -360,9 +299,8 @@ fn override_requires_two_permitted_principals() {
     let two = principals(&[first, second, registrar]);
     let authorize_as = |configured: &Principals, token: &str, body| {
         let bearer = Bearer::Token(token.as_bytes());
-        let caller = configured
-            .authenticate(&PresentedCredentials::from_bearer(bearer), false)
-            .unwrap();
+        let caller =
+            configured.authenticate(&PresentedCredentials::from_bearer(bearer), false).unwrap();
         authorize(&caller, &body, None)
     };
     let off = Err(AuthorizationError::Rejected(Rejection::OverridesOff));
@@ -375,16 +313,10 @@ fn override_requires_two_permitted_principals() {
         // proposal's ID, so it requires an unrestricted grant.
         for token in ["b", "c"] {
             let rejected = authorize_as(&two, token, body.clone());
-            assert!(
-                matches!(rejected, Err(AuthorizationError::Denied(_))),
-                "{rejected:?}"
-            );
+            assert!(matches!(rejected, Err(AuthorizationError::Denied(_))), "{rejected:?}");
         }
     }
-    assert_eq!(
-        authorize_as(&two, "b", override_of("marketing.email")),
-        Ok(())
-    );
+    assert_eq!(authorize_as(&two, "b", override_of("marketing.email")), Ok(()));
     // Revoking an override requires neither a second principal nor an unrestricted grant.
     let revoke = |kind| {
         Body::Withdraw(Withdraw {
@@ -393,34 +325,20 @@ fn override_requires_two_permitted_principals() {
             kind,
         })
     };
-    assert_eq!(
-        authorize_as(&alone, "a", revoke(ChangeKind::Override)),
-        Ok(())
-    );
-    assert_eq!(
-        authorize_as(&two, "b", revoke(ChangeKind::Override)),
-        Ok(())
-    );
+    assert_eq!(authorize_as(&alone, "a", revoke(ChangeKind::Override)), Ok(()));
+    assert_eq!(authorize_as(&two, "b", revoke(ChangeKind::Override)), Ok(()));
     assert!(authorize_as(&two, "c", revoke(ChangeKind::Override)).is_err());
-    assert_eq!(
-        authorize_as(&two, "c", approval(ChangeKind::Registry)),
-        Ok(())
-    );
+    assert_eq!(authorize_as(&two, "c", approval(ChangeKind::Registry)), Ok(()));
 }
 
 #[test]
 fn unauthenticated_caller_cannot_propose_or_approve() {
     let unconfigured = Principals::default();
     for remote in [LOOPBACK, REMOTE] {
-        let caller = unconfigured
-            .authenticate(&from_address(remote), true)
-            .unwrap();
+        let caller = unconfigured.authenticate(&from_address(remote), true).unwrap();
         for step in [approval(ChangeKind::Registry), proposal_of("profiling")] {
             let rejected = authorize(&caller, &step, None).unwrap_err();
-            assert_eq!(
-                rejected,
-                AuthorizationError::Rejected(Rejection::SecondPrincipalRequired)
-            );
+            assert_eq!(rejected, AuthorizationError::Rejected(Rejection::SecondPrincipalRequired));
         }
         let rejected = authorize(&caller, &approval(ChangeKind::Override), None).unwrap_err();
         assert!(matches!(rejected, AuthorizationError::Denied(_)));
@@ -476,9 +394,8 @@ fn mixed_write_requires_opt_in_and_opt_out_permissions() {
     ] {
         for name in ["out", "in", "both"] {
             let bearer = Bearer::Token(name.as_bytes());
-            let caller = configured
-                .authenticate(&PresentedCredentials::from_bearer(bearer), false)
-                .unwrap();
+            let caller =
+                configured.authenticate(&PresentedCredentials::from_bearer(bearer), false).unwrap();
             let admitted = authorize(&caller, &set(opt_out, opt_in), None).is_ok();
             assert_eq!(admitted, allowed.contains(&name), "{name}");
         }

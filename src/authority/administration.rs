@@ -90,9 +90,7 @@ impl Administration<'_> {
 
     /// Resubmits the overwritten opt-outs and returns how many were accepted.
     pub async fn send_replaced(&self, deadline: Instant) -> Result<u64, WriteError> {
-        self.consensus
-            .resend_replaced(self.principal, deadline)
-            .await
+        self.consensus.resend_replaced(self.principal, deadline).await
     }
 
     /// Returns the leader's view of each gate, by gate ID.
@@ -138,25 +136,12 @@ mod tests {
 
     #[test]
     fn address_requires_valid_host_and_port() {
-        for good in [
-            "127.0.0.1:7401",
-            "[::1]:7401",
-            "node-1.example.org:1",
-            "localhost:65535",
-        ] {
+        for good in ["127.0.0.1:7401", "[::1]:7401", "node-1.example.org:1", "localhost:65535"] {
             assert!(is_address(good), "{good}");
         }
-        for bad in [
-            "",
-            "nowhere",
-            ":1",
-            "node:",
-            "node:0",
-            "node:65536",
-            "::1:7401",
-            "a b:1",
-            "a:b",
-        ] {
+        for bad in
+            ["", "nowhere", ":1", "node:", "node:0", "node:65536", "::1:7401", "a b:1", "a:b"]
+        {
             assert!(!is_address(bad), "{bad}");
         }
     }

@@ -45,10 +45,8 @@ impl Authority {
         let (table, now) = self.consensus.connectors();
         let mut connectors = table.list(now);
         connectors.retain(|connector| {
-            let is_audit = connector
-                .status
-                .as_ref()
-                .is_some_and(|status| status.kind == SITE_AUDIT_KIND);
+            let is_audit =
+                connector.status.as_ref().is_some_and(|status| status.kind == SITE_AUDIT_KIND);
             owner.is_none_or(|owner| connector.principal == owner) || (is_auditor && is_audit)
         });
         Ok(connectors)

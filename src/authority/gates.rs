@@ -51,13 +51,7 @@ impl Authority {
         let share = self.reserve_share(caller, SharedTable::Gates, &body, deadline);
         let _share = share.await?;
         self.consensus
-            .write(
-                Proposal {
-                    principal: caller.principal().clone(),
-                    body,
-                },
-                deadline,
-            )
+            .write(Proposal { principal: caller.principal().clone(), body }, deadline)
             .await?;
         Ok(())
     }
@@ -70,10 +64,7 @@ impl Authority {
     ) -> Result<(State, GatePosition), AccessError> {
         self.authorize_gate(caller, subscription)?;
         self.consensus.read(deadline).await?;
-        Ok(self
-            .consensus
-            .state_for_gate()
-            .ok_or(Unavailable::Replaying)?)
+        Ok(self.consensus.state_for_gate().ok_or(Unavailable::Replaying)?)
     }
 
     pub async fn renew_lease(
@@ -84,9 +75,8 @@ impl Authority {
     ) -> Result<RenewLeaseResponse, AccessError> {
         let subscription = Subscription::parse(request.subscription.as_ref())?;
         self.authorize_gate(caller, &subscription)?;
-        for mistake in std::mem::take(&mut request.mistakes)
-            .iter()
-            .take(limits::MAX_MISTAKES_PER_CALL)
+        for mistake in
+            std::mem::take(&mut request.mistakes).iter().take(limits::MAX_MISTAKES_PER_CALL)
         {
             let mut namespaces = subscription.namespaces.iter();
             // A newer gate may know more reasons.
@@ -104,13 +94,9 @@ impl Authority {
             }
         }
         for (service, version) in request.services.iter().take(limits::MAX_GATE_SERVICES) {
-            self.usage()
-                .count_call(&ServiceName::parse(service)?, *version, false);
+            self.usage().count_call(&ServiceName::parse(service)?, *version, false);
         }
-        Ok(self
-            .consensus
-            .renew_lease(caller.principal(), request, deadline)
-            .await?)
+        Ok(self.consensus.renew_lease(caller.principal(), request, deadline).await?)
     }
 
     /// Returns whether any gate is registered, according to the local state. The result may be
@@ -131,10 +117,7 @@ impl Authority {
     pub async fn await_gates(&self, deadline: Instant) -> Result<(), Unavailable> {
         if self.consensus.with_state(State::has_gates) {
             let no_op = Proposal::internal(Body::ChangeGates(ChangeGates::default()));
-            self.consensus
-                .write(no_op, deadline)
-                .await
-                .map_err(|_| Unavailable::Deadline)?;
+            self.consensus.write(no_op, deadline).await.map_err(|_| Unavailable::Deadline)?;
         }
         Ok(())
     }

@@ -44,8 +44,7 @@ pub struct JournalKeys {
 
 impl Authority {
     pub async fn stamp_keys(&self, deadline: Instant) -> Result<StampKeys, AccessError> {
-        self.read_without_authorization(deadline, StampKeys::of)
-            .await
+        self.read_without_authorization(deadline, StampKeys::of).await
     }
 
     pub async fn journal_keys(&self, deadline: Instant) -> Result<JournalKeys, AccessError> {
@@ -79,14 +78,8 @@ mod tests {
             feature_level: FEATURE_LEVEL,
             founder: None,
         };
-        let key = |public_key, node_id| ReplaceKey {
-            node_id,
-            public_key: Some([public_key; 32]),
-        };
-        let retire = ReplaceKey {
-            node_id: 1,
-            public_key: None,
-        };
+        let key = |public_key, node_id| ReplaceKey { node_id, public_key: Some([public_key; 32]) };
+        let retire = ReplaceKey { node_id: 1, public_key: None };
         let late = 1_000_000_000;
         let bodies = [
             (1, Body::Create(create)),

@@ -91,10 +91,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn new(consensus: Consensus) -> Self {
-        Self {
-            consensus,
-            additions: shares::Additions::default(),
-        }
+        Self { consensus, additions: shares::Additions::default() }
     }
 
     /// Authorizes and commits a write. On success, the write is durable on a majority of the
@@ -105,8 +102,7 @@ impl Authority {
         body: Body,
         deadline: Instant,
     ) -> Result<CommandOutcome, AccessError> {
-        self.write_until(AckLevel::Effective, caller, body, None, deadline)
-            .await
+        self.write_until(AckLevel::Effective, caller, body, None, deadline).await
     }
 
     /// Like [`Self::write`], but with a choice of acknowledgment. If `settings_digest` is set, the
@@ -173,11 +169,7 @@ impl Authority {
         body: Body,
         deadline: Instant,
     ) -> Result<SubmitOutcome, AccessError> {
-        let written = self.write(
-            caller,
-            body.clone(),
-            self.deadline_before_spooling(deadline),
-        );
+        let written = self.write(caller, body.clone(), self.deadline_before_spooling(deadline));
         let maybe_applied = match written.await {
             Ok(outcome) => return Ok(SubmitOutcome::Applied(outcome)),
             Err(AccessError::Unavailable(_)) => false,
@@ -272,8 +264,7 @@ impl Authority {
     /// Returns a namespace's token settings from the local state. They may be stale, so pass their
     /// digest to [`Self::write_until`].
     pub fn token_settings(&self, namespace: &Namespace) -> TokenSettings {
-        self.consensus
-            .with_state(|state| state.token_settings(namespace))
+        self.consensus.with_state(|state| state.token_settings(namespace))
     }
 
     /// Returns whether a rule is in effect according to the local state, which may be stale.
@@ -294,8 +285,7 @@ impl Authority {
 
     /// Returns a namespace's GPC purposes from the local state, which may be stale.
     pub fn signal_purposes(&self, namespace: &Namespace) -> Result<Vec<PurposeName>, Rejection> {
-        self.consensus
-            .with_state(|state| state.namespace_signal_purposes(namespace))
+        self.consensus.with_state(|state| state.namespace_signal_purposes(namespace))
     }
 
     /// Authorizes the caller and performs a linearizable read, which reflects every write
@@ -355,9 +345,7 @@ impl Authority {
         at: Millis,
         query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
     ) -> Result<T, AccessError> {
-        let query = self
-            .consensus
-            .with_loaded_state(|state| query(state, at))??;
+        let query = self.consensus.with_loaded_state(|state| query(state, at))??;
         // The state machine may have panicked while this read was waiting for the state lock. If
         // so, the state is invalid, so discard the result.
         self.consensus.ensure_state_valid()?;
@@ -370,10 +358,7 @@ impl Authority {
         caller: &'a Caller,
     ) -> Result<Administration<'a>, PermissionDenied> {
         caller.authorize(&Requirement::everywhere(Permission::Cluster).into(), None)?;
-        Ok(Administration {
-            consensus: &self.consensus,
-            principal: caller.principal(),
-        })
+        Ok(Administration { consensus: &self.consensus, principal: caller.principal() })
     }
 
     /// Returns this node's current gauge values. Requires the `metrics` permission.
@@ -395,9 +380,7 @@ impl Authority {
         deadline: Instant,
     ) -> Result<(), AccessError> {
         self.authorize(caller, &needs.into())?;
-        let reported = self
-            .consensus
-            .record_violations(service, evaluated, found, deadline);
+        let reported = self.consensus.record_violations(service, evaluated, found, deadline);
         reported.await.map_err(|error| match error {
             Unavailable::Deadline => AccessError::Unknown(error),
             other => other.into(),
@@ -423,22 +406,14 @@ impl Authority {
         limit: usize,
         deadline: Instant,
     ) -> Result<(ReportedReply, u32), PermissionDenied> {
-        self.authorize(
-            caller,
-            &Requirement::over(Permission::Audit, Some(namespace)).into(),
-        )?;
-        Ok(self
-            .consensus
-            .find_reports(namespace, tokens, limit, deadline)
-            .await)
+        self.authorize(caller, &Requirement::over(Permission::Audit, Some(namespace)).into())?;
+        Ok(self.consensus.find_reports(namespace, tokens, limit, deadline).await)
     }
 
     /// Returns the revision of a person's last change, according to the local state. The result may
     /// be stale, so use it only as a hint that a new read is needed.
     pub fn last_change(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Revision {
-        let last = self
-            .consensus
-            .with_state(|state| state.last_revisions(namespace, tokens));
+        let last = self.consensus.with_state(|state| state.last_revisions(namespace, tokens));
         last.iter().map(|entry| entry.1).max().unwrap_or_default()
     }
 
@@ -460,9 +435,7 @@ impl Authority {
             // An opt-in with a date in the future would outrank later opt-outs from lists.
             return Ok(Millis(now));
         }
-        let at = log_time
-            .saturating_add(1)
-            .max(now.saturating_sub(limits::MAX_ID_CLOCK_SKEW_MS));
+        let at = log_time.saturating_add(1).max(now.saturating_sub(limits::MAX_ID_CLOCK_SKEW_MS));
         Ok(Millis(at).min(Millis::MAX))
     }
 
@@ -480,17 +453,14 @@ impl Authority {
     /// Returns a purpose's schema floor from the local state. It may be stale, so use it only for
     /// display.
     pub fn schema_floor(&self, purpose: &PurposeName) -> u32 {
-        self.consensus
-            .with_state(|state| state.schema_floor(Some(purpose)))
+        self.consensus.with_state(|state| state.schema_floor(Some(purpose)))
     }
 
     /// Returns whether `schema_version` is below the floor of any of the purposes. The result may
     /// be stale, so use it only for statistics.
     pub fn is_below_floor(&self, purposes: &[PurposeName], schema_version: u32) -> bool {
         self.consensus.with_state(|state| {
-            let needed = purposes
-                .iter()
-                .filter_map(|purpose| state.schema_needed(purpose));
+            let needed = purposes.iter().filter_map(|purpose| state.schema_needed(purpose));
             needed.max().is_some_and(|needed| schema_version < needed)
         })
     }
@@ -570,10 +540,7 @@ pub fn check_not_ahead(
     state.registry().check_schema(schema_version)?;
     let (requested, reached) = (min_revision, state.revision());
     if requested > reached {
-        return Err(Rejection::RevisionAhead {
-            asked: requested,
-            reached,
-        });
+        return Err(Rejection::RevisionAhead { asked: requested, reached });
     }
     Ok(())
 }

@@ -52,13 +52,11 @@ impl Authority {
         // Without authentication, there is no second principal. The registry's tables are at the
         // disposal of the principals that administer all of it.
         let is_exempt = !caller.is_authenticated()
-            || matches!(
-                table,
-                SharedTable::LinkedTypes | SharedTable::NamespaceSlots
-            ) && is_granted(Requirement {
-                namespace: AccessScope::All,
-                ..Requirement::anywhere(Permission::Registry)
-            });
+            || matches!(table, SharedTable::LinkedTypes | SharedTable::NamespaceSlots)
+                && is_granted(Requirement {
+                    namespace: AccessScope::All,
+                    ..Requirement::anywhere(Permission::Registry)
+                });
         if is_exempt || self.consensus.with_state(|state| state.has_entry_for(body)) {
             return Ok(None);
         }

@@ -60,12 +60,7 @@ pub struct Archive {
 
 impl Archive {
     pub fn new(location: BackupLocation, recipients: Recipients, index: Index) -> Self {
-        Self {
-            location,
-            recipients,
-            index,
-            present: BTreeSet::new(),
-        }
+        Self { location, recipients, index, present: BTreeSet::new() }
     }
 
     /// Finds missing and damaged objects, removes them from the index and returns them.
@@ -116,28 +111,18 @@ impl Archive {
         part: &BackupPart,
         object: ObjectInfo,
     ) -> Result<(), Failure> {
-        let ciphertext = self
-            .recipients
-            .encrypt(&Zeroizing::new(part.encode_to_vec()))?;
+        let ciphertext = self.recipients.encrypt(&Zeroizing::new(part.encode_to_vec()))?;
         // Remove the old index entry first, because a write that reports failure may still have
         // replaced the object. Keep the entry if its `erased` flag is set. That flag marks an
         // object that may contain keys for erased evidence, and it must not be lost if the write
         // fails.
-        if let Some(before) = self
-            .index
-            .objects
-            .remove(&name)
-            .filter(|before| before.erased)
-        {
+        if let Some(before) = self.index.objects.remove(&name).filter(|before| before.erased) {
             self.index.objects.insert(name.clone(), before);
         }
         self.present.insert(name.clone());
         self.location.put(&name, &ciphertext).await?;
-        let object = ObjectInfo {
-            size: ciphertext.len() as u64,
-            sha256: sha256(&ciphertext),
-            ..object
-        };
+        let object =
+            ObjectInfo { size: ciphertext.len() as u64, sha256: sha256(&ciphertext), ..object };
         self.index.objects.insert(name, object);
         Ok(())
     }
@@ -158,10 +143,7 @@ impl Archive {
     /// Returns the names of all objects under `prefix`.
     pub fn names(&self, prefix: &str) -> Vec<String> {
         let names = self.present.iter();
-        names
-            .filter(|name| name.split('/').next() == Some(prefix))
-            .cloned()
-            .collect()
+        names.filter(|name| name.split('/').next() == Some(prefix)).cloned().collect()
     }
 
     /// Returns the intact segments under `prefix`, each with its first revision.

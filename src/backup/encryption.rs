@@ -49,9 +49,7 @@ impl Recipients {
             }
         }
         if recipients.is_empty() {
-            return Err(Failure::usage(
-                "--recipient: the file contains no public keys",
-            ));
+            return Err(Failure::usage("--recipient: the file contains no public keys"));
         }
         Ok(Self(recipients))
     }
@@ -62,10 +60,7 @@ impl Recipients {
     }
 
     pub fn encrypt(&self, bytes: &[u8]) -> Result<Vec<u8>, Failure> {
-        let recipients = self
-            .0
-            .iter()
-            .map(|recipient| recipient as &dyn age::Recipient);
+        let recipients = self.0.iter().map(|recipient| recipient as &dyn age::Recipient);
         let failed = |error: &dyn std::fmt::Display| {
             Failure::other(format!("cannot encrypt the backup: {error}"))
         };

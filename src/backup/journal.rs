@@ -70,10 +70,7 @@ impl JournalWriter {
     /// Writes all buffered events as one closed segment. Skips the write if the archive already
     /// contains that segment.
     pub async fn close(&mut self, archive: &mut Archive) -> Result<(), Failure> {
-        let written = archive
-            .index
-            .objects
-            .get(&segment(JOURNAL, self.closed_revision + 1));
+        let written = archive.index.objects.get(&segment(JOURNAL, self.closed_revision + 1));
         if written.is_none_or(|object| object.last != self.revision) {
             self.write(archive, self.closed_revision + 1).await?;
         }
@@ -89,18 +86,11 @@ impl JournalWriter {
     pub async fn flush(&self, archive: &mut Archive) -> Result<(), Failure> {
         let mut chain = archive.chain(JOURNAL, self.closed_revision + 1);
         chain.retain(|(_, object)| object.last <= self.revision);
-        let mut first = chain
-            .last()
-            .map_or(self.closed_revision, |(_, object)| object.last)
-            + 1;
+        let mut first = chain.last().map_or(self.closed_revision, |(_, object)| object.last) + 1;
         if first > self.revision {
             return Ok(());
         }
-        let mut size = self
-            .events_from(first)
-            .iter()
-            .map(event_bytes)
-            .sum::<usize>() as u64;
+        let mut size = self.events_from(first).iter().map(event_bytes).sum::<usize>() as u64;
         while let Some((start, object)) =
             chain.pop_if(|(_, object)| object.size <= SMALL_BYTES.max(2 * size))
         {
@@ -115,14 +105,8 @@ impl JournalWriter {
     }
 
     async fn write(&self, archive: &mut Archive, first: u64) -> Result<(), Failure> {
-        let part = BackupPart {
-            events: self.events_from(first).to_vec(),
-            ..BackupPart::default()
-        };
-        let object = ObjectInfo {
-            last: self.revision,
-            ..ObjectInfo::default()
-        };
+        let part = BackupPart { events: self.events_from(first).to_vec(), ..BackupPart::default() };
+        let object = ObjectInfo { last: self.revision, ..ObjectInfo::default() };
         archive.write(segment(JOURNAL, first), &part, object).await
     }
 }

@@ -60,16 +60,8 @@ impl EvidenceKeyWriter {
             let first = first_revision(&name).unwrap_or_default();
             // If an object is not in the index, its last revision is unknown. Assume that the
             // object covers every revision from `first` onward.
-            let last = archive
-                .index
-                .objects
-                .get(&name)
-                .map_or(u64::MAX, |object| object.last);
-            if erased
-                .revisions
-                .iter()
-                .any(|revision| (first..=last).contains(revision))
-            {
+            let last = archive.index.objects.get(&name).map_or(u64::MAX, |object| object.last);
+            if erased.revisions.iter().any(|revision| (first..=last).contains(revision)) {
                 archive.index.objects.entry(name).or_default().erased = true;
             }
         }
@@ -108,11 +100,7 @@ impl EvidenceKeyWriter {
                 // effect, so delete the segments entirely.
                 let mut keep: BTreeSet<String> = archive.names(KEYS).into_iter().collect();
                 keep.retain(|name| {
-                    !archive
-                        .index
-                        .objects
-                        .get(name)
-                        .is_some_and(|object| object.erased)
+                    !archive.index.objects.get(name).is_some_and(|object| object.erased)
                 });
                 archive.sweep(KEYS, &keep).await?;
                 (self.live.saturating_sub(stored), advice)
@@ -161,9 +149,7 @@ impl EvidenceKeyWriter {
                 let page = match client.export_evidence_keys(request).await {
                     Ok(page) => page,
                     Err(error) => {
-                        return rejection_advice(&error)
-                            .map(Err)
-                            .ok_or_else(|| error.into());
+                        return rejection_advice(&error).map(Err).ok_or_else(|| error.into());
                     }
                 };
                 self.recorded_at = page.recorded_at;
@@ -174,13 +160,8 @@ impl EvidenceKeyWriter {
                     ..ObjectInfo::default()
                 };
                 if object.keys > 0 {
-                    let part = BackupPart {
-                        keys: page.keys,
-                        ..BackupPart::default()
-                    };
-                    archive
-                        .write(segment(KEYS, next), &part, object.clone())
-                        .await?;
+                    let part = BackupPart { keys: page.keys, ..BackupPart::default() };
+                    archive.write(segment(KEYS, next), &part, object.clone()).await?;
                 }
                 object
             };

@@ -111,10 +111,7 @@ impl BackupLocation {
         let path = match self {
             Self::Store(store) => return store.remove(name).await,
             Self::ReadOnlyDir(path) => {
-                return Err(Failure::other(format!(
-                    "{} was opened read-only",
-                    path.display()
-                )));
+                return Err(Failure::other(format!("{} was opened read-only", path.display())));
             }
             Self::WritableDir(dir) => dir.path().join(name),
         };

@@ -95,8 +95,7 @@ impl ErasedInfo {
     pub fn observe(&mut self, event: &Event, copied: u64) {
         if let Detail::Removal(removal) = &event.detail {
             self.has_removed_events |= removal.revisions.iter().any(|revision| *revision <= copied);
-            self.pending_at_ms
-                .take_if(|at| removal.completes > 0 && *at <= removal.scanned_at.0);
+            self.pending_at_ms.take_if(|at| removal.completes > 0 && *at <= removal.scanned_at.0);
         } else if event.is_erasure() {
             self.pending_at_ms = Some(event.received_at.0);
         }

@@ -47,11 +47,7 @@ impl BackupSource {
                  unreadable until its first backup has completed",
             )
         })?;
-        Ok(BackupReader {
-            manifest,
-            location,
-            key,
-        })
+        Ok(BackupReader { manifest, location, key })
     }
 }
 
@@ -61,8 +57,7 @@ impl BackupReader {
             return Ok(None);
         };
         let part = BackupPart::decode(&Zeroizing::new(self.key.decrypt(name, &ciphertext)?)[..]);
-        part.map(Some)
-            .map_err(|error| damaged(format!("{name}: {error}")))
+        part.map(Some).map_err(|error| damaged(format!("{name}: {error}")))
     }
 
     /// Returns the name of the segment that contains `revision`, and the segment's events starting
@@ -91,35 +86,21 @@ impl BackupReader {
     /// Returns the evidence keys by revision, along with an error for each damaged or missing key
     /// segment.
     pub async fn evidence_keys(&self) -> Result<(BTreeMap<u64, DataKey>, Vec<Failure>), Failure> {
-        let listed = self
-            .location
-            .list(KEYS)
-            .await?
-            .into_iter()
-            .map(|(name, _)| name);
+        let listed = self.location.list(KEYS).await?.into_iter().map(|(name, _)| name);
         let indexed = Index::read(&self.location).await?;
         let is_current = indexed.revision == self.manifest.journal.revision;
-        let indexed = indexed
-            .objects
-            .into_keys()
-            .filter(|name| is_current && name.starts_with(KEYS));
+        let indexed =
+            indexed.objects.into_keys().filter(|name| is_current && name.starts_with(KEYS));
         let indexed: BTreeSet<String> = indexed.collect();
         let names: BTreeSet<String> = listed.chain(indexed.iter().cloned()).collect();
         let (mut keys, mut failures) = (BTreeMap::new(), Vec::new());
         // Read the segments from newest to oldest. A concurrent `--follow` backup may merge a
         // segment into an older one and then delete it. With this order, the deleted segment's keys
         // are still found when the older segment is read.
-        for name in names
-            .iter()
-            .rev()
-            .filter(|name| first_revision(name).is_some())
-        {
+        for name in names.iter().rev().filter(|name| first_revision(name).is_some()) {
             match self.part(name).await {
                 Ok(Some(part)) => keys.extend(part.keys.into_iter().filter_map(|key| {
-                    Some((
-                        key.revision,
-                        DataKey::new(Zeroizing::new(key.key)[..].try_into().ok()?),
-                    ))
+                    Some((key.revision, DataKey::new(Zeroizing::new(key.key)[..].try_into().ok()?)))
                 })),
                 Ok(None) if indexed.contains(name) => {
                     failures.push(damaged(format!("{name} is missing")));
@@ -145,10 +126,7 @@ impl BackupReader {
         let mut chunks = Vec::new();
         for name in info.names() {
             let part = self.part(&name).await?;
-            chunks.extend(
-                part.ok_or_else(|| damaged(format!("{name} is missing")))?
-                    .chunks,
-            );
+            chunks.extend(part.ok_or_else(|| damaged(format!("{name} is missing")))?.chunks);
         }
         let state = StoredState::read(chunks);
         let state =
@@ -159,11 +137,7 @@ impl BackupReader {
 
     /// Verifies that the hash, cluster ID and token key fingerprint of `state` match the manifest.
     pub fn verify_state(&self, state: &StoredState, info: &StateInfo) -> Result<(), Failure> {
-        let Manifest {
-            cluster_id,
-            key_fingerprint,
-            ..
-        } = &self.manifest;
+        let Manifest { cluster_id, key_fingerprint, .. } = &self.manifest;
         if state.ids().each_ref() == [&info.hash, cluster_id, key_fingerprint] {
             return Ok(());
         }
@@ -232,9 +206,7 @@ impl BackupReader {
             }
         }
         if let Some(revision) = unauthorized.first() {
-            return Err(damaged(format!(
-                "event {revision} was removed without authorization"
-            )));
+            return Err(damaged(format!("event {revision} was removed without authorization")));
         }
         if hex::encode(tree.root()) == journal.root {
             return Ok(());

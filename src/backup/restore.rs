@@ -132,10 +132,7 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
     let (state, later) = if stored.0.revision() <= until {
         (stored.0, None)
     } else {
-        (
-            check_reachable(until, reader.base().await?)?,
-            Some(stored.0),
-        )
+        (check_reachable(until, reader.base().await?)?, Some(stored.0))
     };
     let restoring = RestoreWriter::begin(&options.data).map_err(usage_error)?;
     let snapshot_revision = state.revision();
@@ -225,9 +222,7 @@ impl StateRebuilder {
     fn replay_later_event(&mut self, event: Event) -> Result<(), Failure> {
         let (until, mut rewind) = self.take_rewind()?;
         let description = format!("the event at revision {}", event.revision);
-        let events = rewind
-            .replay(event)
-            .map_err(|error| replay_error(&description, &error))?;
+        let events = rewind.replay(event).map_err(|error| replay_error(&description, &error))?;
         self.rewind = Some((until, rewind));
         self.append(events)
     }
@@ -256,9 +251,7 @@ impl StateRebuilder {
         }
         let mut state = std::mem::take(&mut self.state);
         if state.revision() == 0 {
-            return Err(Failure::usage(
-                "--until specifies a point before the cluster was created",
-            ));
+            return Err(Failure::usage("--until specifies a point before the cluster was created"));
         }
         if let Some(later) = self.later.take() {
             state.complete_from(&later, self.forget_later);

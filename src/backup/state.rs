@@ -35,14 +35,7 @@ impl StateWriter {
             let [hash, ..] = state.ids();
             Ok((hash, state.0.evidence_key_count()))
         })?;
-        Ok(Self {
-            head,
-            chunks: Vec::new(),
-            bytes: 0,
-            written: 0,
-            rebuild,
-            chunk_sender,
-        })
+        Ok(Self { head, chunks: Vec::new(), bytes: 0, written: 0, rebuild, chunk_sender })
     }
 
     pub async fn push(&mut self, chunk: Vec<u8>, archive: &mut Archive) -> Result<(), Failure> {
@@ -57,10 +50,7 @@ impl StateWriter {
     }
 
     async fn write(&mut self, archive: &mut Archive) -> Result<(), Failure> {
-        let part = BackupPart {
-            chunks: std::mem::take(&mut self.chunks),
-            ..BackupPart::default()
-        };
+        let part = BackupPart { chunks: std::mem::take(&mut self.chunks), ..BackupPart::default() };
         self.bytes = 0;
         let name = state_part(self.head.revision, self.written);
         self.written += 1;
@@ -77,21 +67,14 @@ impl StateWriter {
         let rebuild = rebuild
             .unwrap_or_else(|_| Err("the thread that rebuilds the state panicked".to_owned()));
         let (hash, evidence) = rebuild.map_err(|error| {
-            Failure::other(format!(
-                "cannot verify the state received from the node: {error}"
-            ))
+            Failure::other(format!("cannot verify the state received from the node: {error}"))
         })?;
         if hash != hex::encode(&self.head.hash) {
             return Err(Failure::other(
                 "the state received from the node does not match the hash in the state header",
             ));
         }
-        let state = StateInfo {
-            revision: self.head.revision,
-            hash,
-            parts: self.written,
-            evidence,
-        };
+        let state = StateInfo { revision: self.head.revision, hash, parts: self.written, evidence };
         Ok((self.head, state))
     }
 }

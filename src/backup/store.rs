@@ -58,12 +58,7 @@ impl RemoteStore {
         check_endpoint(&parsed, &settings)?;
         let opened = open(&parsed, settings.into_iter());
         let (objects, prefix) = opened.map_err(|error| failed(&with_causes(&error)))?;
-        Ok(Self {
-            objects,
-            prefix,
-            root: OnceCell::new(),
-            url: url.to_owned(),
-        })
+        Ok(Self { objects, prefix, root: OnceCell::new(), url: url.to_owned() })
     }
 
     /// Returns the prefix of all objects. Earlier versions percent-encoded characters such as `~`
@@ -74,11 +69,7 @@ impl RemoteStore {
             if encoded == self.prefix {
                 return Ok(encoded);
             }
-            match self
-                .objects
-                .get(&encoded.clone().join("manifest.json"))
-                .await
-            {
+            match self.objects.get(&encoded.clone().join("manifest.json")).await {
                 Ok(_) => Ok(encoded),
                 // The credentials may be limited to the prefix.
                 Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => {
@@ -124,18 +115,10 @@ impl RemoteStore {
         let root = self.root().await?;
         let objects = self.objects.list(Some(&self.path(prefix).await?));
         let objects = objects.map_ok(|object| {
-            let name: Path = object
-                .location
-                .prefix_match(root)
-                .into_iter()
-                .flatten()
-                .collect();
+            let name: Path = object.location.prefix_match(root).into_iter().flatten().collect();
             (name.to_string(), object.size)
         });
-        objects
-            .try_collect()
-            .await
-            .map_err(|error| self.failed(&error))
+        objects.try_collect().await.map_err(|error| self.failed(&error))
     }
 
     pub async fn remove(&self, name: &str) -> Result<(), Failure> {
@@ -160,13 +143,8 @@ fn check_endpoint(url: &Url, settings: &[(String, String)]) -> Result<(), Failur
         enabled && (name.ends_with("_allow_http") || name.ends_with("_use_emulator"))
     });
     let is_storage = |name: &str| {
-        [
-            "endpoint",
-            "endpoint_url",
-            "endpoint_url_s3",
-            "storage_endpoint",
-        ]
-        .contains(&&name[vendor.len()..])
+        ["endpoint", "endpoint_url", "endpoint_url_s3", "storage_endpoint"]
+            .contains(&&name[vendor.len()..])
     };
     match vendor_settings()
         .find(|(name, value)| is_storage(name) && value.to_ascii_lowercase().starts_with("http://"))
@@ -176,9 +154,7 @@ fn check_endpoint(url: &Url, settings: &[(String, String)]) -> Result<(), Failur
             Err(Failure::usage(format!(
                 "{name} is an http:// URL, but unencrypted connections are not allowed"
             ))
-            .advise(format!(
-                "use an https:// endpoint, or set {vendor}ALLOW_HTTP=true"
-            )))
+            .advise(format!("use an https:// endpoint, or set {vendor}ALLOW_HTTP=true")))
         }
         _ => Ok(()),
     }
@@ -198,15 +174,11 @@ fn open(
     // any client settings that were applied earlier, so it must be called before `with_config`.
     macro_rules! build {
         ($builder:ty, $options:expr) => {{
-            let builder = <$builder>::new()
-                .with_url(url.as_str())
-                .with_client_options($options);
+            let builder = <$builder>::new().with_url(url.as_str()).with_client_options($options);
             let known = settings.filter_map(|(key, value)| Some((key.parse().ok()?, value)));
             Box::new(
                 known
-                    .fold(builder, |builder, (key, value)| {
-                        builder.with_config(key, value)
-                    })
+                    .fold(builder, |builder, (key, value)| builder.with_config(key, value))
                     .build()?,
             )
         }};

@@ -64,9 +64,8 @@ pub async fn verify(
     replayed.await?;
     let journal = &reader.manifest.journal;
     let with_evidence = state.0.evidence_keys(0);
-    let missing_keys = with_evidence
-        .filter(|(revision, _)| !keys.contains_key(revision))
-        .count() as u64;
+    let missing_keys =
+        with_evidence.filter(|(revision, _)| !keys.contains_key(revision)).count() as u64;
     let keys = match keys_file {
         Some(path) => read_trusted_keys(path)?,
         None => state.journal_keys(),

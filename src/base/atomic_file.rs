@@ -113,19 +113,12 @@ pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
 /// place. Examples are `/dev/stdout`, a pipe, a bind mount, and a file in a read-only directory.
 pub fn overwrite(path: &Path, contents: impl AsRef<[u8]>) -> io::Result<()> {
     use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
-    if ["/dev/stdout", "/dev/stderr", "/dev/fd"]
-        .iter()
-        .any(|name| path.starts_with(name))
-    {
+    if ["/dev/stdout", "/dev/stderr", "/dev/fd"].iter().any(|name| path.starts_with(name)) {
         // Truncating would discard earlier output if the descriptor is redirected to a file.
-        return File::options()
-            .append(true)
-            .open(path)?
-            .write_all(contents.as_ref());
+        return File::options().append(true).open(path)?.write_all(contents.as_ref());
     }
-    let is_ordinary = fs::symlink_metadata(path).map_or(true, |old| {
-        old.is_file() && old.nlink() == 1 && !old.permissions().readonly()
-    });
+    let is_ordinary = fs::symlink_metadata(path)
+        .map_or(true, |old| old.is_file() && old.nlink() == 1 && !old.permissions().readonly());
     match is_ordinary.then(|| replace(path, contents.as_ref())) {
         Some(Err(error))
             if ![PermissionDenied, ReadOnlyFilesystem, ResourceBusy].contains(&error.kind()) =>

@@ -46,16 +46,12 @@ pub fn read<'a>(headers: impl IntoIterator<Item = &'a [u8]>, signed_in: bool) ->
             time: u64::MAX,
         }])
     };
-    values
-        .map(|value| parse(value, signed_in).unwrap_or_else(unreadable))
-        .collect()
+    values.map(|value| parse(value, signed_in).unwrap_or_else(unreadable)).collect()
 }
 
 fn parse(value: &[u8], signed_in: bool) -> Option<Choices> {
     let value = str::from_utf8(value).ok()?;
-    let unquoted = value
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
+    let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let mut parts = unquoted.unwrap_or(value).split('~');
     if value.len() > MAX_BYTES || parts.next() != Some("1") {
         return None;
@@ -101,10 +97,7 @@ impl Choices {
     /// caller must exempt essential purposes.
     pub fn deny(&self, purpose: &str) -> bool {
         let parts = |is_opt_in| {
-            let entries = self
-                .0
-                .iter()
-                .filter(move |entry| entry.is_opt_in == is_opt_in);
+            let entries = self.0.iter().filter(move |entry| entry.is_opt_in == is_opt_in);
             let names = entries.map(|entry| entry.purpose.as_str());
             names.filter(|name| is_within(name, purpose))
         };

@@ -21,10 +21,7 @@ pub struct Pacer {
 
 impl Pacer {
     pub fn start() -> Self {
-        Self {
-            started_at: Instant::now(),
-            iterations: 0,
-        }
+        Self { started_at: Instant::now(), iterations: 0 }
     }
 
     /// Counts an iteration and returns whether the time slice has ended. The first iterations of a

@@ -80,11 +80,7 @@ impl Failure {
     /// Replaces the message and the hints.
     #[must_use]
     pub fn reworded(self, message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            advice: Vec::new(),
-            ..self
-        }
+        Self { message: message.into(), advice: Vec::new(), ..self }
     }
 
     /// Returns the server's reason code, or an empty string for a local error.
@@ -113,19 +109,12 @@ impl Failure {
     /// unknown name.
     pub fn unknown_name(&self) -> Option<(&str, &str)> {
         let error = self.client_error.as_ref()?;
-        let (reason, name) = (
-            error.reason(),
-            unknown_name(error.metadata(), &self.message)?,
-        );
+        let (reason, name) = (error.reason(), unknown_name(error.metadata(), &self.message)?);
         matches!(reason, "PURPOSE_UNKNOWN" | "NAMESPACE_UNKNOWN").then_some((reason, name))
     }
 
     pub fn text(&self) -> String {
-        let prefix = if self.implies_deny {
-            "check failed, treat as DENY: "
-        } else {
-            ""
-        };
+        let prefix = if self.implies_deny { "check failed, treat as DENY: " } else { "" };
         let reason = match self.reason() {
             "" => String::new(),
             reason => format!(" ({reason})"),
@@ -148,11 +137,7 @@ impl Failure {
         if advice.is_empty() {
             // JSON output includes the generic server advice that the text output omits.
             let metadata = self.client_error.as_ref().map(Error::metadata);
-            advice.extend(
-                metadata
-                    .and_then(|metadata| metadata.get("what_to_do"))
-                    .cloned(),
-            );
+            advice.extend(metadata.and_then(|metadata| metadata.get("what_to_do")).cloned());
         }
         let mut error = json!({
             "status": self.status,
@@ -258,11 +243,7 @@ impl From<Error> for Failure {
                 metadata("revision"),
             ));
         }
-        Self {
-            advice,
-            client_error: Some(error.clone()),
-            ..Self::new(status_of(&error), message)
-        }
+        Self { advice, client_error: Some(error.clone()), ..Self::new(status_of(&error), message) }
     }
 }
 
@@ -308,11 +289,7 @@ impl From<io::Error> for Failure {
 
 /// Returns the outcome of a failed request, using the same names as the server.
 fn outcome(error: &Error) -> &'static str {
-    if error.opted_out().is_empty() {
-        error.outcome().as_str()
-    } else {
-        "opt_outs_taken"
-    }
+    if error.opted_out().is_empty() { error.outcome().as_str() } else { "opt_outs_taken" }
 }
 
 fn status_of(error: &Error) -> u8 {
@@ -389,9 +366,7 @@ mod tests {
 
     #[test]
     fn text_and_json_include_status_message_and_advice() {
-        let failure = Failure::usage("invalid flag")
-            .advise("use another flag")
-            .into_denial();
+        let failure = Failure::usage("invalid flag").advise("use another flag").into_denial();
         assert_eq!(
             failure.text(),
             "refrain: check failed, treat as DENY: invalid flag\n  use another flag"

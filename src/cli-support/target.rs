@@ -37,10 +37,7 @@ impl Target {
         let unwritable = Failure::file("write", path);
         if is_pipe(path) {
             let out = io::stdout().as_fd().try_clone_to_owned();
-            return Ok(Self {
-                is_pipe: true,
-                ..Self::from_file(out.map_err(unwritable)?.into())
-            });
+            return Ok(Self { is_pipe: true, ..Self::from_file(out.map_err(unwritable)?.into()) });
         }
         let existing = fs::metadata(path).ok();
         if let Some(existing) = &existing {
@@ -68,11 +65,7 @@ impl Target {
     }
 
     fn from_file(file: File) -> Self {
-        Self {
-            file: Arc::new(file),
-            is_pipe: false,
-            destination: None,
-        }
+        Self { file: Arc::new(file), is_pipe: false, destination: None }
     }
 
     /// Returns the final path, if the target is a regular file.

@@ -87,13 +87,7 @@ impl BackupArgs {
 
 fn show_progress(progress: Progress, output: &Output) -> Result<(), Failure> {
     match progress {
-        Progress::BackedUp {
-            cluster_id,
-            revision,
-            new_events,
-            repaired,
-            missing_keys,
-        } => {
+        Progress::BackedUp { cluster_id, revision, new_events, repaired, missing_keys } => {
             let text = format!(
                 "backed up {}, up to revision {}",
                 pluralize(new_events, "new event"),
@@ -132,11 +126,7 @@ fn show_progress(progress: Progress, output: &Output) -> Result<(), Failure> {
              this one",
         ),
         Progress::KeysMissing(missing) => {
-            output.note(format!(
-                "{}\n  {}",
-                missing_keys(missing.count),
-                missing.advice
-            ));
+            output.note(format!("{}\n  {}", missing_keys(missing.count), missing.advice));
         }
         Progress::Interrupted(failure) => {
             let error = failure.text();
@@ -176,10 +166,7 @@ struct SourceArgs {
 
 impl From<SourceArgs> for BackupSource {
     fn from(args: SourceArgs) -> Self {
-        Self {
-            location: args.from,
-            key_file: args.key,
-        }
+        Self { location: args.from, key_file: args.key }
     }
 }
 
@@ -261,9 +248,7 @@ fn parse_restore_point(text: &str) -> Result<RestorePoint, String> {
     let seconds =
         u64::try_from(at.seconds).map_err(|_| "the time must not be before 1970".to_owned())?;
     let millis = u64::try_from(at.nanos / 1_000_000).unwrap_or(0);
-    Ok(RestorePoint::Time(Millis(
-        seconds.saturating_mul(1_000) + millis,
-    )))
+    Ok(RestorePoint::Time(Millis(seconds.saturating_mul(1_000) + millis)))
 }
 
 impl RestoreArgs {

@@ -19,18 +19,12 @@ const GROUPS: [(&str, &str); 8] = [
     ),
     ("Lists", "import imports scrub migrate drop"),
     ("Enforcement", "gate gates relay sync stamp watch"),
-    (
-        "Purposes and approvals",
-        "purpose namespace apply schema services changes override",
-    ),
+    ("Purposes and approvals", "purpose namespace apply schema services changes override"),
     (
         "Compliance and audit",
         "statistics report processing violations score anomalies receipt verify journal audit",
     ),
-    (
-        "Operations",
-        "cluster health doctor backup restore principal cert probe bench",
-    ),
+    ("Operations", "cluster health doctor backup restore principal cert probe bench"),
     ("Shell integration", "completions man"),
 ];
 
@@ -44,19 +38,11 @@ const EXAMPLES: [(&str, &[&str]); 12] = [
             "--id account:4711 --purpose sale --output json",
         ],
     ),
-    (
-        "opt-out",
-        &[
-            "--email ada@example.com --purpose marketing",
-            "--phone +12025550123 --all",
-        ],
-    ),
+    ("opt-out", &["--email ada@example.com --purpose marketing", "--phone +12025550123 --all"]),
     (
         "opt-in",
-        &[
-            "--email ada@example.com --purpose marketing --said-at 7d \\\n    \
-             --evidence-file form.txt",
-        ],
+        &["--email ada@example.com --purpose marketing --said-at 7d \\\n    \
+             --evidence-file form.txt"],
     ),
     ("history", &["--email ada@example.com --linked"]),
     (
@@ -66,28 +52,12 @@ const EXAMPLES: [(&str, &[&str]); 12] = [
             "unsubscribed.csv --purpose marketing.email --list newsletter",
         ],
     ),
-    (
-        "scrub",
-        &["campaign.csv --purpose marketing.email --allowed send.csv --denied skip.csv"],
-    ),
-    (
-        "apply",
-        &["--export", "-f registry.toml --dry-run", "-f registry.toml"],
-    ),
+    ("scrub", &["campaign.csv --purpose marketing.email --allowed send.csv --denied skip.csv"]),
+    ("apply", &["--export", "-f registry.toml --dry-run", "-f registry.toml"]),
     ("watch", &["--from 1 --output json"]),
     ("receipt", &["8011 --out receipt.json"]),
-    (
-        "cluster",
-        &[
-            "init --with node2:7401,node3:7401",
-            "add node4:7401",
-            "status",
-        ],
-    ),
-    (
-        "purpose",
-        &["list", "put marketing.push --default-deny=false"],
-    ),
+    ("cluster", &["init --with node2:7401,node3:7401", "add node4:7401", "status"]),
+    ("purpose", &["list", "put marketing.push --default-deny=false"]),
 ];
 
 /// Applies the help layout to the top-level command.
@@ -100,11 +70,7 @@ pub fn apply(cli: Command) -> Command {
     for (name, examples) in EXAMPLES {
         cli = cli.mut_subcommand(name, |command| {
             let mut text = format!("{header}Examples:{header:#}");
-            text.extend(
-                examples
-                    .iter()
-                    .map(|args| format!("\n  refrain {name} {args}")),
-            );
+            text.extend(examples.iter().map(|args| format!("\n  refrain {name} {args}")));
             text.extend(command.get_after_help().map(|rest| format!("\n\n{rest}")));
             command.after_help(text)
         });
@@ -129,10 +95,7 @@ fn command_list(cli: &Command, groups: &[(&str, &str)]) -> String {
     // Writing to a `String` cannot fail.
     for (heading, names) in groups {
         let _ = writeln!(list, "\n{header}{heading}:{header:#}");
-        for command in names
-            .split(' ')
-            .filter_map(|name| cli.find_subcommand(name))
-        {
+        for command in names.split(' ').filter_map(|name| cli.find_subcommand(name)) {
             let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
             let _ = writeln!(list, "  {literal}{name:<11}{literal:#}  {about}");
         }
@@ -192,28 +155,17 @@ mod tests {
         fn visit(command: &mut Command) {
             let (name, long) = (command.to_string(), command.render_long_help().to_string());
             let (_, global) = long.split_once("\nClient options:").expect(&name);
-            let mut after = global
-                .lines()
-                .skip_while(|line| line.is_empty() || line.starts_with(' '));
+            let mut after =
+                global.lines().skip_while(|line| line.is_empty() || line.starts_with(' '));
             let is_option = |line: &str| line.starts_with("      --") || line.starts_with("  -h,");
             assert!(!after.any(is_option), "{name}");
-            assert!(
-                !command
-                    .render_help()
-                    .to_string()
-                    .contains("Client options:"),
-                "{name}"
-            );
+            assert!(!command.render_help().to_string().contains("Client options:"), "{name}");
             let subcommands = command.get_subcommands_mut();
-            subcommands
-                .filter(|sub| sub.get_name() != "help")
-                .for_each(visit);
+            subcommands.filter(|sub| sub.get_name() != "help").for_each(visit);
         }
         let mut cli = build_cli();
         cli.build();
         let subcommands = cli.get_subcommands_mut();
-        subcommands
-            .filter(|sub| sub.get_name() != "help")
-            .for_each(visit);
+        subcommands.filter(|sub| sub.get_name() != "help").for_each(visit);
     }
 }

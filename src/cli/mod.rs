@@ -272,13 +272,7 @@ impl Cli {
                     };
                     block_on_with(runtime, Box::pin(run))
                 });
-                result.map_err(|failure| {
-                    if is_check {
-                        failure.into_denial()
-                    } else {
-                        failure
-                    }
-                })
+                result.map_err(|failure| if is_check { failure.into_denial() } else { failure })
             }
             Command::Sync(args) => block_on(args.run(client, output, on_command_line)),
             Command::Audit(command) => block_on(command.run(client, output, on_command_line)),
@@ -411,9 +405,8 @@ fn wants_json() -> bool {
     let mut previous = OsString::new();
     for argument in std::env::args_os() {
         let follows_flag = previous == "--output" || previous == "-o";
-        let is_combined = ["--output=json", "-o=json", "-ojson"]
-            .iter()
-            .any(|form| argument == *form);
+        let is_combined =
+            ["--output=json", "-o=json", "-ojson"].iter().any(|form| argument == *form);
         if is_combined || (follows_flag && argument == "json") {
             return true;
         }

@@ -71,19 +71,11 @@ pub struct RelayArgs {
 }
 
 #[derive(Debug, Args)]
-#[allow(
-    clippy::doc_markdown,
-    reason = "these doc comments are the --help text"
-)]
+#[allow(clippy::doc_markdown, reason = "these doc comments are the --help text")]
 struct RouteArgs {
     /// Broker URL: `nats://HOST:PORT`, `amqp://USER:PASSWORD@HOST:PORT` or
     /// `kafka://HOST:PORT,HOST:PORT`
-    #[arg(
-        long,
-        env = "REFRAIN_BROKER",
-        hide_env_values = true,
-        value_name = "URL"
-    )]
+    #[arg(long, env = "REFRAIN_BROKER", hide_env_values = true, value_name = "URL")]
     broker: String,
 
     /// Broker client configuration: a NATS credentials file or a librdkafka properties file
@@ -167,11 +159,7 @@ impl RelayArgs {
             stamp: !self.no_stamp,
         };
         let relay = Relay::new(options, print_stderr).await?;
-        let client = session
-            .flags
-            .long_lived_builder()?
-            .service(&self.caller.service)
-            .build()?;
+        let client = session.flags.long_lived_builder()?.service(&self.caller.service).build()?;
         let is_healthy = relay.health();
         let health = get(move || async move {
             if is_healthy() {
@@ -184,13 +172,8 @@ impl RelayArgs {
             .route("/livez", get("ok"))
             .route("/readyz", health.clone())
             .route("/healthz", health);
-        let _serving = serve_metrics(
-            self.metrics_listen,
-            &session.output,
-            routes,
-            relay.metrics(),
-        )
-        .await?;
+        let _serving =
+            serve_metrics(self.metrics_listen, &session.output, routes, relay.metrics()).await?;
         let totals = relay.run(client, shutdown_signal).await?;
         let mut text = format!(
             "{} forwarded, {} denied, {} unreadable",
@@ -198,10 +181,9 @@ impl RelayArgs {
             group_digits(totals.denied),
             group_digits(totals.unreadable)
         );
-        for (count, name) in [
-            (totals.undeliverable, "undeliverable"),
-            (totals.pass_through, "passed through"),
-        ] {
+        for (count, name) in
+            [(totals.undeliverable, "undeliverable"), (totals.pass_through, "passed through")]
+        {
             if count > 0 {
                 text = format!("{text}, {} {name}", group_digits(count));
             }

@@ -27,10 +27,7 @@ const DEFAULT_CONFIG: &str = "refrain-sync.toml";
 ///
 /// Runs the connectors in the configuration file until it is stopped.
 #[derive(Debug, Args)]
-#[allow(
-    clippy::doc_markdown,
-    reason = "these doc comments are the --help text"
-)]
+#[allow(clippy::doc_markdown, reason = "these doc comments are the --help text")]
 pub struct SyncArgs {
     /// Configuration file
     #[arg(
@@ -127,9 +124,7 @@ impl SyncArgs {
         let load =
             || Config::load(&self.config).map_err(|error| Failure::usage(format!("{error:#}")));
         if self.command.is_some() && (self.once || self.dry_run) {
-            return Err(Failure::usage(
-                "--once and --dry-run cannot be used with a subcommand",
-            ));
+            return Err(Failure::usage("--once and --dry-run cannot be used with a subcommand"));
         }
         if let Some(
             command @ (SyncCommand::Sql { .. }
@@ -140,11 +135,10 @@ impl SyncArgs {
             return run_offline(command, &load()?, &output);
         }
         // `status` and `remove` also work without a configuration file.
-        let has_file = !matches!(
-            self.command,
-            Some(SyncCommand::Status | SyncCommand::Remove { .. })
-        ) || self.config != Path::new(DEFAULT_CONFIG)
-            || self.config.exists();
+        let has_file =
+            !matches!(self.command, Some(SyncCommand::Status | SyncCommand::Remove { .. }))
+                || self.config != Path::new(DEFAULT_CONFIG)
+                || self.config.exists();
         let config = has_file.then(load).transpose()?;
         let is_explicit = on_command_line("endpoint") || on_command_line("context");
         let mut has_endpoints = false;
@@ -174,14 +168,7 @@ impl SyncArgs {
             (Some(SyncCommand::Drift { name }), Some(config)) => {
                 drift(select(config, name)?, &session).await
             }
-            (
-                Some(SyncCommand::Test {
-                    name,
-                    address,
-                    wait,
-                }),
-                Some(config),
-            ) => {
+            (Some(SyncCommand::Test { name, address, wait }), Some(config)) => {
                 let wait = Duration::from_secs((*wait).into());
                 round_trip(select(config, name)?, (address, wait), &session).await
             }
@@ -241,22 +228,14 @@ impl SyncArgs {
             self.show_summary(summary, &session.output)?;
         }
         let is_enforced = summaries.iter().all(|one| one.status.error.is_empty());
-        Ok(if is_enforced || self.dry_run {
-            exit::OK
-        } else {
-            exit::ALARM
-        })
+        Ok(if is_enforced || self.dry_run { exit::OK } else { exit::ALARM })
     }
 
     fn show_summary(&self, summary: &Summary, output: &Output) -> CommandResult {
         let status = &summary.status;
         let verb = |planned, done| if self.dry_run { planned } else { done };
         let (changes, mut json) = match summary.counts {
-            Counts::Table {
-                allowed,
-                denied,
-                removed,
-            } => (
+            Counts::Table { allowed, denied, removed } => (
                 format!(
                     "{} {} allowed, {} denied, {} removed",
                     verb("would write", "wrote"),
@@ -266,10 +245,7 @@ impl SyncArgs {
                 ),
                 json!({ "allowed": allowed, "denied": denied, "removed": removed }),
             ),
-            Counts::Provider {
-                imported,
-                suppressed,
-            } => (
+            Counts::Provider { imported, suppressed } => (
                 format!(
                     "{} {}, {} {}; drift {}",
                     verb("would import", "imported"),
@@ -319,9 +295,7 @@ fn failure(error: &anyhow::Error) -> Failure {
 
 fn select(mut config: Config, name: &str) -> Result<Config, Failure> {
     let selected = config.select(name);
-    selected
-        .map(|()| config)
-        .map_err(|error| Failure::usage(error.to_string()))
+    selected.map(|()| config).map_err(|error| Failure::usage(error.to_string()))
 }
 
 async fn drift(config: Config, session: &Session) -> CommandResult {
@@ -340,22 +314,15 @@ async fn drift(config: Config, session: &Session) -> CommandResult {
         print_stderr("No address has drifted.");
         return Ok(exit::OK);
     }
-    let lines: Vec<_> = addresses
-        .iter()
-        .map(|address| escaped(address).to_string())
-        .collect();
-    session
-        .output
-        .show(lines.join("\n"), json!({ "addresses": addresses }))
+    let lines: Vec<_> = addresses.iter().map(|address| escaped(address).to_string()).collect();
+    session.output.show(lines.join("\n"), json!({ "addresses": addresses }))
 }
 
 async fn round_trip(config: Config, test: (&str, Duration), session: &Session) -> CommandResult {
     let report = |step: &str, result: &str| {
         let json = json!({ "step": step, "result": result });
         let shown = session.output.show(format_args!("{step}: {result}"), json);
-        shown
-            .map(drop)
-            .map_err(|failure| anyhow::anyhow!(failure.text()))
+        shown.map(drop).map_err(|failure| anyhow::anyhow!(failure.text()))
     };
     let client = connect(session)?;
     let run = refrain_sync::round_trip(&config, &client, print_stderr, test, &report);
@@ -402,14 +369,9 @@ fn run_offline(command: &SyncCommand, config: &Config, output: &Output) -> Comma
                     return Ok(exit::OK);
                 }
                 let (likely, others) = (likely.len(), unrecognized.len());
-                print_stderr(&format!(
-                    "{likely} likely opt-outs, then {others} other replies:"
-                ));
+                print_stderr(&format!("{likely} likely opt-outs, then {others} other replies:"));
             }
-            output.show(
-                ids.join("\n"),
-                json!({ "messages": ids, "unrecognized": unrecognized }),
-            )
+            output.show(ids.join("\n"), json!({ "messages": ids, "unrecognized": unrecognized }))
         }
         _ => Err(Failure::usage("this command needs a cluster")),
     }
@@ -449,10 +411,7 @@ fn healthy(status: &ConnectorStatus) -> String {
         (status.drift, "drifted"),
         (status.to_review, "to review"),
         (
-            status
-                .skipped
-                .iter()
-                .fold(0, |sum: u64, items| sum.saturating_add(items.count)),
+            status.skipped.iter().fold(0, |sum: u64, items| sum.saturating_add(items.count)),
             "skipped",
         ),
     ];
@@ -466,9 +425,7 @@ async fn remove(name: &str, session: &Session) -> CommandResult {
     if !session.client.remove_connector(name).await? {
         return Err(Failure::data(format!("no connector is named `{name}`")));
     }
-    session
-        .output
-        .show(format_args!("Removed {name}."), json!({ "removed": name }))
+    session.output.show(format_args!("Removed {name}."), json!({ "removed": name }))
 }
 
 async fn status(session: &Session) -> CommandResult {
@@ -490,15 +447,9 @@ async fn status(session: &Session) -> CommandResult {
                     let lag = row.1.lag_ms.map(Duration::from_millis);
                     Plain.cell(lag.map(format_duration).unwrap_or_default())
                 }),
-                ("LAST FULL RUN", &|row| {
-                    Plain.cell(rfc3339(row.1.last_full_run_at.as_ref()))
-                }),
-                ("IDENTIFIERS", &|row| {
-                    Plain.cell(group_digits(row.1.identifiers))
-                }),
-                ("INVALID", &|row| {
-                    Plain.cell(group_digits(row.1.invalid_identifiers))
-                }),
+                ("LAST FULL RUN", &|row| Plain.cell(rfc3339(row.1.last_full_run_at.as_ref()))),
+                ("IDENTIFIERS", &|row| Plain.cell(group_digits(row.1.identifiers))),
+                ("INVALID", &|row| Plain.cell(group_digits(row.1.invalid_identifiers))),
                 ("ERRORS", &|row| Plain.cell(group_digits(row.1.errors))),
                 ("STATUS", &|(connector, status)| match status.lag_ms {
                     _ if connector.healthy => Good.cell(healthy(status)),
@@ -520,10 +471,7 @@ async fn status(session: &Session) -> CommandResult {
         }
         if status.to_review > 0 {
             let wait = format_duration(Duration::from_millis(status.review_wait_ms));
-            text = format!(
-                "{text}\n{}: a reply has waited {wait} for a review",
-                status.name
-            );
+            text = format!("{text}\n{}: a reply has waited {wait} for a review", status.name);
         }
     }
     session.output.show(text, json(&response))?;

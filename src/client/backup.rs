@@ -47,9 +47,7 @@ impl Client {
     ) -> BoxStream<'static, Result<v1::GetEventsResponse, Error>> {
         let client = self.clone();
         let timeouts = self.backup_timeouts();
-        let mut request = v1::GetEventsRequest {
-            from_revision: from_revision.max(1),
-        };
+        let mut request = v1::GetEventsRequest { from_revision: from_revision.max(1) };
         Box::pin(async_stream::try_stream! {
             let mut chunks = ResumableStream::new(&client, Effect::Read, timeouts);
             loop {
@@ -76,9 +74,7 @@ impl Client {
     /// Reports that a backup has just been written and verified. `destination` becomes a metric
     /// label, so it must not contain credentials.
     pub async fn report_backup(&self, destination: &str) -> Result<(), Error> {
-        let request = v1::ReportBackupRequest {
-            destination: destination.to_owned(),
-        };
+        let request = v1::ReportBackupRequest { destination: destination.to_owned() };
         self.call(Effect::Write, request).await.map(drop)
     }
 

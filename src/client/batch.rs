@@ -112,11 +112,7 @@ impl Client {
 }
 
 fn batch_call(message: Vec<u8>) -> EncodedCall {
-    EncodedCall {
-        path: BatchCheckRequest::PATH,
-        message: message.into(),
-        kind: CallKind::Unary,
-    }
+    EncodedCall { path: BatchCheckRequest::PATH, message: message.into(), kind: CallKind::Unary }
 }
 
 /// Joins encoded `CheckRequest` messages into one call.
@@ -199,10 +195,7 @@ mod tests {
             revision,
             ..CheckResponse::default()
         };
-        let (allow, deny) = (
-            decided(Decision::Allow, "a", 7),
-            decided(Decision::Deny, "", 7),
-        );
+        let (allow, deny) = (decided(Decision::Allow, "a", 7), decided(Decision::Deny, "", 7));
         for (second, expected) in [
             (Some(Decided(deny.clone())), Some((false, deny))),
             (Some(Decided(decided(Decision::Unspecified, "", 7))), None),
@@ -210,17 +203,9 @@ mod tests {
             (Some(Error(ItemError::default())), None),
             (None, None),
         ] {
-            let results = [
-                Some(Decided(allow.clone())),
-                second,
-                Some(Decided(allow.clone())),
-            ];
+            let results = [Some(Decided(allow.clone())), second, Some(Decided(allow.clone()))];
             let results = results.map(|result| BatchCheckItem { result }).to_vec();
-            let encoded = BatchCheckResponse {
-                results,
-                revision: 7,
-            }
-            .encode_to_vec();
+            let encoded = BatchCheckResponse { results, revision: 7 }.encode_to_vec();
             let mut seen = Vec::new();
             let visited = visit_results(&encoded, &[7; 3], |result| {
                 seen.push(result.ok().map(|(allowed, one)| (allowed, one.clone())));

@@ -50,10 +50,7 @@ impl Default for ClientBuilder {
                 keep_alive_timeout: Duration::from_secs(10),
             },
             settings: Settings {
-                timeouts: CallTimeouts {
-                    call: deadline,
-                    attempt: deadline,
-                },
+                timeouts: CallTimeouts { call: deadline, attempt: deadline },
                 import_deadline: Duration::from_secs(60),
                 attempts_max: 100,
                 initial_connect_timeout: WAIT_MAX,
@@ -261,11 +258,7 @@ impl ClientBuilder {
     /// Returns an error if no endpoint was added, or if an address, the access token or a
     /// certificate is invalid.
     pub fn build(self) -> Result<Client, Error> {
-        let Self {
-            mut connect_options,
-            mut settings,
-            ..
-        } = self;
+        let Self { mut connect_options, mut settings, .. } = self;
         for duration in [
             &mut connect_options.timeout,
             &mut connect_options.keep_alive,

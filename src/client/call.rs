@@ -125,9 +125,7 @@ impl Client {
             // Back off only after every endpoint has been tried once.
             if attempts.count().is_multiple_of(endpoints.len()) {
                 let next = Instant::now() + backoff.next();
-                let next = earliest_retry
-                    .take()
-                    .map_or(next, |retry_at| retry_at.max(next));
+                let next = earliest_retry.take().map_or(next, |retry_at| retry_at.max(next));
                 if next >= latest_start
                     || !(reached || next < started + settings.initial_connect_timeout)
                 {
@@ -169,16 +167,11 @@ impl Client {
         request: http::Request<tonic::body::Body>,
     ) -> Option<http::Response<tonic::body::Body>> {
         let (index, endpoint) = self.0.endpoints.preferred();
-        let response = tower::ServiceExt::oneshot(endpoint.channel.clone(), request)
-            .await
-            .ok();
+        let response = tower::ServiceExt::oneshot(endpoint.channel.clone(), request).await.ok();
         // gRPC status 14 is `UNAVAILABLE`.
         if response.as_ref().is_none_or(|response| {
             response.status() == 503
-                || response
-                    .headers()
-                    .get("grpc-status")
-                    .is_some_and(|code| code == "14")
+                || response.headers().get("grpc-status").is_some_and(|code| code == "14")
         }) {
             self.0.endpoints.fail_over(index, None);
         }
@@ -223,9 +216,7 @@ pub(super) async fn attempt(
     response: &mut dyn Payload,
 ) -> Result<(), Error> {
     let encoded = with_timeout(limit, call.exchange(endpoint, limit)).await?;
-    response
-        .read(&encoded)
-        .map_err(|status| Error::from_status(&status))
+    response.read(&encoded).map_err(|status| Error::from_status(&status))
 }
 
 /// Awaits a response or the next stream item with a timeout.
@@ -248,10 +239,7 @@ pub(super) struct Backoff<'a> {
 
 impl<'a> Backoff<'a> {
     pub(super) fn new(settings: &'a Settings) -> Self {
-        Self {
-            settings,
-            next: settings.backoff_min,
-        }
+        Self { settings, next: settings.backoff_min }
     }
 
     pub(super) fn next(&mut self) -> Duration {

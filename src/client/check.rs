@@ -33,8 +33,7 @@ impl Client {
             Ok(response) => response,
             Err(progress) => {
                 let (timeouts, mut response) = (self.0.settings.timeouts, CheckResponse::default());
-                self.resume(progress, timeouts, Effect::Read, &call, &mut response)
-                    .await?;
+                self.resume(progress, timeouts, Effect::Read, &call, &mut response).await?;
                 response
             }
         };
@@ -48,10 +47,7 @@ impl Client {
     pub async fn batch_check(&self, requests: Vec<CheckRequest>) -> Vec<Result<Allowed, Denied>> {
         let batch = self.encode_batch(requests);
         let min_revisions = batch.min_revisions;
-        let error = match self
-            .batch_response(batch.message, min_revisions.len())
-            .await
-        {
+        let error = match self.batch_response(batch.message, min_revisions.len()).await {
             Ok(response) if response.results.len() == min_revisions.len() => {
                 let items = response.results.into_iter().zip(min_revisions);
                 return items.map(|(item, min)| evaluate_item(item, min)).collect();
@@ -66,8 +62,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn batch(&self, items: Vec<CheckRequest>) -> Result<BatchCheckResponse, Error> {
         let count = items.len();
-        self.batch_response(self.encode_batch(items).message, count)
-            .await
+        self.batch_response(self.encode_batch(items).message, count).await
     }
 
     async fn batch_response(
@@ -76,9 +71,7 @@ impl Client {
         count: usize,
     ) -> Result<BatchCheckResponse, Error> {
         let mut response = BatchCheckResponse::default();
-        response
-            .results
-            .reserve(count.min(crate::limits::MAX_BATCH_ITEMS));
+        response.results.reserve(count.min(crate::limits::MAX_BATCH_ITEMS));
         self.send_batch(message, &mut response).await?;
         for item in &response.results {
             if let Some(batch_check_item::Result::Ok(decided)) = &item.result {

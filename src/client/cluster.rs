@@ -94,9 +94,7 @@ impl Client {
         &self,
         node_id: &str,
     ) -> Result<v1::TransferLeaderResponse, Error> {
-        let request = v1::TransferLeaderRequest {
-            node_id: node_id.to_owned(),
-        };
+        let request = v1::TransferLeaderRequest { node_id: node_id.to_owned() };
         self.call(Effect::Write, request).await
     }
 
@@ -106,8 +104,7 @@ impl Client {
     ///
     /// If `send` is `true`, the opt-outs are resubmitted to the cluster.
     pub async fn replaced(&self, send: bool) -> Result<v1::ReplacedResponse, Error> {
-        self.call_first(Effect::Write, v1::ReplacedRequest { send })
-            .await
+        self.call_first(Effect::Write, v1::ReplacedRequest { send }).await
     }
 
     /// Raises the cluster's feature level to the highest level supported by the node that receives
@@ -128,8 +125,7 @@ impl Client {
         peer_address: &str,
     ) -> Result<v1::ProbePeerResponse, Error> {
         let peer_address = peer_address.to_owned();
-        self.call_first(Effect::Read, v1::ProbePeerRequest { peer_address })
-            .await
+        self.call_first(Effect::Read, v1::ProbePeerRequest { peer_address }).await
     }
 
     /// Lists the registered gates. A write is acknowledged only after each of these gates has
@@ -156,9 +152,7 @@ impl Client {
     /// - `"links"`: readiness to accept one-click unsubscribes and browser opt-out signals
     /// - the full name of a gRPC service: the status of that service
     pub async fn health(&self, service: &str) -> Result<bool, Error> {
-        let request = HealthCheckRequest {
-            service: service.to_owned(),
-        };
+        let request = HealthCheckRequest { service: service.to_owned() };
         let response = self.call_first(Effect::Read, request).await?;
         Ok(response.status() == ServingStatus::Serving)
     }

@@ -88,10 +88,7 @@ impl Combiner {
     }
 
     pub(super) fn enter(&self) -> ActiveCheck<'_> {
-        ActiveCheck {
-            combiner: self,
-            is_alone: self.active.fetch_add(1, Relaxed) == 0,
-        }
+        ActiveCheck { combiner: self, is_alone: self.active.fetch_add(1, Relaxed) == 0 }
     }
 
     /// Adds `waiter` to the open batch or a new one, or drops it if no batch can start.
@@ -110,10 +107,7 @@ impl Combiner {
         let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
             return;
         };
-        let batch = Arc::new(Unsent {
-            waiters: Mutex::new(vec![waiter]),
-            _slot: slot,
-        });
+        let batch = Arc::new(Unsent { waiters: Mutex::new(vec![waiter]), _slot: slot });
         *open = Arc::downgrade(&batch);
         drop(open);
         self.runtime.spawn(Box::pin(send(client.clone(), batch)));

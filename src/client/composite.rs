@@ -95,9 +95,7 @@ fn normalize_zip(text: &str) -> String {
 
 fn letters_and_digits(text: &str) -> String {
     let alphanumeric = text.chars().filter(char::is_ascii_alphanumeric);
-    alphanumeric
-        .map(|character| character.to_ascii_lowercase())
-        .collect()
+    alphanumeric.map(|character| character.to_ascii_lowercase()).collect()
 }
 
 #[cfg(test)]
@@ -146,21 +144,9 @@ mod tests {
                 "17760704",
                 "skXYXxBER6HQTZ3rXSZH1wVGLQ054mS5rbR/bwvzy4I=",
             ),
-            (
-                normalize_zip("91790-3771"),
-                "91790",
-                "2FPZucR4x7U8KlM+SFAX4LPGhwNz/PIZUCSUdDh0o/s=",
-            ),
-            (
-                normalize_zip("M1B 1A1"),
-                "m1b1a",
-                "n8L9q8mVeT6Xt9/EeUNiTukGDrkbPJ3DvOEx14uElxk=",
-            ),
-            (
-                normalize_zip("00712345"),
-                "71234",
-                "aeNUYKh7Xw5sqpxSbSP9eOHsj6iXewbUyavv89DIuhQ=",
-            ),
+            (normalize_zip("91790-3771"), "91790", "2FPZucR4x7U8KlM+SFAX4LPGhwNz/PIZUCSUdDh0o/s="),
+            (normalize_zip("M1B 1A1"), "m1b1a", "n8L9q8mVeT6Xt9/EeUNiTukGDrkbPJ3DvOEx14uElxk="),
+            (normalize_zip("00712345"), "71234", "aeNUYKh7Xw5sqpxSbSP9eOHsj6iXewbUyavv89DIuhQ="),
             (
                 letters_and_digits("1HGCM82633A004352"),
                 "1hgcm82633a004352",

@@ -45,19 +45,16 @@ pub enum Cause {
 
 impl fmt::Debug for Allowed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Allowed")
-            .field(&RedactedResponse(&self.0))
-            .finish()
+        f.debug_tuple("Allowed").field(&RedactedResponse(&self.0)).finish()
     }
 }
 
 impl fmt::Debug for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Decided(response) => f
-                .debug_tuple("Decided")
-                .field(&RedactedResponse(response))
-                .finish(),
+            Self::Decided(response) => {
+                f.debug_tuple("Decided").field(&RedactedResponse(response)).finish()
+            }
             Self::Unanswered(error) => f.debug_tuple("Unanswered").field(error).finish(),
         }
     }
@@ -96,9 +93,7 @@ impl Denied {
 
 impl From<Error> for Denied {
     fn from(error: Error) -> Self {
-        Self {
-            cause: Cause::Unanswered(error),
-        }
+        Self { cause: Cause::Unanswered(error) }
     }
 }
 
@@ -185,9 +180,7 @@ mod tests {
             ..CheckResponse::default()
         };
         let allowed = Allowed(Box::new(response.clone()));
-        let denied = Denied {
-            cause: Cause::Decided(Box::new(response)),
-        };
+        let denied = Denied { cause: Cause::Decided(Box::new(response)) };
         for printed in [format!("{allowed:?}"), format!("{denied:?}")] {
             assert!(printed.contains("revision: 4711"), "{printed}");
             assert!(!printed.contains("claims"), "{printed}");

@@ -33,11 +33,7 @@ pub(super) enum CallKind {
 
 impl EncodedCall {
     pub(super) fn new<Q: Rpc>(request: &Q) -> Self {
-        Self {
-            path: Q::PATH,
-            message: request.to_bytes(),
-            kind: CallKind::Unary,
-        }
+        Self { path: Q::PATH, message: request.to_bytes(), kind: CallKind::Unary }
     }
 
     /// Returns the encoded result, and propagates the timeout to the server.

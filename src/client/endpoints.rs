@@ -147,16 +147,12 @@ impl Endpoints {
         // Follow the leader hint only if it matches a configured endpoint. An address reported by a
         // node may resolve to a different host on the client's network.
         let leader = leader.and_then(|leader| {
-            let position = self
-                .all
-                .iter()
-                .position(|endpoint| endpoint.authority == leader);
+            let position = self.all.iter().position(|endpoint| endpoint.authority == leader);
             position.filter(|&target| target != index)
         });
         let target = leader.unwrap_or((index + 1) % self.all.len());
         let _ =
-            self.preferred
-                .compare_exchange(index, target, Ordering::Relaxed, Ordering::Relaxed);
+            self.preferred.compare_exchange(index, target, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Records whether an attempt reached an endpoint, and returns whether any attempt ever has.
@@ -184,20 +180,15 @@ impl Endpoint {
         let address = address.trim().trim_end_matches('/');
         #[cfg(unix)]
         if let Some(path) = address.strip_prefix("unix:") {
-            let options = ConnectOptions {
-                connector: Connector::unix(path.into()),
-                ..options.clone()
-            };
+            let options =
+                ConnectOptions { connector: Connector::unix(path.into()), ..options.clone() };
             return Ok(Self {
                 uri: address.to_owned(),
                 ..Self::new("localhost:80", &options, headers)?
             });
         }
-        let text = if address.contains("://") {
-            address.to_owned()
-        } else {
-            format!("http://{address}")
-        };
+        let text =
+            if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
         let invalid = |reason: &str| {
             Error::invalid_setting(format!(
                 "invalid endpoint `{address}`: {reason}; expected http://HOST:PORT or \
@@ -231,9 +222,8 @@ impl Endpoint {
             })?;
             options.connector = options.connector.encrypted(config);
         }
-        let plain = format!("http://{authority}")
-            .parse()
-            .map_err(|_| invalid("not a valid URL"))?;
+        let plain =
+            format!("http://{authority}").parse().map_err(|_| invalid("not a valid URL"))?;
         let channel = connect(plain, uri, authority.clone(), options);
         Ok(Self {
             uri: text,

@@ -245,18 +245,12 @@ impl Error {
         // an unexpected EOF to `OUT_OF_RANGE`.
         if status.source().is_some() {
             let cause = format!("connection lost: {}", root_cause(status));
-            return Self::broken(if cause.contains(TLS_REQUIRED) {
-                TLS_REQUIRED
-            } else {
-                &cause
-            });
+            return Self::broken(if cause.contains(TLS_REQUIRED) { TLS_REQUIRED } else { &cause });
         }
         let code = status.code();
         let info = status.get_details_error_info();
         let from_refrain = info.is_some();
-        let (reason, metadata) = info
-            .map(|info| (info.reason, info.metadata))
-            .unwrap_or_default();
+        let (reason, metadata) = info.map(|info| (info.reason, info.metadata)).unwrap_or_default();
         let message = if !from_refrain && code == Code::Unimplemented {
             "the server does not implement this call; if the endpoint is a node's peer port, use \
              its client port instead (7400 by default)"
@@ -266,16 +260,11 @@ impl Error {
             status.message()
         };
         let mut error = Self::local(code, &reason, message);
-        if metadata
-            .get("outcome")
-            .is_none_or(|outcome| outcome != "not_applied")
-        {
+        if metadata.get("outcome").is_none_or(|outcome| outcome != "not_applied") {
             error.0.outcome = Outcome::Unknown;
         }
         error.0.metadata = metadata;
-        error.0.retry_after = status
-            .get_details_retry_info()
-            .and_then(|retry| retry.retry_delay);
+        error.0.retry_after = status.get_details_retry_info().and_then(|retry| retry.retry_delay);
         // An `UNKNOWN` or `INTERNAL` status without Refrain's `ErrorInfo` may come from a proxy
         // that is shutting down, so treat it as retryable.
         let from_proxy = !from_refrain && matches!(code, Code::Unknown | Code::Internal);

@@ -156,10 +156,7 @@ impl<S, Req, Q, A> Layer<S> for GuardLayer<Req, Q, A> {
     type Service = Guard<S, Req, Q, A>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        Guard {
-            inner,
-            layer: self.clone(),
-        }
+        Guard { inner, layer: self.clone() }
     }
 }
 
@@ -185,9 +182,8 @@ where
         let mut ready = mem::replace(&mut self.inner, clone);
         let layer = self.layer.clone();
         let check = (layer.make_check)(&request);
-        let has_opt_out = check
-            .as_ref()
-            .is_some_and(|check| (layer.cookie_denies)(&request, &check.purpose));
+        let has_opt_out =
+            check.as_ref().is_some_and(|check| (layer.cookie_denies)(&request, &check.purpose));
         Box::pin(async move {
             match check {
                 Some(check) => match layer.client.check(check).await {
@@ -235,10 +231,7 @@ impl<Req, Q, A> Clone for GuardLayer<Req, Q, A> {
 
 impl<S: Clone, Req, Q, A> Clone for Guard<S, Req, Q, A> {
     fn clone(&self) -> Self {
-        Self {
-            inner: self.inner.clone(),
-            layer: self.layer.clone(),
-        }
+        Self { inner: self.inner.clone(), layer: self.layer.clone() }
     }
 }
 

@@ -56,10 +56,7 @@ impl Headers {
     /// Reads the access token from a file that is reloaded periodically.
     pub(super) fn with_token_file(path: PathBuf) -> Result<Self, Error> {
         let last = Mutex::new((Instant::now(), TokenFile::read(&path)?));
-        Ok(Self {
-            authorization: None,
-            file: Some(Arc::new(TokenFile { path, last })),
-        })
+        Ok(Self { authorization: None, file: Some(Arc::new(TokenFile { path, last })) })
     }
 
     pub(super) fn with_token(token: &str) -> Result<Self, Error> {
@@ -73,10 +70,7 @@ impl Headers {
         };
         // Keeps the token out of logs and out of the HPACK dynamic table.
         value.set_sensitive(true);
-        Ok(Self {
-            authorization: Some(value),
-            file: None,
-        })
+        Ok(Self { authorization: Some(value), file: None })
     }
 }
 
@@ -216,9 +210,6 @@ mod tests {
             "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
         );
         assert!(!request.metadata().contains_key("tracestate"));
-        assert_eq!(
-            request.metadata().get("authorization").unwrap(),
-            "Bearer secret"
-        );
+        assert_eq!(request.metadata().get("authorization").unwrap(), "Bearer secret");
     }
 }

@@ -31,8 +31,5 @@ pub fn token(kind: impl Into<String>, token: impl Into<String>) -> Identifier {
 }
 
 fn with_form(kind: impl Into<String>, form: Form) -> Identifier {
-    Identifier {
-        r#type: kind.into(),
-        form: Some(form),
-    }
+    Identifier { r#type: kind.into(), form: Some(form) }
 }

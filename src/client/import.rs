@@ -136,8 +136,7 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
-        self.import_steps(1, u64::MAX, header, rows, on_commit, on_step)
-            .await
+        self.import_steps(1, u64::MAX, header, rows, on_commit, on_step).await
     }
 
     /// Like [`Self::import_observed`], but faster, because it keeps two steps in flight.
@@ -152,8 +151,7 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
-        self.import_steps(2, u64::MAX, header, rows, on_commit, on_step)
-            .await
+        self.import_steps(2, u64::MAX, header, rows, on_commit, on_step).await
     }
 
     /// Like [`Self::import_pipelined`], but passes the result of each applied row to `on_commit`.
@@ -166,8 +164,7 @@ impl Client {
         rows: impl Stream<Item = TaggedRow>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
-        self.import_steps(2, u64::MAX, header, rows, on_commit, |_| {})
-            .await
+        self.import_steps(2, u64::MAX, header, rows, on_commit, |_| {}).await
     }
 
     /// Like [`Self::import_with_results`], but keeps three steps in flight and resumes no later
@@ -181,8 +178,7 @@ impl Client {
         rows: impl Stream<Item = TaggedRow>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
-        self.import_steps(3, first_row, header, rows, on_commit, |_| {})
-            .await
+        self.import_steps(3, first_row, header, rows, on_commit, |_| {}).await
     }
 
     async fn import_steps(
@@ -246,10 +242,7 @@ impl Client {
 
     fn import_timeouts(&self) -> CallTimeouts {
         let deadline = self.0.settings.import_deadline;
-        CallTimeouts {
-            call: deadline,
-            attempt: STEP_ATTEMPT_TIMEOUT.min(deadline),
-        }
+        CallTimeouts { call: deadline, attempt: STEP_ATTEMPT_TIMEOUT.min(deadline) }
     }
 
     /// Commits one step, retrying until the deadline.
@@ -260,35 +253,26 @@ impl Client {
         batch: Batch,
     ) -> Result<(ImportStep, Vec<TaggedResult>, ImportOptOutsResponse), Error> {
         let (first_row, next_row) = (batch.first_row, batch.next_row());
-        let rows = ImportRows {
-            first_row,
-            rows: batch.rows,
-        };
+        let rows = ImportRows { first_row, rows: batch.rows };
         let [first, rows] = [Part::Header(header.clone()), Part::Rows(rows)]
             .map(|part| ImportOptOutsRequest { part: Some(part) });
         let timeouts = self.import_timeouts();
         let call = EncodedCall {
-            kind: CallKind::Import {
-                header: first.to_bytes(),
-            },
+            kind: CallKind::Import { header: first.to_bytes() },
             ..EncodedCall::new(&rows)
         };
         drop(rows);
         let once = async {
             let mut response = ImportOptOutsResponse::default();
-            self.send_once(timeouts.attempt, Effect::Write, &call, &mut response)
-                .await?;
+            self.send_once(timeouts.attempt, Effect::Write, &call, &mut response).await?;
             Ok(response)
         };
         let in_turn = async {
             let mut response = ImportOptOutsResponse::default();
-            self.send(timeouts, Effect::Write, &call, &mut response)
-                .await?;
+            self.send(timeouts, Effect::Write, &call, &mut response).await?;
             Ok(response)
         };
-        let mut response = order
-            .send(first_row, Box::pin(once), Box::pin(in_turn))
-            .await?;
+        let mut response = order.send(first_row, Box::pin(once), Box::pin(in_turn)).await?;
         self.warn_once(&response.warnings);
         check_reached(response.next_row, next_row)?;
         let tag = |row: u64| {
@@ -366,10 +350,7 @@ impl Batch {
         rows: &mut (impl Stream<Item = TaggedRow> + Unpin),
         first_row: u64,
     ) -> Result<Self, Error> {
-        let mut batch = Self {
-            first_row,
-            ..Self::default()
-        };
+        let mut batch = Self { first_row, ..Self::default() };
         while batch.rows.len() < STEP_ROWS
             && batch.bytes < STEP_BYTES
             && let Some(next) = rows.next().await

@@ -52,10 +52,7 @@ impl Client {
     }
 
     async fn get_receipt(&self, namespace: &str, revision: u64) -> Result<v1::Receipt, Error> {
-        let request = v1::GetReceiptRequest {
-            namespace: namespace.to_owned(),
-            revision,
-        };
+        let request = v1::GetReceiptRequest { namespace: namespace.to_owned(), revision };
         let response = self.call(Effect::Read, request).await?;
         let receipt = response.receipt;
         receipt.ok_or_else(|| Error::invalid_setting("the response contains no receipt"))

@@ -116,14 +116,8 @@ impl Client {
         let mut random = [0; 10];
         settings.entropy.fill(&mut random);
         let latest_write_ms = self.0.latest_write_ms.load(Ordering::Relaxed);
-        let now = settings
-            .clock
-            .now()
-            .0
-            .max(latest_write_ms.saturating_add(1));
-        uuid::Builder::from_unix_timestamp_millis(now, &random)
-            .into_uuid()
-            .to_string()
+        let now = settings.clock.now().0.max(latest_write_ms.saturating_add(1));
+        uuid::Builder::from_unix_timestamp_millis(now, &random).into_uuid().to_string()
     }
 
     /// Returns the endpoint addresses in the order in which they were added.

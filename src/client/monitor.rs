@@ -20,10 +20,7 @@ impl Client {
         mut batch: v1::ReportProcessingRequest,
     ) -> Result<v1::ReportProcessingResponse, Error> {
         self.set_namespace(&mut batch.namespace);
-        let call = EncodedCall {
-            kind: CallKind::FirstItem,
-            ..EncodedCall::new(&batch)
-        };
+        let call = EncodedCall { kind: CallKind::FirstItem, ..EncodedCall::new(&batch) };
         let (timeouts, effect) = (self.0.settings.timeouts, Effect::NonIdempotentWrite);
         let mut response = v1::ReportProcessingResponse::default();
         self.send(timeouts, effect, &call, &mut response).await?;

@@ -142,11 +142,7 @@ impl Client {
     ) -> Result<v1::ErasePersonResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        let effect = if request.preview {
-            Effect::Read
-        } else {
-            Effect::Write
-        };
+        let effect = if request.preview { Effect::Read } else { Effect::Write };
         self.call(effect, request).await
     }
 

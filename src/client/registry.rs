@@ -19,8 +19,7 @@ impl Client {
         &self,
         timeouts: CallTimeouts,
     ) -> Result<v1::ListPurposesResponse, Error> {
-        self.call_with_timeouts(timeouts, Effect::Read, v1::ListPurposesRequest {})
-            .await
+        self.call_with_timeouts(timeouts, Effect::Read, v1::ListPurposesRequest {}).await
     }
 
     /// Creates or updates a purpose.
@@ -142,8 +141,7 @@ impl Client {
 
     /// Counts the linked identifiers that each child namespace has not shared with its family.
     pub async fn unshared_links(&self) -> Result<v1::CountUnsharedLinksResponse, Error> {
-        self.call(Effect::Read, v1::CountUnsharedLinksRequest {})
-            .await
+        self.call(Effect::Read, v1::CountUnsharedLinksRequest {}).await
     }
 
     /// Proposes a change that could permit more processing. It has no effect until another
@@ -152,10 +150,7 @@ impl Client {
         &self,
         mut request: v1::ProposeChangeRequest,
     ) -> Result<v1::ProposeChangeResponse, Error> {
-        let change = request
-            .change
-            .as_mut()
-            .and_then(|pending| pending.change.as_mut());
+        let change = request.change.as_mut().and_then(|pending| pending.change.as_mut());
         match change {
             Some(Change::Settings(settings)) => self.set_namespace(&mut settings.namespace),
             Some(Change::Unlink(unlink)) => self.set_namespace(&mut unlink.namespace),
@@ -191,7 +186,6 @@ impl Client {
 
     /// Lists the changes that are awaiting approval, excluding overrides.
     pub async fn pending_changes(&self) -> Result<v1::ListPendingChangesResponse, Error> {
-        self.call(Effect::Read, v1::ListPendingChangesRequest {})
-            .await
+        self.call(Effect::Read, v1::ListPendingChangesRequest {}).await
     }
 }

@@ -84,8 +84,7 @@ impl<'a> ResumableStream<'a> {
     ) -> Result<Q::Response, Error> {
         if Instant::now() >= deadline {
             let error = Error::timed_out(self.timeouts.progress);
-            self.attempts
-                .record(self.client.0.endpoints.uri(self.endpoint_index), &error);
+            self.attempts.record(self.client.0.endpoints.uri(self.endpoint_index), &error);
             return Err(self.attempts.failed(error));
         }
         self.deadline = deadline;
@@ -118,11 +117,8 @@ impl<'a> ResumableStream<'a> {
             }
             self.stream.insert(opened)
         };
-        let item = with_timeout(
-            self.timeouts.idle.min(remaining(self.deadline)),
-            stream.message(),
-        )
-        .await?;
+        let item = with_timeout(self.timeouts.idle.min(remaining(self.deadline)), stream.message())
+            .await?;
         let item = item.ok_or_else(|| Error::broken("the stream ended unexpectedly"))?;
         let item = Q::Response::from_bytes(&item).map_err(|status| Error::from_status(&status))?;
         self.backoff = Backoff::new(&self.client.0.settings);
@@ -140,28 +136,21 @@ impl<'a> ResumableStream<'a> {
     pub(super) fn retry_delay(&mut self, error: &Error) -> Result<Duration, Error> {
         self.stream = None;
         let endpoints = &self.client.0.endpoints;
-        self.attempts
-            .record(endpoints.uri(self.endpoint_index), error);
+        self.attempts.record(endpoints.uri(self.endpoint_index), error);
         endpoints.fail_over(self.endpoint_index, None);
         // These errors depend on the node's local state, so try every endpoint before giving up.
         // Another node may retain older events or be further ahead.
         let may_differ = self.effect == Effect::Read
             && matches!(error.code(), Code::OutOfRange | Code::FailedPrecondition);
         self.rejections = if may_differ { self.rejections + 1 } else { 0 };
-        let retryable = if may_differ {
-            self.rejections < endpoints.len()
-        } else {
-            error.is_temporary()
-        };
+        let retryable =
+            if may_differ { self.rejections < endpoints.len() } else { error.is_temporary() };
         let deadline = if endpoints.reached(!error.is_unreachable()) {
             self.deadline
         } else {
             self.deadline.min(self.connect_deadline)
         };
-        let wait = self
-            .backoff
-            .next()
-            .max(error.retry_after().unwrap_or_default());
+        let wait = self.backoff.next().max(error.retry_after().unwrap_or_default());
         if retryable && Instant::now() + wait < deadline {
             Ok(wait)
         } else {

@@ -42,9 +42,7 @@ impl Client {
 
     /// Reports the status of a connector.
     pub async fn report_connector(&self, status: v1::ConnectorStatus) -> Result<(), Error> {
-        let request = v1::ReportConnectorRequest {
-            status: Some(status),
-        };
+        let request = v1::ReportConnectorRequest { status: Some(status) };
         self.call(Effect::Write, request).await.map(drop)
     }
 

@@ -232,8 +232,6 @@ impl ServeArgs {
     /// Returns the path of the configuration file, from `--config` or `REFRAIN_CONFIG`.
     pub fn file(&self) -> Option<PathBuf> {
         let variable = || std::env::var_os("REFRAIN_CONFIG").filter(|value| !value.is_empty());
-        self.config
-            .clone()
-            .or_else(|| variable().map(PathBuf::from))
+        self.config.clone().or_else(|| variable().map(PathBuf::from))
     }
 }

@@ -10,15 +10,8 @@ use super::layers::{Layers, describe_invalid, scalar_text, suggestion, tables};
 const TABLE: &str = "issuer";
 
 /// The valid keys of an `[[issuer]]` table.
-pub(super) const ISSUER_KEYS: [&str; 7] = [
-    "url",
-    "audience",
-    "ca_file",
-    "jwks_url",
-    "redirect_url",
-    "client_secret_file",
-    "scopes",
-];
+pub(super) const ISSUER_KEYS: [&str; 7] =
+    ["url", "audience", "ca_file", "jwks_url", "redirect_url", "client_secret_file", "scopes"];
 
 /// Maximum number of scopes per issuer.
 const MAX_SCOPES: usize = 32;
@@ -54,25 +47,16 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
         layers.report_within(TABLE, &format!("{location}, {key}"), problem, expected);
         valid = false;
     };
-    for key in table
-        .keys()
-        .filter(|key| !ISSUER_KEYS.contains(&key.as_str()))
-    {
+    for key in table.keys().filter(|key| !ISSUER_KEYS.contains(&key.as_str())) {
         let expected = suggestion(key, &ISSUER_KEYS, "valid keys are");
         report(key, "no such setting".to_owned(), &expected);
     }
     // Returns the value of `key` if it is present, non-empty and valid. Reports an invalid value.
     let mut text = |key: &str, is_valid: &dyn Fn(&str) -> bool, expected: &str| {
         let text = scalar_text(table.get(key)?);
-        let accepted = text
-            .clone()
-            .filter(|text| !text.trim().is_empty() && is_valid(text));
+        let accepted = text.clone().filter(|text| !text.trim().is_empty() && is_valid(text));
         if accepted.is_none() {
-            report(
-                key,
-                describe_invalid(text.as_deref().map(without_query)),
-                expected,
-            );
+            report(key, describe_invalid(text.as_deref().map(without_query)), expected);
         }
         accepted
     };
@@ -82,11 +66,8 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
     let expected_audience = "expected the value of the `aud` claim in access tokens issued for \
         Refrain";
     let audience = text("audience", &|_| true, expected_audience);
-    let ca_file = text(
-        "ca_file",
-        &|_| true,
-        "expected the path of a PEM file with CA certificates",
-    );
+    let ca_file =
+        text("ca_file", &|_| true, "expected the path of a PEM file with CA certificates");
     let expected =
         "expected the https URL of the issuer's JWK set; omit this key to use OIDC discovery";
     let jwks_url = text("jwks_url", &is_endpoint_url, expected);
@@ -101,10 +82,9 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
         &|_| true,
         "expected the path of a file that contains the client secret",
     );
-    for (key, given, expected) in [
-        ("url", &url, expected_url),
-        ("audience", &audience, expected_audience),
-    ] {
+    for (key, given, expected) in
+        [("url", &url, expected_url), ("audience", &audience, expected_audience)]
+    {
         if given.is_none() && !table.contains_key(key) {
             report(key, "missing".to_owned(), expected);
         }
@@ -126,17 +106,9 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
         client_secret_file: client_secret_file.map(Into::into),
         scopes,
     };
-    if let Some(jwks_url) = issuer
-        .jwks_url
-        .as_deref()
-        .filter(|url| !issuer.allows_endpoint(url))
-    {
+    if let Some(jwks_url) = issuer.jwks_url.as_deref().filter(|url| !issuer.allows_endpoint(url)) {
         let expected = "expected an https URL, because the issuer's `url` uses https";
-        report(
-            "jwks_url",
-            describe_invalid(Some(without_query(jwks_url))),
-            expected,
-        );
+        report("jwks_url", describe_invalid(Some(without_query(jwks_url))), expected);
     }
     valid.then_some(issuer)
 }

@@ -90,10 +90,7 @@ impl Layers {
             // the offending line, which may contain a secret.
             let before = error.span().and_then(|span| text.get(..span.start));
             let line = 1 + before.unwrap_or_default().matches('\n').count();
-            let problem = format!(
-                "invalid TOML on line {line}: {}",
-                error.message().trim_end()
-            );
+            let problem = format!("invalid TOML on line {line}: {}", error.message().trim_end());
             ConfigError::single(&file, problem, "fix the syntax error")
         })?;
         let known = [names, &TABLES].concat();
@@ -117,9 +114,7 @@ impl Layers {
 
     fn add_variable(&mut self, variable: &str, value: &OsStr, names: &[&str]) {
         let location = format!("variable {variable}");
-        let variables = names
-            .iter()
-            .map(|name| format!("{PREFIX}{}", name.to_uppercase()));
+        let variables = names.iter().map(|name| format!("{PREFIX}{}", name.to_uppercase()));
         let variables: Vec<String> = variables.collect();
         let Some(index) = variables.iter().position(|candidate| candidate == variable) else {
             let known = variables.iter().map(String::as_str).chain(OTHER_VARIABLES);
@@ -149,10 +144,9 @@ impl Layers {
         let name = spec.name;
         let (problem, expected) = match self.get(name) {
             None => return,
-            Some(Value::Boolean(_) | Value::Integer(_) | Value::Float(_)) if spec.string_only => (
-                "not a string".to_owned(),
-                format!("{}, as a quoted string", spec.expected),
-            ),
+            Some(Value::Boolean(_) | Value::Integer(_) | Value::Float(_)) if spec.string_only => {
+                ("not a string".to_owned(), format!("{}, as a quoted string", spec.expected))
+            }
             Some(value) => {
                 let text = scalar_text(value);
                 if text.as_deref().is_some_and(|text| (spec.set)(text)) {
@@ -192,17 +186,12 @@ impl Layers {
         problem: impl Display,
         expected: impl Display,
     ) {
-        self.problems
-            .push(format!("{location}: {problem}; {expected}"));
+        self.problems.push(format!("{location}: {problem}; {expected}"));
     }
 
     /// Returns an error if any problem was reported.
     pub(super) fn finish(self) -> Result<(), ConfigError> {
-        if self.problems.is_empty() {
-            Ok(())
-        } else {
-            Err(ConfigError(self.problems))
-        }
+        if self.problems.is_empty() { Ok(()) } else { Err(ConfigError(self.problems)) }
     }
 }
 
@@ -211,9 +200,7 @@ impl Layers {
 /// `REFRAIN_PORT_7400_TCP_ADDR`.
 fn is_service_link(variable: &str) -> bool {
     let rest = &variable[PREFIX.len()..];
-    let port = rest
-        .rfind("PORT")
-        .map(|index| &rest[index + "PORT".len()..]);
+    let port = rest.rfind("PORT").map(|index| &rest[index + "PORT".len()..]);
     rest.ends_with("SERVICE_HOST")
         || rest.contains("SERVICE_PORT")
         || port.is_some_and(|after| {
@@ -233,10 +220,8 @@ pub(super) fn suggestion(name: &str, known: &[&str], intro: &str) -> String {
 /// Returns the known name closest to `name`, if the two are similar enough that `name` is probably
 /// a typo.
 pub fn closest_match<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
-    let (distance, closest) = known
-        .iter()
-        .map(|known| (strsim::damerau_levenshtein(name, known), *known))
-        .min()?;
+    let (distance, closest) =
+        known.iter().map(|known| (strsim::damerau_levenshtein(name, known), *known)).min()?;
     (distance <= 1 + name.len() / 5).then_some(closest)
 }
 

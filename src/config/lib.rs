@@ -199,24 +199,15 @@ impl Config {
             link_key_file: None,
             sealing_key: SecretSource::Generated(data.join("sealing.key")),
             reflection: true,
-            log: LogSettings {
-                filter: DEFAULT_FILTER.to_owned(),
-                format: LogFormat::Text,
-            },
-            traces: TraceSettings {
-                collector: None,
-                sampled: 1.0,
-            },
+            log: LogSettings { filter: DEFAULT_FILTER.to_owned(), format: LogFormat::Text },
+            traces: TraceSettings { collector: None, sampled: 1.0 },
             ready_file: None,
             timing: Timing {
                 heartbeat: Duration::from_millis(100),
                 election_min: Duration::from_millis(500),
                 election_max: Duration::from_secs(1),
             },
-            deadlines: Deadlines {
-                default: Duration::from_secs(5),
-                max: Duration::from_secs(60),
-            },
+            deadlines: Deadlines { default: Duration::from_secs(5), max: Duration::from_secs(60) },
             max_calls: 4096,
             // A restarting node can replay a log of this size in a few seconds.
             snapshot_log_bytes: 16 << 20,
@@ -259,19 +250,13 @@ impl Config {
             let (_, value) = environment.iter().find(|(key, _)| key == name)?;
             (!value.is_empty()).then(|| value.clone())
         };
-        let path = args
-            .config
-            .clone()
-            .or_else(|| get("REFRAIN_CONFIG").map(PathBuf::from));
+        let path = args.config.clone().or_else(|| get("REFRAIN_CONFIG").map(PathBuf::from));
         let text = path.as_deref().map(read_file).transpose()?;
         let file = path.as_deref().zip(text.as_deref());
         let mut layers = Layers::merge(args, environment, file)?;
         let config = Self::read(&mut layers, get("REFRAIN_TOKEN_KEY"));
         layers.finish()?;
-        Ok(Self {
-            accept_loss: args.accept_loss,
-            ..config
-        })
+        Ok(Self { accept_loss: args.accept_loss, ..config })
     }
 }
 

@@ -123,9 +123,8 @@ impl<'a> PrincipalParser<'a> {
         });
         let oidc = self.oidc(table, issuers);
         let has_other_credentials = ["certificate", "issuer", "claims"];
-        let has_other_credentials = has_other_credentials
-            .iter()
-            .any(|key| table.contains_key(*key));
+        let has_other_credentials =
+            has_other_credentials.iter().any(|key| table.contains_key(*key));
         let tokens = self.tokens(table, has_other_credentials);
         let expected = "expected a list of 1 to 64 service names, such as [\"mailer\"]; omit this \
              key to allow any service";
@@ -149,10 +148,8 @@ impl<'a> PrincipalParser<'a> {
 
     /// Reports every key of `table` that is not in `keys`. Returns `true` if all keys are valid.
     pub(super) fn check_keys(&mut self, table: &Table, within: &str, keys: &[&str]) -> bool {
-        let unknown: Vec<&String> = table
-            .keys()
-            .filter(|key| !keys.contains(&key.as_str()))
-            .collect();
+        let unknown: Vec<&String> =
+            table.keys().filter(|key| !keys.contains(&key.as_str())).collect();
         for key in &unknown {
             // A `token` key means that the file contains a plaintext access token, which is not
             // allowed. Suggest storing the hash instead, and do not echo the value.
@@ -261,10 +258,7 @@ impl<'a> PrincipalParser<'a> {
         location: &str,
     ) -> Result<BTreeMap<String, Claim>, Reported> {
         fn count(claims: &Table) -> usize {
-            claims
-                .values()
-                .map(|value| value.as_table().map_or(1, count))
-                .sum()
+            claims.values().map(|value| value.as_table().map_or(1, count)).sum()
         }
         let Some(claims) =
             claims.filter(|claims| (1..=limits::MAX_CLAIMS).contains(&count(claims)))
@@ -296,11 +290,7 @@ impl<'a> PrincipalParser<'a> {
                 let expected = "expected true, false, or a string to match exactly against the \
                     claim (or against any element of an array claim); `*` wildcards are not \
                     supported";
-                self.report(
-                    &location,
-                    describe_invalid(scalar_text(value).as_deref()),
-                    expected,
-                );
+                self.report(&location, describe_invalid(scalar_text(value).as_deref()), expected);
                 return Err(Reported);
             };
             parsed.insert(name.clone(), claim);
@@ -336,14 +326,12 @@ impl<'a> PrincipalParser<'a> {
         let permissions = self.list(table, within, "permissions", &expected, Permission::parse);
         let expected = "expected a list of 1 to 64 namespaces, such as [\"default\"]; omit this \
              key to cover all namespaces";
-        let namespaces = self.list(table, within, "namespaces", expected, |name| {
-            Namespace::parse(name).ok()
-        });
+        let namespaces =
+            self.list(table, within, "namespaces", expected, |name| Namespace::parse(name).ok());
         let expected = "expected a list of 1 to 64 purposes, such as [\"marketing\"] (each purpose \
             includes its descendants); omit this key to cover all purposes";
-        let purposes = self.list(table, within, "purposes", expected, |name| {
-            PurposeName::parse(name).ok()
-        });
+        let purposes =
+            self.list(table, within, "purposes", expected, |name| PurposeName::parse(name).ok());
         let (permissions, namespaces, purposes) =
             (permissions.ok()?, namespaces.ok()?, purposes.ok()?);
         let Some(permissions) = permissions else {
@@ -351,11 +339,7 @@ impl<'a> PrincipalParser<'a> {
             self.report(within, "no permissions", expected);
             return None;
         };
-        let grant = Grant {
-            permissions: Permissions::of(&permissions),
-            namespaces,
-            purposes,
-        };
+        let grant = Grant { permissions: Permissions::of(&permissions), namespaces, purposes };
         keys_valid.then_some(grant)
     }
 
@@ -375,11 +359,7 @@ impl<'a> PrincipalParser<'a> {
         let values = match value {
             Value::Array(values) if (1..=limits::MAX_GRANT_NAMES).contains(&values.len()) => values,
             Value::Array(values) => {
-                self.report(
-                    &location,
-                    format!("the list has {} items", values.len()),
-                    expected,
-                );
+                self.report(&location, format!("the list has {} items", values.len()), expected);
                 return Err(Reported);
             }
             _ => {

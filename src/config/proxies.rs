@@ -96,12 +96,8 @@ pub fn read(path: &Path) -> Result<Rules, ConfigError> {
 fn parse(text: &str) -> Result<Rules, String> {
     let rules: Rules = toml::from_str(text).map_err(|error| error.to_string())?;
     for (name, rule) in &rules {
-        rule.check_names(name)
-            .map_err(|error| format!("[{name}]: {error}"))?;
-        let fixed = rule
-            .person
-            .values()
-            .any(|source| matches!(source, Source::Fixed(_)));
+        rule.check_names(name).map_err(|error| format!("[{name}]: {error}"))?;
+        let fixed = rule.person.values().any(|source| matches!(source, Source::Fixed(_)));
         if fixed || !(1..=limits::MAX_IDENTIFIERS).contains(&rule.person.len()) {
             return Err(format!(
                 "[{name}]: `person` must map 1 to 16 identifier types to parts of the request, \
@@ -116,20 +112,12 @@ impl Rule {
     fn check_names(&self, name: &str) -> Result<(), Rejection> {
         ServiceName::parse(name)?;
         Principal::parse(&self.principal)?;
-        self.namespace
-            .as_deref()
-            .map(Namespace::parse)
-            .transpose()?;
-        self.service
-            .as_deref()
-            .map(ServiceName::parse)
-            .transpose()?;
+        self.namespace.as_deref().map(Namespace::parse).transpose()?;
+        self.service.as_deref().map(ServiceName::parse).transpose()?;
         if let Source::Fixed(purpose) = &self.purpose {
             PurposeName::parse(purpose)?;
         }
-        self.person
-            .keys()
-            .try_for_each(|kind| IdentifierType::parse(kind).map(drop))
+        self.person.keys().try_for_each(|kind| IdentifierType::parse(kind).map(drop))
     }
 }
 

@@ -208,10 +208,6 @@ fn generate(path: &Path, entropy: &dyn Entropy) -> Result<Secret, ConfigError> {
 
 fn write(path: &Path, secret: &Secret) -> io::Result<()> {
     fs::create_dir_all(atomic_file::parent_dir(path))?;
-    let text = Zeroizing::new(format!(
-        "{}\n{}\n",
-        hex::encode(secret.0),
-        secret.checksum()
-    ));
+    let text = Zeroizing::new(format!("{}\n{}\n", hex::encode(secret.0), secret.checksum()));
     atomic_file::write(path, 0o600, text.as_bytes())
 }

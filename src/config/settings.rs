@@ -44,11 +44,7 @@ pub(super) struct SettingSpec<'a> {
 impl Config {
     /// Returns all settings that can be set by flag, environment variable or file.
     pub(super) fn table(&mut self) -> Vec<SettingSpec<'_>> {
-        let Timing {
-            heartbeat,
-            election_min,
-            election_max,
-        } = &mut self.timing;
+        let Timing { heartbeat, election_min, election_max } = &mut self.timing;
         let Deadlines { default, max } = &mut self.deadlines;
         let minutes = &mut self.override_max_minutes;
         vec![
@@ -81,64 +77,29 @@ impl Config {
             duration("deadline_default_ms", default, 10..=600_000),
             duration("deadline_max_ms", max, 10..=600_000),
             number("max_calls", &mut self.max_calls, 1..=1 << 20),
-            number(
-                "snapshot_log_bytes",
-                &mut self.snapshot_log_bytes,
-                1 << 16..=1 << 36,
-            ),
+            number("snapshot_log_bytes", &mut self.snapshot_log_bytes, 1 << 16..=1 << 36),
             duration("drain_delay_ms", &mut self.drain_delay, 0..=600_000),
             duration("drain_timeout_ms", &mut self.drain_timeout, 0..=600_000),
-            number(
-                "override_max_minutes",
-                minutes,
-                1..=MAX_OVERRIDE_MINUTES.into(),
-            ),
+            number("override_max_minutes", minutes, 1..=MAX_OVERRIDE_MINUTES.into()),
             duration("usage_report_ms", &mut self.usage_report, 100..=60_000),
-            duration(
-                "erasure_period_minutes",
-                &mut self.erasure_period,
-                0..=43_200,
-            ),
-            duration(
-                "report_retention_days",
-                &mut self.report_retention,
-                0..=3_660,
-            ),
-            number(
-                "report_max_bytes",
-                &mut self.report_max_bytes,
-                1 << 22..=1 << 36,
-            ),
-            duration(
-                "stamp_minutes",
-                &mut self.stamp_life,
-                1..=MAX_STAMP_SECONDS / 60,
-            ),
-            duration(
-                "stamp_key_days",
-                &mut self.stamp_key_life,
-                1..=MAX_STAMP_KEY_DAYS,
-            ),
+            duration("erasure_period_minutes", &mut self.erasure_period, 0..=43_200),
+            duration("report_retention_days", &mut self.report_retention, 0..=3_660),
+            number("report_max_bytes", &mut self.report_max_bytes, 1 << 22..=1 << 36),
+            duration("stamp_minutes", &mut self.stamp_life, 1..=MAX_STAMP_SECONDS / 60),
+            duration("stamp_key_days", &mut self.stamp_key_life, 1..=MAX_STAMP_KEY_DAYS),
         ]
     }
 
     /// Returns the effective settings, for comparison between nodes. The principals are represented
     /// by their fingerprint.
     pub fn effective(&self) -> Vec<Setting> {
-        let setting = |name: &str, value, per_node| Setting {
-            name: name.to_owned(),
-            value,
-            own: per_node,
-        };
+        let setting =
+            |name: &str, value, per_node| Setting { name: name.to_owned(), value, own: per_node };
         let mut config = self.clone();
         let specs = config.table().into_iter();
         let principals = setting(PRINCIPAL, self.principals.fingerprint(), false);
         let unlisted = self.principals.without_services();
-        let mut names: Vec<&str> = unlisted
-            .iter()
-            .copied()
-            .take(MAX_LISTED_PRINCIPALS)
-            .collect();
+        let mut names: Vec<&str> = unlisted.iter().copied().take(MAX_LISTED_PRINCIPALS).collect();
         names.extend((unlisted.len() > MAX_LISTED_PRINCIPALS).then_some("others"));
         let unlisted =
             (!names.is_empty()).then(|| setting(WITHOUT_SERVICES, names.join(", "), true));
@@ -218,13 +179,7 @@ fn not_empty(text: &str) -> Option<&str> {
 const EXPECTED_BIND_ADDRESS: &str = "expected an IP address and port, such as 127.0.0.1:7400";
 
 fn address<'a>(name: &'static str, field: &'a mut SocketAddr) -> SettingSpec<'a> {
-    SettingSpec::new(
-        name,
-        field,
-        EXPECTED_BIND_ADDRESS,
-        SocketAddr::to_string,
-        parse_bind_address,
-    )
+    SettingSpec::new(name, field, EXPECTED_BIND_ADDRESS, SocketAddr::to_string, parse_bind_address)
 }
 
 fn optional_address<'a>(name: &'static str, field: &'a mut Option<SocketAddr>) -> SettingSpec<'a> {
@@ -271,14 +226,10 @@ fn is_host_and_port(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else {
         return false;
     };
-    let in_brackets = host
-        .strip_prefix('[')
-        .and_then(|host| host.strip_suffix(']'));
+    let in_brackets = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let valid_host = match in_brackets {
         Some(inner) => inner.parse::<Ipv6Addr>().is_ok(),
-        None => host
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)),
+        None => host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)),
     };
     valid_host && (1..=253).contains(&host.len()) && port.parse::<u16>().is_ok_and(|port| port != 0)
 }
@@ -308,25 +259,17 @@ fn log_format<'a>(name: &'static str, field: &'a mut LogFormat) -> SettingSpec<'
         LogFormat::Text => "text".to_owned(),
         LogFormat::Json => "json".to_owned(),
     };
-    SettingSpec::new(
-        name,
-        field,
-        "expected `text` or `json`",
-        show,
-        |text| match text {
-            "text" => Some(LogFormat::Text),
-            "json" => Some(LogFormat::Json),
-            _ => None,
-        },
-    )
+    SettingSpec::new(name, field, "expected `text` or `json`", show, |text| match text {
+        "text" => Some(LogFormat::Text),
+        "json" => Some(LogFormat::Json),
+        _ => None,
+    })
 }
 
 fn fraction<'a>(name: &'static str, field: &'a mut f64) -> SettingSpec<'a> {
     let expected = "expected a number from 0 to 1, such as 0.01";
     SettingSpec::new(name, field, expected, f64::to_string, |text| {
-        text.parse()
-            .ok()
-            .filter(|value| (0.0..=1.0).contains(value))
+        text.parse().ok().filter(|value| (0.0..=1.0).contains(value))
     })
 }
 

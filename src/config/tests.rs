@@ -18,23 +18,17 @@ struct TestCli {
 }
 
 fn args(flags: &[&str]) -> ServeArgs {
-    TestCli::try_parse_from(std::iter::once(&"refrain").chain(flags))
-        .expect("flags")
-        .args
+    TestCli::try_parse_from(std::iter::once(&"refrain").chain(flags)).expect("flags").args
 }
 
 fn load(flags: &[&str], environment: &[(&str, &str)]) -> Result<Config, ConfigError> {
-    let environment: Vec<(OsString, OsString)> = environment
-        .iter()
-        .map(|(name, value)| (name.into(), value.into()))
-        .collect();
+    let environment: Vec<(OsString, OsString)> =
+        environment.iter().map(|(name, value)| (name.into(), value.into())).collect();
     Config::from_layers(&args(flags), &environment)
 }
 
 fn load_error(flags: &[&str], environment: &[(&str, &str)]) -> String {
-    load(flags, environment)
-        .expect_err("must be rejected")
-        .to_string()
+    load(flags, environment).expect_err("must be rejected").to_string()
 }
 
 /// Writes a temporary configuration file and passes its path to `check`.
@@ -56,11 +50,8 @@ fn empty_configuration_yields_defaults() {
 fn flags_override_environment_which_overrides_file() {
     let text = "heartbeat_ms = 150\nlog = \"warn\"\nlog_format = \"json\"\njoin = false\n";
     with_file(text, |file| {
-        let environment = [
-            ("REFRAIN_CONFIG", file),
-            ("REFRAIN_HEARTBEAT_MS", "120"),
-            ("REFRAIN_LOG", "debug"),
-        ];
+        let environment =
+            [("REFRAIN_CONFIG", file), ("REFRAIN_HEARTBEAT_MS", "120"), ("REFRAIN_LOG", "debug")];
         let config = load(&["--log", "error"], &environment).expect("config");
         assert_eq!(config.log.filter, "error");
         assert_eq!(config.timing.heartbeat, Duration::from_millis(120));
@@ -85,9 +76,7 @@ fn invalid_value_error_names_its_source() {
     with_file("snapshot_log_bytes = -1\njoin = [true]", |file| {
         let both = load_error(&["--config", file], &[]);
         assert!(
-            both.contains(&format!(
-                "file {file}, key snapshot_log_bytes: invalid value `-1`; "
-            )),
+            both.contains(&format!("file {file}, key snapshot_log_bytes: invalid value `-1`; ")),
             "{both}"
         );
         assert!(
@@ -101,11 +90,7 @@ fn invalid_value_error_names_its_source() {
 fn non_string_value_for_path_is_rejected() {
     with_file("data = 5\ntoken_key_file = true\n", |file| {
         let message = load_error(&["--config", file], &[]);
-        for part in [
-            "data: not a string",
-            "token_key_file: not a string",
-            "as a quoted string",
-        ] {
+        for part in ["data: not a string", "token_key_file: not a string", "as a quoted string"] {
             assert!(message.contains(part), "{part:?} is missing from {message}");
         }
     });
@@ -125,10 +110,7 @@ fn unknown_key_is_rejected_with_suggestion() {
         assert!(message.contains("key tls: no such setting"), "{message}");
     });
     let message = load_error(&[], &[("REFRAIN_HARTBEAT_MS", "100")]);
-    assert!(
-        message.contains("did you mean `REFRAIN_HEARTBEAT_MS`?"),
-        "{message}"
-    );
+    assert!(message.contains("did you mean `REFRAIN_HEARTBEAT_MS`?"), "{message}");
 }
 
 #[test]
@@ -157,13 +139,9 @@ fn unreadable_source_is_named_in_error() {
         assert!(!message.contains("abc123"), "{message}");
     });
     let environment = [("REFRAIN_LOG".into(), OsString::from_vec(vec![0xff]))];
-    let message = Config::from_layers(&args(&[]), &environment)
-        .expect_err("must be rejected")
-        .to_string();
-    assert!(
-        message.starts_with("variable REFRAIN_LOG: not valid UTF-8"),
-        "{message}"
-    );
+    let message =
+        Config::from_layers(&args(&[]), &environment).expect_err("must be rejected").to_string();
+    assert!(message.starts_with("variable REFRAIN_LOG: not valid UTF-8"), "{message}");
 }
 
 #[test]
@@ -177,20 +155,11 @@ fn non_loopback_listener_requires_tls_or_insecure() {
     let message = load_error(&["--tls-key", "node.key"], &[]);
     assert!(message.contains("tls_cert is missing"), "{message}");
     let config = load(&["--listen", "192.0.2.1:7400", "--insecure"], &[]).expect("config");
-    assert!(
-        !config.reflection,
-        "reflection must default to off on a non-loopback address"
-    );
+    assert!(!config.reflection, "reflection must default to off on a non-loopback address");
 
     let message = load_error(&["--listen", "0.0.0.0:7400", "--insecure=yes"], &[]);
     assert!(message.contains("advertise"), "{message}");
-    let flags = [
-        "--listen",
-        "0.0.0.0:7400",
-        "--insecure",
-        "--advertise",
-        "node-1:7400",
-    ];
+    let flags = ["--listen", "0.0.0.0:7400", "--insecure", "--advertise", "node-1:7400"];
     load(&flags, &[]).expect("config");
 }
 
@@ -198,15 +167,9 @@ fn non_loopback_listener_requires_tls_or_insecure() {
 fn conflicting_or_malformed_settings_are_rejected() {
     for (flags, word) in [
         (&["--heartbeat-ms", "400"][..], "three times the heartbeat"),
-        (
-            &["--election-timeout-max-ms", "510"],
-            "randomized election timeouts",
-        ),
+        (&["--election-timeout-max-ms", "510"], "randomized election timeouts"),
         (&["--deadline-default-ms", "90000"], "deadline_max_ms"),
-        (
-            &["--peer-listen", "127.0.0.1:7400"],
-            "already used by the `listen` setting",
-        ),
+        (&["--peer-listen", "127.0.0.1:7400"], "already used by the `listen` setting"),
         (&["--advertise", "somewhere"], "a host and port"),
         (&["--advertise", "a b:1"], "a host and port"),
         (&["--log", "refrain=loud=er"], "a log filter"),
@@ -228,14 +191,8 @@ fn token_key_has_one_source_and_is_redacted() {
 
     let message = load_error(&[], &[("REFRAIN_TOKEN_KEY", "0123456789secret")]);
     assert!(message.contains("invalid key (16 bytes)"), "{message}");
-    assert!(
-        !message.contains("secret;") && !message.contains("0123456789"),
-        "{message}"
-    );
-    let both = load_error(
-        &["--token-key-file", "key"],
-        &[("REFRAIN_TOKEN_KEY", &digits)],
-    );
+    assert!(!message.contains("secret;") && !message.contains("0123456789"), "{message}");
+    let both = load_error(&["--token-key-file", "key"], &[("REFRAIN_TOKEN_KEY", &digits)]);
     assert!(both.contains("REFRAIN_TOKEN_KEY, not both"), "{both}");
     let joins = load_error(&["--join"], &[]);
     assert!(joins.contains("copy `token.key`"), "{joins}");
@@ -248,22 +205,13 @@ fn token_key_has_one_source_and_is_redacted() {
 #[test]
 fn trace_settings_are_parsed_and_validated() {
     let config = load(&[], &[]).expect("defaults");
-    assert_eq!(
-        (config.traces.collector, config.traces.sampled),
-        (None, 1.0)
-    );
-    with_file(
-        "traces = \"http://localhost:4317/\"\ntraces_sampled = 0.01",
-        |file| {
-            let config = load(&["--config", file], &[]).expect("config");
-            assert_eq!(
-                config.traces.collector.as_deref(),
-                Some("http://localhost:4317")
-            );
-            let sampled = config.traces.sampled;
-            assert!((sampled - 0.01).abs() < f64::EPSILON, "{sampled}");
-        },
-    );
+    assert_eq!((config.traces.collector, config.traces.sampled), (None, 1.0));
+    with_file("traces = \"http://localhost:4317/\"\ntraces_sampled = 0.01", |file| {
+        let config = load(&["--config", file], &[]).expect("config");
+        assert_eq!(config.traces.collector.as_deref(), Some("http://localhost:4317"));
+        let sampled = config.traces.sampled;
+        assert!((sampled - 0.01).abs() < f64::EPSILON, "{sampled}");
+    });
     for bad in [
         "https://localhost:4317",
         "localhost:4317",
@@ -290,36 +238,19 @@ fn key_file_is_generated_once_with_owner_only_mode() {
     let path = dir.path().join("new/token.key");
     let source = SecretSource::Generated(path.clone());
     let generated = source.resolve(&SystemEntropy).expect("made");
-    let bits = std::fs::metadata(&path)
-        .expect("metadata")
-        .permissions()
-        .mode();
+    let bits = std::fs::metadata(&path).expect("metadata").permissions().mode();
     assert_eq!(bits & 0o777, 0o600);
     assert_eq!(source.resolve(&SystemEntropy).expect("read"), generated);
-    assert_eq!(
-        SecretSource::File(path.clone())
-            .resolve(&SystemEntropy)
-            .expect("read"),
-        generated
-    );
+    assert_eq!(SecretSource::File(path.clone()).resolve(&SystemEntropy).expect("read"), generated);
 
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).expect("chmod");
-    let open = source
-        .resolve(&SystemEntropy)
-        .expect_err("world-readable key file")
-        .to_string();
+    let open = source.resolve(&SystemEntropy).expect_err("world-readable key file").to_string();
     assert!(open.contains("chmod 600"), "{open}");
 
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).expect("chmod");
     std::fs::write(&path, "secretsecret").expect("write");
-    let bad = source
-        .resolve(&SystemEntropy)
-        .expect_err("invalid key")
-        .to_string();
-    assert!(
-        bad.contains("64 hex digits") && !bad.contains("secretsecret"),
-        "{bad}"
-    );
+    let bad = source.resolve(&SystemEntropy).expect_err("invalid key").to_string();
+    assert!(bad.contains("64 hex digits") && !bad.contains("secretsecret"), "{bad}");
     let missing = SecretSource::File(dir.path().join("none"));
     assert!(missing.resolve(&SystemEntropy).is_err());
     assert!(!format!("{:?}", Secret::new([7; 32])).contains('7'));
@@ -333,10 +264,7 @@ fn every_setting_has_flag_with_documented_default() {
             .get_arguments()
             .find(|argument| argument.get_id().as_str() == key)
             .unwrap_or_else(|| panic!("no flag for {key}"));
-        let help = argument
-            .get_help()
-            .map(ToString::to_string)
-            .unwrap_or_default();
+        let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
         if !key.ends_with("advertise") {
             assert!(help.contains("[default: "), "{key}: {help}");
         }
@@ -356,10 +284,7 @@ fn checksum_detects_corrupt_key_file() {
         let mut damaged = whole.clone();
         damaged.replace_range(index..=index, other);
         std::fs::write(&path, damaged).expect("write");
-        let message = source
-            .resolve(&SystemEntropy)
-            .expect_err("damaged")
-            .to_string();
+        let message = source.resolve(&SystemEntropy).expect_err("damaged").to_string();
         assert!(
             message.contains("does not match its checksum") && message.contains("backup"),
             "{message}"
@@ -400,8 +325,5 @@ fn leftover_checksum_of_retired_key_is_explained() {
     let message = read_keys(&file).expect_err("leftover").to_string();
     assert!(message.contains("delete its `crc32c:` line"), "{message}");
     std::fs::write(&file, new).expect("written");
-    assert_eq!(
-        read_keys(&file).expect("one key"),
-        [Secret::new([0x77; 32])]
-    );
+    assert_eq!(read_keys(&file).expect("one key"), [Secret::new([0x77; 32])]);
 }

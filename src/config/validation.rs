@@ -66,11 +66,7 @@ impl Config {
     fn check(&self, layers: &mut Layers) {
         self.check_listeners(layers);
         self.check_tls(layers);
-        let Timing {
-            heartbeat,
-            election_min,
-            election_max,
-        } = self.timing;
+        let Timing { heartbeat, election_min, election_max } = self.timing;
         if election_min < heartbeat * 3 {
             layers.report(
                 "election_timeout_min_ms",
@@ -111,10 +107,7 @@ impl Config {
     }
 
     fn check_listeners(&self, layers: &mut Layers) {
-        let for_clients = [
-            ("listen", Some(self.listen)),
-            ("public_listen", self.public_listen),
-        ];
+        let for_clients = [("listen", Some(self.listen)), ("public_listen", self.public_listen)];
         for (name, address) in for_clients {
             let Some(address) = address.filter(|address| !address.ip().is_loopback()) else {
                 continue;
@@ -134,12 +127,7 @@ impl Config {
         }
         let advertised = [
             ("listen", self.listen, "advertise", &self.advertise),
-            (
-                "peer_listen",
-                self.peer_listen,
-                "peer_advertise",
-                &self.peer_advertise,
-            ),
+            ("peer_listen", self.peer_listen, "peer_advertise", &self.peer_advertise),
         ];
         for (name, address, advertise, advertised) in advertised {
             if address.ip().is_unspecified() && advertised.is_none() {
@@ -174,10 +162,7 @@ impl Config {
             return;
         }
         let hint = "also set tls_cert to the path of the server certificate";
-        for (name, file) in [
-            ("tls_key", &self.tls_key),
-            ("tls_client_ca", &self.tls_client_ca),
-        ] {
+        for (name, file) in [("tls_key", &self.tls_key), ("tls_client_ca", &self.tls_client_ca)] {
             if file.is_some() {
                 layers.report(name, "tls_cert is missing", hint);
             }

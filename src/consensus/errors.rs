@@ -82,11 +82,7 @@ pub struct Health {
 impl Health {
     /// Returns the health of a node that can serve checks but is otherwise impaired by `cause`.
     pub fn degraded(cause: Unavailable) -> Self {
-        Self {
-            ready: true,
-            reason: cause.reason().to_ascii_lowercase(),
-            accepts_opt_outs: true,
-        }
+        Self { ready: true, reason: cause.reason().to_ascii_lowercase(), accepts_opt_outs: true }
     }
 }
 
@@ -160,11 +156,7 @@ pub enum AdminError {
         "the node at {address} supports feature level {known}, but level {needed} is required: \
          upgrade that node first"
     )]
-    FeatureLevelTooLow {
-        address: String,
-        known: u32,
-        needed: u32,
-    },
+    FeatureLevelTooLow { address: String, known: u32, needed: u32 },
     #[error(
         "removing this node would leave no majority of voters with a complete copy of the \
          journal: wait for the remaining voters to fetch the journal, or use --force and risk \
@@ -207,10 +199,7 @@ pub enum AdminError {
 
 impl AdminError {
     pub(super) fn unreachable(address: &str, status: &Status) -> Self {
-        Self::Unreachable {
-            address: address.to_owned(),
-            why: status.message().to_owned(),
-        }
+        Self::Unreachable { address: address.to_owned(), why: status.message().to_owned() }
     }
 }
 

@@ -64,8 +64,7 @@ impl StoppedNode {
         // A log that was never purged makes up for a damaged snapshot.
         if let Err(error) = node.apply_log(dir, covered) {
             let snapshot = snapshot.map_err(|error| OpenError::io("snapshots", error));
-            node.errors
-                .extend(snapshot.err().into_iter().chain([error]));
+            node.errors.extend(snapshot.err().into_iter().chain([error]));
         }
         while let Some(leaf) = node.leaf(node.state.revision() + 1) {
             let event = Event::decode(&leaf);
@@ -165,12 +164,7 @@ impl StoppedNode {
         // A placeholder keeps the log readable if the vote is damaged.
         let vote = Arc::new(MemoryFiles::new());
         save_vote(&*vote, &[0]).map_err(failed)?;
-        let log = SledLog::open(
-            vote,
-            dir,
-            &LogOptions::default(),
-            Arc::new(|_: &io::Error| {}),
-        )?;
+        let log = SledLog::open(vote, dir, &LogOptions::default(), Arc::new(|_: &io::Error| {}))?;
         let ends = log.ends();
         check_covers(ends.purged.map(|(_, index)| index), covered)?;
         let mut next = covered.map_or(0, |index| index + 1);

@@ -50,9 +50,7 @@ impl Voters {
     /// and the new voters.
     pub fn is_quorum(&self, nodes: &BTreeSet<u64>) -> bool {
         let configs = self.0.get_joint_config();
-        configs
-            .iter()
-            .all(|voters| voters.intersection(nodes).count() * 2 > voters.len())
+        configs.iter().all(|voters| voters.intersection(nodes).count() * 2 > voters.len())
     }
 
     pub fn others(&self, own: u64) -> impl Iterator<Item = (u64, &Peer)> {
@@ -135,8 +133,7 @@ impl QuorumCheck {
     pub async fn confirm(&mut self, leader: &LeaderState) -> bool {
         self.round += 1;
         let mut voters: Vec<(u64, &Peer)> = leader.voters.others(self.node_id).collect();
-        self.idle
-            .retain(|id, _| voters.iter().any(|voter| voter.0 == *id));
+        self.idle.retain(|id, _| voters.iter().any(|voter| voter.0 == *id));
         voters.sort_by_key(|(id, _)| !self.confirmed.contains(id));
         self.confirmed = BTreeSet::from([self.node_id]);
         self.selected.clone_from(&self.confirmed);
@@ -196,19 +193,11 @@ impl QuorumCheck {
         if !self.in_flight.insert(voter) {
             return;
         }
-        let idle = self
-            .idle
-            .remove(&voter)
-            .filter(|link| link.address() == peer.peer_address);
+        let idle = self.idle.remove(&voter).filter(|link| link.address() == peer.peer_address);
         let mut link = idle.unwrap_or_else(|| PeerLink::new(&self.peers, voter, peer));
         let (vote, round) = (leader.vote, self.round);
         let call = async move {
-            Confirmation {
-                from: voter,
-                round,
-                confirmed: link.confirm_leader(vote).await,
-                link,
-            }
+            Confirmation { from: voter, round, confirmed: link.confirm_leader(vote).await, link }
         };
         self.calls.push(call.boxed());
     }

@@ -35,9 +35,8 @@ impl Core {
     pub async fn read(&self, deadline: Instant) -> Result<Millis, Unavailable> {
         // A stalled node can serve reads until the cluster moves on without it, so try briefly.
         let stall = self.syncs.ensure_progress().err();
-        let deadline = stall.map_or(deadline, |_| {
-            deadline.min(Instant::now() + STALLED_READ_TIMEOUT)
-        });
+        let deadline =
+            stall.map_or(deadline, |_| deadline.min(Instant::now() + STALLED_READ_TIMEOUT));
         let read = self.read_before(deadline).await;
         read.map_err(|cause| stall.unwrap_or(cause))
     }
@@ -51,11 +50,7 @@ impl Core {
                 Ok(Ok(point)) => {
                     self.await_applied(point.index, deadline).await?;
                     let now = self.now().min(Millis::MAX);
-                    return Ok(self
-                        .clocks
-                        .evaluation_time(now)
-                        .max(now)
-                        .max(point.leader_clock));
+                    return Ok(self.clocks.evaluation_time(now).max(now).max(point.leader_clock));
                 }
                 // Retry, because a leader may become available before the deadline.
                 Ok(Err(cause @ (Unavailable::NoQuorum | Unavailable::Recovering))) => {
@@ -69,10 +64,7 @@ impl Core {
                 Ok(Err(other)) => return Err(other),
                 Err(_) => return Err(error),
             }
-            if timeout_at(deadline, sleep(LEADER_RETRY_DELAY))
-                .await
-                .is_err()
-            {
+            if timeout_at(deadline, sleep(LEADER_RETRY_DELAY)).await.is_err() {
                 return Err(error);
             }
         }
@@ -89,9 +81,7 @@ impl Core {
         // Drop the guard returned by `wait_for` immediately to avoid a deadlock. The guard holds
         // the channel's lock. `apply` acquires the state lock and then the channel's lock, so
         // reading the state while holding the guard would reverse that order.
-        let reached = timeout_at(deadline, reached)
-            .await
-            .map(|reached| reached.map(drop));
+        let reached = timeout_at(deadline, reached).await.map(|reached| reached.map(drop));
         match reached {
             Ok(Ok(())) => self.ensure_state_valid(),
             Ok(Err(_)) => Err(Unavailable::Draining),
@@ -102,11 +92,7 @@ impl Core {
     /// Runs a `ReadIndex` round, and fails unless a quorum confirms that this node is the leader.
     pub(super) async fn confirm_leadership(&self) -> Result<ReadPoint, Unavailable> {
         let point = self.reads.next_point().await?;
-        if point.leader == self.node_id() {
-            Ok(point)
-        } else {
-            Err(Unavailable::NoQuorum)
-        }
+        if point.leader == self.node_id() { Ok(point) } else { Err(Unavailable::NoQuorum) }
     }
 
     /// Returns a read index for a follower. Runs on the leader.
@@ -124,9 +110,7 @@ impl Core {
             && !self.loss_detector.has_lost_log()
             && let Some(leadership) = LeaderState::current(&self.raft).await?
             && term <= leadership.term()
-            && leadership
-                .voters
-                .is_quorum(&BTreeSet::from([self.node_id(), follower]))
+            && leadership.voters.is_quorum(&BTreeSet::from([self.node_id(), follower]))
         {
             return Ok(self.read_point_at(leadership.committed).await);
         }
@@ -294,15 +278,10 @@ async fn round(
         }
         // Only a unary call has headers for the trace context.
         core.peers.count_exchange();
-        Ok(Box::pin(pipe.client()?.read_index(request))
-            .await?
-            .into_inner())
+        Ok(Box::pin(pipe.client()?.read_index(request)).await?.into_inner())
     };
     let call = call.instrument(span.clone());
-    match core
-        .unless_leader_changes(leader, Duration::ZERO, call)
-        .await
-    {
+    match core.unless_leader_changes(leader, Duration::ZERO, call).await {
         Some(Ok(reply)) => Ok(ReadPoint {
             leader,
             index: reply.index,

@@ -31,11 +31,7 @@ pub fn store(
         last_membership: single_node_membership(node_id, Peer::default())?,
     };
     let (snapshots, _) = Snapshots::open(files, space)?;
-    snapshots.save(&SnapshotContent {
-        meta,
-        frontier,
-        state,
-    })?;
+    snapshots.save(&SnapshotContent { meta, frontier, state })?;
     let (done, purged) = mpsc::sync_channel(1);
     let done = Box::new(move |result| {
         // The send cannot fail, because the receiver waits below.

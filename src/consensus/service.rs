@@ -75,9 +75,7 @@ impl PeerService {
             ));
         }
         let observed =
-            self.0
-                .loss_detector
-                .observe_peer(envelope.from, envelope.start, envelope.heard);
+            self.0.loss_detector.observe_peer(envelope.from, envelope.start, envelope.heard);
         observed.map_err(rejected)?;
         Ok(envelope.from)
     }
@@ -103,19 +101,13 @@ impl PeerService {
     async fn handle_raft(&self, mut message: RaftMessage) -> Result<RaftReply, Status> {
         let (raft, loss_detector) = (&self.0.raft, &self.0.loss_detector);
         let envelope = message.envelope.take();
-        let record = envelope
-            .as_ref()
-            .and_then(|envelope| envelope.heard.as_ref());
-        let acknowledged = message
-            .acknowledged
-            .filter(|_| loss_detector.is_relevant(record));
+        let record = envelope.as_ref().and_then(|envelope| envelope.heard.as_ref());
+        let acknowledged = message.acknowledged.filter(|_| loss_detector.is_relevant(record));
         let from = self.check(envelope)?;
         match message.kind() {
             RaftKind::Append => {
                 let append: AppendEntriesRequest<Types> = decode(&message.payload)?;
-                loss_detector
-                    .check_append(&append.vote, acknowledged)
-                    .map_err(rejected)?;
+                loss_detector.check_append(&append.vote, acknowledged).map_err(rejected)?;
                 // Do not reset the leader contact timer for a message from an earlier term. Raft
                 // rejects such a message below.
                 let term = raft.metrics().borrow_watched().current_term;
@@ -143,9 +135,7 @@ impl PeerService {
             kind @ (RaftKind::Vote | RaftKind::PreVote) => {
                 let request: wire::VoteRequest = decode(&message.payload)?;
                 let own = raft.with_raft_state(|state| *state.vote_ref()).await;
-                let request = request
-                    .into_request(own.map_err(fatal)?)
-                    .map_err(undecodable)?;
+                let request = request.into_request(own.map_err(fatal)?).map_err(undecodable)?;
                 let allowed = loss_detector.ensure_can_vote(from, request.last_log_id);
                 allowed.map_err(rejected)?;
                 let response = match kind {
@@ -157,20 +147,14 @@ impl PeerService {
             RaftKind::TransferLeader => {
                 // A leadership transfer makes this node start an election and vote for itself, so
                 // the node must be allowed to vote.
-                loss_detector
-                    .ensure_can_vote(self.0.node_id(), None)
-                    .map_err(rejected)?;
-                let response: TransferLeaderResponse<_> = raft
-                    .handle_transfer_leader(decode(&message.payload)?)
-                    .await
-                    .map_err(fatal)?;
+                loss_detector.ensure_can_vote(self.0.node_id(), None).map_err(rejected)?;
+                let response: TransferLeaderResponse<_> =
+                    raft.handle_transfer_leader(decode(&message.payload)?).await.map_err(fatal)?;
                 reply(&response)
             }
             RaftKind::Confirm => {
                 let vote: Vote = decode(&message.payload)?;
-                loss_detector
-                    .check_append(&vote, acknowledged)
-                    .map_err(rejected)?;
+                loss_detector.check_append(&vote, acknowledged).map_err(rejected)?;
                 let own = loss_detector.term_for_reads();
                 reply(&own.is_some_and(|term| term <= vote.leader_id.term))
             }
@@ -184,9 +168,9 @@ impl PeerService {
                 let last = self.0.parts.log.ends().last.unwrap_or_default();
                 reply(&lost_contact.then_some(last))
             }
-            RaftKind::Unspecified => Err(Status::invalid_argument(
-                "the Raft message kind is unspecified",
-            )),
+            RaftKind::Unspecified => {
+                Err(Status::invalid_argument("the Raft message kind is unspecified"))
+            }
         }
     }
 
@@ -209,10 +193,7 @@ impl PeerService {
         let point = point.map_err(rejected)?;
         // The follower is about to wait until it has applied this index.
         self.0.peers.commit_request(from).notify_one();
-        Ok(ReadIndexReply {
-            index: point.index,
-            leader_clock_ms: point.leader_clock.0,
-        })
+        Ok(ReadIndexReply { index: point.index, leader_clock_ms: point.leader_clock.0 })
     }
 }
 
@@ -234,9 +215,7 @@ fn undecodable(error: impl std::fmt::Display) -> Status {
 
 fn reply<T: Wire>(value: &T) -> Result<RaftReply, Status> {
     let payload = wire::to_postcard(value).map_err(|e| Status::internal(e.to_string()))?;
-    Ok(RaftReply {
-        payload: payload.into(),
-    })
+    Ok(RaftReply { payload: payload.into() })
 }
 
 fn fatal(error: impl std::fmt::Display) -> Status {
@@ -248,9 +227,7 @@ impl Peer for PeerService {
     type PipeStream = BoxStream<'static, Result<PipeReply, Status>>;
 
     async fn raft(&self, request: Request<RaftMessage>) -> Result<Response<RaftReply>, Status> {
-        self.handle_raft(request.into_inner())
-            .await
-            .map(Response::new)
+        self.handle_raft(request.into_inner()).await.map(Response::new)
     }
 
     async fn pipe(
@@ -260,15 +237,10 @@ impl Peer for PeerService {
         let core = self.0.clone();
         let handle = move |request| Self(core.clone()).handle_piped(request);
         // Handle requests concurrently, so that pipelined appends share a disk sync.
-        let replies = request
-            .into_inner()
-            .map(handle)
-            .buffered(MAX_PIPELINED_REQUESTS);
+        let replies = request.into_inner().map(handle).buffered(MAX_PIPELINED_REQUESTS);
         let stopped = self.0.stopped.clone().cancelled_owned();
         let mut response = Response::new(replies.take_until(stopped).boxed());
-        response
-            .metadata_mut()
-            .insert(pipe::CONCURRENT, MetadataValue::from_static("true"));
+        response.metadata_mut().insert(pipe::CONCURRENT, MetadataValue::from_static("true"));
         Ok(response)
     }
 
@@ -277,14 +249,8 @@ impl Peer for PeerService {
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<RaftReply>, Status> {
         let mut chunks = request.into_inner();
-        let Some(Ok(SnapshotChunk {
-            header: Some(header),
-            ..
-        })) = chunks.next().await
-        else {
-            return Err(Status::invalid_argument(
-                "a snapshot stream must begin with a header",
-            ));
+        let Some(Ok(SnapshotChunk { header: Some(header), .. })) = chunks.next().await else {
+            return Err(Status::invalid_argument("a snapshot stream must begin with a header"));
         };
         self.check(header.envelope)?;
         let (vote, meta): (Vote, SnapshotMeta) = decode(&header.meta)?;
@@ -304,16 +270,12 @@ impl Peer for PeerService {
         let mut receiver = self.0.snapshots.receive(&meta).map_err(failed)?;
         let stalled = |_| Status::deadline_exceeded("the snapshot transfer has stalled");
         let mut total_bytes = 0;
-        while let Some(chunk) = timeout(SNAPSHOT_STALL_TIMEOUT, chunks.next())
-            .await
-            .map_err(stalled)?
+        while let Some(chunk) =
+            timeout(SNAPSHOT_STALL_TIMEOUT, chunks.next()).await.map_err(stalled)?
         {
             let chunk = chunk?;
             total_bytes += chunk.data.len() as u64;
-            self.0
-                .snapshots
-                .progress
-                .store(total_bytes, Ordering::Relaxed);
+            self.0.snapshots.progress.store(total_bytes, Ordering::Relaxed);
             if crc32c::crc32c(&chunk.data) != chunk.crc32c {
                 return Err(Status::data_loss("a snapshot chunk failed its checksum"));
             }
@@ -321,18 +283,11 @@ impl Peer for PeerService {
             let push = move || receiver.push(&chunk.data).map(|()| receiver);
             receiver = off_thread(push).await.flatten().map_err(failed)?;
         }
-        let snapshot_file = off_thread(|| receiver.finish())
-            .await
-            .flatten()
-            .map_err(failed)?;
+        let snapshot_file = off_thread(|| receiver.finish()).await.flatten().map_err(failed)?;
         let snapshot = SnapshotData::Received(snapshot_file);
         // openraft panics on a snapshot that violates the Raft protocol. This risk is acceptable
         // because the sender is a trusted cluster member.
-        let response = self
-            .0
-            .raft
-            .install_full_snapshot(vote, Snapshot { meta, snapshot })
-            .await;
+        let response = self.0.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         reply(&response.map_err(fatal)?).map(Response::new)
     }
 
@@ -346,12 +301,7 @@ impl Peer for PeerService {
         let proposal = EncodedProposal::decode(&request.proposal)
             .map_err(|e| Status::failed_precondition(e.to_string()))?;
         let until = AckLevel::requested(request.return_at_commit);
-        let outcome = match self
-            .0
-            .propose_until(until, &proposal)
-            .instrument(span)
-            .await
-        {
+        let outcome = match self.0.propose_until(until, &proposal).instrument(span).await {
             Ok(outcome) => propose_reply::Outcome::Reply(encode_reply(&Ok(outcome))),
             Err(WriteError::Rejected(rejection)) => {
                 propose_reply::Outcome::Reply(encode_reply(&Err(rejection)))
@@ -365,9 +315,7 @@ impl Peer for PeerService {
         };
         // The follower may need to apply the write before it responds.
         self.0.peers.commit_request(from).notify_one();
-        Ok(Response::new(ProposeReply {
-            outcome: Some(outcome),
-        }))
+        Ok(Response::new(ProposeReply { outcome: Some(outcome) }))
     }
 
     async fn read_index(
@@ -375,9 +323,7 @@ impl Peer for PeerService {
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexReply>, Status> {
         let span = traces::peer_server_span(request.metadata().as_ref(), "ReadIndex");
-        let reply = self
-            .handle_read_index(request.into_inner())
-            .instrument(span);
+        let reply = self.handle_read_index(request.into_inner()).instrument(span);
         reply.await.map(Response::new)
     }
 
@@ -385,11 +331,7 @@ impl Peer for PeerService {
         &self,
         request: Request<LeaseRequest>,
     ) -> Result<Response<RenewLeaseResponse>, Status> {
-        let LeaseRequest {
-            envelope,
-            principal,
-            request,
-        } = request.into_inner();
+        let LeaseRequest { envelope, principal, request } = request.into_inner();
         self.check_member(envelope).await?;
         self.0
             .renew_lease_as_leader(&principal, &request.unwrap_or_default())
@@ -411,22 +353,15 @@ impl Peer for PeerService {
         &self,
         request: Request<DescribeRequest>,
     ) -> Result<Response<DescribeReply>, Status> {
-        let DescribeRequest {
-            envelope,
-            peer_address,
-        } = request.into_inner();
-        let record = envelope
-            .as_ref()
-            .map(|envelope| self.0.loss_detector.peer_record(envelope.from));
+        let DescribeRequest { envelope, peer_address } = request.into_inner();
+        let record =
+            envelope.as_ref().map(|envelope| self.0.loss_detector.peer_record(envelope.from));
         // Reply even if the envelope fails validation. A caller that has lost data needs this reply
         // to detect the loss.
         if let Ok(from) = self.check(envelope) {
             self.0.loss_detector.record_caller(from, peer_address);
         }
-        Ok(Response::new(DescribeReply {
-            heard: record.flatten(),
-            ..status::describe(&self.0)
-        }))
+        Ok(Response::new(DescribeReply { heard: record.flatten(), ..status::describe(&self.0) }))
     }
 
     async fn invite(
@@ -460,17 +395,13 @@ impl Peer for PeerService {
         let request = request.into_inner();
         self.check_member(request.envelope).await?;
         let Some(act) = request.act else {
-            return Err(Status::invalid_argument(
-                "the admin request does not specify an action",
-            ));
+            return Err(Status::invalid_argument("the admin request does not specify an action"));
         };
         // If the request has no valid principal, attribute the action to the cluster itself.
         let principal =
             Principal::parse(&request.principal).unwrap_or_else(|_| Principal::cluster());
         let result = self.0.administer_as_leader(act, &principal).await;
-        Ok(Response::new(AdministerReply {
-            outcome: Some(members::to_wire(result)),
-        }))
+        Ok(Response::new(AdministerReply { outcome: Some(members::to_wire(result)) }))
     }
 
     async fn open_evidence(
@@ -523,9 +454,7 @@ impl Peer for PeerService {
         let mut request = request.into_inner();
         self.check_member(request.envelope.take()).await?;
         let found = self.0.find_local_reports(request).await;
-        found
-            .map(Response::new)
-            .ok_or_else(|| rejected(Unavailable::Draining))
+        found.map(Response::new).ok_or_else(|| rejected(Unavailable::Draining))
     }
 
     async fn recover(
@@ -535,8 +464,6 @@ impl Peer for PeerService {
         let from = self.check_member(request.into_inner().envelope).await?;
         let committed = recovery::readmit(&self.0, from).await;
         let (term, index) = committed.map_err(rejected)?;
-        Ok(Response::new(RecoverReply {
-            committed: Some(LogPosition { term, index }),
-        }))
+        Ok(Response::new(RecoverReply { committed: Some(LogPosition { term, index }) }))
     }
 }

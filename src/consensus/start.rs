@@ -158,14 +158,10 @@ impl Consensus {
             parts,
         });
         if core.cluster_id().is_none() && core.parts.log.ends().last.is_some() {
-            core.assign_cluster_id()
-                .map_err(|e| StartError::Raft(e.to_string()))?;
+            core.assign_cluster_id().map_err(|e| StartError::Raft(e.to_string()))?;
         }
         let tasks = tasks::spawn(&core, waiting, leader_notifier);
-        Ok(Self {
-            core,
-            tasks: Arc::new(Mutex::new(tasks)),
-        })
+        Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
     }
 }
 
@@ -187,11 +183,8 @@ fn open_snapshot(
             verification = Some(thread::spawn(move || Ok(Journal::open(files, &frontier)?)));
         }
     });
-    let journal = verification.map(|verification| {
-        verification
-            .join()
-            .unwrap_or_else(|panic| resume_unwind(panic))
-    });
+    let journal = verification
+        .map(|verification| verification.join().unwrap_or_else(|panic| resume_unwind(panic)));
     let (snapshots, mut content) = opened.map_err(open_error("snapshots"))?;
     let snapshots = Arc::new(snapshots);
     restored::fill_in_addresses(&mut content.meta, node_id, &parts.advertised)
@@ -234,9 +227,7 @@ async fn start_raft(
     let starting = Raft::new(
         parts.identity.node_id,
         Arc::new(settings::settings(&parts.timing)?),
-        Network {
-            peers: peers.clone(),
-        },
+        Network { peers: peers.clone() },
         store,
         machine,
     );

@@ -34,11 +34,7 @@ pub enum AckLevel {
 
 impl AckLevel {
     pub fn requested(return_at_commit: bool) -> Self {
-        if return_at_commit {
-            Self::Committed
-        } else {
-            Self::Effective
-        }
+        if return_at_commit { Self::Committed } else { Self::Effective }
     }
 }
 
@@ -52,8 +48,7 @@ impl Core {
         proposal: Proposal,
         deadline: Instant,
     ) -> Result<CommandOutcome, WriteError> {
-        self.write_until(AckLevel::Effective, proposal.into(), deadline)
-            .await
+        self.write_until(AckLevel::Effective, proposal.into(), deadline).await
     }
 
     pub async fn write_until(
@@ -96,11 +91,7 @@ impl Core {
                     true
                 }
             };
-            if !retry
-                || timeout_at(deadline, sleep(LEADER_RETRY_DELAY))
-                    .await
-                    .is_err()
-            {
+            if !retry || timeout_at(deadline, sleep(LEADER_RETRY_DELAY)).await.is_err() {
                 return Err(unknown_cause.map_or(error, WriteError::unknown));
             }
         }
@@ -138,9 +129,8 @@ impl Core {
             Some(None) => self.propose_until(ack_level, proposal).await,
             Some(Some((leader, address))) => {
                 let response = self.forward(ack_level, leader, &address, proposal);
-                let response = self
-                    .unless_leader_changes(leader, self.handover_grace(), response)
-                    .await;
+                let response =
+                    self.unless_leader_changes(leader, self.handover_grace(), response).await;
                 response.unwrap_or(Err(WriteError::unknown(Unavailable::LeaderLost)))
             }
         }
@@ -158,8 +148,7 @@ impl Core {
 
     /// Commits a proposal and returns its outcome. Runs on the leader.
     pub(super) async fn propose(&self, proposal: &Proposal) -> Result<CommandOutcome, WriteError> {
-        self.propose_until(AckLevel::Effective, &proposal.clone().into())
-            .await
+        self.propose_until(AckLevel::Effective, &proposal.clone().into()).await
     }
 
     pub(super) async fn propose_until(
@@ -221,8 +210,7 @@ impl Core {
         if !self.clocks.has_median() && self.has_other_voters() {
             Box::pin(self.poll_peers()).await;
         }
-        self.ensure_can_propose(proposal.body())
-            .map_err(WriteError::not_applied)?;
+        self.ensure_can_propose(proposal.body()).map_err(WriteError::not_applied)?;
         self.check_level(proposal.body()).await?;
         let started_at = Instant::now();
         let mut now = self.now();
@@ -271,9 +259,7 @@ impl Core {
         if is_enabled() {
             return Ok(());
         }
-        Err(WriteError::Rejected(Rejection::FeatureLevelNeeded {
-            needed: feature.level(),
-        }))
+        Err(WriteError::Rejected(Rejection::FeatureLevelNeeded { needed: feature.level() }))
     }
 
     /// Boxed to keep the future of a write on the leader small.
@@ -319,15 +305,11 @@ impl Core {
                 Some(propose_reply::Outcome::Reply(reply)) => decode_outcome(&reply),
                 Some(propose_reply::Outcome::NotApplied(reason)) => {
                     let cause = Unavailable::from_reason(&reason);
-                    Err(WriteError::not_applied(
-                        cause.unwrap_or(Unavailable::NoQuorum),
-                    ))
+                    Err(WriteError::not_applied(cause.unwrap_or(Unavailable::NoQuorum)))
                 }
                 Some(propose_reply::Outcome::Unknown(reason)) => {
                     let cause = Unavailable::from_reason(&reason);
-                    Err(WriteError::unknown(
-                        cause.unwrap_or(Unavailable::LeaderLost),
-                    ))
+                    Err(WriteError::unknown(cause.unwrap_or(Unavailable::LeaderLost)))
                 }
                 None => Err(WriteError::unknown(Unavailable::LeaderLost)),
             }

@@ -49,15 +49,9 @@ impl TypeReport {
             return None;
         }
         let current = self.settings(namespace).unwrap_or(update);
-        let own = if update.type_aliases.is_empty() {
-            current
-        } else {
-            update
-        };
+        let own = if update.type_aliases.is_empty() { current } else { update };
         let inherited = self.settings(&current.parent).into_iter();
-        let aliases = inherited
-            .chain([own])
-            .flat_map(|settings| &settings.type_aliases);
+        let aliases = inherited.chain([own]).flat_map(|settings| &settings.type_aliases);
         let pairs = aliases.filter_map(|entry| entry.split_once('='));
         let mut accepted: BTreeSet<_> =
             update.identifier_types.iter().map(String::as_str).collect();
@@ -80,24 +74,18 @@ impl TypeReport {
 
     fn settings(&self, namespace: &str) -> Option<&NamespaceSettings> {
         let mut names = self.namespaces.namespaces.iter();
-        self.namespaces
-            .settings
-            .get(names.position(|name| name == namespace)?)
+        self.namespaces.settings.get(names.position(|name| name == namespace)?)
     }
 
     fn written(&self, namespace: &str) -> impl Iterator<Item = &str> {
         let mut rows = self.services.written_types.iter();
         let row = rows.find(|row| row.namespace == namespace);
-        row.into_iter()
-            .flat_map(|row| &row.types)
-            .map(String::as_str)
+        row.into_iter().flat_map(|row| &row.types).map(String::as_str)
     }
 
     fn examine(&self, namespace: &str) -> Vec<Finding> {
         let written = self.services.written_types.iter();
-        let similar = written
-            .filter(|row| row.namespace == namespace)
-            .flat_map(|row| &row.similar);
+        let similar = written.filter(|row| row.namespace == namespace).flat_map(|row| &row.similar);
         let mut found = Vec::new();
         for (alias, target) in similar.filter_map(|entry| entry.split_once('=')) {
             let text = format!(
@@ -107,22 +95,14 @@ impl TypeReport {
             );
             found.push((Severity::Fix, text, vec![Repair::Join(alias, target)]));
         }
-        let omitted = self
-            .settings(namespace)
-            .and_then(|settings| self.omitted_types(namespace, settings));
+        let omitted =
+            self.settings(namespace).and_then(|settings| self.omitted_types(namespace, settings));
         found.extend(omitted.map(|text| (Severity::Note, text, Vec::new())));
-        let mistakes = self
-            .services
-            .mistakes
-            .iter()
-            .filter(|row| row.namespace == namespace);
+        let mistakes = self.services.mistakes.iter().filter(|row| row.namespace == namespace);
         found.extend(mistakes.filter_map(|row| Some(self.describe(row, row.warning.as_ref()?))));
         found.sort_by_key(|(severity, _, repairs)| (*severity, repairs.is_empty()));
         if let Some((severity, ..)) = found.get(MAX_DESCRIBED) {
-            let more = pluralize(
-                (found.len() - MAX_DESCRIBED) as u64,
-                "more identifier mistake",
-            );
+            let more = pluralize((found.len() - MAX_DESCRIBED) as u64, "more identifier mistake");
             let text = format!("namespace {namespace} has {more}: see `refrain services -o json`");
             found[MAX_DESCRIBED] = (*severity, text, Vec::new());
             found.truncate(MAX_DESCRIBED + 1);
@@ -133,35 +113,25 @@ impl TypeReport {
         let mut settings = self.settings(namespace).cloned();
         let mut choose = |repairs: Vec<_>| {
             let settings = settings.as_mut()?;
-            repairs
-                .into_iter()
-                .find(|repair| Repair::add_to(repair, settings))
+            repairs.into_iter().find(|repair| Repair::add_to(repair, settings))
         };
-        let found = found
-            .into_iter()
-            .map(|(severity, text, repairs)| (severity, text, choose(repairs)));
+        let found =
+            found.into_iter().map(|(severity, text, repairs)| (severity, text, choose(repairs)));
         let found: Vec<_> = found.collect();
         let settings = settings.unwrap_or_default();
         let findings = found.into_iter().map(|(severity, text, repair)| {
             let (condition, flag, list) = match repair {
-                Some(Repair::Join(..)) => (
-                    "each pair names the same identifier",
-                    "type-aliases",
-                    &settings.type_aliases,
-                ),
-                Some(Repair::Declare(_)) => (
-                    "each type is correct",
-                    "identifier-types",
-                    &settings.identifier_types,
-                ),
+                Some(Repair::Join(..)) => {
+                    ("each pair names the same identifier", "type-aliases", &settings.type_aliases)
+                }
+                Some(Repair::Declare(_)) => {
+                    ("each type is correct", "identifier-types", &settings.identifier_types)
+                }
                 None => return (severity, text),
             };
             let list = list.join(",");
             let command = format!("refrain namespace configure {namespace} --{flag} {list}");
-            (
-                severity,
-                format!("{text} or, if {condition}, run `{command}`"),
-            )
+            (severity, format!("{text} or, if {condition}, run `{command}`"))
         });
         findings.collect()
     }
@@ -177,18 +147,14 @@ impl TypeReport {
         let kind = MistakeKind::from_reason(&warning.reason);
         let is_undeclared = kind == Some(MistakeKind::TypeUndeclared);
         // An unknown type can be correct if nobody has opted out with it yet.
-        let parent = self
-            .settings(namespace)
-            .map_or("", |settings| &settings.parent);
+        let parent = self.settings(namespace).map_or("", |settings| &settings.parent);
         let mut written = self.written(namespace).chain(self.written(parent));
         // An alias for a weak guess would join the IDs of different people.
         let is_same = is_similar(name, nearest);
         let is_serious =
             is_undeclared || is_same && written.any(|label| is_label_of(label, nearest));
         // An alias would silence the warning for a hash without making it match.
-        let is_hash = ["hash", "md5", "sha1", "sha2"]
-            .iter()
-            .any(|word| name.contains(word));
+        let is_hash = ["hash", "md5", "sha1", "sha2"].iter().any(|word| name.contains(word));
         let mut repairs = Vec::new();
         if is_serious && is_same && !is_hash {
             repairs.extend([Repair::Join(name, nearest), Repair::Join(nearest, name)]);
@@ -206,15 +172,8 @@ impl TypeReport {
         let text = format!("{service} in namespace {namespace}: {message} ({calls}, last {last})");
         if is_serious {
             (Severity::Fix, text + "; correct the service", repairs)
-        } else if matches!(
-            kind,
-            Some(MistakeKind::TypeUnknown | MistakeKind::TypeNotEmail)
-        ) {
-            (
-                Severity::Note,
-                text + "; if the type is correct, declare it",
-                repairs,
-            )
+        } else if matches!(kind, Some(MistakeKind::TypeUnknown | MistakeKind::TypeNotEmail)) {
+            (Severity::Note, text + "; if the type is correct, declare it", repairs)
         } else {
             (Severity::Note, text, repairs)
         }
@@ -231,9 +190,7 @@ impl Repair<'_> {
                 // Aliases cannot be chained.
                 let pairs = settings.type_aliases.iter();
                 let mut pairs = pairs.filter_map(|entry| entry.split_once('='));
-                let target = pairs
-                    .find(|pair| pair.0 == target)
-                    .map_or(target, |pair| pair.1);
+                let target = pairs.find(|pair| pair.0 == target).map_or(target, |pair| pair.1);
                 (&mut new.type_aliases, format!("{alias}={target}"))
             }
         };

@@ -52,17 +52,10 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
     let mut findings: Vec<Finding> = Vec::new();
     findings.extend(status.alarms.iter().cloned().map(fix));
     findings.extend(unready(status).into_iter().map(fix));
-    let nodes: Vec<&Member> = status
-        .members
-        .iter()
-        .filter(|member| member.reachable)
-        .collect();
+    let nodes: Vec<&Member> = status.members.iter().filter(|member| member.reachable).collect();
     let reported: Vec<(u64, Vec<Setting>)> = nodes.iter().map(|node| settings(node)).collect();
     let all = reported.iter();
-    let all = all.map(|(node, settings)| NodeSettings {
-        node: *node,
-        settings,
-    });
+    let all = all.map(|(node, settings)| NodeSettings { node: *node, settings });
     let drifts = drift(&all.collect::<Vec<_>>());
     findings.extend(drifts.iter().map(|drift| fix(drift.alarm())));
     if let Some(template) = template {
@@ -71,9 +64,8 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
         }
     }
     if let Some(values) = differing_values(&nodes, |node| node.version.clone()) {
-        findings.push(note(format!(
-            "the nodes run different versions ({values}): finish the upgrade"
-        )));
+        findings
+            .push(note(format!("the nodes run different versions ({values}): finish the upgrade")));
     }
     if let Some(values) = differing_values(&nodes, |node| node.key_fingerprint.clone()) {
         findings.push(fix(format!(
@@ -104,10 +96,7 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
     let without_peer_key =
         |setting: &Setting| setting.name == "peer_key_file" && setting.value.is_empty();
     if status.members.len() > 1
-        && reported
-            .iter()
-            .flat_map(|(_, settings)| settings)
-            .any(without_peer_key)
+        && reported.iter().flat_map(|(_, settings)| settings).any(without_peer_key)
     {
         findings.push(note(
             "the nodes use the token key to authenticate each other, so anyone with that key can \
@@ -185,21 +174,16 @@ fn template_mismatches<'a>(
     settings: &'a [Setting],
     template: &'a [Setting],
 ) -> impl Iterator<Item = String> + 'a {
-    template
-        .iter()
-        .filter(|setting| !setting.own)
-        .filter_map(|expected| {
-            let actual = settings
-                .iter()
-                .find(|setting| setting.name == expected.name)?;
-            (actual.value != expected.value).then(|| {
-                format!(
-                    "{}: {} is `{}`, but the template specifies `{}`: change the setting to match \
+    template.iter().filter(|setting| !setting.own).filter_map(|expected| {
+        let actual = settings.iter().find(|setting| setting.name == expected.name)?;
+        (actual.value != expected.value).then(|| {
+            format!(
+                "{}: {} is `{}`, but the template specifies `{}`: change the setting to match \
                      the template and restart the node",
-                    node.node_id, expected.name, actual.value, expected.value
-                )
-            })
+                node.node_id, expected.name, actual.value, expected.value
+            )
         })
+    })
 }
 
 /// Lists each distinct value of a property with the nodes that report it. Returns `None` if all
@@ -207,10 +191,7 @@ fn template_mismatches<'a>(
 fn differing_values(nodes: &[&Member], property: impl Fn(&Member) -> String) -> Option<String> {
     let mut nodes_by_value: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for node in nodes {
-        nodes_by_value
-            .entry(property(node))
-            .or_default()
-            .push(&node.node_id);
+        nodes_by_value.entry(property(node)).or_default().push(&node.node_id);
     }
     // Ignore empty values, which come from older versions that do not report the property.
     nodes_by_value.remove("");
@@ -262,17 +243,11 @@ mod tests {
         Member {
             node_id: format!("{id:016x}"),
             reachable: true,
-            health: Some(refrain_proto::v1::Health {
-                ready: true,
-                reason: "ok".to_owned(),
-            }),
+            health: Some(refrain_proto::v1::Health { ready: true, reason: "ok".to_owned() }),
             version: "0.1.0".to_owned(),
             key_fingerprint: "ab".repeat(16),
             disk_free_bytes: 1 << 40,
-            clock: Some(prost_types::Timestamp {
-                seconds: 1_700_000_000,
-                nanos: 0,
-            }),
+            clock: Some(prost_types::Timestamp { seconds: 1_700_000_000, nanos: 0 }),
             settings: vec![
                 setting("listen", &format!("10.0.0.{id}:7400"), true),
                 setting("max_calls", max_calls, false),
@@ -282,10 +257,7 @@ mod tests {
     }
 
     fn found(nodes: &[Member; 3], template: Option<&[Setting]>) -> Vec<Finding> {
-        let status = StatusResponse {
-            members: nodes.to_vec(),
-            ..StatusResponse::default()
-        };
+        let status = StatusResponse { members: nodes.to_vec(), ..StatusResponse::default() };
         examine(&status, template)
     }
 
@@ -314,10 +286,8 @@ mod tests {
         let other = finding_after(&|node| node.key_fingerprint = "cd".repeat(16));
         assert_eq!(other.0, Severity::Fix);
         let late = finding_after(&|node| {
-            node.clock = node.clock.map(|at| prost_types::Timestamp {
-                seconds: at.seconds - 3,
-                ..at
-            });
+            node.clock =
+                node.clock.map(|at| prost_types::Timestamp { seconds: at.seconds - 3, ..at });
         });
         assert!(late.1.contains("3000 ms behind"), "{late:?}");
         let full = finding_after(&|node| node.disk_free_bytes = 1 << 20);
@@ -347,11 +317,8 @@ mod tests {
 
     #[test]
     fn journal_must_be_complete_on_some_node() {
-        let mut nodes = [1, 2, 3].map(|id| Member {
-            revision: 900,
-            journal_events: 132,
-            ..node(id, "64")
-        });
+        let mut nodes =
+            [1, 2, 3].map(|id| Member { revision: 900, journal_events: 132, ..node(id, "64") });
         assert!(found(&nodes, None)[0].1.contains("complete journal"));
         nodes[2].journal_events = 900;
         assert_eq!(found(&nodes, None), []);
@@ -374,10 +341,7 @@ mod tests {
         };
         for (offset, fails) in [(-301, true), (300, false), (86_400, true)] {
             let finding = caller_skew(&status, 1_700_000_000 + offset);
-            assert_eq!(
-                finding.map(|(severity, _)| severity),
-                fails.then_some(Severity::Fix)
-            );
+            assert_eq!(finding.map(|(severity, _)| severity), fails.then_some(Severity::Fix));
         }
     }
 
@@ -389,9 +353,7 @@ mod tests {
             ..StatusResponse::default()
         };
         let found = examine(&status, None);
-        let [(Severity::Note, message)] = &found[..] else {
-            panic!("{found:?}")
-        };
+        let [(Severity::Note, message)] = &found[..] else { panic!("{found:?}") };
         assert!(message.contains("2 of the opt-ins"), "{message}");
     }
 
@@ -407,9 +369,7 @@ mod tests {
         }
         let mut found = found(&nodes, None);
         found.dedup();
-        let [(Severity::Note, message)] = &found[..] else {
-            panic!("{found:?}")
-        };
+        let [(Severity::Note, message)] = &found[..] else { panic!("{found:?}") };
         assert!(
             message.contains("mailer, shop; restrict each principal with a `services` list"),
             "{message}"
@@ -425,9 +385,7 @@ mod tests {
             own: true,
         });
         let found = found(&nodes, None);
-        let [(Severity::Note, message)] = &found[..] else {
-            panic!("{found:?}")
-        };
+        let [(Severity::Note, message)] = &found[..] else { panic!("{found:?}") };
         assert!(
             message.starts_with("node 0000000000000002 has rejected requests that arrived"),
             "{message}"
@@ -441,10 +399,7 @@ mod tests {
             value: value.to_owned(),
             own,
         };
-        let template = [
-            setting("listen", "0.0.0.0:7400", true),
-            setting("max_calls", "64", false),
-        ];
+        let template = [setting("listen", "0.0.0.0:7400", true), setting("max_calls", "64", false)];
         let nodes = || [1, 2, 3].map(|id| node(id, "64"));
         assert_eq!(found(&nodes(), Some(&template)), []);
         let other = [setting("max_calls", "128", false)];

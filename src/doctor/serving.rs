@@ -78,8 +78,5 @@ fn unready_alarm(node: &Member) -> Option<String> {
         "starting" | "replaying" | "recovering" => "wait until it has caught up",
         _ => "see its log",
     };
-    Some(format!(
-        "node {} cannot answer checks ({}): {advice}",
-        node.node_id, health.reason
-    ))
+    Some(format!("node {} cannot answer checks ({}): {advice}", node.node_id, health.reason))
 }

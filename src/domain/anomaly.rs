@@ -86,12 +86,7 @@ impl ConfigureAnomalies {
             ("repeats", settings.repeats),
             ("import_factor", settings.import_factor),
         ];
-        let invalid = |field, bounds| {
-            Err(Rejection::ThresholdInvalid {
-                what: field,
-                bounds,
-            })
-        };
+        let invalid = |field, bounds| Err(Rejection::ThresholdInvalid { what: field, bounds });
         for (field, seconds) in windows {
             if !(1..=MAX_WINDOW_S).contains(&seconds) {
                 return invalid(field, "between 1 and 3,600 seconds");

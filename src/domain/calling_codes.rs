@@ -24,9 +24,7 @@ const CODES: &str = "\
 
 /// Returns the calling code of a country.
 pub fn of_country(country: Region) -> Option<u16> {
-    CODES
-        .split(' ')
-        .find_map(|entry| entry.strip_prefix(country.as_str())?.parse().ok())
+    CODES.split(' ').find_map(|entry| entry.strip_prefix(country.as_str())?.parse().ok())
 }
 
 /// Returns the calling code of a number in E.164 format.

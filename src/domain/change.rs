@@ -93,10 +93,7 @@ impl NamespaceSettings {
             "`ask_again_after_days` must be at most 3,660 (ten years)"
         } else if self.parent == Some(Parent(Some(self.namespace.clone()))) {
             "a namespace cannot be its own parent"
-        } else if self
-            .phone_country
-            .is_some_and(|region| !region.is_country())
-        {
+        } else if self.phone_country.is_some_and(|region| !region.is_country()) {
             "`phone_country` must be a two-letter country code, such as `US`"
         } else {
             return self.types.validate();
@@ -148,12 +145,7 @@ pub struct Unlink {
 impl Unlink {
     /// Creates a request to remove wrong links.
     pub fn new(namespace: Namespace, tokens: Vec<SubjectToken>) -> Self {
-        Self {
-            namespace,
-            tokens,
-            keep_opt_outs: false,
-            together: false,
-        }
+        Self { namespace, tokens, keep_opt_outs: false, together: false }
     }
 }
 
@@ -360,11 +352,7 @@ impl Pending {
     }
 
     pub fn expires_at(&self) -> Millis {
-        Millis(
-            self.proposed_at
-                .0
-                .saturating_add(limits::PENDING_CHANGE_TTL_MS),
-        )
+        Millis(self.proposed_at.0.saturating_add(limits::PENDING_CHANGE_TTL_MS))
     }
 }
 
@@ -374,8 +362,7 @@ impl Override {
     }
 
     pub fn ends_at(&self) -> Millis {
-        self.revoked_at
-            .map_or(self.terms.expires_at, |at| at.min(self.terms.expires_at))
+        self.revoked_at.map_or(self.terms.expires_at, |at| at.min(self.terms.expires_at))
     }
 
     /// Returns whether this override is active at time `at` and covers the given subject, purpose
@@ -403,13 +390,7 @@ impl Override {
         let terms = &self.terms;
         terms.namespace == *namespace
             && terms.services.contains(service)
-            && terms
-                .purposes
-                .iter()
-                .any(|covered| purpose.is_within(covered))
-            && terms
-                .subject
-                .as_ref()
-                .is_none_or(|subject| subject.token == token.token)
+            && terms.purposes.iter().any(|covered| purpose.is_within(covered))
+            && terms.subject.as_ref().is_none_or(|subject| subject.token == token.token)
     }
 }

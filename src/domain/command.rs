@@ -176,15 +176,17 @@ impl Body {
             Self::SetPreference(set) => return set.required_feature(),
             Self::ConfigureNamespace(configure) => return configure.settings().required_feature(),
             Self::PutPurpose(put) => return put.purpose.required_feature(),
-            Self::Propose(Propose {
-                change: ProposedChange::Settings(settings),
-                ..
-            }) if !settings.types.is_empty() => Feature::IdentifierTypes,
+            Self::Propose(Propose { change: ProposedChange::Settings(settings), .. })
+                if !settings.types.is_empty() =>
+            {
+                Feature::IdentifierTypes
+            }
             Self::BackfillTypes(_) => Feature::IdentifierTypes,
-            Self::Propose(Propose {
-                change: ProposedChange::Unlink(unlink),
-                ..
-            }) if unlink.keep_opt_outs || unlink.together => Feature::Inheritance,
+            Self::Propose(Propose { change: ProposedChange::Unlink(unlink), .. })
+                if unlink.keep_opt_outs || unlink.together =>
+            {
+                Feature::Inheritance
+            }
             Self::Propose(propose) if !propose.reason.is_empty() => Feature::DetailedEvents,
             Self::Propose(propose) => match &propose.change {
                 ProposedChange::Settings(settings) => return settings.required_feature(),

@@ -72,11 +72,7 @@ impl DecisionKey {
     ) -> DecisionIssuer {
         let mut prefix = self.0.clone();
         prefix.update(payload);
-        for text in [
-            scope.namespace.as_str(),
-            scope.purpose.as_str(),
-            scope.service,
-        ] {
+        for text in [scope.namespace.as_str(), scope.purpose.as_str(), scope.service] {
             prefix.update((text.len() as u64).to_be_bytes());
             prefix.update(text.as_bytes());
         }
@@ -151,10 +147,7 @@ pub struct PendingIds {
 
 impl PendingIds {
     pub fn with_capacity(ids: usize) -> Self {
-        Self {
-            ids: Vec::with_capacity(ids),
-            macs: Tags::with_capacity(ids),
-        }
+        Self { ids: Vec::with_capacity(ids), macs: Tags::with_capacity(ids) }
     }
 
     /// Adds the ID that [`DecisionIssuer::issue`] would return.
@@ -168,10 +161,7 @@ impl PendingIds {
     }
 
     pub fn issue(self) -> IssuedIds {
-        IssuedIds {
-            ids: self.ids.into_iter(),
-            macs: self.macs.finish().into_iter(),
-        }
+        IssuedIds { ids: self.ids.into_iter(), macs: self.macs.finish().into_iter() }
     }
 }
 
@@ -236,9 +226,7 @@ fn write_id(
 
 /// Returns the primary token of each identifier.
 fn primary(tokens: &[SubjectToken]) -> impl Iterator<Item = &SubjectToken> + Clone {
-    tokens
-        .iter()
-        .filter(|token| token.role == TokenRole::Primary)
+    tokens.iter().filter(|token| token.role == TokenRole::Primary)
 }
 
 fn encode(result: &DecisionResult) -> [u8; PAYLOAD_BYTES] {
@@ -283,10 +271,7 @@ mod tests {
     fn token(byte: u8) -> SubjectToken {
         SubjectToken::new(
             IdentifierType::parse("email").expect("type"),
-            Token {
-                generation: 1,
-                bytes: [byte; 16],
-            },
+            Token { generation: 1, bytes: [byte; 16] },
         )
     }
 
@@ -296,10 +281,9 @@ mod tests {
         let (mut pending, mut expected) = (PendingIds::with_capacity(0), Vec::new());
         for count in (1..=17).chain([1, 1]) {
             let mut tokens: Vec<_> = (0..count).rev().map(token).collect();
-            tokens.extend((count % 2 == 1).then(|| SubjectToken {
-                role: TokenRole::Alternate,
-                ..token(99)
-            }));
+            tokens.extend(
+                (count % 2 == 1).then(|| SubjectToken { role: TokenRole::Alternate, ..token(99) }),
+            );
             let scope = DecisionScope {
                 namespace: &Namespace::default_namespace(),
                 tokens: &tokens,
@@ -345,15 +329,8 @@ mod tests {
         assert_eq!(key.verify(&id, &scope), Some(result));
 
         let reversed = [token(2), token(1)];
-        let same = DecisionScope {
-            tokens: &reversed,
-            ..scope
-        };
-        assert_eq!(
-            key.verify(&id, &same),
-            Some(result),
-            "token order must not matter"
-        );
+        let same = DecisionScope { tokens: &reversed, ..scope };
+        assert_eq!(key.verify(&id, &same), Some(result), "token order must not matter");
 
         // The decision ID is valid for each identifier in the original check, but not for any other
         // identifier.
@@ -367,18 +344,12 @@ mod tests {
         let max_tokens: Vec<_> = (1..=16).map(token).collect();
         let longest = key.issue(&with_tokens(&max_tokens), &result);
         assert!(longest.len() <= limits::MAX_DECISION_ID_BYTES);
-        assert_eq!(
-            key.verify(&longest, &with_tokens(&max_tokens[7..9])),
-            Some(result)
-        );
+        assert_eq!(key.verify(&longest, &with_tokens(&max_tokens[7..9])), Some(result));
         let single_id = key.issue(&with_tokens(&tokens[..1]), &result);
         assert_eq!(single_id.len(), 56);
         assert_eq!(key.verify(&single_id, &with_tokens(&tokens)), None);
 
-        let other = DecisionScope {
-            service: "mailer2",
-            ..scope
-        };
+        let other = DecisionScope { service: "mailer2", ..scope };
         assert_eq!(key.verify(&id, &other), None);
         assert_eq!(DecisionKey::derive(&[8; 32]).verify(&id, &scope), None);
 

@@ -347,16 +347,9 @@ mod tests {
     fn largest_events_fit_in_leaf() {
         let mut harness = StateHarness::empty();
         let mut create = Create::new([7; 16], KeyFingerprint([8; 16]));
-        create.purposes = (0..limits::PURPOSES_AT_CREATION)
-            .map(long_purpose)
-            .collect();
-        create.namespaces = (0..limits::NAMESPACES_AT_CREATION)
-            .map(long_namespace)
-            .collect();
-        let proposal = Proposal {
-            principal: principal(),
-            body: Body::Create(create.clone()),
-        };
+        create.purposes = (0..limits::PURPOSES_AT_CREATION).map(long_purpose).collect();
+        create.namespaces = (0..limits::NAMESPACES_AT_CREATION).map(long_namespace).collect();
+        let proposal = Proposal { principal: principal(), body: Body::Create(create.clone()) };
         assert_eq!(proposal.validate(), Ok(()));
         let created = only_event(&mut harness, proposal.body);
 
@@ -367,9 +360,7 @@ mod tests {
 
         let mut set = harness.preference(Change::OptIn, &[], &[]);
         set.namespace = long_namespace(0);
-        set.opt_in = (0..limits::MAX_PURPOSES_PER_REQUEST)
-            .map(|n| name(&long_name(n)))
-            .collect();
+        set.opt_in = (0..limits::MAX_PURPOSES_PER_REQUEST).map(|n| name(&long_name(n))).collect();
         set.tokens = (0..16).map(subject).collect();
         for subject in &mut set.tokens {
             let text = "t".repeat(limits::MAX_IDENTIFIER_TYPE_BYTES);

@@ -154,10 +154,7 @@ impl SealingKey {
     /// digest for the same evidence.
     #[must_use]
     pub fn with_token_key(self, token_key: &TokenKey) -> Self {
-        Self {
-            digest: token_key.derive(DIGEST_CONTEXT),
-            ..self
-        }
+        Self { digest: token_key.derive(DIGEST_CONTEXT), ..self }
     }
 
     /// Derives a wrapping key from this sealing key and a node-generated secret.
@@ -172,11 +169,7 @@ impl SealingKey {
 impl WrappedKey {
     /// A placeholder for restored evidence whose data key was not in the backup. It refers to a
     /// wrapping key ID that no real key has.
-    pub const MISSING: Self = Self {
-        under: WrappingId([0; 16]),
-        nonce: [0; 24],
-        wrapped: [0; 48],
-    };
+    pub const MISSING: Self = Self { under: WrappingId([0; 16]), nonce: [0; 24], wrapped: [0; 48] };
 }
 
 impl WrappingId {
@@ -221,9 +214,7 @@ impl Sealer {
         let plaintext = evidence.encode();
         let (data_key, nonces) = random.split_at(32);
         let (key_nonce, nonce) = nonces.split_at(24);
-        let failed = || Rejection::EvidenceInvalid {
-            why: "encryption failed",
-        };
+        let failed = || Rejection::EvidenceInvalid { why: "encryption failed" };
         let key = self.wrap(data_key, key_nonce).map_err(|_| failed())?;
         let ciphertext = XChaCha20Poly1305::new(data_key.into())
             .encrypt(nonce.into(), payload(&plaintext, CONTENT_CONTEXT))
@@ -263,11 +254,7 @@ impl Sealer {
         let cipher = XChaCha20Poly1305::new((&*self.wrap).into());
         let wrapped = cipher.encrypt((&nonce).into(), payload(key, KEY_CONTEXT));
         let wrapped = wrapped.ok().and_then(|bytes| bytes.try_into().ok());
-        Ok(WrappedKey {
-            under: self.id,
-            nonce,
-            wrapped: wrapped.ok_or(UnsealError)?,
-        })
+        Ok(WrappedKey { under: self.id, nonce, wrapped: wrapped.ok_or(UnsealError)? })
     }
 
     pub fn unwrap_key(&self, key: &WrappedKey) -> Result<DataKey, UnsealError> {

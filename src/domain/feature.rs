@@ -145,10 +145,7 @@ pub const FEATURE_LEVEL: u32 = Feature::ALL[Feature::ALL.len() - 1].level();
 
 /// Summaries of the levels that matter to operators, as `cluster status` shows them.
 const LEVEL_SUMMARIES: &[(u32, &str)] = &[
-    (
-        2,
-        "a retried or delayed opt-in no longer overrides a more recent opt-out",
-    ),
+    (2, "a retried or delayed opt-in no longer overrides a more recent opt-out"),
     (
         3,
         "an opt-out covers all of a person's linked identifiers, and also applies to the parents \
@@ -165,19 +162,13 @@ const LEVEL_SUMMARIES: &[(u32, &str)] = &[
         "consent evidence can be retrieved (each retrieval is audited), proposals can include a \
          reason, and violation events list every affected person",
     ),
-    (
-        8,
-        "services can run gates, which make decisions from a local in-memory replica",
-    ),
+    (8, "services can run gates, which make decisions from a local in-memory replica"),
     (
         9,
         "consent evidence is replicated and backed up; repeated opt-outs are preserved when a \
          backup is restored; idempotency keys can be opaque strings",
     ),
-    (
-        12,
-        "an opt-out that staff enter can have a channel and a ticket reference",
-    ),
+    (12, "an opt-out that staff enter can have a channel and a ticket reference"),
     (
         13,
         "writes are verified against the current namespace settings without an extra round trip; \

@@ -19,10 +19,7 @@ pub const DAY: u64 = 86_400_000;
 pub fn subject(n: u8) -> SubjectToken {
     SubjectToken::new(
         IdentifierType::parse("email").unwrap(),
-        Token {
-            generation: 1,
-            bytes: [n; 16],
-        },
+        Token { generation: 1, bytes: [n; 16] },
     )
 }
 
@@ -61,13 +58,8 @@ pub fn principal() -> Principal {
 }
 
 pub fn evidence(statement: &str) -> SealedEvidence {
-    let evidence = Evidence {
-        statement: statement.to_owned(),
-        ..Evidence::default()
-    };
-    sealer()
-        .seal(&evidence, &[2; SEALING_RANDOM_BYTES])
-        .unwrap()
+    let evidence = Evidence { statement: statement.to_owned(), ..Evidence::default() };
+    sealer().seal(&evidence, &[2; SEALING_RANDOM_BYTES]).unwrap()
 }
 
 /// Returns the wrapping key that [`evidence`] seals with.
@@ -167,11 +159,8 @@ impl StateHarness {
         self.commands += 1;
         let mut random = [0; 10];
         random[2..].copy_from_slice(&self.commands.to_be_bytes());
-        Proposal {
-            principal: principal(),
-            body,
-        }
-        .into_command(Millis(self.now), EventId::new(Millis(self.now), random))
+        Proposal { principal: principal(), body }
+            .into_command(Millis(self.now), EventId::new(Millis(self.now), random))
     }
 
     pub fn apply(&mut self, command: &Command) -> Reply {
@@ -179,8 +168,7 @@ impl StateHarness {
             log.push(command.clone());
         }
         let applied = self.state.apply(command);
-        self.events
-            .extend(applied.events.into_iter().map(|(event, _)| event));
+        self.events.extend(applied.events.into_iter().map(|(event, _)| event));
         applied.reply
     }
 
@@ -247,10 +235,7 @@ impl StateHarness {
 
     pub fn put(&mut self, purpose: Purpose) -> Reply {
         let request_id = self.next_request_id();
-        self.send(Body::PutPurpose(PutPurpose {
-            request_id,
-            purpose,
-        }))
+        self.send(Body::PutPurpose(PutPurpose { request_id, purpose }))
     }
 
     pub fn add_namespace(&mut self, text: &str) -> Reply {
@@ -316,11 +301,7 @@ impl StateHarness {
 
     pub fn withdraw(&mut self, caller: &str, change_id: EventId, kind: ChangeKind) -> Reply {
         let request_id = self.next_request_id();
-        let body = Body::Withdraw(Withdraw {
-            request_id,
-            change_id,
-            kind,
-        });
+        let body = Body::Withdraw(Withdraw { request_id, change_id, kind });
         self.send_as(caller, body)
     }
 
@@ -409,9 +390,7 @@ pub fn terms(now: u64, minutes: u64, purposes: &[&str]) -> OverrideTerms {
 /// Returns the event ID of a registry or override outcome. Panics if the reply has no such event.
 pub fn registry_event_id(reply: &Reply) -> EventId {
     match reply {
-        Ok(CommandOutcome::Registry {
-            event_id: Some(id), ..
-        }) => *id,
+        Ok(CommandOutcome::Registry { event_id: Some(id), .. }) => *id,
         other => panic!("expected a registry change, got {other:?}"),
     }
 }
@@ -420,10 +399,7 @@ pub fn registry_event_id(reply: &Reply) -> EventId {
 pub fn preference_outcome(reply: &Reply) -> (EventId, Revision, bool) {
     match reply {
         Ok(
-            CommandOutcome::Preference(outcome)
-            | CommandOutcome::Signal {
-                recorded: outcome, ..
-            },
+            CommandOutcome::Preference(outcome) | CommandOutcome::Signal { recorded: outcome, .. },
         ) => (outcome.event_id, outcome.revision, outcome.changed),
         other => panic!("expected a preference outcome, got {other:?}"),
     }
@@ -481,8 +457,6 @@ pub fn restored_payload() -> Restored {
         cluster_id: [9; 16],
         former: [7; 16],
         until: 1,
-        founder: membership(0xF00D, MembershipChange::Voter)
-            .member()
-            .unwrap(),
+        founder: membership(0xF00D, MembershipChange::Voter).member().unwrap(),
     }
 }

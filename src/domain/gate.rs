@@ -45,10 +45,7 @@ pub struct ChangeGates {
 
 impl ChangeGates {
     pub(super) fn validate(&self) -> Result<(), Rejection> {
-        if self
-            .lease_ms
-            .is_some_and(|lease_ms| !limits::LEASE_MS_RANGE.contains(&lease_ms))
-        {
+        if self.lease_ms.is_some_and(|lease_ms| !limits::LEASE_MS_RANGE.contains(&lease_ms)) {
             return Err(Rejection::GateRefused {
                 why: "the gate lease duration must be between 200 ms and 30 s",
             });

@@ -65,9 +65,8 @@ impl RequestId {
 
     /// Parses a `UUIDv7` in any standard text format.
     pub fn parse(text: &str) -> Result<Self, Rejection> {
-        let uuid = Uuid::try_parse(text).map_err(|_| Rejection::RequestIdInvalid {
-            why: "not a valid UUID",
-        })?;
+        let uuid = Uuid::try_parse(text)
+            .map_err(|_| Rejection::RequestIdInvalid { why: "not a valid UUID" })?;
         Self::from_uuid(uuid)
     }
 
@@ -86,9 +85,7 @@ impl RequestId {
         if uuid.get_version_num() == 7 && uuid.get_variant() == uuid::Variant::RFC4122 {
             Ok(Self(uuid))
         } else {
-            Err(Rejection::RequestIdInvalid {
-                why: "the UUID must be version 7",
-            })
+            Err(Rejection::RequestIdInvalid { why: "the UUID must be version 7" })
         }
     }
 

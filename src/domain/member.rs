@@ -84,11 +84,7 @@ impl RecordMembership {
             MembershipChange::Voter => true,
             MembershipChange::Removed { .. } => return None,
         };
-        Some(Member {
-            node_id: self.node_id,
-            peer_address: self.peer_address.clone(),
-            voter,
-        })
+        Some(Member { node_id: self.node_id, peer_address: self.peer_address.clone(), voter })
     }
 }
 

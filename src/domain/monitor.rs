@@ -229,9 +229,8 @@ impl ReportCounts {
     /// the total number of reports.
     pub fn score(&self) -> Option<u64> {
         let weighted = ViolationKind::ALL.iter().zip(self.violations);
-        let weighted = weighted.fold(0_u128, |sum, (kind, count)| {
-            sum + u128::from(kind.weight()) * u128::from(count)
-        });
+        let weighted = weighted
+            .fold(0_u128, |sum, (kind, count)| sum + u128::from(kind.weight()) * u128::from(count));
         let total = u128::from(self.evaluated.max(self.violations.iter().sum()));
         if total == 0 {
             return None;
@@ -259,13 +258,7 @@ mod tests {
 
     #[test]
     fn score_subtracts_weighted_violations() {
-        let score = |judged, found| {
-            ReportCounts {
-                evaluated: judged,
-                violations: found,
-            }
-            .score()
-        };
+        let score = |judged, found| ReportCounts { evaluated: judged, violations: found }.score();
         assert_eq!(score(0, [0; 6]), None);
         assert_eq!(score(10, [0; 6]), Some(10_000));
         assert_eq!(score(10, [1, 0, 0, 0, 0, 0]), Some(9_000));

@@ -125,15 +125,9 @@ impl Namespace {
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         let bytes = text.as_bytes();
         let valid = bytes.len() <= limits::MAX_NAMESPACE_BYTES
-            && bytes
-                .first()
-                .is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
+            && bytes.first().is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit())
             && bytes.iter().all(|b| is_word_byte(*b) || *b == b'-');
-        if valid {
-            Ok(Self(text.into()))
-        } else {
-            Err(Rejection::NamespaceInvalid)
-        }
+        if valid { Ok(Self(text.into())) } else { Err(Rejection::NamespaceInvalid) }
     }
 
     /// Returns the namespace used when a caller does not specify one.
@@ -157,10 +151,7 @@ impl PurposeName {
         let mut segments = text.as_bytes().split(|byte| *byte == b'.');
         let valid = text == ROOT
             || (text.len() <= limits::MAX_PURPOSE_BYTES
-                && segments
-                    .by_ref()
-                    .take(limits::MAX_PURPOSE_SEGMENTS)
-                    .all(is_word)
+                && segments.by_ref().take(limits::MAX_PURPOSE_SEGMENTS).all(is_word)
                 && segments.next().is_none());
         if valid {
             Ok(Self(text.into()))
@@ -235,14 +226,8 @@ impl IdentifierType {
 impl ServiceName {
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         let valid = text.len() <= limits::MAX_SERVICE_BYTES
-            && text
-                .bytes()
-                .all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
-        if valid {
-            Ok(Self(text.into()))
-        } else {
-            Err(Rejection::ServiceInvalid)
-        }
+            && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
+        if valid { Ok(Self(text.into())) } else { Err(Rejection::ServiceInvalid) }
     }
 
     pub const fn none() -> Self {
@@ -272,11 +257,7 @@ impl Principal {
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         let valid = (1..=limits::MAX_PRINCIPAL_BYTES).contains(&text.len())
             && text.bytes().all(|b| b.is_ascii_graphic());
-        if valid {
-            Ok(Self(text.into()))
-        } else {
-            Err(Rejection::PrincipalInvalid)
-        }
+        if valid { Ok(Self(text.into())) } else { Err(Rejection::PrincipalInvalid) }
     }
 }
 
@@ -309,19 +290,9 @@ mod tests {
             assert!(PurposeName::parse(good).is_ok(), "{good}");
         }
         let long = format!("a{}", "x".repeat(128));
-        for bad in [
-            "",
-            ".",
-            "a.",
-            ".a",
-            "a..b",
-            "*.a",
-            "a.*",
-            "A",
-            "1a",
-            "a.b.c.d.e.f.g.h.i",
-            &long,
-        ] {
+        for bad in
+            ["", ".", "a.", ".a", "a..b", "*.a", "a.*", "A", "1a", "a.b.c.d.e.f.g.h.i", &long]
+        {
             assert!(PurposeName::parse(bad).is_err(), "{bad}");
         }
     }
@@ -334,14 +305,8 @@ mod tests {
         assert!(name("marketing").is_within(&name("*")));
         assert!(!name("marketing").is_within(&name("marketing.email")));
         assert!(!name("marketing2").is_within(&name("marketing")));
-        assert_eq!(
-            name("a.b.c").renamed(&name("a.b"), &name("a.x")),
-            Some(name("a.x.c"))
-        );
-        assert_eq!(
-            name("a.b").renamed(&name("a.b"), &name("a.x")),
-            Some(name("a.x"))
-        );
+        assert_eq!(name("a.b.c").renamed(&name("a.b"), &name("a.x")), Some(name("a.x.c")));
+        assert_eq!(name("a.b").renamed(&name("a.b"), &name("a.x")), Some(name("a.x")));
         assert_eq!(name("a.bc").renamed(&name("a.b"), &name("a.x")), None);
         assert_eq!(name("a.b.c").parent(), Some("a.b"));
         assert_eq!(name("a").parent(), None);
@@ -355,10 +320,7 @@ mod tests {
         assert!(Principal::parse("spiffe://a.example/mailer").is_ok());
         assert!(Principal::parse("").is_err());
         assert!(Principal::parse("a b").is_err());
-        assert_eq!(
-            Principal::parse(Principal::cluster().as_str()),
-            Ok(Principal::cluster())
-        );
+        assert_eq!(Principal::parse(Principal::cluster().as_str()), Ok(Principal::cluster()));
     }
 
     #[test]

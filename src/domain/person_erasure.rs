@@ -116,14 +116,8 @@ impl Removal {
 impl Tally {
     /// Returns an upper bound for the encoded size.
     pub fn bytes(&self) -> usize {
-        let purposes = self
-            .opt_outs
-            .iter()
-            .chain(&self.opt_ins)
-            .chain(&self.violated);
-        let names = purposes
-            .map(PurposeName::as_str)
-            .chain([self.namespace.as_str()]);
+        let purposes = self.opt_outs.iter().chain(&self.opt_ins).chain(&self.violated);
+        let names = purposes.map(PurposeName::as_str).chain([self.namespace.as_str()]);
         let names = names.chain(self.list.as_ref().map(|list| list.name.as_str()));
         let names = names.chain(self.principal.as_ref().map(Principal::as_str));
         112 + names.map(|name| name.len() + 3).sum::<usize>()

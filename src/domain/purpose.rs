@@ -69,11 +69,7 @@ impl Purpose {
             "`also_denied_by` must have at most 16 entries"
         } else if self.essential && !self.also_denied_by.is_empty() {
             "opt-outs do not apply to an essential purpose; leave `also_denied_by` empty"
-        } else if self
-            .also_denied_by
-            .iter()
-            .any(|other| other.is_root() || *other == self.name)
-        {
+        } else if self.also_denied_by.iter().any(|other| other.is_root() || *other == self.name) {
             "`also_denied_by` must not contain `*` or the purpose itself, because an opt-out from \
              either one already applies to this purpose"
         } else if has_duplicates(&self.also_denied_by, PurposeName::as_str) {
@@ -124,15 +120,9 @@ impl Purpose {
     /// specific configured region that contains `region`, or the global default if there is no such
     /// region.
     fn enclosing_default_denies(&self, region: Region) -> bool {
-        let enclosing = self
-            .regions
-            .iter()
-            .filter(|(listed, _)| region.is_within(*listed));
-        let smallest = enclosing.reduce(
-            |one, other| {
-                if other.0.is_within(one.0) { other } else { one }
-            },
-        );
+        let enclosing = self.regions.iter().filter(|(listed, _)| region.is_within(*listed));
+        let smallest =
+            enclosing.reduce(|one, other| if other.0.is_within(one.0) { other } else { one });
         smallest.map_or(self.default_deny, |(_, denies)| *denies)
     }
 
@@ -143,9 +133,8 @@ impl Purpose {
         let denies = |region: Region| {
             self.enclosing_default_denies(region) || other.enclosing_default_denies(region)
         };
-        let regions: BTreeMap<Region, bool> = listed
-            .map(|(region, _)| (*region, denies(*region)))
-            .collect();
+        let regions: BTreeMap<Region, bool> =
+            listed.map(|(region, _)| (*region, denies(*region))).collect();
         self.default_deny |= other.default_deny;
         self.regions = regions.into_iter().collect();
         if self.regions.len() > limits::MAX_PURPOSE_REGIONS {
@@ -164,11 +153,7 @@ impl Purpose {
         };
         (other.default_deny && !self.default_deny)
             || (other.denies(None) && !self.denies(None))
-            || self
-                .regions
-                .iter()
-                .chain(&other.regions)
-                .any(|(region, _)| allows(region))
+            || self.regions.iter().chain(&other.regions).any(|(region, _)| allows(region))
     }
 }
 

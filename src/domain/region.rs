@@ -121,9 +121,9 @@ mod tests {
             assert_eq!(region(text).as_str(), expected);
             assert_eq!(region(expected), region(text));
         }
-        for text in [
-            "", "D", "XX", "ZZ", "DEU", "EU-DE", "US-", "US-CALI", "US-C-A", "-CA", "DE-Ä", "*",
-        ] {
+        for text in
+            ["", "D", "XX", "ZZ", "DEU", "EU-DE", "US-", "US-CALI", "US-C-A", "-CA", "DE-Ä", "*"]
+        {
             let rejection = Region::parse(text).unwrap_err();
             assert_eq!(rejection.reason(), "REGION_INVALID", "{text}");
         }
@@ -141,11 +141,7 @@ mod tests {
             ("DE", "DE", true),
             ("DE", "FR", false),
         ] {
-            assert_eq!(
-                region(one).is_within(region(other)),
-                within,
-                "{one} {other}"
-            );
+            assert_eq!(region(one).is_within(region(other)), within, "{one} {other}");
         }
     }
 }

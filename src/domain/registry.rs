@@ -77,10 +77,7 @@ impl Registry {
         if requested <= self.schema_version {
             Ok(())
         } else {
-            Err(Rejection::SchemaUnknown {
-                asked: requested,
-                known: self.schema_version,
-            })
+            Err(Rejection::SchemaUnknown { asked: requested, known: self.schema_version })
         }
     }
 
@@ -92,8 +89,7 @@ impl Registry {
     /// Returns the IDs of all purposes that have not been removed.
     pub(crate) fn ids(&self) -> impl Iterator<Item = PurposeId> + '_ {
         let ids = (1..).map(PurposeId).zip(&self.purposes);
-        ids.filter(|(_, entry)| !entry.purpose.removed)
-            .map(|(id, _)| id)
+        ids.filter(|(_, entry)| !entry.purpose.removed).map(|(id, _)| id)
     }
 
     /// Resolves a current or former name, or `*`, to its ID.
@@ -136,13 +132,12 @@ impl Registry {
         &self,
         name: &PurposeName,
     ) -> Result<PurposeId, Rejection> {
-        let id = self.id(name).ok_or_else(|| Rejection::PurposeUnknown {
-            purpose: name.to_string(),
-        })?;
+        let id =
+            self.id(name).ok_or_else(|| Rejection::PurposeUnknown { purpose: name.to_string() })?;
         match self.purpose(id) {
-            Some(purpose) if purpose.essential => Err(Rejection::PurposeEssential {
-                purpose: name.to_string(),
-            }),
+            Some(purpose) if purpose.essential => {
+                Err(Rejection::PurposeEssential { purpose: name.to_string() })
+            }
             _ => Ok(id),
         }
     }
@@ -179,10 +174,7 @@ impl Registry {
             let purpose = &entry.purpose;
             purpose.denies(None) && !purpose.removed && self.is_descendant(PurposeId(*at), id)
         });
-        denied
-            .map(|(entry, _)| entry.purpose.since)
-            .max()
-            .unwrap_or(0)
+        denied.map(|(entry, _)| entry.purpose.since).max().unwrap_or(0)
     }
 
     /// Returns the other purposes for which an opt-out also causes `id` to be denied.
@@ -197,9 +189,7 @@ impl Registry {
     /// Like `also_denied_by`, but by name.
     pub fn related(&self, name: &PurposeName) -> impl Iterator<Item = &PurposeName> {
         let others = self.id(name).map_or(&[][..], |id| self.also_denied_by(id));
-        others
-            .iter()
-            .filter_map(|id| Some(&self.purpose(*id)?.name))
+        others.iter().filter_map(|id| Some(&self.purpose(*id)?.name))
     }
 
     /// Returns each purpose that is also denied by opt-outs of other purposes, paired with those
@@ -271,9 +261,7 @@ impl Registry {
         for (id, others) in self.relations() {
             let gains = |step: &PurposeId| {
                 let (before, after) = (self.also_denied_by(*step), next.also_denied_by(*step));
-                others
-                    .iter()
-                    .any(|other| after.contains(other) && !before.contains(other))
+                others.iter().any(|other| after.contains(other) && !before.contains(other))
             };
             revoking.extend(self.path(id).filter(gains));
         }
@@ -323,9 +311,7 @@ impl Registry {
             // - The purpose is allowed by default, but an ancestor is denied by default.
             // - The purpose was removed earlier and is being registered again with looser rules.
             let removed = self.removed(&put.name).cloned().map(|mut removed| {
-                removed
-                    .also_denied_by
-                    .retain(|other| self.id(other).is_some());
+                removed.also_denied_by.retain(|other| self.id(other).is_some());
                 removed
             });
             return Ok(Some(PurposePlan {
@@ -347,9 +333,7 @@ impl Registry {
             && !put.essential
             && let Some(child) = self.essential_child(id)
         {
-            return Err(Rejection::EssentialMisplaced {
-                purpose: child.name.to_string(),
-            });
+            return Err(Rejection::EssentialMisplaced { purpose: child.name.to_string() });
         }
         let same_meaning = current.default_deny == put.default_deny
             && current.essential == put.essential
@@ -432,10 +416,11 @@ impl Registry {
         // Removed purposes stay in the vector, so IDs are never reused.
         let id = u16::try_from(self.purposes.len() + 1).ok();
         let id = id.filter(|_| !self.is_full());
-        let id = PurposeId(id.ok_or(Rejection::RegistryFull {
-            what: "purposes",
-            limit: limits::MAX_PURPOSES,
-        })?);
+        let id =
+            PurposeId(id.ok_or(Rejection::RegistryFull {
+                what: "purposes",
+                limit: limits::MAX_PURPOSES,
+            })?);
         self.schema_version = version;
         if !purpose.removed {
             self.renamed |= !purpose.former_names.is_empty();
@@ -456,9 +441,7 @@ impl Registry {
         let purposes = (1..).map(PurposeId).zip(self.in_order());
         let ids = |purpose: &Purpose| {
             let names = purpose.also_denied_by.iter();
-            names
-                .filter_map(|name| self.resolve_for_preference(name).ok())
-                .collect()
+            names.filter_map(|name| self.resolve_for_preference(name).ok()).collect()
         };
         let direct =
             purposes.filter(|(_, purpose)| !purpose.removed && !purpose.also_denied_by.is_empty());
@@ -486,11 +469,7 @@ impl Registry {
         let mut others = Vec::new();
         let mut stack = vec![id];
         while let Some(next) = stack.pop() {
-            for other in self
-                .path(next)
-                .filter_map(|step| direct.get(&step))
-                .flatten()
-            {
+            for other in self.path(next).filter_map(|step| direct.get(&step)).flatten() {
                 if !path.contains(other) && !others.contains(other) {
                     others.push(*other);
                     stack.push(*other);
@@ -516,9 +495,7 @@ impl Registry {
             return Ok(PurposeId::ROOT);
         };
         let known = self.id(&PurposeName::parse(parent)?);
-        known.ok_or_else(|| Rejection::ParentUnknown {
-            purpose: name.to_string(),
-        })
+        known.ok_or_else(|| Rejection::ParentUnknown { purpose: name.to_string() })
     }
 
     /// Returns whether there is a region in which the purpose `put` would be allowed by default

@@ -11,10 +11,7 @@ use super::state::{Reason, Verdict};
 impl Verdict {
     /// Builds the `Check` response for this verdict, leaving `stamp` empty.
     pub fn to_response(&self, decision_id: String) -> v1::CheckResponse {
-        let mut response = v1::CheckResponse {
-            decision_id,
-            ..v1::CheckResponse::default()
-        };
+        let mut response = v1::CheckResponse { decision_id, ..v1::CheckResponse::default() };
         self.fill_response(&mut response);
         response
     }
@@ -28,9 +25,7 @@ impl Verdict {
         set_id(&mut response.event_id, self.event_id);
         set_id(&mut response.override_id, self.override_id);
         response.refused_part.clear();
-        response
-            .refused_part
-            .extend(self.refused_part.as_ref().map(PurposeName::as_str));
+        response.refused_part.extend(self.refused_part.as_ref().map(PurposeName::as_str));
     }
 }
 

@@ -81,13 +81,7 @@ impl TokenRole {
 
 impl SubjectToken {
     pub fn new(identifier_type: IdentifierType, token: Token) -> Self {
-        Self {
-            identifier_type,
-            token,
-            above: None,
-            suffix: None,
-            role: TokenRole::Primary,
-        }
+        Self { identifier_type, token, above: None, suffix: None, role: TokenRole::Primary }
     }
 
     /// Parses the tokens of one identifier from the format produced by [`Self::format_group`].
@@ -170,10 +164,7 @@ impl SubjectToken {
     /// `parent_index`.
     pub fn in_parent(&self, parent_index: u16) -> Option<Self> {
         let (parent, bytes) = self.above.as_ref()?.split_first_chunk::<2>()?;
-        let token = Token {
-            generation: self.token.generation,
-            bytes: bytes.try_into().ok()?,
-        };
+        let token = Token { generation: self.token.generation, bytes: bytes.try_into().ok()? };
         (*parent == parent_index.to_be_bytes()).then(|| Self {
             token,
             above: None,
@@ -196,20 +187,13 @@ impl SubjectToken {
 
     #[must_use]
     pub fn with_parent(self, parent_index: u16, token: Token) -> Self {
-        Self {
-            above: Some(parent_part(parent_index, token)),
-            ..self
-        }
+        Self { above: Some(parent_part(parent_index, token)), ..self }
     }
 
     /// Returns a copy without the parent's token and the suffix.
     #[must_use]
     pub fn without_parent(&self) -> Self {
-        Self {
-            above: None,
-            suffix: None,
-            ..self.clone()
-        }
+        Self { above: None, suffix: None, ..self.clone() }
     }
 }
 
@@ -228,10 +212,7 @@ pub struct TokenKey {
 
 impl TokenKey {
     pub fn new(secret: [u8; 32]) -> Self {
-        Self {
-            keyed: sha256::Hmac::new(&secret),
-            secret: Zeroizing::new(secret),
-        }
+        Self { keyed: sha256::Hmac::new(&secret), secret: Zeroizing::new(secret) }
     }
 
     /// Returns the raw secret for gates, which compute tokens locally.
@@ -340,10 +321,7 @@ pub(crate) fn first_half(digest: &[u8; 32]) -> [u8; 16] {
 impl Token {
     /// Creates a token of the only key generation.
     pub fn current(bytes: [u8; 16]) -> Self {
-        Self {
-            generation: FIRST_GENERATION,
-            bytes,
-        }
+        Self { generation: FIRST_GENERATION, bytes }
     }
 
     /// Returns the stored form: the generation (big-endian) followed by the HMAC bytes.
@@ -355,10 +333,7 @@ impl Token {
     }
 
     pub fn from_bytes([high, low, bytes @ ..]: [u8; 18]) -> Self {
-        Self {
-            generation: u16::from_be_bytes([high, low]),
-            bytes,
-        }
+        Self { generation: u16::from_be_bytes([high, low]), bytes }
     }
 
     /// Returns whether the token's generation is that of a current or former token key. A token
@@ -427,10 +402,7 @@ mod tests {
         assert_ne!(token, key.token(&namespace, &phone, &sha));
         assert_ne!(token, key.token(&other, &email(), &sha));
         assert_ne!(token, key.token(&namespace, &email(), &[0; 32]));
-        assert_ne!(
-            token,
-            TokenKey::new([2; 32]).token(&namespace, &email(), &sha)
-        );
+        assert_ne!(token, TokenKey::new([2; 32]).token(&namespace, &email(), &sha));
     }
 
     #[test]
@@ -441,18 +413,12 @@ mod tests {
         let sha = value_sha256("ada@example.com");
         let token = key.token(&Namespace::default_namespace(), &email(), &sha);
         assert_eq!(token.to_string(), "1:456d61acc9e635823a46203dd74e22ea");
-        assert_eq!(
-            key.fingerprint().to_string(),
-            "528555dd594cbbdb7dabe276890f6227"
-        );
+        assert_eq!(key.fingerprint().to_string(), "528555dd594cbbdb7dabe276890f6227");
     }
 
     #[test]
     fn token_round_trips_through_text() {
-        let token = Token {
-            generation: 513,
-            bytes: [0xab; 16],
-        };
+        let token = Token { generation: 513, bytes: [0xab; 16] };
         assert_eq!(Token::parse(&token.to_string()).unwrap(), token);
         let digits = "00112233445566778899aabbccddeeff";
         for bad in [

@@ -34,10 +34,7 @@ impl IdentifierRef<'_> {
     /// Returns whether this is an `email` that is given by value, as in most checks.
     #[inline]
     fn is_address(&self) -> bool {
-        matches!(
-            (self.r#type.as_bytes(), self.form),
-            (b"email", Some(FormRef::Value(_)))
-        )
+        matches!((self.r#type.as_bytes(), self.form), (b"email", Some(FormRef::Value(_))))
     }
 
     /// Returns whether this is a lowercase UUID or an address with a plain apostrophe. Every other
@@ -91,10 +88,7 @@ impl<'a> From<&'a Self> for IdentifierRef<'a> {
 
 /// The replicated settings that determine the tokens of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "each flag stands for a feature level"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "each flag stands for a feature level")]
 pub struct TokenSettings {
     pub namespace: Namespace,
     /// The index by which the tokens of a child refer to this namespace, if the namespace exists.
@@ -129,9 +123,7 @@ impl TokenSettings {
 
     /// Returns whether a token refers to this namespace's parent, or to none if there is none.
     pub fn matches_parent(&self, subject: &SubjectToken) -> bool {
-        let issued_under = subject
-            .above
-            .map(|[high, low, ..]| u16::from_be_bytes([high, low]));
+        let issued_under = subject.above.map(|[high, low, ..]| u16::from_be_bytes([high, low]));
         issued_under == self.parent.as_ref().map(|(index, _)| *index)
     }
 
@@ -272,9 +264,7 @@ impl Tokenizer<'_> {
             tokens.push(SubjectToken {
                 identifier_type: identifier_type.clone(),
                 token,
-                above: self
-                    .parent
-                    .map(|(index, parent)| parent_part(*index, token_in(parent))),
+                above: self.parent.map(|(index, parent)| parent_part(*index, token_in(parent))),
                 role,
                 suffix: None,
             });
@@ -370,11 +360,7 @@ fn distinct(tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
     let too_many =
         |tokens: &[SubjectToken], factor| tokens.len() > factor * limits::MAX_SUBJECT_TOKENS;
     // Deduplication takes quadratic time, and rarely removes more than half of the tokens.
-    let tokens = if too_many(&tokens, 2) {
-        tokens
-    } else {
-        dedup_tokens(tokens)
-    };
+    let tokens = if too_many(&tokens, 2) { tokens } else { dedup_tokens(tokens) };
     if too_many(&tokens, 1) {
         let why = "the identifiers have more than 96 spellings and aliases; send fewer of them";
         return Err(Rejection::IdentifierInvalid { why });
@@ -403,11 +389,8 @@ pub fn require_known_key(token: Token) -> Result<Token, Rejection> {
 /// evaluated separately, because consent for one does not apply to the other.
 pub fn dedup_tokens(mut tokens: Vec<SubjectToken>) -> Vec<SubjectToken> {
     let is_primary = |subject: &&SubjectToken| subject.role == TokenRole::Primary;
-    let mut seen: Vec<Token> = tokens
-        .iter()
-        .filter(is_primary)
-        .map(|subject| subject.token)
-        .collect();
+    let mut seen: Vec<Token> =
+        tokens.iter().filter(is_primary).map(|subject| subject.token).collect();
     if seen.len() < tokens.len() {
         tokens.retain(|subject| {
             let new = !seen.contains(&subject.token);

@@ -51,11 +51,7 @@ pub(super) fn check_signal_purposes(purposes: &[PurposeName]) -> Result<(), Reje
 /// Returns `CommandTooLarge` unless `fits` is true. Used for size limits on commands that nodes
 /// generate internally.
 pub(super) fn fits(fits: bool) -> Result<(), Rejection> {
-    if fits {
-        Ok(())
-    } else {
-        Err(Rejection::CommandTooLarge)
-    }
+    if fits { Ok(()) } else { Err(Rejection::CommandTooLarge) }
 }
 
 /// Returns whether any two items have the same key. The lists are short, so a quadratic scan is

@@ -107,14 +107,12 @@ impl From<TransferError> for AttemptError {
                 let is_rejected = message.starts_with("tunnel error");
                 (message, is_invalid || is_rejected)
             }
-            TransferError::Stalled => (
-                format!("timeout: no data for {} s", IDLE_TIMEOUT.as_secs()),
-                false,
-            ),
-            TransferError::TooLarge(max) => (
-                format!("the response body is larger than {max} bytes"),
-                true,
-            ),
+            TransferError::Stalled => {
+                (format!("timeout: no data for {} s", IDLE_TIMEOUT.as_secs()), false)
+            }
+            TransferError::TooLarge(max) => {
+                (format!("the response body is larger than {max} bytes"), true)
+            }
         };
         if is_fatal {
             Self::Fatal(Failure::other(message))
@@ -176,9 +174,7 @@ impl<'a> Agency<'a> {
     /// sent to another server.
     pub(crate) fn request(&self, method: Method, call: &str) -> RequestBuilder {
         let url = format!("{}/data/{call}", self.address);
-        self.client
-            .request(method, url)
-            .header("x-api-key", self.key.as_str())
+        self.client.request(method, url).header("x-api-key", self.key.as_str())
     }
 
     /// Streams a file as a request body. Each chunk restarts the idle timeout of `send`.
@@ -289,9 +285,8 @@ pub fn classify_error(response: &Response, body: &[u8]) -> AttemptError {
     let retry_after = response.headers().get(header::RETRY_AFTER);
     let retry_after = retry_after.and_then(|value| value.to_str().ok()?.trim().parse().ok());
     // Wait at least one second, so that `Retry-After: 0` cannot cause a busy loop.
-    let delay = retry_after.map_or(DEFAULT_RETRY_DELAY, |seconds: u64| {
-        Duration::from_secs(seconds.max(1))
-    });
+    let delay =
+        retry_after.map_or(DEFAULT_RETRY_DELAY, |seconds: u64| Duration::from_secs(seconds.max(1)));
     let message = format!("the server returned HTTP {}: {detail}", status.as_u16());
     let advice = match status {
         StatusCode::ACCEPTED | StatusCode::TOO_MANY_REQUESTS => {
@@ -320,10 +315,7 @@ mod tests {
     #[test]
     fn server_url_requires_https_or_loopback() {
         for (url, expected) in [
-            (
-                "https://api.example.org/x/",
-                Some("https://api.example.org/x"),
-            ),
+            ("https://api.example.org/x/", Some("https://api.example.org/x")),
             ("http://127.0.0.1:80", Some("http://127.0.0.1:80")),
             ("http://[::1]:80", Some("http://[::1]:80")),
             ("http://api.example.org", None),

@@ -78,29 +78,21 @@ impl AnswerOptions {
                 return Err(Failure::rejected(message).advise(advice));
             }
             // Skip empty lists, because DROP does not expect an answer file for them.
-            if ListReader::open(&dir.list_path(&file), &file.name)?
-                .next()
-                .is_some()
-            {
+            if ListReader::open(&dir.list_path(&file), &file.name)?.next().is_some() {
                 let name = self.answer_file_name(&dir, &file, &names);
                 names.push(name.clone());
                 answers.push(AnswerFile::new(file, name));
             }
         }
-        let lists: Vec<List> = answers
-            .iter()
-            .filter_map(|answer_file| answer_file.file.name.list)
-            .collect();
+        let lists: Vec<List> =
+            answers.iter().filter_map(|answer_file| answer_file.file.name.list).collect();
         let known = dir.history.lists().filter_map(|file| file.name.list);
         let known: HashSet<List> = known.collect();
-        self.tables
-            .check_columns(&read_options, &lists, &known, progress)?;
+        self.tables.check_columns(&read_options, &lists, &known, progress)?;
         let (canceled_errors, list_errors) = (RowErrors::default(), RowErrors::default());
         let canceled_ids = removed::canceled_ids(&dir, &canceled_errors)?;
-        let files: Vec<StoredList> = answers
-            .iter()
-            .map(|answer_file| answer_file.file.clone())
-            .collect();
+        let files: Vec<StoredList> =
+            answers.iter().map(|answer_file| answer_file.file.clone()).collect();
         let written = if let Some(mut matches) = matches {
             for chunk in entry_chunks(&dir, &files, &canceled_ids, &list_errors) {
                 let chunk: Vec<ListEntry> = chunk?.iter().map(|(_, row)| *row).collect();
@@ -120,11 +112,7 @@ impl AnswerOptions {
             }
             AnswerOutput::Answers(paths)
         };
-        Ok(AnswerOutcome {
-            written,
-            canceled_errors,
-            list_errors,
-        })
+        Ok(AnswerOutcome { written, canceled_errors, list_errors })
     }
 
     /// Matches the records against `entries` and writes the resulting statuses to temporary answer
@@ -145,10 +133,7 @@ impl AnswerOptions {
             for (index, row) in &chunk {
                 let status = statuses.get(&(row.list, row.hash));
                 let previous = previous.get(&row.id).copied().flatten();
-                let status = status
-                    .copied()
-                    .unwrap_or(Status::NotFound)
-                    .merge_previous(previous);
+                let status = status.copied().unwrap_or(Status::NotFound).merge_previous(previous);
                 let is_new = status != Status::NotFound && Some(status) != previous;
                 if !self.amend || is_new {
                     answers[*index].write(dir, row, status)?;
@@ -204,9 +189,7 @@ fn entry_chunks<'a>(
 /// imported into the cluster. Otherwise, the file would report an opt-out that is not enforced.
 fn ensure_imported(dir: &WorkDir, answers: &[AnswerFile]) -> Result<(), Failure> {
     let history = &dir.history;
-    let mut with_opt_outs = answers
-        .iter()
-        .filter(|answer_file| answer_file.has_opted_out);
+    let mut with_opt_outs = answers.iter().filter(|answer_file| answer_file.has_opted_out);
     match with_opt_outs
         .find(|answer_file| !history.is_imported(&answer_file.file, history.last_destination()))
     {

@@ -35,13 +35,7 @@ pub struct AnswerFile {
 
 impl AnswerFile {
     pub fn new(file: StoredList, name: String) -> Self {
-        Self {
-            file,
-            name,
-            output: None,
-            count: 0,
-            has_opted_out: false,
-        }
+        Self { file, name, output: None, count: 0, has_opted_out: false }
     }
 
     pub fn write(&mut self, dir: &WorkDir, row: &ListEntry, status: Status) -> Result<(), Failure> {
@@ -82,9 +76,7 @@ impl AnswerFile {
         };
         let path = dir.answer_path(&self.file, &self.name);
         let flushed = output.into_inner().map_err(Into::into);
-        flushed
-            .and_then(AtomicFile::finish)
-            .map_err(Failure::file("write", &path))?;
+        flushed.and_then(AtomicFile::finish).map_err(Failure::file("write", &path))?;
         let (file, name) = (self.file, self.name);
         dir.record(JournalEvent::Answered { file, name, amends })?;
         Ok(Some((path, self.count)))

@@ -88,10 +88,7 @@ impl<'a> Batch<'a> {
             return Err(StoreError::Failed(failure));
         }
         file.sync_all().map_err(failed)?;
-        let new = FileDigest {
-            name,
-            sha256: hex::encode(sha256.finalize()),
-        };
+        let new = FileDigest { name, sha256: hex::encode(sha256.finalize()) };
         if let Some(existing) = self.dir.history.find(&new) {
             self.repeated.push(existing);
             return fs::remove_file(&path).map_err(failed);
@@ -106,19 +103,12 @@ impl<'a> Batch<'a> {
         let (files, repeated) = (self.files, self.repeated);
         if files.is_empty() {
             let batch = String::new();
-            return Ok(StoredBatch {
-                batch,
-                files,
-                repeated,
-            });
+            return Ok(StoredBatch { batch, files, repeated });
         }
         let parent = &self.dir.path;
         let mut names = (1..=BATCHES_MAX).map(|number| format!("{number:04}"));
         let batch = names.find(|name| self.dir.is_free(name)).ok_or_else(|| {
-            Failure::other(format!(
-                "all batch numbers in {} are already in use",
-                parent.display()
-            ))
+            Failure::other(format!("all batch numbers in {} are already in use", parent.display()))
         })?;
         let path = parent.join(&batch);
         let renamed = sync_dir(self.temp_dir.path())
@@ -127,11 +117,7 @@ impl<'a> Batch<'a> {
         renamed.map_err(Failure::file("create the directory", &path))?;
         // The directory has been renamed, so disable the cleanup on drop.
         let _ = self.temp_dir.keep();
-        Ok(StoredBatch {
-            batch,
-            files,
-            repeated,
-        })
+        Ok(StoredBatch { batch, files, repeated })
     }
 }
 
@@ -147,10 +133,8 @@ pub fn store_local_files(dir: &mut WorkDir, files: &[PathBuf]) -> Result<(), Fai
         let file = File::open(path).map_err(Failure::file("read", path))?;
         // Validate the header first, so that a file that is not a DROP list is never stored.
         if ListReader::open(path, &name)?.has_invalid_header() {
-            let message = format!(
-                "{} does not start with the header row of a DROP list",
-                path.display()
-            );
+            let message =
+                format!("{} does not start with the header row of a DROP list", path.display());
             return Err(Failure::data(message).advise("download the list from the agency again"));
         }
         batch.add(name, file).map_err(|error| match error {

@@ -56,11 +56,7 @@ pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, Fa
     // If an archive already exists, an interrupted run left it behind. Reuse it, because DROP might
     // not serve the same archive again.
     let is_resumed = archive.exists();
-    if !is_resumed
-        && !agency
-            .with_retries(async || fetch(agency, &archive).await)
-            .await?
-    {
+    if !is_resumed && !agency.with_retries(async || fetch(agency, &archive).await).await? {
         dir.record(JournalEvent::NothingNew { from })?;
         return Ok(Downloaded::NothingNew);
     }
@@ -77,27 +73,11 @@ pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, Fa
     let stored = unpack(&dir, &archive)?;
     let downloaded = Downloaded::Lists {
         dir: path.join(&stored.batch),
-        files: stored
-            .files
-            .iter()
-            .map(|file| file.name.to_string())
-            .collect(),
+        files: stored.files.iter().map(|file| file.name.to_string()).collect(),
         repeated: stored.repeated.iter().map(StoredList::to_string).collect(),
     };
-    let StoredBatch {
-        batch,
-        files,
-        repeated,
-    } = stored;
-    dir.record_at(
-        at,
-        JournalEvent::Downloaded {
-            from,
-            batch,
-            files,
-            repeated,
-        },
-    )?;
+    let StoredBatch { batch, files, repeated } = stored;
+    dir.record_at(at, JournalEvent::Downloaded { from, batch, files, repeated })?;
     remove()?;
     Ok(downloaded)
 }
@@ -107,10 +87,8 @@ pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, Fa
 pub fn ensure_same_server(dir: &WorkDir, address: &str) -> Result<(), Failure> {
     match dir.history.server() {
         Some(other) if other != address => {
-            let message = format!(
-                "{} contains lists from a different server ({other})",
-                dir.path.display()
-            );
+            let message =
+                format!("{} contains lists from a different server ({other})", dir.path.display());
             let advice = "pass --folder DIR to use a separate directory for this server";
             Err(Failure::usage(message).advise(advice))
         }
@@ -192,9 +170,7 @@ fn unpack(dir: &WorkDir, path: &Path) -> Result<StoredBatch, Failure> {
     let archive = ZipArchive::new(io::BufReader::new(file));
     let mut archive = archive.map_err(|error| damaged(&error))?;
     if archive.len() > FILES_MAX {
-        return Err(unexpected(format!(
-            "the archive contains more than {FILES_MAX} files"
-        )));
+        return Err(unexpected(format!("the archive contains more than {FILES_MAX} files")));
     }
     let mut batch = Batch::begin(dir)?;
     for index in 0..archive.len() {
@@ -222,11 +198,8 @@ fn quarantine(dir: &Path, path: &Path, error: &dyn Display) -> Failure {
     if let Err(error) = fs::rename(path, &new_path) {
         return Failure::file("rename", path)(error);
     }
-    let message = format!(
-        "{} is damaged: {error}; moved it to {}",
-        path.display(),
-        new_path.display()
-    );
+    let message =
+        format!("{} is damaged: {error}; moved it to {}", path.display(), new_path.display());
     Failure::data(message).advise(
         "run the same command again to download a new archive; if no download is available, ask \
          the agency's support team to reissue the archive",

@@ -28,12 +28,7 @@ impl Status {
 
     /// Parses a numeric status code from an answer file.
     pub(crate) fn from_code(text: &str) -> Option<Self> {
-        let all = [
-            Self::Exempted,
-            Self::Deleted,
-            Self::OptedOut,
-            Self::NotFound,
-        ];
+        let all = [Self::Exempted, Self::Deleted, Self::OptedOut, Self::NotFound];
         let number: u8 = text.parse().ok()?;
         all.into_iter().find(|status| *status as u8 == number)
     }

@@ -25,36 +25,13 @@ pub enum ConsumerField {
 const NAMES: &[(ConsumerField, &[&str])] = &[
     (
         ConsumerField::Device,
-        &[
-            "adid",
-            "advertisingid",
-            "device",
-            "deviceid",
-            "gaid",
-            "idfa",
-            "maid",
-        ],
+        &["adid", "advertisingid", "device", "deviceid", "gaid", "idfa", "maid"],
     ),
-    (
-        ConsumerField::Ctv,
-        &["connectedtvid", "ctv", "ctvid", "tvid"],
-    ),
-    (
-        ConsumerField::FirstName,
-        &["firstname", "forename", "givenname"],
-    ),
-    (
-        ConsumerField::LastName,
-        &["familyname", "lastname", "surname"],
-    ),
-    (
-        ConsumerField::BirthDate,
-        &["birthdate", "birthday", "dateofbirth", "dob"],
-    ),
-    (
-        ConsumerField::Zip,
-        &["postalcode", "postcode", "zip", "zipcode"],
-    ),
+    (ConsumerField::Ctv, &["connectedtvid", "ctv", "ctvid", "tvid"]),
+    (ConsumerField::FirstName, &["firstname", "forename", "givenname"]),
+    (ConsumerField::LastName, &["familyname", "lastname", "surname"]),
+    (ConsumerField::BirthDate, &["birthdate", "birthday", "dateofbirth", "dob"]),
+    (ConsumerField::Zip, &["postalcode", "postcode", "zip", "zipcode"]),
     (ConsumerField::Vin, &["vehicleidentificationnumber", "vin"]),
 ];
 
@@ -85,19 +62,14 @@ const QUALIFIERS: &[&str] = &[
 /// names.
 pub fn column_field(name: &str, overrides: &[(ConsumerField, String)]) -> Option<ConsumerField> {
     let key = simplified(name);
-    if let Some((column_field, _)) = overrides
-        .iter()
-        .find(|mapping| simplified(&mapping.1) == key)
+    if let Some((column_field, _)) = overrides.iter().find(|mapping| simplified(&mapping.1) == key)
     {
         return Some(*column_field);
     }
     let unnumbered = key.trim_end_matches(|c: char| c.is_ascii_digit());
     let qualifiers = QUALIFIERS.iter();
     let bare = qualifiers.flat_map(|qualifier| {
-        [
-            unnumbered.strip_prefix(qualifier),
-            unnumbered.strip_suffix(qualifier),
-        ]
+        [unnumbered.strip_prefix(qualifier), unnumbered.strip_suffix(qualifier)]
     });
     let mut names = [&*key, unnumbered].into_iter().chain(bare.flatten());
     names.find_map(known_field)
@@ -133,13 +105,7 @@ mod tests {
             assert_eq!(column_field(name, &[]), expected, "{name}");
         }
         let overrides = [(ConsumerField::Ignore, "email2".to_owned())];
-        assert_eq!(
-            column_field("Email 2", &overrides),
-            Some(ConsumerField::Ignore)
-        );
-        assert_eq!(
-            column_field("Email", &overrides),
-            Some(ConsumerField::Email)
-        );
+        assert_eq!(column_field("Email 2", &overrides), Some(ConsumerField::Ignore));
+        assert_eq!(column_field("Email", &overrides), Some(ConsumerField::Email));
     }
 }

@@ -39,10 +39,7 @@ pub enum JournalEvent {
     /// The server had no new lists.
     NothingNew { from: String },
     /// Lists were supplied on the command line.
-    Brought {
-        batch: String,
-        files: Vec<FileDigest>,
-    },
+    Brought { batch: String, files: Vec<FileDigest> },
     /// A re-import of all lists (`--again`) started. Earlier progress for this destination is
     /// ignored.
     Again { into: String },
@@ -63,11 +60,7 @@ pub enum JournalEvent {
         into: String,
     },
     /// An answer file was written for a list.
-    Answered {
-        file: StoredList,
-        name: String,
-        amends: bool,
-    },
+    Answered { file: StoredList, name: String, amends: bool },
     /// An unsent answer file is obsolete and must not be uploaded.
     Withdrawn { file: StoredList, name: String },
     /// An upload is about to start. From this point, the agency may have received the file.
@@ -156,10 +149,9 @@ impl History {
     pub fn find(&self, wanted: &FileDigest) -> Option<StoredList> {
         self.0.iter().find_map(|entry| {
             let (batch, files) = files(&entry.what);
-            files.contains(wanted).then(|| StoredList {
-                batch: batch.to_owned(),
-                name: wanted.name.clone(),
-            })
+            files
+                .contains(wanted)
+                .then(|| StoredList { batch: batch.to_owned(), name: wanted.name.clone() })
         })
     }
 
@@ -205,9 +197,7 @@ impl History {
             // The time of a manual download is unknown, so use the date in the file name as a lower
             // bound.
             JournalEvent::Brought { files, .. } => {
-                let days = files
-                    .iter()
-                    .map(|file| format!("{}T00:00:00Z", file.name.day()));
+                let days = files.iter().map(|file| format!("{}T00:00:00Z", file.name.day()));
                 days.filter_map(|day| Some(moment(&day)?.seconds)).max()
             }
             _ => None,
@@ -232,8 +222,5 @@ fn files(event: &JournalEvent) -> (&str, &[FileDigest]) {
 
 pub fn stored_lists(event: &JournalEvent) -> impl Iterator<Item = StoredList> + '_ {
     let (batch, files) = files(event);
-    files.iter().map(|file| StoredList {
-        batch: batch.to_owned(),
-        name: file.name.clone(),
-    })
+    files.iter().map(|file| StoredList { batch: batch.to_owned(), name: file.name.clone() })
 }

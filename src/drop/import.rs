@@ -65,7 +65,9 @@ pub enum ImportedFile {
         rejected: u64,
     },
     /// A list of canceled entries, with the number of identifiers whose opt-outs were revoked.
-    Removed { lifted: u64 },
+    Removed {
+        lifted: u64,
+    },
 }
 
 /// Counts the rejected rows of one file, and reports each rejection together with the file name.
@@ -77,20 +79,13 @@ struct Rejections<'a> {
 
 impl<'a> Rejections<'a> {
     fn new(file: &'a StoredList, report: &'a dyn Fn(RejectedRow)) -> Self {
-        Self {
-            file,
-            report,
-            count: Cell::new(0),
-        }
+        Self { file, report, count: Cell::new(0) }
     }
 
     fn add(&self, rejected: RejectedRow) {
         let message = format!("{}: {}", self.file, rejected.message);
         self.count.set(self.count.get() + 1);
-        (self.report)(RejectedRow {
-            message,
-            ..rejected
-        });
+        (self.report)(RejectedRow { message, ..rejected });
     }
 }
 
@@ -112,16 +107,10 @@ impl Import {
             progress::destination_key(&options.endpoints, options.namespace.as_deref(), &purposes);
         // If an earlier re-import was interrupted, resume it instead of starting over.
         if options.again && !dir.history.is_reimporting(&destination) {
-            dir.record(JournalEvent::Again {
-                into: destination.clone(),
-            })?;
+            dir.record(JournalEvent::Again { into: destination.clone() })?;
         }
         skip_replaced(&mut dir, &destination)?;
-        Ok(Self {
-            dir,
-            purposes,
-            destination,
-        })
+        Ok(Self { dir, purposes, destination })
     }
 
     /// Imports all files that have not been imported yet, and passes each rejected row to
@@ -133,25 +122,17 @@ impl Import {
         progress: Progress<'_>,
     ) -> Result<Imported, Failure> {
         let history = &self.dir.history;
-        let pending = history
-            .lists()
-            .filter(|file| !history.is_imported(file, &self.destination));
+        let pending = history.lists().filter(|file| !history.is_imported(file, &self.destination));
         // Process cancellations last, because they may refer to a list in the same download.
         let (lists, removed): (Vec<_>, Vec<_>) = pending.partition(|file| file.name.list.is_some());
         let mut files = Vec::new();
         for file in lists {
             let Some(list) = file.name.list else { continue };
             let rejections = Rejections::new(&file, on_rejected);
-            let totals = match self
-                .import(client, &file, list, &rejections, progress)
-                .await
-            {
+            let totals = match self.import(client, &file, list, &rejections, progress).await {
                 Ok(totals) => totals,
                 Err(failure) => {
-                    return Ok(Imported {
-                        files,
-                        result: Err(failure),
-                    });
+                    return Ok(Imported { files, result: Err(failure) });
                 }
             };
             let rejected = rejections.count.get();
@@ -166,49 +147,30 @@ impl Import {
                 self.record_imported(&file, rejected)?;
             }
             let ListTotals { rows, changed, .. } = totals;
-            files.push((
-                file.to_string(),
-                ImportedFile::List {
-                    rows,
-                    changed,
-                    rejected,
-                },
-            ));
+            files.push((file.to_string(), ImportedFile::List { rows, changed, rejected }));
         }
         for file in removed {
             match self.import_cancellations(client, &file, on_rejected).await {
                 Ok(lifted) => files.push((file.to_string(), ImportedFile::Removed { lifted })),
                 Err(failure) => {
-                    return Ok(Imported {
-                        files,
-                        result: Err(failure),
-                    });
+                    return Ok(Imported { files, result: Err(failure) });
                 }
             }
         }
-        Ok(Imported {
-            files,
-            result: Ok(()),
-        })
+        Ok(Imported { files, result: Ok(()) })
     }
 
     /// Records that a re-import is complete. Do not call this if the run was aborted by an error.
     pub fn finish(mut self) -> Result<(), Failure> {
         if self.dir.history.is_reimporting(&self.destination) {
-            self.dir.record(JournalEvent::AgainDone {
-                into: self.destination,
-            })?;
+            self.dir.record(JournalEvent::AgainDone { into: self.destination })?;
         }
         Ok(())
     }
 
     fn record_imported(&mut self, file: &StoredList, rejected: u64) -> Result<(), Failure> {
         let (file, destination) = (file.clone(), self.destination.clone());
-        self.dir.record(JournalEvent::Imported {
-            file,
-            refused: rejected,
-            into: destination,
-        })
+        self.dir.record(JournalEvent::Imported { file, refused: rejected, into: destination })
     }
 
     /// Revokes the opt-outs for a list of canceled entries, and returns the number of identifiers
@@ -299,23 +261,15 @@ impl Import {
                 && checkpoint_result.is_ok()
             {
                 let (file, line) = (file.clone(), step.last_tag);
-                progress(&format!(
-                    "{file}: imported up to line {}",
-                    group_digits(line)
-                ));
+                progress(&format!("{file}: imported up to line {}", group_digits(line)));
                 let destination = destination.to_owned();
-                checkpoint_result = dir.record(JournalEvent::Taken {
-                    file,
-                    line,
-                    into: destination,
-                });
+                checkpoint_result =
+                    dir.record(JournalEvent::Taken { file, line, into: destination });
                 rows_since_checkpoint = 0;
             }
         };
         let import = client.import(header(list), stream::iter(rows), on_step);
-        let import = import
-            .await
-            .map_err(|error| Failure::from(error).advise(RESUME_ADVICE))?;
+        let import = import.await.map_err(|error| Failure::from(error).advise(RESUME_ADVICE))?;
         checkpoint_result?;
         if let Some(error) = read_error.take() {
             return Err(Failure::file("read", &path)(error).advise(RESUME_ADVICE));
@@ -339,11 +293,7 @@ fn skip_replaced(dir: &mut WorkDir, destination: &str) -> Result<(), Failure> {
     for file in replaced {
         if ListReader::open(&dir.list_path(&file), &file.name)?.has_invalid_header() {
             let (rejected, destination) = (1, destination.to_owned());
-            dir.record(JournalEvent::Imported {
-                file,
-                refused: rejected,
-                into: destination,
-            })?;
+            dir.record(JournalEvent::Imported { file, refused: rejected, into: destination })?;
         }
     }
     Ok(())
@@ -351,8 +301,5 @@ fn skip_replaced(dir: &mut WorkDir, destination: &str) -> Result<(), Failure> {
 
 /// Builds the import header for a list.
 fn header(list: List) -> ImportHeader {
-    ImportHeader {
-        list: list.cluster_list_name(),
-        ..ImportHeader::default()
-    }
+    ImportHeader { list: list.cluster_list_name(), ..ImportHeader::default() }
 }

@@ -31,10 +31,7 @@ impl List {
     ];
 
     pub fn name(self) -> &'static str {
-        Self::ALL
-            .iter()
-            .find(|entry| entry.0 == self)
-            .map_or("", |entry| entry.1)
+        Self::ALL.iter().find(|entry| entry.0 == self).map_or("", |entry| entry.1)
     }
 
     /// Returns the list name used for imports into the cluster.
@@ -43,10 +40,7 @@ impl List {
     }
 
     pub fn identifier_type(self) -> &'static str {
-        Self::ALL
-            .iter()
-            .find(|entry| entry.0 == self)
-            .map_or("", |entry| entry.2)
+        Self::ALL.iter().find(|entry| entry.0 == self).map_or("", |entry| entry.2)
     }
 }
 
@@ -54,9 +48,7 @@ impl FromStr for List {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let found = Self::ALL
-            .iter()
-            .find(|entry| entry.1.eq_ignore_ascii_case(name));
+        let found = Self::ALL.iter().find(|entry| entry.1.eq_ignore_ascii_case(name));
         found.map(|entry| entry.0).ok_or_else(|| {
             let names = Self::ALL.map(|entry| entry.1).join(", ");
             format!("expected one of {names}")

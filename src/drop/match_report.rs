@@ -37,10 +37,7 @@ impl MatchReport {
     /// Creates the output file, readable only by its owner.
     pub fn begin(path: &Path, overwrite: bool, tables: &ConsumerTables) -> Result<Self, Failure> {
         let target = Target::create(path, overwrite, 0o600)?;
-        let mut records = tables
-            .records
-            .iter()
-            .filter_map(|input| canonical_path(input).ok());
+        let mut records = tables.records.iter().filter_map(|input| canonical_path(input).ok());
         if records.any(|input| target.destination() == Some(&input)) {
             let message = format!(
                 "cannot write the match report to {}: the file is also an input \
@@ -49,10 +46,7 @@ impl MatchReport {
             );
             return Err(Failure::usage(message).advise("choose a different file for --matches"));
         }
-        Ok(Self {
-            target,
-            records: BTreeMap::new(),
-        })
+        Ok(Self { target, records: BTreeMap::new() })
     }
 
     /// Adds the records that match any of `entries`.
@@ -64,11 +58,8 @@ impl MatchReport {
     ) -> Result<(), Failure> {
         // Pass `Deleted` as the default status. An identifier then gets a different status only if
         // several consumers share it.
-        let found = match_statuses(
-            entries,
-            &mut tables.open(read_options)?,
-            Some(Status::Deleted),
-        )?;
+        let found =
+            match_statuses(entries, &mut tables.open(read_options)?, Some(Status::Deleted))?;
         for (table_index, mut table) in tables.open(read_options)?.into_iter().enumerate() {
             while let Some(consumer) = table.next(&RowErrors::default())? {
                 for key in &consumer.digests {
@@ -98,19 +89,9 @@ impl MatchReport {
         for ((table, line), record) in &self.records {
             let table = tables.records[*table].to_string_lossy();
             let lists: Vec<&str> = record.lists.iter().map(|list| list.name()).collect();
-            let action = if record.has_unshared_identifier {
-                "delete"
-            } else {
-                "opt out"
-            };
+            let action = if record.has_unshared_identifier { "delete" } else { "opt out" };
             let (table, consumer) = (escape_cell(&table), escape_cell(&record.consumer));
-            let fields = [
-                &table,
-                &*line.to_string(),
-                &consumer,
-                &lists.join(" "),
-                action,
-            ];
+            let fields = [&table, &*line.to_string(), &consumer, &lists.join(" "), action];
             file.write_record(fields).map_err(failed)?;
         }
         file.flush()?;
@@ -124,11 +105,7 @@ impl MatchReport {
 /// unchanged.
 fn escape_cell(text: &str) -> Cow<'_, str> {
     let signed = text.strip_prefix(['+', '-']);
-    let is_number = |digits: &str| {
-        digits
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || byte == b'.')
-    };
+    let is_number = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if signed.is_some_and(is_number) {
         return text.into();
     }

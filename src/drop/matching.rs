@@ -41,10 +41,8 @@ pub fn match_statuses(
     tables: &mut [ConsumerReader],
     default_status: Option<Status>,
 ) -> Result<HashMap<Key, Status>, Failure> {
-    let mut found: HashMap<Key, Option<DigestMatch>> = rows
-        .iter()
-        .map(|row| ((row.list, row.hash), None))
-        .collect();
+    let mut found: HashMap<Key, Option<DigestMatch>> =
+        rows.iter().map(|row| ((row.list, row.hash), None)).collect();
     let errors = RowErrors::default();
     for table in tables {
         let mut is_empty = true;
@@ -55,12 +53,7 @@ pub fn match_statuses(
             }
             for key in &consumer.digests {
                 if let Some(known) = found.get_mut(key) {
-                    *known = Some(merge_record(
-                        *known,
-                        &consumer,
-                        default_status,
-                        &table.name(),
-                    )?);
+                    *known = Some(merge_record(*known, &consumer, default_status, &table.name())?);
                 }
             }
         }
@@ -73,10 +66,7 @@ pub fn match_statuses(
     }
     if errors.count() > 0 {
         let places = pluralize(errors.count(), "place");
-        let message = format!(
-            "your record files contain errors in {places}:{}",
-            errors.lines()
-        );
+        let message = format!("your record files contain errors in {places}:{}", errors.lines());
         return Err(Failure::data(message)
             .advise(
                 "fix these lines and run the command again; invalid lines cannot be skipped, \
@@ -160,16 +150,8 @@ fn merge_record(
     // Several consumers share the identifier. Report the status `Exempted` only if every one of
     // them has that status, and report `OptedOut` otherwise.
     let is_exempted = status == Some(Status::Exempted) && known.status == status;
-    let status = if is_exempted {
-        Status::Exempted
-    } else {
-        Status::OptedOut
-    };
-    Ok(DigestMatch {
-        status: Some(status),
-        is_shared: true,
-        ..known
-    })
+    let status = if is_exempted { Status::Exempted } else { Status::OptedOut };
+    Ok(DigestMatch { status: Some(status), is_shared: true, ..known })
 }
 
 #[cfg(test)]
@@ -210,32 +192,17 @@ mod tests {
             (&[("", "Exempt")], deleted, Some(Status::Exempted)),
             (&[("a", ""), ("a", "")], deleted, deleted),
             (&[("a", ""), ("b", "")], None, Some(Status::OptedOut)),
-            (
-                &[("a", ""), ("b", ""), ("a", "")],
-                deleted,
-                Some(Status::OptedOut),
-            ),
+            (&[("a", ""), ("b", ""), ("a", "")], deleted, Some(Status::OptedOut)),
             (&[("a", "2"), ("b", "2")], None, Some(Status::Exempted)),
-            (
-                &[("a", "2"), ("b", "2"), ("c", "3")],
-                None,
-                Some(Status::OptedOut),
-            ),
+            (&[("a", "2"), ("b", "2"), ("c", "3")], None, Some(Status::OptedOut)),
         ] {
-            assert_eq!(
-                merged_status(records, default_status).unwrap(),
-                expected,
-                "{records:?}"
-            );
+            assert_eq!(merged_status(records, default_status).unwrap(), expected, "{records:?}");
         }
     }
 
     #[test]
     fn ambiguous_or_conflicting_records_fail_with_line_number() {
-        for records in [
-            &[("", ""), ("", "")][..],
-            &[("a", "deleted"), ("a", "exempted")],
-        ] {
+        for records in [&[("", ""), ("", "")][..], &[("a", "deleted"), ("a", "exempted")]] {
             let failure = merged_status(records, None).unwrap_err().text();
             assert!(failure.contains("x.csv, line 3"), "{failure}");
         }

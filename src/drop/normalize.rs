@@ -99,10 +99,7 @@ pub fn vin(text: &str) -> Option<&str> {
 
 /// Strips the state prefix from a US ZIP code. Foreign postal codes are returned unchanged.
 pub fn zip(text: &str) -> Option<&str> {
-    if !text
-        .chars()
-        .all(|c| c.is_alphanumeric() || " -".contains(c))
-    {
+    if !text.chars().all(|c| c.is_alphanumeric() || " -".contains(c)) {
         return None;
     }
     let number = text.trim_start_matches(|c: char| !c.is_ascii_digit());
@@ -155,35 +152,20 @@ mod tests {
     #[test]
     fn digests_match_published_examples() {
         for (normalized, hash) in [
-            (
-                email("Anna.Smith@Domain.com"),
-                "KA18MT/ph6IHYjzT9zwETySDQyvSh87YuoSBpOQtkhE=",
-            ),
-            (
-                phone("+1(415)555-9317"),
-                "vGM7y5n+hBXRSEAklhHDPCbysyNgYTmXdMcagGUOY8E=",
-            ),
+            (email("Anna.Smith@Domain.com"), "KA18MT/ph6IHYjzT9zwETySDQyvSh87YuoSBpOQtkhE="),
+            (phone("+1(415)555-9317"), "vGM7y5n+hBXRSEAklhHDPCbysyNgYTmXdMcagGUOY8E="),
             (
                 device("A3F1C2D4-5678-90ab-cdef-1234567890ab"),
                 "250KY6lOgzYUB3EHrkbDCE2kMEZQE69SF38muhoDudI=",
             ),
-            (
-                ctv("SmartTV_9F8E7D6C"),
-                "d9fxuTIrKksBXYDlaWsvQbcyUUfCbUx7v78gd+KP+tc=",
-            ),
+            (ctv("SmartTV_9F8E7D6C"), "d9fxuTIrKksBXYDlaWsvQbcyUUfCbUx7v78gd+KP+tc="),
         ] {
-            assert_eq!(
-                BASE64_STANDARD.encode(Sha256::digest(normalized.unwrap())),
-                hash
-            );
+            assert_eq!(BASE64_STANDARD.encode(Sha256::digest(normalized.unwrap())), hash);
         }
         assert_eq!(email(" A.b+c@d.e ").unwrap(), "a.b+c@d.e");
         assert_eq!(email("O’Hara@d.e").unwrap(), "o'hara@d.e");
         assert_eq!(phone("555-93").unwrap(), "55593");
-        assert_eq!(
-            (device("ab").unwrap(), ctv("abc").unwrap()),
-            Default::default()
-        );
+        assert_eq!((device("ab").unwrap(), ctv("abc").unwrap()), Default::default());
     }
 
     #[test]
@@ -206,15 +188,9 @@ mod tests {
         ] {
             assert_eq!(phone(text).as_deref(), expected, "{text}");
         }
-        for text in [
-            "a@x.org;b@x.org",
-            "a@x.org,",
-            "Ada <a@x.org>",
-            "Ada a@x.org",
-            "a",
-            "@x.org",
-            "a@",
-        ] {
+        for text in
+            ["a@x.org;b@x.org", "a@x.org,", "Ada <a@x.org>", "Ada a@x.org", "a", "@x.org", "a@"]
+        {
             assert_eq!(email(text), None, "{text}");
         }
         let device_id = "A3F1C2D4-5678-90ab-cdef-1234567890ab";

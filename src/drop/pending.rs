@@ -70,31 +70,24 @@ impl History {
                 || self.lists().any(|list| list.name.to_string() == *name)
         };
         let mut names = (1..).map(|number| file.name.with_suffix(&format!("{kind}{number}")));
-        names
-            .find(|candidate| !is_used(candidate))
-            .unwrap_or_default()
+        names.find(|candidate| !is_used(candidate)).unwrap_or_default()
     }
 
     /// Returns whether an upload of this answer file was started but its outcome is unknown.
     pub fn is_unconfirmed(&self, file: &StoredList, name: &str) -> bool {
         let latest = self.0.iter().rev().find_map(|entry| match &entry.what {
-            JournalEvent::Sending {
-                file: entry_file,
-                name: entry_name,
-            } if (entry_file, &**entry_name) == (file, name) => Some(true),
-            JournalEvent::Answered {
-                file: entry_file,
-                name: entry_name,
-                ..
+            JournalEvent::Sending { file: entry_file, name: entry_name }
+                if (entry_file, &**entry_name) == (file, name) =>
+            {
+                Some(true)
             }
-            | JournalEvent::Sent {
-                file: entry_file,
-                name: entry_name,
+            JournalEvent::Answered { file: entry_file, name: entry_name, .. }
+            | JournalEvent::Sent { file: entry_file, name: entry_name }
+            | JournalEvent::Rejected { file: entry_file, name: entry_name }
+                if (entry_file, &**entry_name) == (file, name) =>
+            {
+                Some(false)
             }
-            | JournalEvent::Rejected {
-                file: entry_file,
-                name: entry_name,
-            } if (entry_file, &**entry_name) == (file, name) => Some(false),
             _ => None,
         });
         latest.unwrap_or_default()
@@ -126,9 +119,7 @@ impl History {
                 JournalEvent::NothingNew { .. } => newest.clear(),
                 JournalEvent::Downloaded { repeated, .. } => {
                     let repeated = repeated.iter().filter(|list| list.name.list.is_some());
-                    newest = new
-                        .chain(repeated.map(|list| (list.clone(), false)))
-                        .collect();
+                    newest = new.chain(repeated.map(|list| (list.clone(), false))).collect();
                 }
                 JournalEvent::Brought { files, .. } => {
                     newest.retain(|list| files.iter().all(|new| new.name != list.0.name));

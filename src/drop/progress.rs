@@ -16,9 +16,7 @@ pub fn destination_key(
         all.dedup();
         all.join("\n")
     };
-    let namespace = namespace
-        .filter(|name| !name.is_empty())
-        .unwrap_or("default");
+    let namespace = namespace.filter(|name| !name.is_empty()).unwrap_or("default");
     let purposes = purposes.iter().map(String::as_str).collect();
     let all = [
         sorted(endpoints.iter().map(String::as_str).collect()),
@@ -64,18 +62,14 @@ impl History {
     /// or 0 if there is no checkpoint.
     pub fn checkpoint(&self, file: &StoredList, destination: &str) -> u64 {
         let line = |entry: &JournalEntry| match &entry.what {
-            JournalEvent::Taken {
-                file: entry_file,
-                line,
-                into,
-            } if entry_file == file && into == destination => Some(*line),
+            JournalEvent::Taken { file: entry_file, line, into }
+                if entry_file == file && into == destination =>
+            {
+                Some(*line)
+            }
             _ => None,
         };
-        let mut lines = self
-            .current_entries(destination)
-            .iter()
-            .rev()
-            .filter_map(line);
+        let mut lines = self.current_entries(destination).iter().rev().filter_map(line);
         lines.next().unwrap_or_default()
     }
 

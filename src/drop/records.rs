@@ -50,22 +50,14 @@ impl<'a> ConsumerReader<'a> {
         let file = File::open(path).map_err(&read_error)?;
         let mut records = Records::new(file).map_err(&read_error)?;
         let width = |separator: &u8| records.peek(*separator, 1).first().map_or(0, Vec::len);
-        records.separator = *b"|\t;,"
-            .iter()
-            .max_by_key(|separator| width(separator))
-            .unwrap_or(&b',');
+        records.separator =
+            *b"|\t;,".iter().max_by_key(|separator| width(separator)).unwrap_or(&b',');
         let header = records.next().map_err(&read_error)?;
         let names = header.map(|record| record.fields).unwrap_or_default();
         let columns = names.iter().enumerate();
         let columns = columns
             .filter_map(|(index, name)| Some((index, column_field(name, &options.columns)?)));
-        Ok(Self {
-            path: path.to_owned(),
-            columns: columns.collect(),
-            names,
-            records,
-            options,
-        })
+        Ok(Self { path: path.to_owned(), columns: columns.collect(), names, records, options })
     }
 
     /// Returns whether the table has all the columns needed to match against `list`.
@@ -81,11 +73,9 @@ impl<'a> ConsumerReader<'a> {
                 ConsumerField::BirthDate,
                 ConsumerField::Zip,
             ],
-            List::NameVin => &[
-                ConsumerField::FirstName,
-                ConsumerField::LastName,
-                ConsumerField::Vin,
-            ],
+            List::NameVin => {
+                &[ConsumerField::FirstName, ConsumerField::LastName, ConsumerField::Vin]
+            }
         };
         needed.iter().all(|field| self.has(*field))
     }
@@ -99,9 +89,7 @@ impl<'a> ConsumerReader<'a> {
     }
 
     pub fn has_column(&self, name: &str) -> bool {
-        self.names
-            .iter()
-            .any(|column_name| simplified(column_name) == simplified(name))
+        self.names.iter().any(|column_name| simplified(column_name) == simplified(name))
     }
 
     /// Describes the columns that are read and the columns that are ignored.
@@ -112,9 +100,7 @@ impl<'a> ConsumerReader<'a> {
         };
         let (parsed, ignored): (Vec<_>, Vec<_>) = (0..self.names.len()).partition(is_read);
         let names = |all: Vec<usize>| {
-            let names = all
-                .iter()
-                .map(|position| refrain_domain::escaped(&self.names[*position]));
+            let names = all.iter().map(|position| refrain_domain::escaped(&self.names[*position]));
             match names.collect::<Vec<_>>().join(", ") {
                 joined if joined.is_empty() => "nothing".to_owned(),
                 joined => joined,
@@ -136,12 +122,8 @@ impl<'a> ConsumerReader<'a> {
     }
 
     fn read(&self, record: &Record, report_error: &dyn Fn(&str)) -> Consumer {
-        let mut consumer = Consumer {
-            line: record.line,
-            digests: Vec::new(),
-            status: None,
-            id: None,
-        };
+        let mut consumer =
+            Consumer { line: record.line, digests: Vec::new(), status: None, id: None };
         if record.is_too_long || record.has_unclosed_quote {
             report_error("the row is too long or has an unclosed quotation mark");
             return consumer;
@@ -158,10 +140,9 @@ impl<'a> ConsumerReader<'a> {
         };
         let cells = |field| {
             let all = self.columns.iter().filter(move |column| column.1 == field);
-            all.map(|column| record.fields[column.0].as_str())
-                .filter(move |cell| {
-                    !cell.is_empty() && (is_free_text(field) || !is_placeholder(cell))
-                })
+            all.map(|column| record.fields[column.0].as_str()).filter(move |cell| {
+                !cell.is_empty() && (is_free_text(field) || !is_placeholder(cell))
+            })
         };
         let mut add_digests = |list, field, normalize: fn(&str) -> Option<String>, label: &str| {
             for cell in cells(field) {
@@ -171,9 +152,9 @@ impl<'a> ConsumerReader<'a> {
                     }
                     // The value is too short to appear on a list.
                     Some(normalized) if normalized.is_empty() => {}
-                    Some(normalized) => consumer
-                        .digests
-                        .push((list, Sha256::digest(normalized).into())),
+                    Some(normalized) => {
+                        consumer.digests.push((list, Sha256::digest(normalized).into()))
+                    }
                 }
             }
         };

@@ -59,10 +59,7 @@ async fn remove_from_list(
     let request = SetOptInRequest {
         identifiers: vec![identifier],
         purposes: purposes.to_vec(),
-        evidence: Some(Evidence {
-            statement,
-            ..Evidence::default()
-        }),
+        evidence: Some(Evidence { statement, ..Evidence::default() }),
         list: list.cluster_list_name(),
         ..SetOptInRequest::default()
     };
@@ -133,18 +130,16 @@ pub fn valid_rows<'a>(
     let path = dir.list_path(file);
     let is_replaced = dir.history.is_replaced(file);
     let file = file.clone();
-    Ok(
-        ListReader::open(&path, &file.name)?.filter_map(move |row| match row {
-            Ok(Ok(row)) => Some(Ok(row)),
-            Ok(Err(rejected)) => {
-                if !is_replaced {
-                    errors.add(&file, &rejected);
-                }
-                None
+    Ok(ListReader::open(&path, &file.name)?.filter_map(move |row| match row {
+        Ok(Ok(row)) => Some(Ok(row)),
+        Ok(Err(rejected)) => {
+            if !is_replaced {
+                errors.add(&file, &rejected);
             }
-            Err(error) => Some(Err(Failure::file("read", &path)(error))),
-        }),
-    )
+            None
+        }
+        Err(error) => Some(Err(Failure::file("read", &path)(error))),
+    }))
 }
 
 /// Returns the valid rows of all `files`, each with the index of its file. Opens one file at a
@@ -154,15 +149,12 @@ pub fn all_valid_rows<'a>(
     files: &'a [StoredList],
     errors: &'a RowErrors,
 ) -> impl Iterator<Item = Result<(usize, ListEntry), Failure>> + 'a {
-    files
-        .iter()
-        .enumerate()
-        .flat_map(move |(file_index, file)| {
-            let (rows, open_error) = match valid_rows(dir, file, errors) {
-                Ok(rows) => (Some(rows), None),
-                Err(failure) => (None, Some(Err(failure))),
-            };
-            let rows = rows.into_iter().flatten().chain(open_error);
-            rows.map(move |row| row.map(|row| (file_index, row)))
-        })
+    files.iter().enumerate().flat_map(move |(file_index, file)| {
+        let (rows, open_error) = match valid_rows(dir, file, errors) {
+            Ok(rows) => (Some(rows), None),
+            Err(failure) => (None, Some(Err(failure))),
+        };
+        let rows = rows.into_iter().flatten().chain(open_error);
+        rows.map(move |row| row.map(|row| (file_index, row)))
+    })
 }

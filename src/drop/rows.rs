@@ -43,12 +43,7 @@ impl ListReader {
         let is_header_valid = header.is_some_and(|record| record.fields == expected);
         let header_error = (!is_header_valid)
             .then(|| invalid_row(1, &format!("expected the header `{}`", expected.join(","))));
-        Ok(Self {
-            records,
-            list: name.list,
-            header_error,
-            is_done: false,
-        })
+        Ok(Self { records, list: name.list, header_error, is_done: false })
     }
 
     /// Returns whether the header is missing or invalid. In that case, the iterator yields only a
@@ -78,20 +73,14 @@ impl Iterator for ListReader {
 }
 
 fn invalid_row(line: u64, message: &str) -> RejectedRow {
-    RejectedRow {
-        line,
-        reason: "ROW_INVALID".to_owned(),
-        message: message.to_owned(),
-    }
+    RejectedRow { line, reason: "ROW_INVALID".to_owned(), message: message.to_owned() }
 }
 
 fn parse_row(list: Option<List>, line: u64, fields: &[String]) -> Result<ListEntry, &'static str> {
     let (id, hash, list) = match (fields, list) {
         ([id, hash], Some(list)) => (id, hash, list),
         ([id, hash, name], None) => {
-            let list = name
-                .parse()
-                .map_err(|_| "ListType is not a known list type")?;
+            let list = name.parse().map_err(|_| "ListType is not a known list type")?;
             (id, hash, list)
         }
         _ => return Err("the row has a different number of fields than the header"),
@@ -100,19 +89,12 @@ fn parse_row(list: Option<List>, line: u64, fields: &[String]) -> Result<ListEnt
     let hash = BASE64_STANDARD.decode(hash).ok();
     let hash = hash.and_then(|bytes| bytes.try_into().ok());
     let hash = hash.ok_or("Hash must be 32 bytes encoded as Base64")?;
-    Ok(ListEntry {
-        line,
-        id,
-        list,
-        hash,
-    })
+    Ok(ListEntry { line, id, list, hash })
 }
 
 pub fn parse_id(text: &str) -> Option<EntryId> {
     let id = text.as_bytes().try_into().ok()?;
-    text.bytes()
-        .all(|byte| byte.is_ascii_alphanumeric())
-        .then_some(id)
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric()).then_some(id)
 }
 
 #[cfg(test)]

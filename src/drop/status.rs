@@ -40,9 +40,7 @@ impl PendingWork {
             }
         }
         let destination = history.last_destination();
-        let imports = history
-            .lists()
-            .filter(|file| !history.is_imported(file, destination));
+        let imports = history.lists().filter(|file| !history.is_imported(file, destination));
         Ok(Self {
             last,
             due: last.map_or(0, |seconds| seconds + DOWNLOAD_INTERVAL_DAYS * DAY_SECONDS),
@@ -71,11 +69,7 @@ impl PendingWork {
                 "Time of the last DROP list download.",
                 self.last.unwrap_or_default(),
             ),
-            (
-                "due_timestamp_seconds",
-                "Deadline for the next DROP list download.",
-                self.due,
-            ),
+            ("due_timestamp_seconds", "Deadline for the next DROP list download.", self.due),
             (
                 "answers_owed",
                 "Number of DROP lists whose answers have not been submitted to the agency yet.",
@@ -89,10 +83,7 @@ impl PendingWork {
         ] {
             let name = format!("refrain_drop_{name}");
             // Writing to a `String` cannot fail.
-            let _ = writeln!(
-                text,
-                "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}"
-            );
+            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}");
         }
         text
     }

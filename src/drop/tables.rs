@@ -30,29 +30,18 @@ pub struct ConsumerTables {
 impl ConsumerTables {
     /// Combines the column mappings and date order into options for the reader.
     pub(crate) fn record_options(&self) -> RecordOptions {
-        let status = self
-            .status_column
-            .iter()
-            .map(|name| (ConsumerField::Status, name.clone()));
-        let consumer = self
-            .consumer_column
-            .iter()
-            .map(|name| (ConsumerField::Consumer, name.clone()));
+        let status = self.status_column.iter().map(|name| (ConsumerField::Status, name.clone()));
+        let consumer =
+            self.consumer_column.iter().map(|name| (ConsumerField::Consumer, name.clone()));
         let columns = self.columns.iter().cloned().chain(status).chain(consumer);
-        RecordOptions {
-            columns: columns.collect(),
-            dates: self.birth_dates,
-        }
+        RecordOptions { columns: columns.collect(), dates: self.birth_dates }
     }
 
     pub(crate) fn open<'a>(
         &self,
         options: &'a RecordOptions,
     ) -> Result<Vec<ConsumerReader<'a>>, Failure> {
-        let tables = self
-            .records
-            .iter()
-            .map(|path| ConsumerReader::open(path, options));
+        let tables = self.records.iter().map(|path| ConsumerReader::open(path, options));
         tables.collect()
     }
 

@@ -76,19 +76,9 @@ pub async fn upload(path: &Path, agency: &Agency<'_>, amends: bool) -> Result<Up
         // Whether DROP is still expecting this file. It expects regular answers, but never
         // corrections.
         let is_awaited = !amends && dir.history.unanswered().contains(&file);
-        dir.record(JournalEvent::Sending {
-            file: file.clone(),
-            name: name.clone(),
-        })?;
+        dir.record(JournalEvent::Sending { file: file.clone(), name: name.clone() })?;
         let attempt = async || {
-            send(
-                agency,
-                &answer_path,
-                &name,
-                (amends, is_awaited),
-                &mut is_unconfirmed,
-            )
-            .await
+            send(agency, &answer_path, &name, (amends, is_awaited), &mut is_unconfirmed).await
         };
         let reason = match agency.with_retries(attempt).await {
             Ok(reason) => reason,
@@ -131,9 +121,8 @@ async fn send(
         let body = response_body(&mut response).await?;
         Ok((response, body))
     };
-    let (response, body) = exchange
-        .await
-        .inspect_err(|error| *is_unconfirmed |= may_have_arrived(error))?;
+    let (response, body) =
+        exchange.await.inspect_err(|error| *is_unconfirmed |= may_have_arrived(error))?;
     let status = response.status();
     match status {
         StatusCode::ACCEPTED | StatusCode::BAD_REQUEST => {}
@@ -178,17 +167,10 @@ async fn send(
             .advise("run the same command again; retrying an upload is safe");
         return Err(failure.with_status(exit::TEMPORARY).into());
     };
-    if parsed
-        .accepted
-        .iter()
-        .any(|accepted| accepted.file_name == name)
-    {
+    if parsed.accepted.iter().any(|accepted| accepted.file_name == name) {
         return Ok(None);
     }
-    let rejected = parsed
-        .rejected
-        .iter()
-        .find(|rejection| rejection.file_name == name);
+    let rejected = parsed.rejected.iter().find(|rejection| rejection.file_name == name);
     let reason = rejected.map_or_else(
         || response_message(&body),
         |rejection| escaped(&rejection.message).into_owned(),

@@ -41,10 +41,8 @@ impl WorkDir {
         match journal.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                let message = format!(
-                    "another `refrain drop` command is running in {}",
-                    path.display()
-                );
+                let message =
+                    format!("another `refrain drop` command is running in {}", path.display());
                 return Err(Failure::unavailable(message)
                     .advise("try again after that command has finished"));
             }
@@ -64,11 +62,7 @@ impl WorkDir {
         for batch in history.batches() {
             remove_temp_files(&path.join(batch).join(ANSWERS), "").map_err(failed)?;
         }
-        Ok(Self {
-            path: path.to_owned(),
-            history,
-            journal,
-        })
+        Ok(Self { path: path.to_owned(), history, journal })
     }
 
     /// Appends an event to the journal and syncs it to disk, which commits the event.

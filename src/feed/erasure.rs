@@ -70,10 +70,7 @@ impl TokenSearch {
                 break;
             }
         }
-        Ok(Batch {
-            events: Vec::new(),
-            next,
-        })
+        Ok(Batch { events: Vec::new(), next })
     }
 }
 
@@ -125,9 +122,7 @@ impl RemovalScan {
             let mut batch = search.events(journal, next, last)?;
             batch.events.retain(|event| {
                 event.is_personal()
-                    && event
-                        .subjects()
-                        .any(|subject| erased.hides(event, subject.token))
+                    && event.subjects().any(|subject| erased.hides(event, subject.token))
             });
             Ok(batch)
         });
@@ -159,10 +154,7 @@ impl RemovalScan {
             if let Some(namespace) = event.namespace.clone()
                 && self.devices.insert((namespace.clone(), device.token))
             {
-                let tokens = vec![SubjectToken {
-                    role: TokenRole::Primary,
-                    ..device.clone()
-                }];
+                let tokens = vec![SubjectToken { role: TokenRole::Primary, ..device.clone() }];
                 self.restatements.push(RestateOptOuts { namespace, tokens });
             }
         }
@@ -192,12 +184,9 @@ impl Feed {
         found.retain(|event| {
             !is_history(event) && event.mentions().any(|token| tokens.contains(&token))
         });
-        let proposals = found
-            .iter()
-            .filter(|event| matches!(event.detail, Detail::Proposed(_)));
-        let proposals: Vec<_> = proposals
-            .map(|event| event.change_id.unwrap_or(event.id))
-            .collect();
+        let proposals = found.iter().filter(|event| matches!(event.detail, Detail::Proposed(_)));
+        let proposals: Vec<_> =
+            proposals.map(|event| event.change_id.unwrap_or(event.id)).collect();
         if !proposals.is_empty() {
             let keys = proposals.iter().copied().map(Fingerprint::from).collect();
             let related = self.find_mentions(keys, deadline).await?.into_iter();
@@ -215,9 +204,8 @@ impl Feed {
         keys: Vec<Fingerprint>,
         deadline: Instant,
     ) -> Result<Vec<Event>, FeedError> {
-        let revisions = self
-            .with_index(deadline, move |index, _, _| Ok(index.mentions.find(&keys)))
-            .await?;
+        let revisions =
+            self.with_index(deadline, move |index, _, _| Ok(index.mentions.find(&keys))).await?;
         if revisions.len() > limits::MAX_COUNTED_EVENTS {
             return Err(FeedError::Deadline);
         }
@@ -237,9 +225,7 @@ impl Feed {
         let (mut is_removed, mut devices) = (BTreeMap::new(), BTreeSet::new());
         for heads in scope {
             let tokens: Vec<Token> = heads.iter().map(|head| head.token).collect();
-            let history = self
-                .history(heads, 0, limits::MAX_COUNTED_EVENTS, deadline)
-                .await?;
+            let history = self.history(heads, 0, limits::MAX_COUNTED_EVENTS, deadline).await?;
             if history.next_before > 0 {
                 return Err(FeedError::Deadline);
             }
@@ -262,10 +248,7 @@ impl Feed {
                 );
             }
         }
-        let removed = is_removed
-            .values()
-            .filter(|is_removed| **is_removed)
-            .count() as u64;
+        let removed = is_removed.values().filter(|is_removed| **is_removed).count() as u64;
         let kept = is_removed.len() as u64 - removed;
         Ok((EventCounts { removed, kept }, devices))
     }

@@ -67,10 +67,7 @@ impl ExportFilter {
     /// Returns `true` if an event matches everything but `service`, which is checked separately.
     pub(crate) fn matches(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
         let is_included = |token| self.includes_token(token, event.revision);
-        let misdated = self
-            .misdated
-            .iter()
-            .find(|(range, _)| range.contains(&event.revision));
+        let misdated = self.misdated.iter().find(|(range, _)| range.contains(&event.revision));
         let is_in_bounds = self.overlaps(event.received_at, event.received_at);
         Ok(misdated.map_or(is_in_bounds, |(_, may_be)| *may_be)
             && (self.tokens.is_empty() || event.subjects().any(|own| is_included(own.token)))
@@ -88,10 +85,8 @@ impl ExportFilter {
             let mut parents = [event.new_parent(), old].into_iter().flatten();
             parents.any(|Parent(parent)| *parent == self.namespace)
         };
-        let ends_proposal = matches!(
-            event.kind,
-            EventKind::NamespaceSettings | EventKind::ChangeWithdrawn
-        );
+        let ends_proposal =
+            matches!(event.kind, EventKind::NamespaceSettings | EventKind::ChangeWithdrawn);
         if names_parent(event) {
             return Ok(true);
         }
@@ -229,10 +224,7 @@ fn scan_batch(
             break;
         };
         let batch = match span.events.remove(&range.start) {
-            Some(event) => Batch {
-                events: vec![event],
-                next: range.start + 1,
-            },
+            Some(event) => Batch { events: vec![event], next: range.start + 1 },
             None => events(journal, range.start, range.end - 1)?,
         };
         if batch.next < range.end {

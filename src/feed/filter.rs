@@ -68,10 +68,7 @@ mod tests {
     use super::*;
 
     fn purposes(names: &[&str]) -> Vec<PurposeName> {
-        names
-            .iter()
-            .map(|name| PurposeName::parse(name).expect("name"))
-            .collect()
+        names.iter().map(|name| PurposeName::parse(name).expect("name")).collect()
     }
 
     #[test]
@@ -100,10 +97,7 @@ mod tests {
     #[test]
     fn cluster_wide_event_matches_namespace_filter() {
         let ours = Namespace::parse("ours").expect("name");
-        let filter = Filter {
-            namespaces: vec![ours.clone()],
-            ..Filter::default()
-        };
+        let filter = Filter { namespaces: vec![ours.clone()], ..Filter::default() };
         assert!(filter.namespace(Some(&ours)) && filter.namespace(None));
         assert!(!filter.namespace(Some(&Namespace::default_namespace())));
     }

@@ -62,9 +62,7 @@ impl Feed {
     pub async fn events(&self, revisions: Vec<Revision>) -> Result<Vec<Event>, FeedError> {
         self.read(move |journal| {
             let revisions = revisions.into_iter();
-            revisions
-                .filter_map(|revision| event(journal, revision).transpose())
-                .collect()
+            revisions.filter_map(|revision| event(journal, revision).transpose()).collect()
         })
         .await
     }
@@ -99,11 +97,7 @@ fn walk(
         let earlier = event
             .tokens
             .iter()
-            .filter(|token| {
-                followed
-                    .iter()
-                    .any(|head| head.token == token.subject.token)
-            })
+            .filter(|token| followed.iter().any(|head| head.token == token.subject.token))
             .map(|token| token.previous)
             // Follow only links to earlier revisions, so that a corrupt link cannot cause an
             // infinite loop.
@@ -117,8 +111,5 @@ fn walk(
         Some(last) if !pending.is_empty() => last.revision,
         _ => 0,
     };
-    Ok(HistoryPage {
-        events,
-        next_before,
-    })
+    Ok(HistoryPage { events, next_before })
 }

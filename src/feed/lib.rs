@@ -62,10 +62,7 @@ pub enum FeedError {
         "revision {requested} is no longer available on this node: the earliest available revision \
          is {earliest}"
     )]
-    Compacted {
-        requested: Revision,
-        earliest: Revision,
-    },
+    Compacted { requested: Revision, earliest: Revision },
     #[error("this node is still counting its journal for statistics ({percent}% done)")]
     StatisticsNotReady { percent: u64 },
     #[error("the event was removed from the journal, because the person was erased")]
@@ -127,11 +124,7 @@ fn events(journal: &Journal, from: Revision, to: Revision) -> Result<Batch, Feed
     let leaves = journal.read(from, to, limits::FEED_READ_BYTES);
     let leaves = leaves.map_err(|error| feed_error(&error, from))?;
     let Some((last, _)) = leaves.last() else {
-        tracing::error!(
-            from,
-            to,
-            "journal returned no events for committed revisions"
-        );
+        tracing::error!(from, to, "journal returned no events for committed revisions");
         return Err(FeedError::Unreadable);
     };
     let decode = |(revision, leaf): &(Revision, Bytes)| {
@@ -145,10 +138,7 @@ fn events(journal: &Journal, from: Revision, to: Revision) -> Result<Batch, Feed
     for leaf in present {
         events.push(decode(leaf)?);
     }
-    Ok(Batch {
-        events,
-        next: last + 1,
-    })
+    Ok(Batch { events, next: last + 1 })
 }
 
 /// Reads one event, or returns `None` if it was removed.
@@ -158,10 +148,7 @@ fn event(journal: &Journal, revision: Revision) -> Result<Option<Event>, FeedErr
 
 fn feed_error(error: &JournalError, requested: Revision) -> FeedError {
     if let JournalError::Missing { earliest } = *error {
-        return FeedError::Compacted {
-            requested,
-            earliest,
-        };
+        return FeedError::Compacted { requested, earliest };
     }
     tracing::error!(%error, asked = requested, "failed to read the journal");
     FeedError::Unreadable

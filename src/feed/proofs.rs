@@ -74,11 +74,5 @@ fn prove(journal: &Journal, revision: Revision) -> Result<ProvenEvent, FeedError
     if is_marker(&leaf) {
         return Err(FeedError::Removed);
     }
-    Ok(ProvenEvent {
-        leaf,
-        revision,
-        proof,
-        size,
-        root,
-    })
+    Ok(ProvenEvent { leaf, revision, proof, size, root })
 }

@@ -92,15 +92,9 @@ mod tests {
             }
         }
         let batch_sizes = async |wanted: &[&str]| {
-            let filter = Filter {
-                purposes: names(wanted),
-                ..Filter::default()
-            };
+            let filter = Filter { purposes: names(wanted), ..Filter::default() };
             let batches = current(harness.state.clone(), filter, Millis(0));
-            batches
-                .map(|batch| batch.unwrap().len())
-                .collect::<Vec<_>>()
-                .await
+            batches.map(|batch| batch.unwrap().len()).collect::<Vec<_>>().await
         };
         assert_eq!(batch_sizes(&["sale"]).await, [0, 0, 1]);
         let mut full = vec![limits::SNAPSHOT_BATCH_ITEMS; 80];
@@ -112,10 +106,7 @@ mod tests {
         harness: &StateHarness,
         watched: &[&str],
     ) -> BTreeMap<PurposeName, refrain_domain::PreferenceEffect> {
-        let filter = Filter {
-            purposes: names(watched),
-            ..Filter::default()
-        };
+        let filter = Filter { purposes: names(watched), ..Filter::default() };
         let batches = current(harness.state.clone(), filter, Millis(0));
         let items = batches.map(Result::unwrap).concat().await.into_iter();
         let effects = items.filter_map(|item| match item {

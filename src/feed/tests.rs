@@ -24,11 +24,7 @@ fn feed_of(events: &[Event]) -> Feed {
     for event in events {
         journal.append(&event.encode(), None).unwrap();
     }
-    Feed::new(
-        Arc::new(journal),
-        watch::channel(0).1,
-        CancellationToken::new(),
-    )
+    Feed::new(Arc::new(journal), watch::channel(0).1, CancellationToken::new())
 }
 
 fn person(state: &State, numbers: &[u8]) -> ExportFilter {
@@ -46,11 +42,7 @@ fn person(state: &State, numbers: &[u8]) -> ExportFilter {
 }
 
 async fn exported(feed: &Feed, span: Span, filter: &ExportFilter) -> Vec<Revision> {
-    let batches: Vec<_> = feed
-        .export(span, filter.clone())
-        .try_collect()
-        .await
-        .unwrap();
+    let batches: Vec<_> = feed.export(span, filter.clone()).try_collect().await.unwrap();
     let events = batches.into_iter().flat_map(|batch| batch.events);
     events.map(|(event, _)| event.revision).collect()
 }
@@ -142,10 +134,7 @@ async fn person_export_scans_only_events_replayed_by_restore() {
     let (state, replayed) = rewound(&harness, 20).unwrap();
     let restored = Event {
         kind: EventKind::Restored,
-        detail: Detail::Restored(Box::new(Restored {
-            until: 20,
-            ..restored_payload()
-        })),
+        detail: Detail::Restored(Box::new(Restored { until: 20, ..restored_payload() })),
         ..time_reset(state.revision() + 1, harness.now)
     };
     let feed = feed_of(&[&harness.events[..20], &replayed, &[restored]].concat());
@@ -174,9 +163,7 @@ async fn person_export_scans_if_chain_or_index_is_incomplete() {
 #[tokio::test]
 async fn time_bounds_apply_between_resets() {
     let times = (1..).zip([1, 2, 2, 8, 9, 3, 4, 9, 9, 9, 5, 6, 8]);
-    let events: Vec<_> = times
-        .map(|(revision, at)| time_reset(revision, at))
-        .collect();
+    let events: Vec<_> = times.map(|(revision, at)| time_reset(revision, at)).collect();
     let feed = feed_of(&events);
     feed.journal.authorize_removal(&[4]);
     for since in 0..11 {
@@ -201,9 +188,7 @@ async fn time_bounds_apply_between_resets() {
 #[tokio::test]
 async fn misdated_events_match_the_period_before_their_reset() {
     let times = (1..).zip([1, 2, 90, 91, 5, 6]);
-    let mut events: Vec<_> = times
-        .map(|(revision, at)| time_reset(revision, at))
-        .collect();
+    let mut events: Vec<_> = times.map(|(revision, at)| time_reset(revision, at)).collect();
     events[4].expressed_at = Some(Millis(2));
     let feed = feed_of(&events);
     for (since, until, expected) in [(0, 2, 1), (3, 4, 2), (2, 7, 5), (6, 9, 1)] {
@@ -227,14 +212,8 @@ fn override_terms_are_found_across_time_reset() {
     harness.approve("bob", id, ChangeKind::Override).unwrap();
     let began = harness.events.last().unwrap().clone();
     let reset = began.revision + 1;
-    harness
-        .events
-        .extend((reset..20).map(|revision| time_reset(revision, START)));
-    let ended = Event {
-        revision: 20,
-        kind: EventKind::OverrideEnded,
-        ..began
-    };
+    harness.events.extend((reset..20).map(|revision| time_reset(revision, START)));
+    let ended = Event { revision: 20, kind: EventKind::OverrideEnded, ..began };
     let journal = feed_of(&harness.events).journal;
     let selected = crate::export::select_event(&journal, ended, None, &[reset]);
     assert!(selected.unwrap().unwrap().1.is_some());

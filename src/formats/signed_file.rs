@@ -95,9 +95,7 @@ fn unpack(file: &[u8], mut remaining: u64) -> Result<BTreeMap<String, Vec<u8>>, 
     let mut zip = ZipArchive::new(Cursor::new(file)).map_err(damaged)?;
     let names = zip.file_names().map(|name| name.map(String::from));
     let names: Vec<String> = names.collect::<Result<_, _>>().map_err(damaged)?;
-    let mut directories = names
-        .iter()
-        .filter_map(|name| name.strip_suffix(DOSSIER_PAGE));
+    let mut directories = names.iter().filter_map(|name| name.strip_suffix(DOSSIER_PAGE));
     let directory = directories.find(|path| path.is_empty() || path.ends_with('/'));
     let directory = directory.ok_or(FileInvalid::Unsupported("the archive has no dossier.html"))?;
     if names.len() > MEMBERS_MAX {
@@ -117,19 +115,14 @@ fn unpack(file: &[u8], mut remaining: u64) -> Result<BTreeMap<String, Vec<u8>>, 
         let (member, mut bytes) = (zip.by_index(index).map_err(damaged)?, Vec::new());
         let read = member.take(remaining + 1).read_to_end(&mut bytes);
         let size = read.map_err(|error| damaged(error.into()))?;
-        remaining = remaining
-            .checked_sub(size as u64)
-            .ok_or(FileInvalid::TooLarge)?;
+        remaining = remaining.checked_sub(size as u64).ok_or(FileInvalid::TooLarge)?;
         files.insert(relative.to_owned(), bytes);
     }
     Ok(files)
 }
 
 fn added(name: &str) -> FileInvalid {
-    not_genuine(format_args!(
-        "{} is not part of the signed dossier",
-        escaped(name)
-    ))
+    not_genuine(format_args!("{} is not part of the signed dossier", escaped(name)))
 }
 
 /// Verifies the page and exactly the receipts that it links to. Otherwise, a genuine receipt of
@@ -142,10 +135,7 @@ fn verify_dossier(
     let verified = document::verify(&page, keys)
         .map_err(|error| not_genuine(format_args!("{DOSSIER_PAGE}: {error}")))?;
     // Text on the page cannot imitate a link, because its quotation marks are escaped.
-    let (page, link) = (
-        String::from_utf8_lossy(&page),
-        format!("href=\"{RECEIPT_PREFIX}"),
-    );
+    let (page, link) = (String::from_utf8_lossy(&page), format!("href=\"{RECEIPT_PREFIX}"));
     let mut receipts = 0;
     for rest in page.split(&link).skip(1) {
         let name = [RECEIPT_PREFIX, rest.split('"').next().unwrap_or_default()].concat();

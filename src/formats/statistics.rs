@@ -27,10 +27,7 @@ const COLUMNS: [&str; 15] = [
 /// Returns the first and the last day of the period.
 pub fn period(statistics: &GetStatisticsResponse) -> [String; 2] {
     let until = statistics.until.unwrap_or_default();
-    let last = Timestamp {
-        seconds: until.seconds - 1,
-        nanos: 0,
-    };
+    let last = Timestamp { seconds: until.seconds - 1, nanos: 0 };
     [statistics.since.unwrap_or_default(), last].map(|at| labels::day(&at))
 }
 
@@ -58,11 +55,7 @@ fn row(section: &str, name: &str, cells: &[(&str, &dyn ToString)]) -> Vec<String
 fn counts_row(section: &str, name: &str, counts: Option<RequestCounts>) -> Vec<String> {
     let counts = counts.unwrap_or_default();
     let days = |ms| {
-        if counts.opt_outs == 0 {
-            String::new()
-        } else {
-            labels::days(ms)
-        }
+        if counts.opt_outs == 0 { String::new() } else { labels::days(ms) }
     };
     let cells: [(&str, &dyn ToString); 6] = [
         ("opt_out_requests", &counts.opt_outs),
@@ -84,41 +77,20 @@ pub fn rows(
     let filters = describe_filters(request);
     let mut rows = vec![
         COLUMNS.map(str::to_owned).to_vec(),
-        row(
-            "period",
-            "UTC",
-            &[("from", &first), ("to", &last), ("details", &filters)],
-        ),
+        row("period", "UTC", &[("from", &first), ("to", &last), ("details", &filters)]),
     ];
     if statistics.truncated {
-        rows.push(row(
-            "warning",
-            "The report is incomplete. Choose a shorter period.",
-            &[],
-        ));
+        rows.push(row("warning", "The report is incomplete. Choose a shorter period.", &[]));
     }
     rows.push(counts_row("requests", "Total", statistics.total));
-    rows.push(counts_row(
-        "requests",
-        "Sale or sharing",
-        statistics.sale_or_sharing,
-    ));
+    rows.push(counts_row("requests", "Sale or sharing", statistics.sale_or_sharing));
     if statistics.erasures > 0 {
-        rows.push(row(
-            "erasures",
-            "People erased",
-            &[("details", &statistics.erasures)],
-        ));
+        rows.push(row("erasures", "People erased", &[("details", &statistics.erasures)]));
     }
-    for (section, groups) in [
-        ("purpose", &statistics.purposes),
-        ("namespace", &statistics.namespaces),
-    ] {
-        rows.extend(
-            groups
-                .iter()
-                .map(|group| counts_row(section, &group.name, group.counts)),
-        );
+    for (section, groups) in
+        [("purpose", &statistics.purposes), ("namespace", &statistics.namespaces)]
+    {
+        rows.extend(groups.iter().map(|group| counts_row(section, &group.name, group.counts)));
     }
     for source in &statistics.sources {
         let name = labels::source(source.signal(), source.channel());
@@ -140,11 +112,7 @@ pub fn rows(
         rows.push(row("import", &import.list, &cells));
     }
     for entry in &statistics.overrides {
-        let scope = if entry.one_person {
-            "one person"
-        } else {
-            "everyone"
-        };
+        let scope = if entry.one_person { "one person" } else { "everyone" };
         let (purposes, services) = (entry.purposes.join(" "), entry.services.join(" "));
         let allowed = entry.checks_allowed.map(|count| count.to_string());
         let cells: [(&str, &dyn ToString); 7] = [

@@ -38,11 +38,7 @@ pub fn escape_json(json: &str) -> String {
     let (mut safe, mut start) = (String::new(), 0);
     for (at, separator) in json.match_indices(SEPARATORS) {
         if starts_formula(&json[at + 1..]) {
-            let code = if separator == ";" {
-                "\\u003b"
-            } else {
-                "\\u007c"
-            };
+            let code = if separator == ";" { "\\u003b" } else { "\\u007c" };
             safe.extend([&json[start..at], code]);
             start = at + 1;
         }
@@ -65,13 +61,11 @@ pub fn unescape_separators(text: &str) -> Cow<'_, str> {
 
 /// Formats one CSV line, escaping each cell with [`escape_formula`].
 pub fn csv_line(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let cells = cells
-        .into_iter()
-        .map(|cell| match escape_formula(cell.as_ref()) {
-            // Quote semicolons too, because spreadsheets in many locales use them as the delimiter.
-            text if text.contains([',', ';', '"']) => format!("\"{}\"", text.replace('"', "\"\"")),
-            text => text.into_owned(),
-        });
+    let cells = cells.into_iter().map(|cell| match escape_formula(cell.as_ref()) {
+        // Quote semicolons too, because spreadsheets in many locales use them as the delimiter.
+        text if text.contains([',', ';', '"']) => format!("\"{}\"", text.replace('"', "\"\"")),
+        text => text.into_owned(),
+    });
     cells.collect::<Vec<_>>().join(",") + "\n"
 }
 
@@ -79,14 +73,10 @@ pub fn csv_line(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 /// surrounding single quotes (`'a@b.org'`).
 pub fn unwrap_cell(text: &str) -> &str {
     let text = text.trim();
-    let formula = text
-        .strip_prefix("=\"")
-        .and_then(|rest| rest.strip_suffix('"'));
+    let formula = text.strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'));
     let text = formula.unwrap_or(text);
     let quoted = text.strip_prefix('\'');
-    quoted
-        .map_or(text, |rest| rest.strip_suffix('\'').unwrap_or(rest))
-        .trim()
+    quoted.map_or(text, |rest| rest.strip_suffix('\'').unwrap_or(rest)).trim()
 }
 
 /// Returns the unwrapped cell at `index`, or an empty string if the row is shorter.
@@ -145,17 +135,11 @@ mod tests {
     #[test]
     fn escaped_text_can_be_read_back() {
         for text in ["+12025550101; +12025550102", "a;'b|=c"] {
-            assert_eq!(
-                unescape_separators(unwrap_cell(&escape_formula(text))),
-                text
-            );
+            assert_eq!(unescape_separators(unwrap_cell(&escape_formula(text))), text);
         }
         let value = serde_json::json!({ "reason": "a;=1|@b; -c;", "count": -1 });
         let cell = escape_json(&value.to_string());
         assert_eq!(escape_formula(&cell), cell);
-        assert_eq!(
-            serde_json::from_str::<serde_json::Value>(&cell).unwrap(),
-            value
-        );
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&cell).unwrap(), value);
     }
 }

@@ -146,12 +146,8 @@ pub fn qualified_identifier_type(mut name: &str) -> Option<&'static str> {
             return Some("phone");
         }
         let strip = |qualifier: &&str| {
-            name.strip_prefix(qualifier)
-                .or_else(|| name.strip_suffix(qualifier))
+            name.strip_prefix(qualifier).or_else(|| name.strip_suffix(qualifier))
         };
-        name = QUALIFIERS
-            .iter()
-            .filter_map(strip)
-            .min_by_key(|rest| rest.len())?;
+        name = QUALIFIERS.iter().filter_map(strip).min_by_key(|rest| rest.len())?;
     }
 }

@@ -26,14 +26,10 @@ const COLUMNS: [Column; 14] = [
         tokens.collect::<Vec<_>>().join(" ")
     }),
     ("purposes", |event| event.purposes.join(" ")),
-    ("opted_in_purposes", |event| {
-        event.opted_in_purposes.join(" ")
-    }),
+    ("opted_in_purposes", |event| event.opted_in_purposes.join(" ")),
     ("change_id", |event| event.change_id.clone()),
     ("proposed_by", |event| event.proposed_by.clone()),
-    ("event", |event| {
-        escape_json(&event::as_json(event).to_string())
-    }),
+    ("event", |event| escape_json(&event::as_json(event).to_string())),
 ];
 
 /// The columns that replace the JSON column `event` in a readable export.

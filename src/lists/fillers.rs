@@ -23,13 +23,7 @@ static FILLER_NAMES: LazyLock<HashMap<&str, Filler>> = LazyLock::new(|| {
     let possible = "abc asdf customer declined donotreply dummy email fake guest na no nobody none \
         noreply null refused test unknown x xx xxx";
     let certain = certain.split_whitespace().map(|name| (name, Filler::Yes));
-    certain
-        .chain(
-            possible
-                .split_whitespace()
-                .map(|name| (name, Filler::Possibly)),
-        )
-        .collect()
+    certain.chain(possible.split_whitespace().map(|name| (name, Filler::Possibly))).collect()
 });
 
 pub fn address_filler(text: &str) -> Filler {
@@ -38,15 +32,10 @@ pub fn address_filler(text: &str) -> Filler {
     };
     let user = simplified(user.split('+').next().unwrap_or_default());
     let user = user.trim_end_matches(|c: char| c.is_ascii_digit());
-    let is_filler_host = ["noemail.", "nomail.", "none."].iter().any(|name| {
-        host.get(..name.len())
-            .is_some_and(|start| start.eq_ignore_ascii_case(name))
-    });
-    let by_host = if is_filler_host {
-        Filler::Possibly
-    } else {
-        Filler::No
-    };
+    let is_filler_host = ["noemail.", "nomail.", "none."]
+        .iter()
+        .any(|name| host.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name)));
+    let by_host = if is_filler_host { Filler::Possibly } else { Filler::No };
     FILLER_NAMES.get(user).copied().unwrap_or(by_host)
 }
 

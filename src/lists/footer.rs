@@ -18,11 +18,8 @@ const CREDITS: &str =
 /// could be one.
 pub fn is_footer(lines: &[Vec<String>], width: usize, ids: &[usize]) -> bool {
     lines.iter().enumerate().all(|(number, line)| {
-        let cells: Vec<&str> = line
-            .iter()
-            .map(String::as_str)
-            .filter(|cell| !cell.is_empty())
-            .collect();
+        let cells: Vec<&str> =
+            line.iter().map(String::as_str).filter(|cell| !cell.is_empty()).collect();
         let Some(first) = cells.first() else {
             return true;
         };
@@ -60,16 +57,11 @@ fn may_identify(text: &str, digits_max: usize) -> bool {
     };
     let is_typed = |word: &&str| word.trim_matches(':').contains(':') && !word.contains("://");
     let is_clock = |word: &&str| word.starts_with(char::is_numeric) && word.contains(':');
-    let words: Vec<&str> = text
-        .split(' ')
-        .filter(|word| !is_clock(word) && !is_date(word))
-        .collect();
+    let words: Vec<&str> =
+        text.split(' ').filter(|word| !is_clock(word) && !is_date(word)).collect();
     let is_number = |run: &str| run.matches(char::is_numeric).count() > digits_max;
     text.contains('@')
         || words.iter().any(is_typed)
         || words.iter().any(|word| word.len() >= 32 && word.is_ascii())
-        || words
-            .concat()
-            .split(|c: char| c.is_alphabetic() || c == '|')
-            .any(is_number)
+        || words.concat().split(|c: char| c.is_alphabetic() || c == '|').any(is_number)
 }

@@ -23,10 +23,7 @@ pub fn tables(data: &[u8]) {
         && source
             .is_ok_and(|source| source.format == SourceFormat::Delimited && !source.was_packed);
     for purposes in [vec![], vec!["marketing".to_owned()]] {
-        let mapping = Mapping {
-            purposes,
-            ..Mapping::default()
-        };
+        let mapping = Mapping { purposes, ..Mapping::default() };
         let Ok(mut table) = Table::open(input(data), &mapping) else {
             continue;
         };
@@ -52,10 +49,7 @@ pub fn tables(data: &[u8]) {
             previous = number;
         }
         let expected: [u8; 32] = Sha256::digest(data).into();
-        assert!(
-            !is_verbatim || table.sha256() == expected,
-            "the input was not read to the end"
-        );
+        assert!(!is_verbatim || table.sha256() == expected, "the input was not read to the end");
     }
 }
 

@@ -60,11 +60,8 @@ pub fn parse_cell(kind: &ColumnKind, text: &str, countries: Countries) -> Vec<Pa
         }
         ColumnKind::Value(kind) if matches!(&**kind, "email" | "phone") => {
             // One column often contains both addresses and numbers.
-            let parts = if text.contains('@') {
-                split_addresses(text)
-            } else {
-                phones::split(text)
-            };
+            let parts =
+                if text.contains('@') { split_addresses(text) } else { phones::split(text) };
             let parse = |part: String| {
                 let is_phone = !part.contains('@') && (kind == "phone" || part.starts_with('+'));
                 parse_value(if is_phone { "phone" } else { "email" }, part, countries)
@@ -74,10 +71,8 @@ pub fn parse_cell(kind: &ColumnKind, text: &str, countries: Countries) -> Vec<Pa
         ColumnKind::Value(kind) => {
             let parse = |text: &str| parse_value(kind, text.to_owned(), countries);
             // The integer is a guess, so an import must not link it.
-            let integer = whole_number(text).map(|digits| Parsed {
-                filler: Filler::Possibly,
-                ..parse(digits)
-            });
+            let integer = whole_number(text)
+                .map(|digits| Parsed { filler: Filler::Possibly, ..parse(digits) });
             [parse(text)].into_iter().chain(integer).collect()
         }
         ColumnKind::Sha256(kind) => vec![unsplit(text, parse_hash(kind, text))],
@@ -191,25 +186,16 @@ fn split_addresses(text: &str) -> Vec<String> {
     });
     let parts: Vec<&str> = parts.collect();
     match parts[..] {
-        [address]
-            if text
-                .strip_prefix(address)
-                .is_some_and(|label| label.starts_with(" (")) =>
-        {
+        [address] if text.strip_prefix(address).is_some_and(|label| label.starts_with(" (")) => {
             vec![address.to_owned()]
         }
         // A separator inside a single address is a typo that normalization must see.
         _ if !has_several(text)
-            && !parts
-                .iter()
-                .any(|part| !part.contains('@') && has_number(part)) =>
+            && !parts.iter().any(|part| !part.contains('@') && has_number(part)) =>
         {
             vec![text.to_owned()]
         }
-        _ => parts
-            .iter()
-            .map(|part| part.trim_end_matches(')').to_owned())
-            .collect(),
+        _ => parts.iter().map(|part| part.trim_end_matches(')').to_owned()).collect(),
     }
 }
 
@@ -222,9 +208,7 @@ pub fn is_domain(text: &str) -> bool {
         None => text.trim_start_matches(['*', '.']),
     };
     let is_host_char = |c: char| c.is_alphanumeric() || ".-*".contains(c);
-    let top_level = host
-        .rsplit_once('.')
-        .map(|(_, label)| label.to_ascii_lowercase());
+    let top_level = host.rsplit_once('.').map(|(_, label)| label.to_ascii_lowercase());
     // A dotted name such as `user.email` is a column name.
     let is_top_level = |label: String| {
         label.len() > 1
@@ -237,17 +221,11 @@ pub fn is_domain(text: &str) -> bool {
 }
 
 pub fn by_value(kind: &str, value: impl Into<String>) -> Identifier {
-    Identifier {
-        r#type: kind.to_owned(),
-        form: Some(Form::Value(value.into())),
-    }
+    Identifier { r#type: kind.to_owned(), form: Some(Form::Value(value.into())) }
 }
 
 pub fn by_hash(kind: &str, hash: [u8; 32]) -> Identifier {
-    Identifier {
-        r#type: kind.to_owned(),
-        form: Some(Form::Sha256(hash.to_vec())),
-    }
+    Identifier { r#type: kind.to_owned(), form: Some(Form::Sha256(hash.to_vec())) }
 }
 
 pub fn is_hash(text: &str) -> bool {
@@ -308,10 +286,7 @@ pub fn may_be_identifier(text: &str) -> bool {
 
 /// Returns whether a cell has the shape of a phone number rather than that of a date or an amount.
 pub fn resembles_number(text: &str) -> bool {
-    if !text
-        .bytes()
-        .all(|byte| byte.is_ascii_digit() || b" +()-./".contains(&byte))
-    {
+    if !text.bytes().all(|byte| byte.is_ascii_digit() || b" +()-./".contains(&byte)) {
         return text.contains('+') && phones::expand_exponent(text).is_some();
     }
     let digits = text.bytes().filter(u8::is_ascii_digit).count();

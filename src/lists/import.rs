@@ -101,22 +101,14 @@ impl Table {
         let layout = Layout::find(&records, mapping, format)?;
         layout.check_names(mapping)?;
         let mut preamble = layout.take_preamble(&mut records, format);
-        preamble.truncate(
-            preamble
-                .len()
-                .saturating_sub(usize::from(layout.has_header)),
-        );
+        preamble.truncate(preamble.len().saturating_sub(usize::from(layout.has_header)));
         // Text beyond the first cell may label a group of columns instead of the whole list.
         let mut titles = preamble.iter().filter_map(|record| {
             let (title, rest) = record.fields.split_first()?;
             rest.iter().all(String::is_empty).then_some(title)
         });
         let is_named_opt_outs = source.is_named_opt_outs
-            || mapping
-                .sheet
-                .iter()
-                .chain(&mapping.member)
-                .any(|name| has_only_opt_outs(name))
+            || mapping.sheet.iter().chain(&mapping.member).any(|name| has_only_opt_outs(name))
             || titles.any(|title| has_only_opt_outs(title));
         preamble.retain(|record| record.fields.iter().any(|field| may_be_identifier(field)));
         preamble.reverse();
@@ -135,12 +127,7 @@ impl Table {
             Ok(rows)
         };
         let resolved = resolve(&mapping, &layout.names, |time_column| {
-            Ok(Survey::take(
-                rows()?,
-                &layout.names,
-                time_column,
-                is_complete,
-            )?)
+            Ok(Survey::take(rows()?, &layout.names, time_column, is_complete)?)
         });
         let mut resolved = resolved.map_err(|error| match error {
             TableError::Invalid(message) if message == NO_IDENTIFIER_COLUMN => {
@@ -205,18 +192,13 @@ impl Table {
                 // The survey omits rare values, and those after the beginning of a stream.
                 let (mut rare, _) = seen.counts(Effect::Stop);
                 rare.retain(|rare| {
-                    values
-                        .iter()
-                        .all(|known| key(&known.value) != key(&rare.value))
+                    values.iter().all(|known| key(&known.value) != key(&rare.value))
                 });
                 values.extend(rare);
             }
             question
         });
-        let order = mapping
-            .time_column
-            .clone()
-            .filter(|_| self.reader.doubts_dates);
+        let order = mapping.time_column.clone().filter(|_| self.reader.doubts_dates);
         let order = order.map(|column| Question::DateOrder { column });
         let time = self.resolved.time_question().or(order);
         let mut questions = Vec::new();
@@ -230,8 +212,7 @@ impl Table {
     /// Returns the question about date columns that are not read. It matters only if a row meets a
     /// consent, so [`Self::next`] does not raise it.
     pub fn date_question(&self) -> Option<Question> {
-        self.resolved
-            .date_question(&self.layout.names, self.survey())
+        self.resolved.date_question(&self.layout.names, self.survey())
     }
 
     pub fn is_known_format(&self) -> bool {
@@ -253,37 +234,25 @@ impl Table {
             influential.extend(
                 (0..names.len()).filter(|index| keys.contains(&simplified(&names[*index]))),
             );
-            let header: Vec<String> = influential
-                .iter()
-                .map(|index| names[*index].clone())
-                .collect();
+            let header: Vec<String> =
+                influential.iter().map(|index| names[*index].clone()).collect();
             notes.push(format!(
                 "recognized {} by the columns {}",
                 export.name,
                 super::quoted_list(&header)
             ));
         }
-        let read = resolved
-            .columns
-            .iter()
-            .filter(|column| column.1 != ColumnKind::Ignored);
-        let mut used: Vec<(usize, String)> = read
-            .map(|(index, kind)| (*index, kind.to_string()))
-            .collect();
-        let conditions = resolved
-            .mapping
-            .only_if
-            .keys()
-            .map(|name| (position(names, name), "row filter"));
+        let read = resolved.columns.iter().filter(|column| column.1 != ColumnKind::Ignored);
+        let mut used: Vec<(usize, String)> =
+            read.map(|(index, kind)| (*index, kind.to_string())).collect();
+        let conditions =
+            resolved.mapping.only_if.keys().map(|name| (position(names, name), "row filter"));
         let rules = resolved
             .mapping
             .rules
             .iter()
             .map(|rule| (position(names, &rule.column), "opt-out status"));
-        let others = [
-            (resolved.time_column, "opt-out time"),
-            (resolved.country_column, "country"),
-        ];
+        let others = [(resolved.time_column, "opt-out time"), (resolved.country_column, "country")];
         for (index, content) in others.into_iter().chain(conditions).chain(rules) {
             if let Some(index) = index.filter(|index| used.iter().all(|column| column.0 != *index))
             {
@@ -293,19 +262,14 @@ impl Table {
         let describe = |(index, content): &(usize, String)| {
             format!("{content} from `{}`", escaped(&column_name(names, *index)))
         };
-        notes.push(format!(
-            "reading {}",
-            used.iter().map(describe).collect::<Vec<_>>().join(", ")
-        ));
+        notes.push(format!("reading {}", used.iter().map(describe).collect::<Vec<_>>().join(", ")));
         notes.extend(resolved.notes.iter().cloned());
         influential.extend(used.iter().map(|column| column.0));
         let is_ignored = |index: &usize| {
             !influential.contains(index) && resolved.survey.columns[*index].filled > 0
         };
-        let ignored: Vec<_> = (0..names.len())
-            .filter(is_ignored)
-            .map(|index| escaped(&names[index]))
-            .collect();
+        let ignored: Vec<_> =
+            (0..names.len()).filter(is_ignored).map(|index| escaped(&names[index])).collect();
         if !ignored.is_empty() {
             notes.push(format!("ignored columns: {}", ignored.join(", ")));
         }
@@ -316,12 +280,7 @@ impl Table {
     /// their type, so that the names make a valid header.
     pub fn header(&self) -> Vec<String> {
         let mut names = self.layout.names.clone();
-        for (index, kind) in self
-            .resolved
-            .columns
-            .iter()
-            .filter(|_| !self.layout.has_header)
-        {
+        for (index, kind) in self.resolved.columns.iter().filter(|_| !self.layout.has_header) {
             if let Some(name) = names.get_mut(*index).filter(|_| kind.is_identifier()) {
                 *name = kind.to_string();
             }
@@ -377,20 +336,14 @@ impl Table {
         } else {
             self.reader.read(&record)
         };
-        if self
-            .reader
-            .has_enclosed_rows(&record, self.layout.separator)
-        {
+        if self.reader.has_enclosed_rows(&record, self.layout.separator) {
             let rejected = RejectedRow::new(record.line + 1, ENCLOSED_ROWS);
             self.pending.push(Line::Rejected(rejected));
         }
         let line = match outcome {
             Outcome::Row(row, remarks, unlinked) => {
                 self.pending.extend(unlinked.into_iter().map(|identifier| {
-                    let row = ImportRow {
-                        identifiers: vec![identifier],
-                        ..row.clone()
-                    };
+                    let row = ImportRow { identifiers: vec![identifier], ..row.clone() };
                     Line::Row(record.line, row, vec![Remark::Unlinked])
                 }));
                 Line::Row(record.line, row, remarks)

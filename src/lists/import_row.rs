@@ -42,10 +42,8 @@ const OTHER_HEADER: RowError = (
      each export separately",
 );
 
-const NO_PURPOSE: RowError = (
-    "ROW_WITHOUT_PURPOSE",
-    "the line has no purpose, and no default was set with --purpose",
-);
+const NO_PURPOSE: RowError =
+    ("ROW_WITHOUT_PURPOSE", "the line has no purpose, and no default was set with --purpose");
 
 const MISALIGNED: RowError = (
     "ROW_FIELD_COUNT",
@@ -119,9 +117,7 @@ impl RowReader {
     /// marks. One of its lines then has an identifier at the position of an identifier column.
     pub fn has_enclosed_rows(&self, record: &Record, separator: u8) -> bool {
         let is_read = |index: usize| {
-            self.columns
-                .iter()
-                .any(|column| column.0 == index && column.1.is_identifier())
+            self.columns.iter().any(|column| column.0 == index && column.1.is_identifier())
         };
         let separator = char::from(separator);
         let is_row = |first_column: usize, line: &str| {
@@ -164,16 +160,12 @@ impl RowReader {
         }
         let is_read = |index: usize| self.columns.iter().any(|column| column.0 == index);
         let extra = fields.iter().enumerate().skip(self.header.len());
-        let mut extra = extra
-            .filter(|(index, text)| !text.is_empty() && !is_read(*index))
-            .peekable();
+        let mut extra =
+            extra.filter(|(index, text)| !text.is_empty() && !is_read(*index)).peekable();
         let mut is_misaligned = extra.peek().is_some();
         let is_lacking = |kind: &str| identifiers.iter().all(|read| read.r#type != kind);
         let found = extra.find_map(|(_, text)| detect_cell_type(text, self.countries.default));
-        let mut strays = self
-            .stray_columns
-            .iter()
-            .take_while(|index| **index < fields.len());
+        let mut strays = self.stray_columns.iter().take_while(|index| **index < fields.len());
         match found {
             _ if identifiers.is_empty() => {}
             Some(kind) if is_lacking(kind) => remarks.push(Remark::MissedIdentifier(EXTRA_FIELD)),
@@ -187,9 +179,7 @@ impl RowReader {
         if is_shifted && (fields.len() > self.header.len() || fields.len() == 1) {
             // An unquoted separator in a name has probably shifted the fields. If the row contains
             // exactly one email address, use that.
-            let mut found = fields
-                .iter()
-                .filter(|field| detect_type(field) == Some("email"));
+            let mut found = fields.iter().filter(|field| detect_type(field) == Some("email"));
             if let (Some(address), None) = (found.next(), found.next()) {
                 identifiers.push(by_value("email", address));
                 is_misaligned = true;
@@ -198,11 +188,7 @@ impl RowReader {
         if identifiers.is_empty() {
             return Self::without_identifier(record, &remarks, is_shifted, is_skipped);
         }
-        let purposes = if is_shifted {
-            self.default_purposes.clone()
-        } else {
-            purposes
-        };
+        let purposes = if is_shifted { self.default_purposes.clone() } else { purposes };
         if purposes.is_empty() {
             return Outcome::Rejected(NO_PURPOSE);
         }
@@ -235,11 +221,7 @@ impl RowReader {
             Some(Remark::Superseded) => return Outcome::Skipped(Remark::Superseded),
             remark => remarks.extend(remark),
         }
-        let row = ImportRow {
-            identifiers,
-            purposes,
-            expressed_at,
-        };
+        let row = ImportRow { identifiers, purposes, expressed_at };
         Outcome::Row(row, remarks, unlinked)
     }
 
@@ -253,23 +235,16 @@ impl RowReader {
         let time = self.time_column.map(|index| cell(fields, index));
         let time = time.filter(|text| !time::is_missing(text));
         let expressed_at = time.and_then(|text| self.time(text, is_misaligned, remarks));
-        let others = self
-            .other_time_columns
-            .iter()
-            .take_while(|index| **index < fields.len());
-        let others = others
-            .map(|index| cell(fields, *index))
-            .filter(|text| !time::is_missing(text));
+        let others = self.other_time_columns.iter().take_while(|index| **index < fields.len());
+        let others =
+            others.map(|index| cell(fields, *index)).filter(|text| !time::is_missing(text));
         let others = others.filter_map(|text| time::parse(text, self.date_order).ok());
         expressed_at.and_then(|at| others.chain([at]).max_by_key(|at| at.seconds))
     }
 
     /// Returns whether a row is the header of an export with other columns.
     fn is_other_header(&self, fields: &[String]) -> bool {
-        let mut columns = self
-            .columns
-            .iter()
-            .filter(|column| column.1.is_identifier());
+        let mut columns = self.columns.iter().filter(|column| column.1.is_identifier());
         columns.next().is_some_and(|(index, kind)| {
             let text = cell(fields, *index);
             text.starts_with(char::is_alphabetic)
@@ -281,10 +256,7 @@ impl RowReader {
     }
 
     fn has_hint(&self, fields: &[String], purposes: &[String]) -> bool {
-        let mut watches = self
-            .watches
-            .iter()
-            .take_while(|watch| watch.index < fields.len());
+        let mut watches = self.watches.iter().take_while(|watch| watch.index < fields.len());
         purposes.len() == 1 && watches.any(|watch| watch.find(fields, purposes).is_some())
     }
 
@@ -297,11 +269,7 @@ impl RowReader {
                 is_held |= watch.check(fields, purposes);
             }
         }
-        Outcome::Skipped(if is_held {
-            Remark::Held
-        } else {
-            Remark::NotOptedOut
-        })
+        Outcome::Skipped(if is_held { Remark::Held } else { Remark::NotOptedOut })
     }
 
     /// Parses the time of an opt-out.
@@ -335,9 +303,7 @@ impl RowReader {
         purposes: &[String],
         remarks: &mut Vec<Remark>,
     ) -> (Vec<Identifier>, Vec<Identifier>) {
-        let country = self
-            .country_column
-            .map_or("", |index| cell(&record.fields, index));
+        let country = self.country_column.map_or("", |index| cell(&record.fields, index));
         let countries = self.countries.for_row(country);
         let has_country = countries.iter().next().is_some();
         let (mut identifiers, mut unlinked) = (Vec::new(), Vec::new());
@@ -361,10 +327,7 @@ impl RowReader {
                 let national = |reason| {
                     let is_national = !has_country && kind.identifier_type() == Some("phone");
                     let number = is_national.then(|| phones::parse_without_country(&parsed.text));
-                    number
-                        .flatten()
-                        .map(|number| by_value("phone", number))
-                        .ok_or(reason)
+                    number.flatten().map(|number| by_value("phone", number)).ok_or(reason)
                 };
                 match parsed.result.or_else(national) {
                     _ if parsed.filler == Filler::Yes => {
@@ -469,10 +432,7 @@ impl RowReader {
     /// Returns the row's own purposes, which are separated by semicolons or whitespace, or else the
     /// default ones. Stops at the first purpose over the limit.
     fn purposes(&self, fields: &[String]) -> Vec<String> {
-        let columns = self
-            .columns
-            .iter()
-            .filter(|column| column.1 == ColumnKind::Purposes);
+        let columns = self.columns.iter().filter(|column| column.1 == ColumnKind::Purposes);
         let names = columns.flat_map(|column| {
             cell(fields, column.0).split(|c: char| c == ';' || c.is_whitespace())
         });
@@ -485,10 +445,6 @@ impl RowReader {
                 purposes.push(name.to_owned());
             }
         }
-        if purposes.is_empty() {
-            self.default_purposes.clone()
-        } else {
-            purposes
-        }
+        if purposes.is_empty() { self.default_purposes.clone() } else { purposes }
     }
 }

@@ -63,9 +63,8 @@ impl Layout {
             ));
         }
         let columns = named_columns(&layout.names, mapping).into_iter();
-        layout.id_columns = columns
-            .filter_map(|(index, kind)| kind.is_custom().then_some(index))
-            .collect();
+        layout.id_columns =
+            columns.filter_map(|(index, kind)| kind.is_custom().then_some(index)).collect();
         Ok(layout)
     }
 
@@ -74,10 +73,7 @@ impl Layout {
         mapping: &Mapping,
         format: SourceFormat,
     ) -> Result<Self, TableError> {
-        let first = records
-            .peek(b'\n', 1)
-            .pop()
-            .and_then(|mut fields| fields.pop());
+        let first = records.peek(b'\n', 1).pop().and_then(|mut fields| fields.pop());
         let Some(first) = first.map(|line| line.to_ascii_lowercase()) else {
             return Err(TableError::invalid(if records.is_fully_buffered() {
                 "the file is empty"
@@ -86,12 +82,7 @@ impl Layout {
             }));
         };
         if format == SourceFormat::Json {
-            return Ok(Self::with_header(
-                b',',
-                1,
-                &records.peek(b',', 1).concat(),
-                0,
-            ));
+            return Ok(Self::with_header(b',', 1, &records.peek(b',', 1).concat(), 0));
         }
         // Honor Excel's `sep=` directive on the first line.
         let separators = match first.strip_prefix("sep=").map(str::as_bytes) {
@@ -104,9 +95,7 @@ impl Layout {
             });
             // `max_by_key` returns the last maximum, so reverse the order to let the first
             // candidate win a tie.
-            candidates
-                .rev()
-                .max_by_key(|layout| (layout.recognized, layout.names.len()))
+            candidates.rev().max_by_key(|layout| (layout.recognized, layout.names.len()))
         };
         best(Self::detect_by_name, HEADER_SEARCH_RECORDS)
             .or_else(|| Self::detect_do_not_call(records))
@@ -147,10 +136,8 @@ impl Layout {
     /// Looks for a header row that has at least one recognized identifier column.
     fn detect_by_name(separator: u8, records: &[Vec<String>], mapping: &Mapping) -> Option<Self> {
         // Stop at the first record that contains an identifier, because that is a data row.
-        let mut leading = records
-            .iter()
-            .take_while(|record| count_identifiers(record, mapping) == 0)
-            .enumerate();
+        let mut leading =
+            records.iter().take_while(|record| count_identifiers(record, mapping) == 0).enumerate();
         leading.find_map(|(index, names)| {
             let is_comment = names[0].starts_with('#') && names[0] != "#";
             if is_comment || names.iter().any(|cell| may_be_identifier(cell)) {
@@ -173,10 +160,8 @@ impl Layout {
             _ => false,
         };
         let first = records.peek(b',', HEADER_SEARCH_RECORDS);
-        (!first.is_empty() && first.iter().all(is_number)).then(|| Self {
-            is_do_not_call: true,
-            ..Self::without_header(b'|', 0, 1, 1)
-        })
+        (!first.is_empty() && first.iter().all(is_number))
+            .then(|| Self { is_do_not_call: true, ..Self::without_header(b'|', 0, 1, 1) })
     }
 
     /// Looks for the first record with an identifier. The record before it may be a header.
@@ -190,10 +175,8 @@ impl Layout {
                 || matches!(&record[..], [cell] if is_domain(cell))
         };
         let first = records.iter().position(is_row)?;
-        let (width, recognized) = (
-            records[first].len(),
-            count_identifiers(&records[first], mapping),
-        );
+        let (width, recognized) =
+            (records[first].len(), count_identifiers(&records[first], mapping));
         let is_header = |record: &Vec<String>| {
             record.len() == width
                 && !record[0].starts_with('#')
@@ -219,19 +202,15 @@ impl Layout {
     pub fn has_people(&self, records: &Records<'_>, mapping: &Mapping) -> bool {
         let columns = named_columns(&self.names, mapping);
         let mapped = mapping.columns.keys();
-        let mapped: HashSet<usize> = mapped
-            .filter_map(|name| position(&self.names, name))
-            .collect();
+        let mapped: HashSet<usize> =
+            mapped.filter_map(|name| position(&self.names, name)).collect();
         let selected: HashSet<usize> = columns
             .iter()
             .filter(|(index, kind)| kind.is_identifier() && mapped.contains(index))
             .map(|column| column.0)
             .collect();
         let rows = records.peek(self.separator, usize::MAX);
-        let mut cells = rows
-            .iter()
-            .skip(self.preamble)
-            .flat_map(|row| row.iter().enumerate());
+        let mut cells = rows.iter().skip(self.preamble).flat_map(|row| row.iter().enumerate());
         !records.is_fully_buffered()
             || cells.any(|(index, cell)| {
                 may_be_identifier(unwrap_cell(cell))
@@ -278,9 +257,7 @@ impl Layout {
 /// Returns the error for a list without identifiers.
 pub fn no_identifier_column(records: &Records<'_>) -> TableError {
     let lines = records.peek(b'\n', HEADER_SEARCH_RECORDS).concat();
-    let mut cells = lines
-        .iter()
-        .flat_map(|line| line.split([',', ';', '\t', '|', '"']));
+    let mut cells = lines.iter().flat_map(|line| line.split([',', ';', '\t', '|', '"']));
     if cells.any(|cell| is_md5(cell.trim())) {
         return TableError::Invalid(format!("{NO_IDENTIFIER_COLUMN}\n  {MD5_HASH}"));
     }
@@ -294,14 +271,10 @@ fn count_identifiers(record: &[String], mapping: &Mapping) -> usize {
     let is_identifier = |cell: &&String| {
         let cell = unwrap_cell(cell);
         // Cells with several addresses count only by their first.
-        let first = cell
-            .split_once(' ')
-            .map(|(first, _)| first.trim_end_matches([',', ';']));
+        let first = cell.split_once(' ').map(|(first, _)| first.trim_end_matches([',', ';']));
         detect_cell_type(cell, mapping.region).is_some()
             || (cell.matches('@').count() > 1
-                && first
-                    .and_then(|first| detect_cell_type(first, None))
-                    .is_some())
+                && first.and_then(|first| detect_cell_type(first, None)).is_some())
             || (has_numbers && may_be_identifier(cell))
     };
     record.iter().filter(is_identifier).count()

@@ -5,10 +5,7 @@
 //! it as people to check.
 
 #![cfg_attr(test, allow(clippy::too_many_lines))]
-#![allow(
-    clippy::should_implement_trait,
-    reason = "`next` is fallible, unlike `Iterator::next`"
-)]
+#![allow(clippy::should_implement_trait, reason = "`next` is fallible, unlike `Iterator::next`")]
 
 mod cell;
 mod column_names;
@@ -74,11 +71,7 @@ pub struct RejectedRow {
 
 impl RejectedRow {
     fn new(line: u64, (reason, message): RowError) -> Self {
-        Self {
-            line,
-            reason: reason.to_owned(),
-            message: message.to_owned(),
-        }
+        Self { line, reason: reason.to_owned(), message: message.to_owned() }
     }
 }
 
@@ -121,21 +114,14 @@ pub fn list_name(directory: &str, file: &str) -> String {
 /// Returns the current time, truncated to whole seconds.
 pub fn now() -> Timestamp {
     let millis = SystemClock.now().0;
-    Timestamp {
-        seconds: i64::try_from(millis / 1_000).unwrap_or(i64::MAX),
-        nanos: 0,
-    }
+    Timestamp { seconds: i64::try_from(millis / 1_000).unwrap_or(i64::MAX), nanos: 0 }
 }
 
 /// Formats the first names of columns, sheets or files for a message.
 fn quoted_list(names: &[String]) -> String {
     const SHOWN: usize = 20;
     let shown = names.iter().take(SHOWN).map(|name| {
-        if name.contains('@') {
-            "an address".to_owned()
-        } else {
-            format!("`{}`", escaped(name))
-        }
+        if name.contains('@') { "an address".to_owned() } else { format!("`{}`", escaped(name)) }
     });
     let more = (names.len() > SHOWN).then(|| format!("and {} more", names.len() - SHOWN));
     shown.chain(more).collect::<Vec<_>>().join(", ")

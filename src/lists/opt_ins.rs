@@ -52,11 +52,7 @@ impl OptIns {
         let identifiers: Vec<usize> = identifiers.map(|column| column.0).collect();
         let others = (0..names.len()).filter(|index| {
             resolved.time_column != Some(*index)
-                && resolved
-                    .mapping
-                    .rules
-                    .iter()
-                    .all(|rule| rule.column != names[*index])
+                && resolved.mapping.rules.iter().all(|rule| rule.column != names[*index])
         });
         let is_opt_in_time = |index: &usize| {
             resolved.survey.columns[*index].has_dates(false)
@@ -91,8 +87,7 @@ impl OptIns {
             {
                 // Without a time, an opt-in is reported but supersedes nothing.
                 let opt_in = (
-                    self.time(fields, self.time_column)
-                        .filter(|_| self.is_confirmed(fields)),
+                    self.time(fields, self.time_column).filter(|_| self.is_confirmed(fields)),
                     self.scope(fields, &columns),
                 );
                 let latest = self.latest.entry(person).or_insert(opt_in);
@@ -133,14 +128,8 @@ impl OptIns {
         let is_stale = at.is_some()
             && columns == self.time_column.as_slice()
             && selection.opt_ins(fields).next().is_some();
-        let mut times = self
-            .opt_in_times
-            .iter()
-            .map(|index| self.time(fields, Some(*index)));
-        match self
-            .person(fields)
-            .and_then(|person| self.latest.get(&person))
-        {
+        let mut times = self.opt_in_times.iter().map(|index| self.time(fields, Some(*index)));
+        match self.person(fields).and_then(|person| self.latest.get(&person)) {
             Some(&(time, scope)) if is_later(time) && scope == self.scope(fields, &columns) => {
                 Some(Remark::Superseded)
             }
@@ -167,19 +156,13 @@ impl OptIns {
     /// Hashes everything that two rows must share to be about the same choice. That includes the
     /// precision of their times, because a date alone is read as the end of the day.
     fn scope(&self, fields: &[String], deciding: &[usize]) -> u64 {
-        let cells = self
-            .scopes
-            .iter()
-            .take_while(|index| **index < fields.len());
+        let cells = self.scopes.iter().take_while(|index| **index < fields.len());
         let cells = cells.map(|index| match cell(fields, *index) {
             address if address.contains('@') => address.to_ascii_lowercase(),
             text => text.to_owned(),
         });
-        let precision = self
-            .time_column
-            .map(|index| cell(fields, index).matches(':').count());
-        self.hasher
-            .hash_one((cells.collect::<Vec<_>>(), deciding, precision))
+        let precision = self.time_column.map(|index| cell(fields, index).matches(':').count());
+        self.hasher.hash_one((cells.collect::<Vec<_>>(), deciding, precision))
     }
 
     fn time(&self, fields: &[String], column: Option<usize>) -> Option<i64> {

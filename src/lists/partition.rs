@@ -178,18 +178,14 @@ impl PartitionedRows {
                 self.reject_person(person, reason, message);
             }
             Err((reason, message))
-                if person
-                    .found_types
-                    .iter()
-                    .any(|name| is_about(&message, name)) =>
+                if person.found_types.iter().any(|name| is_about(&message, name)) =>
             {
                 let message = format!("cannot check an identifier found in this row: {message}");
                 self.reject_person(person, reason, message);
             }
             Err((_, message)) => {
                 let line = person.line;
-                self.wrong_type
-                    .get_or_insert(WrongType::Undeclared { line, message });
+                self.wrong_type.get_or_insert(WrongType::Undeclared { line, message });
             }
         }
     }
@@ -214,14 +210,7 @@ impl PartitionedRows {
     }
 
     fn reject_person(&mut self, Person { line, raw, .. }: Person, reason: String, message: String) {
-        self.reject(
-            RejectedRow {
-                line,
-                reason,
-                message,
-            },
-            raw,
-        );
+        self.reject(RejectedRow { line, reason, message }, raw);
     }
 
     fn reject(&mut self, rejected: RejectedRow, raw: RawRow) {
@@ -238,11 +227,7 @@ impl PartitionedRows {
         row_format: RowFormat,
     ) {
         let at = response.evaluated_at.unwrap_or_default();
-        if self
-            .counts
-            .oldest
-            .is_none_or(|(revision, _)| response.revision < revision)
-        {
+        if self.counts.oldest.is_none_or(|(revision, _)| response.revision < revision) {
             self.counts.oldest = Some((response.revision, at));
         }
         match (allowed, person.identifier_error) {
@@ -273,8 +258,7 @@ impl PartitionedRows {
                     decided.push_str(" by event ");
                     decided.push_str(&response.event_id);
                 }
-                self.denied
-                    .extend(row_format.denied(&person.raw, reason, &decided));
+                self.denied.extend(row_format.denied(&person.raw, reason, &decided));
             }
         }
     }

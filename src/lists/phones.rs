@@ -39,11 +39,7 @@ pub struct Countries {
 impl Countries {
     /// Returns the countries of a row that states none.
     pub fn of_list(default: Option<Region>, is_default_implied: bool) -> Self {
-        Self {
-            default,
-            is_default_implied,
-            ..Self::default()
-        }
+        Self { default, is_default_implied, ..Self::default() }
     }
 
     /// Returns the countries of a row whose country cell is `text`.
@@ -51,11 +47,7 @@ impl Countries {
         let text = Some(text).filter(|text| !text.is_empty());
         let row = text.and_then(parse_country);
         let is_row_unknown = row.is_none() && !text.is_none_or(is_placeholder);
-        Self {
-            row,
-            is_row_unknown,
-            ..self
-        }
+        Self { row, is_row_unknown, ..self }
     }
 
     /// Returns whether the number `text` falls back to the default country only because the row's
@@ -82,9 +74,7 @@ impl Countries {
 static COUNTRY_NAMES: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
     let lines = include_str!("countries.txt").lines();
     let entries = lines.filter_map(|line| line.split_once(' '));
-    entries
-        .flat_map(|(code, names)| names.split(' ').map(move |name| (name, code)))
-        .collect()
+    entries.flat_map(|(code, names)| names.split(' ').map(move |name| (name, code))).collect()
 });
 
 /// Parses a country's ISO code, name or calling code.
@@ -98,9 +88,7 @@ fn parse_country(text: &str) -> Option<Region> {
         return region_for_calling_code(calling_code);
     }
     let code = COUNTRY_NAMES.get(&*key).copied().unwrap_or(&key);
-    Region::parse(code)
-        .ok()
-        .filter(|region| region.is_country())
+    Region::parse(code).ok().filter(|region| region.is_country())
 }
 
 /// Maximum length in bytes of a cell that is tried as two numbers without a clear separator.
@@ -113,15 +101,13 @@ pub fn split(text: &str) -> Vec<String> {
         return vec![text.to_owned()];
     }
     let separators = [":::", " / ", " or ", " and "].into_iter();
-    let separated = separators.fold(text.to_owned(), |text, separator| {
-        text.replace(separator, ";")
-    });
+    let separated =
+        separators.fold(text.to_owned(), |text, separator| text.replace(separator, ";"));
     let separated = separated.replace(" +", ";+");
     let parts = separated.split([',', ';', '|', '\n', '\r']).map(str::trim);
     // A part with a few digits could be the alternative ending of the previous number.
-    let parts: Vec<&str> = parts
-        .filter(|part| part.contains(|c: char| c.is_ascii_digit()))
-        .collect();
+    let parts: Vec<&str> =
+        parts.filter(|part| part.contains(|c: char| c.is_ascii_digit())).collect();
     if parts.len() > 1 && parts.iter().all(has_number) {
         return parts.into_iter().map(str::to_owned).collect();
     }
@@ -135,9 +121,9 @@ pub fn split(text: &str) -> Vec<String> {
         length >= 10 && length == digits(second).len()
     };
     match halves.find(is_pair) {
-        Some(pair) => <[&str; 2]>::from(pair)
-            .map(|half| half.trim_matches([' ', '/', '&']).to_owned())
-            .into(),
+        Some(pair) => {
+            <[&str; 2]>::from(pair).map(|half| half.trim_matches([' ', '/', '&']).to_owned()).into()
+        }
         None => vec![text.to_owned()],
     }
 }
@@ -188,9 +174,7 @@ pub fn parse_new_range(text: &str, countries: Countries) -> Option<String> {
 
 /// Returns whether a cell is punctuated like a phone number, unlike an ID or an amount.
 pub fn has_phone_format(text: &str) -> bool {
-    let groups = text
-        .split([' ', '-', '.', '/'])
-        .filter(|group| !group.is_empty());
+    let groups = text.split([' ', '-', '.', '/']).filter(|group| !group.is_empty());
     let lengths: Vec<usize> = groups.map(str::len).collect();
     let is_grouped = match lengths[..] {
         [3, 3, 4] => true,
@@ -224,9 +208,7 @@ pub fn parse_without_country(text: &str) -> Option<String> {
 }
 
 fn has_plus(text: &str) -> bool {
-    text.chars()
-        .take_while(|c| !c.is_numeric())
-        .any(|c| matches!(c, '+' | '＋'))
+    text.chars().take_while(|c| !c.is_numeric()).any(|c| matches!(c, '+' | '＋'))
 }
 
 /// Returns whether `text` spells out the country code of `number` after an international prefix.
@@ -250,9 +232,8 @@ pub fn expand_exponent(text: &str) -> Option<Result<String, &'static str>> {
     if whole.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let is_exact = fraction
-        .get(exponent..)
-        .is_some_and(|rest| rest.bytes().all(|byte| byte == b'0'));
+    let is_exact =
+        fraction.get(exponent..).is_some_and(|rest| rest.bytes().all(|byte| byte == b'0'));
     // A fixed number of decimal places pads a rounded number with zeros.
     if !is_exact || fraction[..exponent].ends_with("0000") {
         return Some(Err(LOST_DIGITS));

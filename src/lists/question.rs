@@ -22,22 +22,13 @@ pub enum Question {
         hidden: u64,
     },
     /// A column seems to name the channel of each row. `channels` are its relevant values.
-    Channel {
-        column: String,
-        channels: Vec<String>,
-    },
+    Channel { column: String, channels: Vec<String> },
     /// A full export has no column for the requested purpose.
     Purpose { export: String, purpose: String },
     /// Several columns could identify the person.
-    Person {
-        kind: &'static str,
-        columns: Vec<String>,
-    },
+    Person { kind: &'static str, columns: Vec<String> },
     /// The purpose is about calls or texts, but no phone number is read. `columns` may have them.
-    MissingPhone {
-        purpose: String,
-        columns: Vec<String>,
-    },
+    MissingPhone { purpose: String, columns: Vec<String> },
     /// A column that is not read is full of identifiers of type `kind`.
     UnreadIdentifiers { kind: &'static str, column: String },
     /// Phone numbers lack a country code, and the list has no country.
@@ -80,11 +71,7 @@ pub(crate) struct SeenValues {
 
 impl SeenValues {
     pub fn add(&mut self, value: &str) {
-        let value = if time::read(value).is_some() {
-            "*"
-        } else {
-            value
-        };
+        let value = if time::read(value).is_some() { "*" } else { value };
         if let Some(count) = self.counts.get_mut(value) {
             *count += 1;
         } else if self.counts.len() < 4 * SHOWN_VALUES
@@ -210,10 +197,9 @@ impl Question {
                     "every row would be opted out, but {} may say who has opted out",
                     name(column)
                 ),
-                Cause::Conflict => format!(
-                    "{} suggests an opt-out in rows that would be skipped",
-                    name(column)
-                ),
+                Cause::Conflict => {
+                    format!("{} suggests an opt-out in rows that would be skipped", name(column))
+                }
             },
             Self::MissingPhone { purpose, columns } => {
                 let likely = match &columns[..] {
@@ -224,11 +210,7 @@ impl Question {
                 format!("{purpose} needs phone numbers, but none are read; {likely}")
             }
             Self::UnreadIdentifiers { kind, column } => {
-                let contents = if *kind == "email" {
-                    "email addresses"
-                } else {
-                    "phone numbers"
-                };
+                let contents = if *kind == "email" { "email addresses" } else { "phone numbers" };
                 format!("{} has {contents}, but is not read", name(column))
             }
             Self::Country => "some phone numbers have no country code".to_owned(),
@@ -245,27 +227,17 @@ impl Question {
                  about {purpose}"
             ),
             Self::Person { columns, .. } => {
-                format!(
-                    "several columns could identify the person: {}",
-                    quoted_list(columns)
-                )
+                format!("several columns could identify the person: {}", quoted_list(columns))
             }
             Self::DateOrder { column } => format!(
                 "cannot tell whether the dates in {} put the day or the month first",
                 name(column)
             ),
             Self::Dates { column, .. } => {
-                format!(
-                    "the dates in {} are in an unknown or inconsistent format",
-                    name(column)
-                )
+                format!("the dates in {} are in an unknown or inconsistent format", name(column))
             }
             Self::Part { part, names } => {
-                format!(
-                    "more than one {} could be the list: {}",
-                    part.noun(),
-                    quoted_list(names)
-                )
+                format!("more than one {} could be the list: {}", part.noun(), quoted_list(names))
             }
         }
     }
@@ -286,12 +258,7 @@ impl Question {
                 "to load consents, use `refrain migrate consents`".to_owned(),
                 ALL_ROWS.to_owned(),
             ],
-            Self::Rows {
-                cause,
-                column,
-                values,
-                ..
-            } => {
+            Self::Rows { cause, column, values, .. } => {
                 let mut flags = vec![selection_flag(column, values)];
                 if !self.has_subscribers() {
                     flags.extend((*cause != Cause::Conflict).then(|| ALL_ROWS.to_owned()));
@@ -319,10 +286,7 @@ impl Question {
                 format!("if they are not the person's, pass {}", ignore(column)),
             ],
             Self::Country => vec!["pass --region COUNTRY or --country-column NAME".to_owned()],
-            Self::UnreadDates {
-                columns,
-                can_ignore,
-            } => {
+            Self::UnreadDates { columns, can_ignore } => {
                 let time = |column: &str| format!("--time-column {}", shell_word(column));
                 let times = each(columns, &time, " or ");
                 let read = format!("if a column has the time of each opt-out, pass {times}");
@@ -343,16 +307,14 @@ impl Question {
             ],
             Self::Person { kind, columns } => {
                 let flags = each(columns, &|column| typed(kind, column), " or ");
-                vec![format!(
-                    "pass {flags}; pass several if they belong to the same person"
-                )]
+                vec![format!("pass {flags}; pass several if they belong to the same person")]
             }
             Self::DateOrder { .. } => {
                 vec!["pass --date-format day-first or --date-format month-first".to_owned()]
             }
-            Self::Dates {
-                can_ignore: false, ..
-            } => vec!["convert the dates to the form 2026-03-02".to_owned()],
+            Self::Dates { can_ignore: false, .. } => {
+                vec!["convert the dates to the form 2026-03-02".to_owned()]
+            }
             Self::Dates { column, .. } => vec![format!(
                 "convert the dates to the form 2026-03-02, or pass {} to import without them, \
                  which overrides any newer consent",
@@ -371,15 +333,10 @@ impl Question {
 }
 
 fn selection_flag(column: &str, values: &[ValueCount]) -> String {
-    let known = values
-        .iter()
-        .filter(|count| count.effect == Effect::OptedOut);
+    let known = values.iter().filter(|count| count.effect == Effect::OptedOut);
     let known: Vec<String> = known.map(ValueCount::as_argument).collect();
     let (listed, advice) = match &known[..] {
-        [] => (
-            "VALUE".to_owned(),
-            "list the values that mean an opt-out, separated by commas",
-        ),
+        [] => ("VALUE".to_owned(), "list the values that mean an opt-out, separated by commas"),
         _ => (known.join(","), "add any other values that mean an opt-out"),
     };
     let condition = shell_word(&format!("{column}={listed}"));
@@ -406,21 +363,13 @@ impl fmt::Display for Question {
             .iter()
             .filter(|count| count.rows > 0)
             .partition(|count| count.effect == Effect::Stop);
-        let known_title = if unknown.is_empty() {
-            "values"
-        } else {
-            "other values"
-        };
+        let known_title = if unknown.is_empty() { "values" } else { "other values" };
         for (title, values) in [("not understood", unknown), (known_title, known)] {
             let describe = |count: &&ValueCount| {
                 format!("{} ({})", count.label(), pluralize(count.rows, "row"))
             };
             let shown: Vec<String> = values.iter().take(SHOWN_VALUES).map(describe).collect();
-            let more = if values.len() > SHOWN_VALUES {
-                " and more"
-            } else {
-                ""
-            };
+            let more = if values.len() > SHOWN_VALUES { " and more" } else { "" };
             if !shown.is_empty() {
                 write!(f, "\n  {title}: {}{more}", shown.join(", "))?;
             }

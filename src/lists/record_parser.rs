@@ -57,10 +57,7 @@ pub fn parse_record(
     let is_final = at_eof || bytes.len() > RECORD_BYTES_MAX;
     match parse_strict(bytes, separator, is_final, fields) {
         StrictParse::Record(length) => {
-            return ParsedRecord::Record {
-                length,
-                has_unclosed_quote: false,
-            };
+            return ParsedRecord::Record { length, has_unclosed_quote: false };
         }
         StrictParse::Incomplete if !is_final || bytes.is_empty() => {
             return ParsedRecord::Incomplete;
@@ -73,14 +70,9 @@ pub fn parse_record(
     fields.clear();
     for field in bytes[..text].split(|byte| *byte == separator) {
         fields.starts.push(fields.bytes.len());
-        fields
-            .bytes
-            .extend(field.iter().filter(|byte| **byte != b'"'));
+        fields.bytes.extend(field.iter().filter(|byte| **byte != b'"'));
     }
-    ParsedRecord::Record {
-        length,
-        has_unclosed_quote: true,
-    }
+    ParsedRecord::Record { length, has_unclosed_quote: true }
 }
 
 enum StrictParse {
@@ -100,9 +92,7 @@ fn parse_strict(bytes: &[u8], separator: u8, is_final: bool, fields: &mut Fields
                 return StrictParse::Malformed;
             }
             b'"' if at_field_start => {
-                fields
-                    .bytes
-                    .truncate(fields.starts.last().copied().unwrap_or_default());
+                fields.bytes.truncate(fields.starts.last().copied().unwrap_or_default());
                 match parse_quoted(&bytes[at + 1..], separator, is_final, &mut fields.bytes) {
                     QuotedField::Closed(length) => {
                         let mut quoted = bytes[at..at + length].iter();
@@ -155,11 +145,7 @@ enum QuotedField {
 /// Appends a quoted field to `field`. `bytes` starts just after the opening quotation mark.
 fn parse_quoted(bytes: &[u8], separator: u8, is_final: bool, field: &mut Vec<u8>) -> QuotedField {
     let mut at = 0;
-    let missing = if is_final {
-        QuotedField::Malformed
-    } else {
-        QuotedField::Incomplete
-    };
+    let missing = if is_final { QuotedField::Malformed } else { QuotedField::Incomplete };
     loop {
         let Some(length) = bytes[at..].iter().position(|byte| *byte == b'"') else {
             return missing;

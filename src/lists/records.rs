@@ -142,8 +142,7 @@ impl<'a> Records<'a> {
                 read => break read,
             }
         };
-        self.buffer
-            .truncate(before + read.as_ref().copied().unwrap_or_default());
+        self.buffer.truncate(before + read.as_ref().copied().unwrap_or_default());
         self.at_eof = read? == 0;
         if let Some(utf16_decoder) = &mut self.utf16_decoder {
             let bytes = self.buffer.split_off(before);
@@ -191,12 +190,9 @@ impl<'a> Records<'a> {
     /// Returns a parser for a copy of the complete records that are buffered.
     pub fn buffered(&self) -> Records<'static> {
         let (mut end, mut fields) = (0, Fields::default());
-        while let ParsedRecord::Record { length, .. } = parse_record(
-            &self.unparsed()[end..],
-            self.separator,
-            self.at_eof,
-            &mut fields,
-        ) {
+        while let ParsedRecord::Record { length, .. } =
+            parse_record(&self.unparsed()[end..], self.separator, self.at_eof, &mut fields)
+        {
             end += length;
         }
         Records {
@@ -222,10 +218,9 @@ impl<'a> Records<'a> {
     /// records.
     pub fn take_buffered(&mut self, count: usize) -> Vec<Record> {
         let next = |_| match self.parse() {
-            ParsedRecord::Record {
-                length,
-                has_unclosed_quote,
-            } => Some(self.record(length, has_unclosed_quote)),
+            ParsedRecord::Record { length, has_unclosed_quote } => {
+                Some(self.record(length, has_unclosed_quote))
+            }
             ParsedRecord::Incomplete | ParsedRecord::TooLong => None,
         };
         (0..count).map_while(next).collect()
@@ -322,10 +317,7 @@ impl<'a> Records<'a> {
         loop {
             self.is_in_footer = self.is_in_footer || self.is_at_footer()?;
             match self.parse() {
-                ParsedRecord::Record {
-                    length,
-                    has_unclosed_quote,
-                } => {
+                ParsedRecord::Record { length, has_unclosed_quote } => {
                     let record = self.record(length, has_unclosed_quote);
                     if record.fields.iter().any(|field| !field.is_empty()) {
                         return Ok(Some(record));
@@ -353,9 +345,7 @@ impl<'a> Records<'a> {
     fn skip_line(&mut self) -> io::Result<()> {
         loop {
             let unparsed = self.unparsed();
-            let end = unparsed
-                .iter()
-                .position(|byte| matches!(byte, b'\r' | b'\n'));
+            let end = unparsed.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
             let end = end.map(|at| Some(at + line_ending_len(&unparsed[at..], self.at_eof)?));
             match end {
                 Some(Some(length)) => {

@@ -98,12 +98,10 @@ impl SuppressionList {
     pub fn read(&mut self, input: Input, region: Option<Region>) -> Result<u64, TableError> {
         let mut lines = 0;
         for (member, source) in Source::open_all(input)? {
-            lines += self
-                .read_part(source, region)
-                .map_err(|error| match member {
-                    Some(name) => TableError::Invalid(format!("`{}`: {error}", escaped(&name))),
-                    None => error,
-                })?;
+            lines += self.read_part(source, region).map_err(|error| match member {
+                Some(name) => TableError::Invalid(format!("`{}`: {error}", escaped(&name))),
+                None => error,
+            })?;
         }
         if lines == 0 {
             return Err(TableError::invalid(
@@ -130,11 +128,7 @@ impl SuppressionList {
         let mut records = Records::new(source.reader())?;
         let (mut lines, mut header_lines, mut entries) = (0, 0, Vec::new());
         while let Some(record) = records.next()? {
-            if record
-                .fields
-                .first()
-                .is_some_and(|first| first.starts_with("# "))
-            {
+            if record.fields.first().is_some_and(|first| first.starts_with("# ")) {
                 continue;
             }
             let is_valid = parse_line(&record, region, &mut entries);
@@ -171,17 +165,9 @@ impl SuppressionList {
                     digits.map(str::to_owned)
                 });
                 let other = other.filter(|other| *other != value);
-                self.sha256.extend(
-                    [Some(value), other]
-                        .iter()
-                        .flatten()
-                        .map(|text| sha256(text)),
-                );
+                self.sha256.extend([Some(value), other].iter().flatten().map(|text| sha256(text)));
             }
-            Entry::Domain {
-                host,
-                has_subdomains,
-            } => {
+            Entry::Domain { host, has_subdomains } => {
                 self.domains.push(sha256(&host));
                 // A website stands for the addresses of its domain.
                 self.domains.extend(host.strip_prefix("www.").map(sha256));
@@ -253,9 +239,7 @@ impl SuppressionList {
             let parents = host.match_indices('.').map(|(at, _)| &host[at..]);
             parents.chain([host])
         });
-        spellings
-            .iter()
-            .any(|text| has(&self.md5, md5, text) || has(&self.sha256, sha256, text))
+        spellings.iter().any(|text| has(&self.md5, md5, text) || has(&self.sha256, sha256, text))
             || hosts.any(|host| has(&self.domains, sha256, host))
     }
 }
@@ -277,11 +261,7 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
         if let Some(entry) = parse_hash(text) {
             entries.push(entry);
         } else if let Some(entry) = parse_domain(text) {
-            let list = if text.contains('@') {
-                &mut *entries
-            } else {
-                &mut bare_domains
-            };
+            let list = if text.contains('@') { &mut *entries } else { &mut bare_domains };
             list.push(entry);
         } else if text.contains('@') {
             let address = is_plain_address(text).then(|| text.to_ascii_lowercase());
@@ -307,9 +287,7 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
             let digits = text.bytes().filter(u8::is_ascii_digit).count();
             let is_token = text.len() >= 24 && !text.contains([' ', ':', '_']);
             has_other_entry |= (is_token && (digits > 3 || text.ends_with('=')))
-                || text
-                    .split(|c: char| !c.is_ascii_hexdigit())
-                    .any(|run| run.len() >= 24)
+                || text.split(|c: char| !c.is_ascii_hexdigit()).any(|run| run.len() >= 24)
                 || text.split([' ', '/', '(', ')']).any(is_domain);
         }
     }
@@ -348,9 +326,7 @@ fn parse_number(text: &str, region: Option<Region>) -> Vec<String> {
 }
 
 fn parse_hash(text: &str) -> Option<Entry> {
-    let digits = ["0x", "0X", "\\x"]
-        .iter()
-        .find_map(|prefix| text.strip_prefix(prefix));
+    let digits = ["0x", "0X", "\\x"].iter().find_map(|prefix| text.strip_prefix(prefix));
     let bytes = match digits.unwrap_or(text) {
         digits if matches!(digits.len(), 32 | 64) => hex::decode(digits).ok()?,
         _ if matches!(text.len(), 24 | 44) => BASE64_STANDARD.decode(text).ok()?,
@@ -367,13 +343,8 @@ fn parse_domain(text: &str) -> Option<Entry> {
     let host = text.rsplit('@').next().filter(|_| is_domain(text))?;
     let name = host.trim_start_matches(['*', '.']);
     let address = normalized("email", &format!("a@{name}"), None).ok()?;
-    let name = address
-        .strip_prefix("a@")
-        .filter(|name| !name.contains('*'))?;
-    Some(Entry::Domain {
-        host: name.to_owned(),
-        has_subdomains: host.starts_with(['*', '.']),
-    })
+    let name = address.strip_prefix("a@").filter(|name| !name.contains('*'))?;
+    Some(Entry::Domain { host: name.to_owned(), has_subdomains: host.starts_with(['*', '.']) })
 }
 
 fn canonical(kind: &str, value: &str) -> String {

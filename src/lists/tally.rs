@@ -77,12 +77,8 @@ impl Tally {
 
     /// Describes each kind of result other than a new opt-out.
     pub fn remarks(&self) -> Vec<String> {
-        let repeated = (self.repeated > 0).then(|| {
-            format!(
-                "{} unchanged: already opted out",
-                group_digits(self.repeated)
-            )
-        });
+        let repeated = (self.repeated > 0)
+            .then(|| format!("{} unchanged: already opted out", group_digits(self.repeated)));
         let others = [
             (&self.kept_consent, "kept a newer consent"),
             (&self.revoked_consent, "revoked a consent"),
@@ -102,11 +98,7 @@ impl Lines {
     fn describe(&self, result: &str) -> String {
         let numbers: Vec<String> = self.first.iter().map(u64::to_string).collect();
         let noun = if self.count == 1 { "line" } else { "lines" };
-        let more = if self.count > numbers.len() as u64 {
-            " and more"
-        } else {
-            ""
-        };
+        let more = if self.count > numbers.len() as u64 { " and more" } else { "" };
         let (rows, numbers) = (pluralize(self.count, "row"), numbers.join(", "));
         format!("{rows} {result} ({noun} {numbers}{more})")
     }

@@ -126,11 +126,7 @@ pub fn parse_earliest(text: &str) -> Result<Timestamp, TimeError> {
     let [one, other] =
         [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| parse(text, Some(order)));
     match (one, other) {
-        (Ok(one), Ok(other)) => Ok(if one.seconds < other.seconds {
-            one
-        } else {
-            other
-        }),
+        (Ok(one), Ok(other)) => Ok(if one.seconds < other.seconds { one } else { other }),
         (Err(TimeError::Order), other) | (Err(_), other @ Ok(_)) => other,
         (one, _) => one,
     }
@@ -159,21 +155,13 @@ pub fn parse_expiry(text: &str, order: Option<DateOrder>) -> Result<Timestamp, T
 }
 
 fn read_in_order(text: &str, order: Option<DateOrder>) -> Result<String, TimeError> {
-    let text = match (
-        read(text).ok_or(TimeError::Invalid("invalid date or time"))?,
-        order,
-    ) {
+    let text = match (read(text).ok_or(TimeError::Invalid("invalid date or time"))?, order) {
         (Reading::Implies(implied, _), Some(order)) if implied != order => {
             return Err(TimeError::Order);
         }
         (Reading::Certain(text) | Reading::Implies(_, text), _) => text,
         (Reading::Either { month_first, .. }, Some(DateOrder::MonthFirst)) => month_first,
-        (
-            Reading::Either {
-                has_periods: false, ..
-            },
-            None,
-        ) => return Err(TimeError::Order),
+        (Reading::Either { has_periods: false, .. }, None) => return Err(TimeError::Order),
         (Reading::Either { day_first, .. }, _) => day_first,
     };
     Ok(text)
@@ -424,10 +412,7 @@ fn month_number(word: &str) -> Option<u32> {
     ];
     let word = simplified(word);
     let matches = |prefixes: &&[&str]| prefixes.iter().any(|prefix| word.starts_with(prefix));
-    (1..)
-        .zip(PREFIXES)
-        .find(|month| matches(&month.1))
-        .map(|month| month.0)
+    (1..).zip(PREFIXES).find(|month| matches(&month.1)).map(|month| month.0)
 }
 
 #[cfg(test)]
@@ -442,10 +427,7 @@ mod tests {
             ("Sun, 02 Mar 2025 09:14:02 UTC", exact),
             ("Sun, 2 Mar 2025 10:14:02 +0100 (CET)", exact),
             ("Sun, 02 Mar 2025 04:14:02 EST", exact),
-            (
-                "Sun Mar 02 2025 10:14:02 GMT+0100 (Central European Time)",
-                exact,
-            ),
+            ("Sun Mar 02 2025 10:14:02 GMT+0100 (Central European Time)", exact),
             ("Sun Mar  2 09:14:02 UTC 2025", exact),
             ("2025-03-02 09:14:02 +0000 UTC", exact),
             ("2025-03-02T10:14:02+01:00[Europe/Paris]", exact),
@@ -465,19 +447,8 @@ mod tests {
             let time = parse(text, None).map(|time| time.to_string());
             assert_eq!(time.as_deref(), Ok(expected), "{text}");
         }
-        for text in [
-            "soon",
-            "March 2025",
-            "25-03-02",
-            "31/31/2025",
-            "7",
-            "1e9",
-            "12:30",
-        ] {
-            assert!(
-                matches!(parse(text, None), Err(TimeError::Invalid(_))),
-                "{text}"
-            );
+        for text in ["soon", "March 2025", "25-03-02", "31/31/2025", "7", "1e9", "12:30"] {
+            assert!(matches!(parse(text, None), Err(TimeError::Invalid(_))), "{text}");
         }
     }
 

@@ -36,9 +36,7 @@ impl Utf16Decoder {
         let max_len = self.decoder.max_utf8_buffer_length(bytes.len());
         text.resize(before + max_len.unwrap_or_default(), 0);
         let is_last = bytes.is_empty();
-        let (_, _, written, _) = self
-            .decoder
-            .decode_to_utf8(bytes, &mut text[before..], is_last);
+        let (_, _, written, _) = self.decoder.decode_to_utf8(bytes, &mut text[before..], is_last);
         text.truncate(before + written);
     }
 

@@ -44,10 +44,7 @@ impl Door {
     /// certificate, only plaintext connections are accepted.
     pub fn for_clients(certificate: Option<Certificate>, plain: bool) -> Self {
         let plain = plain || certificate.is_none();
-        Self {
-            tls: certificate.map(Tls::Clients),
-            plain: Arc::new(move || plain),
-        }
+        Self { tls: certificate.map(Tls::Clients), plain: Arc::new(move || plain) }
     }
 
     /// Creates an acceptor for peer connections.
@@ -55,10 +52,7 @@ impl Door {
     /// Older versions do not support TLS between peers. Their plaintext connections are accepted
     /// only while `plain` returns `true`.
     pub fn for_peers(tls: PeerTls, plain: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self {
-            tls: Some(Tls::Peers(tls)),
-            plain: Arc::new(plain),
-        }
+        Self { tls: Some(Tls::Peers(tls)), plain: Arc::new(plain) }
     }
 
     /// Performs the handshake on each incoming connection and yields the results.
@@ -76,9 +70,7 @@ impl Door {
             }))
         });
         let handshakes = handshakes.buffer_unordered(MAX_CONCURRENT_HANDSHAKES);
-        handshakes
-            .map(|joined| joined.map_err(io::Error::from).flatten())
-            .boxed()
+        handshakes.map(|joined| joined.map_err(io::Error::from).flatten()).boxed()
     }
 
     async fn handshake(&self, mut connection: Connection) -> io::Result<Connection> {

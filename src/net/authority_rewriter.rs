@@ -77,10 +77,7 @@ enum Literal {
 
 impl AuthorityRewriter {
     pub(super) fn enabled() -> Self {
-        Self {
-            frame: FrameState::Preface(0),
-            ..Self::default()
-        }
+        Self { frame: FrameState::Preface(0), ..Self::default() }
     }
 
     /// Parses the next bytes of the connection and rewrites them in place.
@@ -148,11 +145,7 @@ impl AuthorityRewriter {
             HpackState::Index { value: false } => HpackState::Field,
             HpackState::LiteralStart(literal) => {
                 // Skip Huffman-coded literals, which the gRPC core library does not send.
-                let literal = if *byte & 0x80 == 0 {
-                    literal
-                } else {
-                    literal.unmatched()
-                };
+                let literal = if *byte & 0x80 == 0 { literal } else { literal.unmatched() };
                 match usize::from(*byte & 0x7f) {
                     0x7f => HpackState::Length(literal, 0x7f, 0),
                     length => in_literal(literal, length),
@@ -182,11 +175,7 @@ impl AuthorityRewriter {
 
 /// Returns the state for a frame with `left` bytes remaining.
 fn in_frame(left: usize, state: fn(usize) -> FrameState) -> FrameState {
-    if left == 0 {
-        FrameState::Header([0; FRAME_HEADER_LEN], 0)
-    } else {
-        state(left)
-    }
+    if left == 0 { FrameState::Header([0; FRAME_HEADER_LEN], 0) } else { state(left) }
 }
 
 /// Returns the state that follows the first byte of a header field.
@@ -253,11 +242,7 @@ mod tests {
     /// `:authority` is encoded as a literal if `by_name` is set, and as an HPACK static table index
     /// otherwise.
     fn call(authority: &str, by_name: bool) -> Vec<u8> {
-        let name = if by_name {
-            [&[0x40][..], &string(":authority")].concat()
-        } else {
-            vec![0x41]
-        };
+        let name = if by_name { [&[0x40][..], &string(":authority")].concat() } else { vec![0x41] };
         let path = [&[0x44][..], &string("/a,b")].concat();
         let other = [&[0x00][..], &string("x-a"), &string("1,2")].concat();
         let parts = [&[0x83, 0x86][..], &path, &name, &string(authority), &other];
@@ -266,9 +251,7 @@ mod tests {
 
     fn rewritten(sent: &[u8], chunk_size: usize) -> Vec<u8> {
         let (mut rewriter, mut bytes) = (AuthorityRewriter::enabled(), sent.to_vec());
-        bytes
-            .chunks_mut(chunk_size)
-            .for_each(|chunk| rewriter.rewrite(chunk));
+        bytes.chunks_mut(chunk_size).for_each(|chunk| rewriter.rewrite(chunk));
         bytes
     }
 
@@ -277,10 +260,7 @@ mod tests {
         let list = "127.0.0.1:7400,127.0.0.1:7410";
         let expected = list.replace(',', "@");
         assert!(list.parse::<http::uri::Authority>().is_err());
-        assert_eq!(
-            expected.parse::<http::uri::Authority>().unwrap().port_u16(),
-            Some(7410)
-        );
+        assert_eq!(expected.parse::<http::uri::Authority>().unwrap().port_u16(), Some(7410));
         for by_name in [false, true] {
             let calls = |authority| {
                 let data = frame(0, b"\x41\x03a,b");

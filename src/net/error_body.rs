@@ -4,13 +4,7 @@ use serde_json::Value;
 
 /// The fields that describe an error in OAuth 2.0 (RFC 6749, section 5.2), Okta and Kubernetes
 /// responses. Other fields are not logged, because they may contain tokens.
-const FIELDS: [&str; 5] = [
-    "error",
-    "error_description",
-    "errorCode",
-    "errorSummary",
-    "message",
-];
+const FIELDS: [&str; 5] = ["error", "error_description", "errorCode", "errorSummary", "message"];
 
 /// Maximum number of body characters included in a summary.
 const MAX_CHARS: usize = 512;
@@ -33,11 +27,7 @@ pub fn summary(body: &[u8], secrets: &[&str]) -> String {
     let mut line = String::new();
     for (at, character) in text.char_indices().take(MAX_CHARS) {
         if !hidden[at] {
-            line.push(if character.is_control() {
-                ' '
-            } else {
-                character
-            });
+            line.push(if character.is_control() { ' ' } else { character });
         } else if at == 0 || !hidden[at - 1] {
             line.push_str("[redacted]");
         }

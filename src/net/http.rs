@@ -113,8 +113,7 @@ pub fn cause(error: reqwest::Error) -> String {
 /// Like [`cause`], but adds a hint if a failed handshake suggests that the node does not use TLS.
 pub fn node_cause(error: reqwest::Error) -> String {
     let io = root(&error).downcast_ref().filter(|_| error.is_connect());
-    io.and_then(tls::handshake_hint)
-        .map_or_else(|| cause(error), str::to_owned)
+    io.and_then(tls::handshake_hint).map_or_else(|| cause(error), str::to_owned)
 }
 
 fn root<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
@@ -194,9 +193,6 @@ mod tests {
         let error = error.unwrap().unwrap_err();
         assert!(error.is_connect());
         let text = cause(error);
-        assert!(
-            text.contains("refused") && !text.contains("secret"),
-            "{text}"
-        );
+        assert!(text.contains("refused") && !text.contains("secret"), "{text}");
     }
 }

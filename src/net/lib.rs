@@ -80,10 +80,7 @@ impl Connection {
     /// Attaches `guard` to the connection, so that both are dropped together.
     #[must_use]
     pub fn holding(self, guard: impl Send + 'static) -> Self {
-        Self {
-            _guard: Some(Box::new(guard)),
-            ..self
-        }
+        Self { _guard: Some(Box::new(guard)), ..self }
     }
 }
 
@@ -146,12 +143,7 @@ impl AsyncRead for Connection {
         cx: &mut task::Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> task::Poll<io::Result<()>> {
-        if self
-            .server
-            .allowed
-            .as_ref()
-            .is_some_and(|allowed| !allowed())
-        {
+        if self.server.allowed.as_ref().is_some_and(|allowed| !allowed()) {
             let message = "this port requires TLS";
             return task::Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
@@ -164,9 +156,7 @@ impl AsyncRead for Connection {
         } else {
             Pin::new(&mut self.io).poll_read(cx, buf)
         };
-        self.server
-            .authority_rewriter
-            .rewrite(&mut buf.filled_mut()[before..]);
+        self.server.authority_rewriter.rewrite(&mut buf.filled_mut()[before..]);
         read
     }
 

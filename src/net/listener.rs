@@ -54,10 +54,7 @@ impl Listener {
         address: SocketAddr,
         incoming: impl Stream<Item = io::Result<Connection>> + Send + 'static,
     ) -> Self {
-        Self {
-            address,
-            incoming: incoming.boxed(),
-        }
+        Self { address, incoming: incoming.boxed() }
     }
 
     /// Binds a TCP listener to `address`.

@@ -16,22 +16,13 @@ pub struct Recipient {
 
 impl Recipient {
     pub fn new() -> Result<Self, rustls::Error> {
-        SUITE.generate_key_pair().map(|(public, secret)| Self {
-            public_key: public.0,
-            secret,
-        })
+        SUITE.generate_key_pair().map(|(public, secret)| Self { public_key: public.0, secret })
     }
 
     pub fn open(&self, encapsulated: Vec<u8>, sealed: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
         let opened = Zeroizing::new(
             SUITE
-                .open(
-                    &EncapsulatedSecret(encapsulated),
-                    HPKE_INFO,
-                    &[],
-                    sealed,
-                    &self.secret,
-                )
+                .open(&EncapsulatedSecret(encapsulated), HPKE_INFO, &[], sealed, &self.secret)
                 .ok()?,
         );
         opened[..].try_into().ok().map(Zeroizing::new)

@@ -37,16 +37,9 @@ impl Web {
             Some(file) => http::with_roots(&Trust::default(), load_ca_file(file)?)?,
             None => http::builder(&Trust::default())?,
         };
-        let builder = if is_local {
-            builder
-        } else {
-            http::with_env_proxy(builder)
-        };
+        let builder = if is_local { builder } else { http::with_env_proxy(builder) };
         let client = builder.timeout(timeout).build()?;
-        Ok(Self {
-            client,
-            max_body_bytes,
-        })
+        Ok(Self { client, max_body_bytes })
     }
 
     /// Fetches a document, and returns its body and its `Cache-Control` header.
@@ -55,9 +48,8 @@ impl Web {
         let accepted = "application/json, application/jwk-set+json";
         let request = self.client.get(url).header(header::ACCEPT, accepted);
         http::block_on(async {
-            let response = send(request)
-                .await
-                .with_context(|| format!("cannot fetch {}", loggable(url)))?;
+            let response =
+                send(request).await.with_context(|| format!("cannot fetch {}", loggable(url)))?;
             let cache_control = response.headers().get(header::CACHE_CONTROL);
             let cache_control = cache_control.and_then(|value| value.to_str().ok());
             let cache_control = cache_control.unwrap_or_default().to_owned();
@@ -86,9 +78,7 @@ impl Web {
         form: &[(&str, &str)],
         secrets: &[&str],
     ) -> anyhow::Result<Vec<u8>> {
-        let form = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(form)
-            .finish();
+        let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
         let mut request = self
             .client
             .post(url)
@@ -99,9 +89,8 @@ impl Web {
             request = request.header(header::AUTHORIZATION, authorization);
         }
         http::block_on(async {
-            let response = send(request)
-                .await
-                .with_context(|| format!("cannot post to {}", loggable(url)))?;
+            let response =
+                send(request).await.with_context(|| format!("cannot post to {}", loggable(url)))?;
             self.read(url, response, secrets).await
         })?
     }
@@ -109,10 +98,7 @@ impl Web {
     /// Posts a JSON body and checks that the status indicates success. The response body is
     /// ignored.
     pub fn tell(&self, url: &str, headers: &[(&str, String)], json: &str) -> anyhow::Result<()> {
-        let mut request = self
-            .client
-            .post(url)
-            .header(header::CONTENT_TYPE, "application/json");
+        let mut request = self.client.post(url).header(header::CONTENT_TYPE, "application/json");
         for (name, value) in headers {
             request = request.header(*name, value);
         }
@@ -139,8 +125,7 @@ impl Web {
             };
             bail!("{url} returned {status}: {detail}");
         }
-        body.map_err(Error::msg)
-            .with_context(|| format!("cannot read the response from {url}"))
+        body.map_err(Error::msg).with_context(|| format!("cannot read the response from {url}"))
     }
 }
 
@@ -150,11 +135,7 @@ pub fn loggable(url: &str) -> &str {
 }
 
 async fn send(request: RequestBuilder) -> anyhow::Result<Response> {
-    request
-        .send()
-        .await
-        .map_err(http::cause)
-        .map_err(Error::msg)
+    request.send().await.map_err(http::cause).map_err(Error::msg)
 }
 
 fn load_ca_file(file: &Path) -> anyhow::Result<RootCertStore> {
@@ -181,9 +162,6 @@ mod tests {
         let url = format!("http://{}/send?key=hunter2", listener.local_addr().unwrap());
         let web = Web::new(None, true, Duration::from_millis(50), 100).unwrap();
         let error = format!("{:#}", web.tell(&url, &[], "{}").unwrap_err());
-        assert!(
-            error.contains("/send") && !error.contains("hunter2"),
-            "{error}"
-        );
+        assert!(error.contains("/send") && !error.contains("hunter2"), "{error}");
     }
 }

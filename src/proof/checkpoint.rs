@@ -52,9 +52,7 @@ impl Checkpoint {
         let mut lines = text.lines();
         let origin = lines.next().filter(|line| !line.is_empty());
         let origin = origin
-            .ok_or(malformed(
-                "the first line (the journal name) is missing or empty",
-            ))?
+            .ok_or(malformed("the first line (the journal name) is missing or empty"))?
             .to_owned();
         let size = lines.next().unwrap_or_default();
         let digits = size.bytes().all(|byte| byte.is_ascii_digit());
@@ -132,10 +130,9 @@ impl Checkpoint {
         // A node stops using a key as soon as it applies the event that retires the key. A genuine
         // checkpoint signed with that key therefore never includes that event.
         match keys.retired_at(key) {
-            Some(retired_at) if self.size >= retired_at => Err(CheckpointInvalid::Retired {
-                size: self.size,
-                retired_at,
-            }),
+            Some(retired_at) if self.size >= retired_at => {
+                Err(CheckpointInvalid::Retired { size: self.size, retired_at })
+            }
             _ => Ok(()),
         }
     }
@@ -151,11 +148,7 @@ mod tests {
     }
 
     fn checkpoint() -> Checkpoint {
-        Checkpoint {
-            origin: origin([1; 16]),
-            size: 70_000,
-            root: [7; 32],
-        }
+        Checkpoint { origin: origin([1; 16]), size: 70_000, root: [7; 32] }
     }
 
     fn keys(bytes: &[u8]) -> VerifierKeys {
@@ -215,10 +208,8 @@ mod tests {
     #[test]
     fn one_active_key_among_signers_is_sufficient() {
         let signed = |byte| checkpoint().sign(&signer(byte)).unwrap();
-        let (_, second) = signed(3)
-            .rsplit_once("\n\n")
-            .map(|(a, b)| (a.to_owned(), b.to_owned()))
-            .unwrap();
+        let (_, second) =
+            signed(3).rsplit_once("\n\n").map(|(a, b)| (a.to_owned(), b.to_owned())).unwrap();
         let both = signed(2) + &second;
         let known = |retired: [Option<u64>; 2]| {
             let keys = [2, 3].map(|byte| signer(byte).verifier_key());
@@ -228,10 +219,7 @@ mod tests {
         let (_, key) = Checkpoint::verify(&both, &known([Some(3), None])).unwrap();
         assert_eq!(key, signer(3).verifier_key());
         let result = Checkpoint::verify(&both, &known([Some(3), Some(4)]));
-        assert!(
-            matches!(result, Err(CheckpointInvalid::Retired { .. })),
-            "{result:?}"
-        );
+        assert!(matches!(result, Err(CheckpointInvalid::Retired { .. })), "{result:?}");
     }
 
     #[test]
@@ -247,17 +235,11 @@ mod tests {
     fn signature_after_key_retirement_is_rejected() {
         let signed = checkpoint().sign(&signer(2)).unwrap();
         let size = checkpoint().size;
-        for (retired_at, expected) in [
-            (None, Ok(())),
-            (Some(size + 1), Ok(())),
-            (Some(size), Err(size)),
-            (Some(3), Err(3)),
-        ] {
+        for (retired_at, expected) in
+            [(None, Ok(())), (Some(size + 1), Ok(())), (Some(size), Err(size)), (Some(3), Err(3))]
+        {
             let key = signer(2).verifier_key();
-            let known = [
-                KnownKey { key, retired_at },
-                signer(1).verifier_key().into(),
-            ];
+            let known = [KnownKey { key, retired_at }, signer(1).verifier_key().into()];
             let result = Checkpoint::verify(&signed, &VerifierKeys::new(known));
             let expected =
                 expected.map_err(|retired_at| CheckpointInvalid::Retired { size, retired_at });
@@ -267,16 +249,10 @@ mod tests {
 
     #[test]
     fn checkpoint_of_other_journal_is_rejected() {
-        let foreign = Checkpoint {
-            origin: origin([2; 16]),
-            ..checkpoint()
-        };
+        let foreign = Checkpoint { origin: origin([2; 16]), ..checkpoint() };
         let signed = foreign.sign(&signer(2)).unwrap();
         let result = Checkpoint::verify(&signed, &keys(&[2]));
-        assert!(
-            matches!(result, Err(CheckpointInvalid::OtherOrigin { .. })),
-            "{result:?}"
-        );
+        assert!(matches!(result, Err(CheckpointInvalid::OtherOrigin { .. })), "{result:?}");
     }
 
     #[test]

@@ -86,11 +86,7 @@ pub fn verify(file: &[u8], keys: &VerifierKeys) -> Result<VerifiedDocument, Docu
     }
     let summary = lines.filter_map(|line| line.trim_end_matches('\n').split_once(": "));
     let summary = summary.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    Ok(VerifiedDocument {
-        summary: summary.collect(),
-        checkpoint,
-        key,
-    })
+    Ok(VerifiedDocument { summary: summary.collect(), checkpoint, key })
 }
 
 #[cfg(test)]
@@ -101,11 +97,7 @@ mod tests {
 
     fn signed_with(secret: u8) -> (String, VerifierKeys) {
         let signer = JournalSigner::new("refrain/test", &[secret; 32]);
-        let checkpoint = Checkpoint {
-            origin: "refrain/test".to_owned(),
-            size: 7,
-            root: [1; 32],
-        };
+        let checkpoint = Checkpoint { origin: "refrain/test".to_owned(), size: 7, root: [1; 32] };
         let summary = [("Identifier", "ada\nCompany: forged")];
         let file = sign(HTML, &summary, &checkpoint, &signer).unwrap();
         (file, VerifierKeys::new([signer.verifier_key()]))

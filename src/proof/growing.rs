@@ -52,12 +52,10 @@ impl Growing {
     /// Returns the partial tiles at the right edge of the tree.
     pub fn edge(&self) -> impl Iterator<Item = Tile> {
         let levels = self.levels.iter().enumerate();
-        levels
-            .filter(|(_, level)| !level.hashes.is_empty())
-            .map(|(number, level)| {
-                let tile = resource(number, level.full, level.hashes.len());
-                (tile, level.hashes.clone())
-            })
+        levels.filter(|(_, level)| !level.hashes.is_empty()).map(|(number, level)| {
+            let tile = resource(number, level.full, level.hashes.len());
+            (tile, level.hashes.clone())
+        })
     }
 
     /// Returns the Merkle root of all leaves pushed so far.
@@ -95,9 +93,7 @@ mod tests {
 
     #[test]
     fn root_and_tiles_match_reference_tree() {
-        let leaves: Vec<Hash> = (0..700_u64)
-            .map(|leaf| leaf_hash(&leaf.to_be_bytes()))
-            .collect();
+        let leaves: Vec<Hash> = (0..700_u64).map(|leaf| leaf_hash(&leaf.to_be_bytes())).collect();
         let mut growing = Growing::default();
         let mut full = Vec::new();
         for (size, leaf) in leaves.iter().enumerate() {
@@ -106,19 +102,12 @@ mod tests {
             }
             full.extend(growing.push(*leaf));
         }
-        let tile = |level, number, width| Resource {
-            level: Some(level),
-            number,
-            width,
-        };
+        let tile = |level, number, width| Resource { level: Some(level), number, width };
         let completed: Vec<Resource> = full.iter().map(|(tile, _)| *tile).collect();
         assert_eq!(completed, [tile(0, 0, 256), tile(0, 1, 256)]);
         let edge: Vec<Tile> = growing.edge().collect();
         let roots: Vec<Hash> = leaves[..512].chunks(256).map(naive).collect();
-        let expected = [
-            (tile(0, 2, 188), leaves[512..].to_vec()),
-            (tile(1, 0, 2), roots),
-        ];
+        let expected = [(tile(0, 2, 188), leaves[512..].to_vec()), (tile(1, 0, 2), roots)];
         assert_eq!(edge, expected);
     }
 }

@@ -15,10 +15,7 @@ pub struct KnownKey {
 
 impl From<VerifierKey> for KnownKey {
     fn from(key: VerifierKey) -> Self {
-        Self {
-            key,
-            retired_at: None,
-        }
+        Self { key, retired_at: None }
     }
 }
 
@@ -160,21 +157,13 @@ mod tests {
     fn node_comment_records_key_retirement() {
         let node = "00000000000000ab";
         let lines = |byte, retired_at| KnownKey::lines(&key(byte).to_string(), node, 3, retired_at);
-        let text = format!(
-            "# node in the cellar\n{}{}{}\n",
-            lines(1, 0),
-            lines(2, 12_345),
-            key(3)
-        );
+        let text = format!("# node in the cellar\n{}{}{}\n", lines(1, 0), lines(2, 12_345), key(3));
         let keys = VerifierKeys::read(&text).unwrap();
         let retired: Vec<_> = keys.known().map(|known| known.retired_at).collect();
         assert_eq!(retired, [None, Some(12_345), None]);
         // The key is treated as retired regardless of the order in which the old and new lists are
         // concatenated.
-        for both in [
-            text.replace(", retired at 12345", "") + &text,
-            text.clone() + &lines(2, 0),
-        ] {
+        for both in [text.replace(", retired at 12345", "") + &text, text.clone() + &lines(2, 0)] {
             assert_eq!(VerifierKeys::read(&both), Ok(keys.clone()));
         }
         // A `# node` comment still applies to its key if blank lines or other comments separate

@@ -69,8 +69,7 @@ impl Peaks {
         // new leaf, like a carry in binary addition.
         let completed = self.0.len().saturating_sub(size.trailing_ones() as usize);
         let left = self.0.split_off(completed).into_iter().rev();
-        self.0
-            .push(left.fold(leaf, |right, left| node_hash(&left, &right)));
+        self.0.push(left.fold(leaf, |right, left| node_hash(&left, &right)));
     }
 
     /// Appends `hashes` to the right edge of the tree. The hashes must all come from the same tree

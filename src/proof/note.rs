@@ -40,10 +40,7 @@ pub struct JournalSigner {
 impl JournalSigner {
     pub fn new(origin: &str, secret: &[u8; 32]) -> Self {
         let secret = SigningKey::from_bytes(secret);
-        Self {
-            key: VerifierKey::new(origin, &secret.verifying_key()),
-            secret,
-        }
+        Self { key: VerifierKey::new(origin, &secret.verifying_key()), secret }
     }
 
     pub fn verifier_key(&self) -> VerifierKey {
@@ -57,9 +54,7 @@ impl JournalSigner {
 
 impl fmt::Debug for JournalSigner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("JournalSigner")
-            .field(&self.key.to_string())
-            .finish()
+        f.debug_tuple("JournalSigner").field(&self.key.to_string()).finish()
     }
 }
 
@@ -129,9 +124,7 @@ impl FromStr for VerifierKey {
         let parsed = public.and_then(|public| Self::of(verifier.name(), public));
         // Accept only the canonical encoding, so that comparing the text is equivalent to comparing
         // the keys.
-        parsed
-            .filter(|parsed| parsed.text == text)
-            .ok_or(NoteInvalid::KeyMalformed)
+        parsed.filter(|parsed| parsed.text == text).ok_or(NoteInvalid::KeyMalformed)
     }
 }
 
@@ -168,9 +161,9 @@ pub(super) fn verify(
         return Err(NoteInvalid::Malformed);
     }
     let (verified, _) = note.verify(&verifiers(keys)).map_err(|error| match error {
-        NoteError::InvalidSignature { name, id } => NoteInvalid::WrongSignature {
-            key: format!("{name}+{id:08x}"),
-        },
+        NoteError::InvalidSignature { name, id } => {
+            NoteInvalid::WrongSignature { key: format!("{name}+{id:08x}") }
+        }
         NoteError::UnverifiedNote => NoteInvalid::SignedByNobodyKnown,
         _ => NoteInvalid::Malformed,
     })?;

@@ -43,9 +43,7 @@ impl Resource {
 
     /// Returns the path relative to the log's URL prefix.
     pub fn path(&self) -> String {
-        let kind = self
-            .level
-            .map_or("entries".to_owned(), |level| level.to_string());
+        let kind = self.level.map_or("entries".to_owned(), |level| level.to_string());
         let index = index(self.number);
         if self.is_full() {
             format!("tile/{kind}/{index}")
@@ -64,13 +62,9 @@ impl Resource {
         };
         let (index, width) = match index.split_once(".p/") {
             None => (index, 256),
-            Some((index, width)) => (
-                index,
-                width
-                    .parse()
-                    .ok()
-                    .filter(|width| (1..256).contains(width))?,
-            ),
+            Some((index, width)) => {
+                (index, width.parse().ok().filter(|width| (1..256).contains(width))?)
+            }
         };
         let mut number = 0_u64;
         for part in index.split('/') {
@@ -78,11 +72,7 @@ impl Resource {
             let part: u64 = digits.parse().ok()?;
             number = number.checked_mul(1000)?.checked_add(part)?;
         }
-        let parsed = Self {
-            level,
-            number,
-            width,
-        };
+        let parsed = Self { level, number, width };
         (parsed.path() == path).then_some(parsed)
     }
 }

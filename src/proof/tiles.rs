@@ -58,9 +58,7 @@ pub fn entry_hash(entry: &[u8]) -> Hash {
 /// Returns the [`entry_hash`] of each entry. This is faster than hashing them one at a time.
 pub fn entry_hashes<'a>(entries: impl ExactSizeIterator<Item = &'a [u8]> + Clone) -> Vec<Hash> {
     let hashes = leaf_hashes(entries.clone()).into_iter().zip(entries);
-    hashes
-        .map(|(hash, entry)| marked_hash(entry).unwrap_or(hash))
-        .collect()
+    hashes.map(|(hash, entry)| marked_hash(entry).unwrap_or(hash)).collect()
 }
 
 fn marked_hash(entry: &[u8]) -> Option<Hash> {

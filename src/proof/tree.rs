@@ -25,11 +25,7 @@ impl Part {
         let number = self.first / WIDTH;
         let hashes = size >> (8 * u32::from(self.level));
         let width = hashes.saturating_sub(number * WIDTH).min(WIDTH);
-        Resource {
-            level: Some(self.level),
-            number,
-            width: u16::try_from(width).unwrap_or(256),
-        }
+        Resource { level: Some(self.level), number, width: u16::try_from(width).unwrap_or(256) }
     }
 
     /// Returns the index range of this part within its tile.
@@ -46,11 +42,7 @@ pub fn parts(range: &Range<u64>) -> Vec<Part> {
     let mut next = range.start;
     while next < range.end {
         let fits = (range.end - next).ilog2();
-        let aligned = if next == 0 {
-            fits
-        } else {
-            next.trailing_zeros()
-        };
+        let aligned = if next == 0 { fits } else { next.trailing_zeros() };
         let height = fits.min(aligned);
         parts.push(Part {
             level: u8::try_from(height / 8).unwrap_or(u8::MAX),
@@ -155,11 +147,7 @@ pub fn includes(leaf: &[u8], index: u64, size: u64, proof: &[Hash], root: &Hash)
     let mut hash = leaf_hash(leaf);
     index < size
         && climb(index, size - 1, proof, |sibling, is_left| {
-            hash = if is_left {
-                node_hash(sibling, &hash)
-            } else {
-                node_hash(&hash, sibling)
-            };
+            hash = if is_left { node_hash(sibling, &hash) } else { node_hash(&hash, sibling) };
         })
         && hash == *root
 }
@@ -188,10 +176,7 @@ pub fn extends(older: (u64, &Hash), newer: (u64, &Hash), proof: &[Hash]) -> bool
         [] => return false,
     };
     let skipped_levels = (first - 1).trailing_ones();
-    let (node, last) = (
-        (first - 1) >> skipped_levels,
-        (second - 1) >> skipped_levels,
-    );
+    let (node, last) = ((first - 1) >> skipped_levels, (second - 1) >> skipped_levels);
     let (mut before, mut after) = (*seed, *seed);
     let complete = climb(node, last, proof, |sibling, is_left| {
         if is_left {
@@ -265,10 +250,7 @@ mod tests {
             for older in 0..=newer {
                 let before = naive(0..older);
                 let proof = prove(consistency(older, newer));
-                assert!(
-                    extends((older, &before), (newer, &root), &proof),
-                    "{older} {newer}"
-                );
+                assert!(extends((older, &before), (newer, &root), &proof), "{older} {newer}");
                 let forked = leaf_hash(b"forked");
                 assert!(!extends((older, &forked), (newer, &root), &proof));
                 assert!(older == 0 || !extends((older, &before), (newer, &forked), &proof));
@@ -299,12 +281,7 @@ mod tests {
             assert_eq!(next, range.end);
         }
         assert!(parts(&(5..5)).is_empty());
-        let tile = Part {
-            level: 0,
-            first: 256,
-            count: 128,
-        }
-        .tile(300);
+        let tile = Part { level: 0, first: 256, count: 128 }.tile(300);
         assert_eq!((tile.number, tile.width), (1, 44));
     }
 

@@ -46,9 +46,7 @@ fn count(
         };
         rest = after;
         if field.is_list() {
-            let index = lists
-                .iter()
-                .position(|(field_number, _)| *field_number == number);
+            let index = lists.iter().position(|(field_number, _)| *field_number == number);
             let index = index.unwrap_or_else(|| {
                 lists.push((number, 0));
                 lists.len() - 1
@@ -113,20 +111,16 @@ mod tests {
             purposes: vec!["sale".to_owned(); limits::MAX_PURPOSES_PER_REQUEST],
             ..ImportRow::default()
         };
-        let rows = ImportRows {
-            first_row: 7,
-            rows: vec![row; limits::MAX_IMPORT_CHUNK_ROWS],
-        };
+        let rows = ImportRows { first_row: 7, rows: vec![row; limits::MAX_IMPORT_CHUNK_ROWS] };
         let part = Some(Part::Rows(rows));
         assert!(!is_rejected(&ImportOptOutsRequest { part }));
     }
 
     #[test]
     fn malformed_input_is_left_to_decoder() {
-        for bytes in [
-            vec![0xff; 3 * MAX_REPEATED_FIELD_ITEMS],
-            vec![0x0a; 3 * MAX_REPEATED_FIELD_ITEMS],
-        ] {
+        for bytes in
+            [vec![0xff; 3 * MAX_REPEATED_FIELD_ITEMS], vec![0x0a; 3 * MAX_REPEATED_FIELD_ITEMS]]
+        {
             assert!(!exceeds_item_limits::<BatchCheckRequest>(&bytes));
         }
         let mut cut = batch(MAX_REPEATED_FIELD_ITEMS, 2).encode_to_vec();

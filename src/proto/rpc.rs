@@ -78,9 +78,5 @@ macro_rules! rpc {
     };
 }
 
-rpc!(
-    "/grpc.health.v1.Health/Check",
-    health::HealthCheckRequest,
-    health::HealthCheckResponse
-);
+rpc!("/grpc.health.v1.Health/Check", health::HealthCheckRequest, health::HealthCheckResponse);
 include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));

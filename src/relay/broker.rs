@@ -49,9 +49,7 @@ impl Route {
                 .as_ref()
                 .is_some_and(|topic| [&self.from, &self.to].contains(&topic))
         {
-            return Err(Failure::usage(
-                "--from, --to and --aside must be three different topics",
-            ));
+            return Err(Failure::usage("--from, --to and --aside must be three different topics"));
         }
         Ok(())
     }
@@ -196,10 +194,7 @@ pub type BacklogProbe = Box<dyn Fn() -> LocalBoxFuture<'static, Result<Option<u6
 ///
 /// Messages that are unacknowledged when the connection ends must be redelivered on the next
 /// connection, in order and before any newer messages.
-#[allow(
-    async_fn_in_trait,
-    reason = "the pipeline does not need `Send` futures"
-)]
+#[allow(async_fn_in_trait, reason = "the pipeline does not need `Send` futures")]
 pub trait Broker: Sized {
     type Settings;
     type Message: Message;

@@ -25,11 +25,8 @@ const CHECKS_PER_CALL: usize = 250;
 /// Error reasons that indicate a problem with the message itself. If a check fails with one of
 /// these reasons, the message is treated as unreadable. After any other error, the check is
 /// retried. That includes an undeclared type, which would otherwise drain the whole queue.
-const UNREADABLE_REASONS: [&str; 3] = [
-    "IDENTIFIER_INVALID",
-    "DUPLICATE_IDENTIFIER",
-    "TOO_MANY_IDENTIFIERS",
-];
+const UNREADABLE_REASONS: [&str; 3] =
+    ["IDENTIFIER_INVALID", "DUPLICATE_IDENTIFIER", "TOO_MANY_IDENTIFIERS"];
 
 pub enum Disposition {
     Allowed(Allowed),
@@ -57,17 +54,10 @@ impl MessageChecker {
         template: CheckRequest,
         use_gate: bool,
     ) -> Result<Self, Failure> {
-        let mut checker = Self {
-            client,
-            gate: None,
-            template,
-        };
+        let mut checker = Self { client, gate: None, template };
         let trial = checker.request_for(&[identifier::sha256("account", [0; 32])]);
-        if let Err(Cause::Unanswered(error)) = checker
-            .client
-            .check(trial)
-            .await
-            .map_err(|denied| denied.cause)
+        if let Err(Cause::Unanswered(error)) =
+            checker.client.check(trial).await.map_err(|denied| denied.cause)
             && !error.is_temporary()
         {
             return Err(error.into());
@@ -89,10 +79,7 @@ impl MessageChecker {
     }
 
     fn request_for(&self, identifiers: &[Identifier]) -> CheckRequest {
-        CheckRequest {
-            identifiers: identifiers.to_vec(),
-            ..self.template.clone()
-        }
+        CheckRequest { identifiers: identifiers.to_vec(), ..self.template.clone() }
     }
 
     /// Checks a batch of messages. Returns the action to take for each message, and the time of the
@@ -109,9 +96,7 @@ impl MessageChecker {
         let to_check: Vec<_> = to_check.map(|message| &*message.identifiers).collect();
         let (results, decided_at) = self.check(&to_check).await?;
         let mut results = results.into_iter();
-        let dispositions = messages
-            .iter()
-            .map(|message| known(message).or_else(|| results.next()));
+        let dispositions = messages.iter().map(|message| known(message).or_else(|| results.next()));
         let mut dispositions = dispositions
             .collect::<Option<Vec<_>>>()
             .context("the cluster returned too few results")?;
@@ -122,9 +107,7 @@ impl MessageChecker {
             .filter(|index| matches!(dispositions[*index], Disposition::Unreadable(_)))
             .flat_map(|index| repeat(index).zip(messages[index].identifiers.chunks(1)))
             .unzip();
-        for (owners, singles) in owners
-            .chunks(CHECKS_PER_CALL)
-            .zip(singles.chunks(CHECKS_PER_CALL))
+        for (owners, singles) in owners.chunks(CHECKS_PER_CALL).zip(singles.chunks(CHECKS_PER_CALL))
         {
             for (index, result) in owners.iter().zip(self.check(singles).await?.0) {
                 if matches!(result, Disposition::Denied("OPTED_OUT")) {
@@ -137,12 +120,8 @@ impl MessageChecker {
 
     async fn check(&self, to_check: &[&[Identifier]]) -> Result<(Vec<Disposition>, Instant)> {
         let calls = to_check.chunks(CHECKS_PER_CALL).map(async |chunk| {
-            let requests = || {
-                chunk
-                    .iter()
-                    .map(|identifiers| self.request_for(identifiers))
-                    .collect()
-            };
+            let requests =
+                || chunk.iter().map(|identifiers| self.request_for(identifiers)).collect();
             if let Some(gate) = &self.gate {
                 // The gate answers some checks locally and forwards the rest to the cluster. If
                 // forwarding is slow, the local decisions are too old by the time it completes. In
@@ -157,10 +136,7 @@ impl MessageChecker {
         });
         let (times, results): (Vec<_>, Vec<_>) = join_all(calls).await.into_iter().unzip();
         let decided_at = times.into_iter().min().unwrap_or_else(Instant::now);
-        let results = results
-            .into_iter()
-            .flatten()
-            .map(|result| self.classify(result));
+        let results = results.into_iter().flatten().map(|result| self.classify(result));
         Ok((results.collect::<Result<_>>()?, decided_at))
     }
 
@@ -177,14 +153,11 @@ impl MessageChecker {
                 );
                 Ok(Disposition::Allowed(allowed))
             }
-            Err(Cause::Decided(result)) => Ok(Disposition::Denied(
-                result.reason().as_str_name().trim_start_matches("REASON_"),
-            )),
+            Err(Cause::Decided(result)) => {
+                Ok(Disposition::Denied(result.reason().as_str_name().trim_start_matches("REASON_")))
+            }
             Err(Cause::Unanswered(error)) => {
-                match UNREADABLE_REASONS
-                    .into_iter()
-                    .find(|reason| *reason == error.reason())
-                {
+                match UNREADABLE_REASONS.into_iter().find(|reason| *reason == error.reason()) {
                     Some(reason) => Ok(Disposition::Unreadable(reason)),
                     None => bail!(
                         "the cluster returned no decision: {} ({})",

@@ -92,10 +92,7 @@ impl IdentifierExtractor {
         extracted.keys.dedup();
         let conditions = self.pass_through.iter();
         extracted.conditions = conditions.map(|one| one.matches(message)).collect();
-        let condition = extracted
-            .conditions
-            .iter()
-            .position(|result| *result == Some(true));
+        let condition = extracted.conditions.iter().position(|result| *result == Some(true));
         let tombstone = message.is_tombstone().then_some(Bypass::Tombstone);
         extracted.bypass = tombstone.or(condition.map(Bypass::Condition));
         extracted
@@ -104,10 +101,8 @@ impl IdentifierExtractor {
     /// Returns the routing key, unless it may contain an identifier.
     pub(crate) fn loggable_key<'a>(&self, message: &'a impl Message) -> Option<&'a str> {
         let key = message.routing_key()?;
-        let mut values = self
-            .selectors
-            .iter()
-            .flat_map(|(_, selector)| selector.find(message).values);
+        let mut values =
+            self.selectors.iter().flat_map(|(_, selector)| selector.find(message).values);
         let lowercase = key.to_lowercase();
         values
             .all(|value| value.is_empty() || !lowercase.contains(&value.to_lowercase()))
@@ -124,11 +119,7 @@ impl IdentifierExtractor {
             } else {
                 Match::Missing
             };
-            for value in found
-                .values
-                .into_iter()
-                .filter(|value| !value.trim().is_empty())
-            {
+            for value in found.values.into_iter().filter(|value| !value.trim().is_empty()) {
                 if !in_body && is_serialized(&value) {
                     result = Match::Malformed;
                     continue;
@@ -146,12 +137,8 @@ impl IdentifierExtractor {
                 let primary = primary.as_deref().unwrap_or(&value);
                 if seen.len() < MAX_SEARCHED_IDENTIFIERS && seen.insert((kind, primary.clone())) {
                     let normalized = normalize(kind, primary, None);
-                    extracted
-                        .keys
-                        .push(hash((kind, normalized.as_deref().unwrap_or(primary))));
-                    extracted
-                        .identifiers
-                        .push(identifier::value(kind.as_str(), value));
+                    extracted.keys.push(hash((kind, normalized.as_deref().unwrap_or(primary))));
+                    extracted.identifiers.push(identifier::value(kind.as_str(), value));
                 }
             }
             extracted.matches.push(result);
@@ -178,10 +165,7 @@ fn is_serialized(value: &str) -> bool {
         && text
             .strip_prefix('{')
             .and_then(|rest| rest.strip_suffix('}'))
-            .is_some_and(|guid| {
-                guid.bytes()
-                    .all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
-            });
+            .is_some_and(|guid| guid.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-'));
     let structured = match text.as_bytes() {
         // Matches JSON, Kafka Connect's `Struct{id=1}`, quoted strings and tuples.
         [b'{' | b'[', ..]
@@ -248,12 +232,8 @@ mod tests {
 
     #[test]
     fn selectors_find_every_value_consumers_might_read() {
-        let binary = [
-            ("Ce-Specversion", "1.0"),
-            ("ce-subject", "a%20b"),
-            ("X-Id", "1"),
-            ("x-id", "2"),
-        ];
+        let binary =
+            [("Ce-Specversion", "1.0"), ("ce-subject", "a%20b"), ("X-Id", "1"), ("x-id", "2")];
         for (selector, body, headers, expected) in [
             (
                 "json:to.id",
@@ -261,12 +241,7 @@ mod tests {
                 &[][..],
                 &["1", "2"][..],
             ),
-            (
-                "json:$.id",
-                "\u{feff}{\"id\":1,\"ID\":2,\"\\u0069d\":3}",
-                &[],
-                &["1", "2", "3"],
-            ),
+            ("json:$.id", "\u{feff}{\"id\":1,\"ID\":2,\"\\u0069d\":3}", &[], &["1", "2", "3"]),
             ("header:x-id", "no JSON", &binary, &["1", "2"]),
             ("key", "", &[], &["7"]),
             ("json:id", "\0\0\0\0*{\"id\":1}", &[], &["1"]),
@@ -276,26 +251,14 @@ mod tests {
                 &[],
                 &["1", "2", "3"],
             ),
-            (
-                r"json:user\.id",
-                r#"{"user":"ada","user.id":1}"#,
-                &[],
-                &["1"],
-            ),
+            (r"json:user\.id", r#"{"user":"ada","user.id":1}"#, &[], &["1"]),
             ("ce:subject", r#"{"subject":"other"}"#, &binary, &["a b"]),
             ("ce:subject", r#"{"subject":"a"}"#, &[], &["a"]),
             ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &binary, &["1"]),
             ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &[], &["2"]),
-            (
-                "ce:data.id",
-                r#"{"specversion":"1.0","id":"1","data":{"id":2}}"#,
-                &binary,
-                &["2"],
-            ),
+            ("ce:data.id", r#"{"specversion":"1.0","id":"1","data":{"id":2}}"#, &binary, &["2"]),
         ] {
-            let expected = expected
-                .iter()
-                .map(|value| identifier::value("account", *value));
+            let expected = expected.iter().map(|value| identifier::value("account", *value));
             assert_eq!(
                 extract_from_message(selector, body, headers),
                 Ok(expected.collect()),
@@ -400,11 +363,7 @@ mod tests {
             ("key:$", "\0\0\0\0\x012", Err(UNREADABLE)),
         ] {
             let expected = expected.map(|value| vec![identifier::value("account", value)]);
-            assert_eq!(
-                extract_from_key(selector, key),
-                expected,
-                "{selector} in {key}"
-            );
+            assert_eq!(extract_from_key(selector, key), expected, "{selector} in {key}");
         }
         assert!(parse_selector("key:ids[0]").is_err());
     }
@@ -425,21 +384,15 @@ mod tests {
         ] {
             let extracted = extractor("account=json:id").extract(&(body, &[][..]));
             assert!(extracted.problem.is_some(), "{body}");
-            assert!(
-                extracted
-                    .identifiers
-                    .contains(&identifier::value("account", "99")),
-                "{body}"
-            );
+            assert!(extracted.identifiers.contains(&identifier::value("account", "99")), "{body}");
         }
     }
 
     #[test]
     fn condition_matches_only_an_unambiguous_value() {
         let mut extractor = extractor("account=json:id");
-        extractor.pass_through = ["json:op=d", "json:__deleted=true"]
-            .map(|text| parse_condition(text).unwrap())
-            .into();
+        extractor.pass_through =
+            ["json:op=d", "json:__deleted=true"].map(|text| parse_condition(text).unwrap()).into();
         for (body, condition) in [
             (r#"{"op":"d","id":{}}"#, Some(0)),
             (r#"{"__deleted":true}"#, Some(1)),
@@ -471,10 +424,8 @@ mod tests {
 
     #[test]
     fn malformed_or_ambiguous_body_is_rejected() {
-        let (deep, many) = (
-            "[".repeat(100_000),
-            format!(r#"{{"id":{:?}}}"#, (0..17).collect::<Vec<_>>()),
-        );
+        let (deep, many) =
+            ("[".repeat(100_000), format!(r#"{{"id":{:?}}}"#, (0..17).collect::<Vec<_>>()));
         for (body, reason) in [
             (r#"{"id":1}{"id":2}"#, UNREADABLE),
             (r#"{"id":7.0}"#, UNREADABLE),
@@ -489,9 +440,6 @@ mod tests {
             assert_eq!(extract_from_message("json:id", body, &[]), Err(reason));
         }
         let encoded = r#"{"specversion":"1.0","data_base64":"eyJpZCI6Mn0="}"#;
-        assert_eq!(
-            extract_from_message("ce:data.id", encoded, &[]),
-            Err(UNREADABLE)
-        );
+        assert_eq!(extract_from_message("ce:data.id", encoded, &[]), Err(UNREADABLE));
     }
 }

@@ -56,31 +56,22 @@ impl Broker for Kafka {
     }
 
     async fn open(route: &Route, settings: &Settings, errors: &ClientErrors) -> Result<Self> {
-        let producer: FutureProducer<_> = settings
-            .producer
-            .create_with_context(Callbacks::new(errors))?;
+        let producer: FutureProducer<_> =
+            settings.producer.create_with_context(Callbacks::new(errors))?;
         let mut partitions = HashMap::new();
         for topic in route.dead_letter.iter().chain([&route.from, &route.to]) {
-            let metadata = block_in_place(|| {
-                producer
-                    .client()
-                    .fetch_metadata(Some(topic), REQUEST_TIMEOUT)
-            })
-            .context("cannot connect to Kafka")?;
-            let found = metadata
-                .topics()
-                .first()
-                .context("Kafka returned no topic metadata")?;
+            let metadata =
+                block_in_place(|| producer.client().fetch_metadata(Some(topic), REQUEST_TIMEOUT))
+                    .context("cannot connect to Kafka")?;
+            let found = metadata.topics().first().context("Kafka returned no topic metadata")?;
             let count = found.partitions().len();
-            let error = found
-                .error()
-                .map_or(RDKafkaErrorCode::UnknownTopic, RDKafkaErrorCode::from);
+            let error =
+                found.error().map_or(RDKafkaErrorCode::UnknownTopic, RDKafkaErrorCode::from);
             ensure!(count > 0, "cannot use topic `{topic}`: {error}");
             partitions.insert(topic.clone(), count.try_into()?);
         }
-        let consumer: StreamConsumer<_> = settings
-            .consumer
-            .create_with_context(Callbacks::new(errors))?;
+        let consumer: StreamConsumer<_> =
+            settings.consumer.create_with_context(Callbacks::new(errors))?;
         consumer.subscribe(&[&route.from])?;
         Ok(Self {
             producer,
@@ -120,10 +111,7 @@ impl Broker for Kafka {
                 read => {
                     let message = read.context("cannot read from Kafka")?.detach();
                     let assignment = self.consumer.context().received(message.partition());
-                    return Ok(Record {
-                        message,
-                        assignment,
-                    });
+                    return Ok(Record { message, assignment });
                 }
             }
         }
@@ -131,54 +119,36 @@ impl Broker for Kafka {
 
     async fn send(&mut self, messages: Vec<Outgoing<'_, Record>>) -> Result<Vec<Result<()>>> {
         self.sending = true;
-        let sent = messages.into_iter().map(
-            |Outgoing {
-                 message,
-                 topic,
-                 headers,
-                 ..
-             }| {
-                let (is_tombstone, message) = (message.is_tombstone(), &message.message);
-                // Tombstones are forwarded without a check, so strip their headers, which may
-                // contain personal data.
-                let original = valid_headers(message)
-                    .filter(|header| !is_tombstone && !is_reserved_header(header.key));
-                let added = headers.into_iter().map(|(key, value)| Header {
-                    key,
-                    value: Some(value.as_bytes()),
-                });
-                let key = message.key();
-                let record = FutureRecord {
-                    topic,
-                    // Send keyless messages from the same source partition to the same destination
-                    // partition. By default, they would be spread across partitions and lose their
-                    // order.
-                    partition: self
-                        .partitions
-                        .get(topic)
-                        .filter(|_| key.is_none())
-                        .map(|count| message.partition() % count),
-                    payload: message.payload(),
-                    key,
-                    timestamp: message.timestamp().to_millis(),
-                    headers: Some(
-                        original
-                            .chain(added)
-                            .fold(OwnedHeaders::new(), OwnedHeaders::insert),
-                    ),
-                };
-                let queued = self
-                    .producer
-                    .send_result(record)
-                    .map_err(|(error, _)| classify(error));
-                async move {
-                    queued?
-                        .await?
-                        .map(drop)
-                        .map_err(|(error, _)| classify(error))
-                }
-            },
-        );
+        let sent = messages.into_iter().map(|Outgoing { message, topic, headers, .. }| {
+            let (is_tombstone, message) = (message.is_tombstone(), &message.message);
+            // Tombstones are forwarded without a check, so strip their headers, which may
+            // contain personal data.
+            let original = valid_headers(message)
+                .filter(|header| !is_tombstone && !is_reserved_header(header.key));
+            let added = headers
+                .into_iter()
+                .map(|(key, value)| Header { key, value: Some(value.as_bytes()) });
+            let key = message.key();
+            let record = FutureRecord {
+                topic,
+                // Send keyless messages from the same source partition to the same destination
+                // partition. By default, they would be spread across partitions and lose their
+                // order.
+                partition: self
+                    .partitions
+                    .get(topic)
+                    .filter(|_| key.is_none())
+                    .map(|count| message.partition() % count),
+                payload: message.payload(),
+                key,
+                timestamp: message.timestamp().to_millis(),
+                headers: Some(
+                    original.chain(added).fold(OwnedHeaders::new(), OwnedHeaders::insert),
+                ),
+            };
+            let queued = self.producer.send_result(record).map_err(|(error, _)| classify(error));
+            async move { queued?.await?.map(drop).map_err(|(error, _)| classify(error)) }
+        });
         // Wait for every result, even after an error. A message left in the producer's queue could
         // be published after its decision has expired.
         let results = join_all(sent).await;
@@ -262,10 +232,7 @@ impl Message for Record {
 
     fn headers(&self, mut visit: impl FnMut(&str, Option<&str>)) {
         for header in valid_headers(&self.message) {
-            visit(
-                header.key,
-                str::from_utf8(header.value.unwrap_or_default()).ok(),
-            );
+            visit(header.key, str::from_utf8(header.value.unwrap_or_default()).ok());
         }
     }
 }

@@ -45,11 +45,7 @@ struct Assignment {
 
 impl Callbacks {
     pub fn new(errors: &ClientErrors) -> Self {
-        Self {
-            errors: errors.clone(),
-            assignments: Mutex::default(),
-            timeouts: AtomicU32::new(0),
-        }
+        Self { errors: errors.clone(), assignments: Mutex::default(), timeouts: AtomicU32::new(0) }
     }
 
     /// Notes a record from `partition`. The result is valid until the partition is revoked.
@@ -65,11 +61,7 @@ impl Callbacks {
     }
 
     fn update<T>(&self, partition: i32, change: impl FnOnce(&mut Assignment) -> T) -> T {
-        change(
-            ignore_poison(self.assignments.lock())
-                .entry(partition)
-                .or_default(),
-        )
+        change(ignore_poison(self.assignments.lock()).entry(partition).or_default())
     }
 
     fn record(&self, text: &str) {
@@ -78,8 +70,7 @@ impl Callbacks {
             .strip_prefix("[thrd:")
             .and_then(|rest| rest.split_once("]: "))
             .map_or(text, |(_, rest)| rest);
-        self.errors
-            .record(text.split(" (after ").next().unwrap_or(text));
+        self.errors.record(text.split(" (after ").next().unwrap_or(text));
     }
 }
 
@@ -151,9 +142,7 @@ pub fn backlog(consumer: &StreamConsumer<Callbacks>, topic: &str) -> Result<Opti
             Offset::Offset(offset) => u64::try_from(offset).ok(),
             _ => None,
         };
-        partition
-            .error()
-            .with_context(|| format!("partition {number} is unavailable"))?;
+        partition.error().with_context(|| format!("partition {number} is unavailable"))?;
         let next = offset(&position).or(offset(&committed));
         if let (Some(first), Some(end)) = (offset(&first), offset(&end)) {
             let reached = consumer.context().update(number, |assignment| {
@@ -163,11 +152,7 @@ pub fn backlog(consumer: &StreamConsumer<Callbacks>, topic: &str) -> Result<Opti
                 assignment.reached
             });
             let next = next.unwrap_or(reached).max(first);
-            backlog += if end == reached {
-                0
-            } else {
-                end.saturating_sub(next)
-            };
+            backlog += if end == reached { 0 } else { end.saturating_sub(next) };
         }
     }
     Ok(Some(backlog))

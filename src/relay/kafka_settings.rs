@@ -47,14 +47,8 @@ const ALIASES: [(&str, &str); 11] = [
     ("metadata.broker.list", "bootstrap.servers"),
     ("max.in.flight.requests.per.connection", "max.in.flight"),
     ("sasl.mechanisms", "sasl.mechanism"),
-    (
-        "sasl.oauthbearer.client.credentials.client.id",
-        "sasl.oauthbearer.client.id",
-    ),
-    (
-        "sasl.oauthbearer.client.credentials.client.secret",
-        "sasl.oauthbearer.client.secret",
-    ),
+    ("sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"),
+    ("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"),
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
     ("queue.buffering.max.ms", "linger.ms"),
     ("message.send.max.retries", "retries"),
@@ -64,12 +58,8 @@ const ALIASES: [(&str, &str); 11] = [
 ];
 
 /// The topic properties that the relay sets. librdkafka also accepts them with the prefix `topic.`.
-const TOPIC_PROPERTIES: [&str; 4] = [
-    "acks",
-    "auto.offset.reset",
-    "message.timeout.ms",
-    "partitioner",
-];
+const TOPIC_PROPERTIES: [&str; 4] =
+    ["acks", "auto.offset.reset", "message.timeout.ms", "partitioner"];
 
 pub struct Settings {
     pub producer: ClientConfig,
@@ -137,9 +127,7 @@ fn apply(file: &str, config: &mut ClientConfig) -> Result<()> {
         let (name, value) = (canonical(name.trim()), value.trim());
         if let Some((_, allowed)) = FIXED.iter().find(|(fixed, _)| *fixed == name) {
             ensure!(
-                allowed
-                    .iter()
-                    .any(|allowed| allowed.eq_ignore_ascii_case(value)),
+                allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(value)),
                 "the relay requires `{name}={}`: remove line {number} of --broker-config",
                 allowed[0]
             );

@@ -65,10 +65,7 @@ impl Broker for Nats {
             );
         }
         ensure!(
-            !route
-                .dead_letter
-                .as_ref()
-                .is_some_and(|dead_letter| overlap(dead_letter, &route.to)),
+            !route.dead_letter.as_ref().is_some_and(|dead_letter| overlap(dead_letter, &route.to)),
             "the --aside subject overlaps the --to subject; choose a different subject"
         );
         let servers: Result<Vec<ServerAddr>, _> = route.broker.split(',').map(str::parse).collect();
@@ -80,10 +77,8 @@ impl Broker for Nats {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         // Allow only one reconnect attempt (0 would mean unlimited). The client buffers outgoing
         // messages while it reconnects, and could publish them after their decisions have expired.
-        let mut options = ConnectOptions::new()
-            .name(route.name())
-            .max_reconnects(1)
-            .ping_interval(ACK_WAIT);
+        let mut options =
+            ConnectOptions::new().name(route.name()).max_reconnects(1).ping_interval(ACK_WAIT);
         let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
         match (servers[0].username(), servers[0].password()) {
             (Some(user), Some(password)) => {
@@ -113,12 +108,8 @@ impl Broker for Nats {
             }
             async {}
         });
-        let context = jetstream::new(
-            options
-                .connect(servers)
-                .await
-                .context("cannot connect to NATS")?,
-        );
+        let context =
+            jetstream::new(options.connect(servers).await.context("cannot connect to NATS")?);
         let from = route.from.clone();
         let stream = match &*streams(&context, &from).await? {
             [stream] => stream.clone(),
@@ -175,10 +166,7 @@ impl Broker for Nats {
             returned: 0,
             acknowledged: 0,
         };
-        while nats
-            .buffered
-            .range(..=before.delivered.stream_sequence)
-            .count()
+        while nats.buffered.range(..=before.delivered.stream_sequence).count()
             < before.num_ack_pending
         {
             // The NATS client closes the connection if it cannot parse a message header. An invalid
@@ -225,13 +213,7 @@ impl Broker for Nats {
         ensure!(self.is_open(), "lost the connection to NATS");
         let context = &self.context;
         let mut stored = Vec::with_capacity(messages.len());
-        for Outgoing {
-            message,
-            topic,
-            headers,
-            ..
-        } in messages
-        {
+        for Outgoing { message, topic, headers, .. } in messages {
             let mut header_map = HeaderMap::new();
             message.headers(|name, value| match name {
                 // `JetStream` deduplicates by this header, so rename it. Otherwise, a stream that
@@ -281,8 +263,7 @@ impl Broker for Nats {
                 0 => last.double_ack().await,
                 _ => last.ack().await,
             };
-            sent.map_err(Error::from_boxed)
-                .context("cannot acknowledge a message")?;
+            sent.map_err(Error::from_boxed).context("cannot acknowledge a message")?;
             self.acknowledged = last.info().map_err(Error::from_boxed)?.stream_sequence;
         }
         Ok(())
@@ -336,10 +317,8 @@ async fn classify(
     topic: &str,
     subject: &str,
 ) -> Error {
-    let code = error
-        .source()
-        .and_then(|source| source.downcast_ref())
-        .map(jetstream::Error::error_code);
+    let code =
+        error.source().and_then(|source| source.downcast_ref()).map(jetstream::Error::error_code);
     if error.kind() == PublishErrorKind::MaxPayloadExceeded
         || matches!(
             code,
@@ -367,9 +346,7 @@ async fn classify(
 fn redact(error: &str, route: &Route) -> String {
     let parts = error.split('"').map(|part| {
         let mut topics = route.dead_letter.iter().chain([&route.to]);
-        topics
-            .find(|topic| overlap(topic, part))
-            .map_or(part, String::as_str)
+        topics.find(|topic| overlap(topic, part)).map_or(part, String::as_str)
     });
     parts.collect::<Vec<_>>().join("\"")
 }
@@ -392,11 +369,7 @@ impl Message for jetstream::Message {
     }
 
     fn key(&self) -> &[u8] {
-        self.subject
-            .rsplit('.')
-            .next()
-            .unwrap_or_default()
-            .as_bytes()
+        self.subject.rsplit('.').next().unwrap_or_default().as_bytes()
     }
 
     fn routing_key(&self) -> Option<&str> {

@@ -54,11 +54,8 @@ impl Pull {
             return Ok(());
         }
         // A `max_bytes` of 0 means unlimited.
-        let (batch, max_bytes, budget) = if self.oversized {
-            (1, 0, usize::MAX)
-        } else {
-            (MAX_MESSAGES, MAX_BYTES, MAX_BYTES)
-        };
+        let (batch, max_bytes, budget) =
+            if self.oversized { (1, 0, usize::MAX) } else { (MAX_MESSAGES, MAX_BYTES, MAX_BYTES) };
         let request = BatchConfig {
             batch,
             max_bytes,

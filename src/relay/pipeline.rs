@@ -100,9 +100,7 @@ impl Pipeline<'_> {
     async fn watch_backlog(&self, probe: BacklogProbe) -> Infallible {
         loop {
             let backlog = with_timeout(probe()).await;
-            self.stats
-                .status
-                .probed(backlog.context("the periodic check of --from failed"));
+            self.stats.status.probed(backlog.context("the periodic check of --from failed"));
             sleep(PROBE_INTERVAL).await;
         }
     }
@@ -111,10 +109,8 @@ impl Pipeline<'_> {
         // Start with one message at a time. If the previous connection ended with an error, the
         // same error may occur again.
         let (mut window, mut limit, mut backoff) = (Window::new(), 1, MIN_BACKOFF);
-        while let Some(received) = self
-            .stop
-            .run_until_cancelled(self.receive(broker, &mut window))
-            .await
+        while let Some(received) =
+            self.stop.run_until_cancelled(self.receive(broker, &mut window)).await
         {
             received?;
             match self.step(broker, &mut window, limit).await? {
@@ -188,10 +184,7 @@ impl Pipeline<'_> {
     ) -> Result<usize> {
         with_timeout(broker.prepare()).await?;
         let (batch, entries) = (window.ready(limit), &mut window.entries);
-        let extracted: Vec<_> = batch
-            .iter()
-            .map(|index| &entries[*index].extracted)
-            .collect();
+        let extracted: Vec<_> = batch.iter().map(|index| &entries[*index].extracted).collect();
         let (mut dispositions, decided_at) = self.checker.check_batch(&extracted).await?;
         // A single message has not waited for any others, so checking it again would not produce a
         // fresher decision.
@@ -213,9 +206,7 @@ impl Pipeline<'_> {
         for (index, disposition) in batch.iter().zip(&dispositions) {
             let entry = &mut entries[*index];
             if let Some(topic) = self.destination(disposition)
-                && let Err(error) = results
-                    .next()
-                    .context("the broker returned too few results")?
+                && let Err(error) = results.next().context("the broker returned too few results")?
             {
                 next = match error.downcast_ref() {
                     // Kafka rejects a whole batch because of one message, so isolate that message.
@@ -252,13 +243,9 @@ impl Pipeline<'_> {
             return Err(error.context(format!("{subject}; set --aside to dead-letter it")));
         } else {
             (entry.rejected, entry.omit_headers) = (Some(rejection.reason()), false);
-            format!(
-                "{rejection}: {}; sending such messages to --aside",
-                error.root_cause()
-            )
+            format!("{rejection}: {}; sending such messages to --aside", error.root_cause())
         };
-        self.stats
-            .log_rejection(format!("warning: {subject}: {action}"));
+        self.stats.log_rejection(format!("warning: {subject}: {action}"));
         Ok(())
     }
 
@@ -279,38 +266,22 @@ impl Pipeline<'_> {
         let (message, topic) = (&entry.message, self.destination(disposition)?);
         let mut headers = match disposition {
             Disposition::Allowed(allowed) => {
-                let (response, stamp) = (
-                    allowed.answer(),
-                    binding(message).map_or(STAMP, |(_, stamp)| stamp),
-                );
-                vec![
-                    (DECISION_ID, &*response.decision_id),
-                    (stamp, &*response.stamp),
-                ]
+                let (response, stamp) =
+                    (allowed.answer(), binding(message).map_or(STAMP, |(_, stamp)| stamp));
+                vec![(DECISION_ID, &*response.decision_id), (stamp, &*response.stamp)]
             }
             Disposition::Bypassed(_) => Vec::new(),
             Disposition::Denied(reason)
             | Disposition::Unreadable(reason)
             | Disposition::Undeliverable(reason) => {
-                vec![
-                    (REASON, *reason),
-                    (ROUTING_KEY, message.routing_key().unwrap_or_default()),
-                ]
+                vec![(REASON, *reason), (ROUTING_KEY, message.routing_key().unwrap_or_default())]
             }
         };
         headers.retain(|(_, value)| !value.is_empty() && !entry.omit_headers);
-        Some(Outgoing {
-            message,
-            topic,
-            is_dead_letter: *topic != self.route.to,
-            headers,
-        })
+        Some(Outgoing { message, topic, is_dead_letter: *topic != self.route.to, headers })
     }
 }
 
 async fn with_timeout<T>(operation: impl Future<Output = Result<T>>) -> Result<T> {
-    timeout(BROKER_TIMEOUT, operation)
-        .await
-        .ok()
-        .context("timed out waiting for the broker")?
+    timeout(BROKER_TIMEOUT, operation).await.ok().context("timed out waiting for the broker")?
 }

@@ -66,10 +66,7 @@ impl Broker for RabbitMq {
         // `QUEUE` and `/QUEUE` are the same destination.
         let source = ("", route.from.as_str());
         let to = destination(&route.to, source.1);
-        let aside = route
-            .dead_letter
-            .as_ref()
-            .map(|topic| destination(topic, source.1));
+        let aside = route.dead_letter.as_ref().map(|topic| destination(topic, source.1));
         ensure!(
             to != source && aside.is_none_or(|aside| aside != source && aside != to),
             "--from, --to and --aside must be three different queues or destinations"
@@ -173,26 +170,14 @@ impl Broker for RabbitMq {
             );
             copies.push((target, body));
         }
-        let options = BasicPublishOptions {
-            mandatory: true,
-            immediate: false,
-        };
+        let options = BasicPublishOptions { mandatory: true, immediate: false };
         let sent =
-            messages
-                .iter()
-                .zip(&copies)
-                .map(async |(outgoing, &((exchange, key), body))| {
-                    channel
-                        .basic_publish(
-                            exchange.into(),
-                            key.into(),
-                            options,
-                            body,
-                            properties(outgoing),
-                        )
-                        .await?
-                        .await
-                });
+            messages.iter().zip(&copies).map(async |(outgoing, &((exchange, key), body))| {
+                channel
+                    .basic_publish(exchange.into(), key.into(), options, body, properties(outgoing))
+                    .await?
+                    .await
+            });
         self.unconfirmed = true;
         let confirms = futures::future::join_all(sent)
             .await
@@ -259,18 +244,13 @@ fn destination<'a>(topic: &'a str, key: &'a str) -> (&'a str, &'a str) {
 
 /// Returns the exchange, routing key and body with which a message was published.
 fn identity(message: &Delivery) -> ((&str, &str), &[u8]) {
-    (
-        (message.exchange.as_str(), message.routing_key.as_str()),
-        &message.data,
-    )
+    ((message.exchange.as_str(), message.routing_key.as_str()), &message.data)
 }
 
 async fn open_publisher(uri: &AMQPUri) -> Result<(Connection, Channel)> {
     let connection = connect(uri).await?;
     let channel = connection.create_channel().await?;
-    channel
-        .confirm_select(ConfirmSelectOptions::default())
-        .await?;
+    channel.confirm_select(ConfirmSelectOptions::default()).await?;
     Ok((connection, channel))
 }
 
@@ -278,11 +258,8 @@ async fn open_publisher(uri: &AMQPUri) -> Result<(Connection, Channel)> {
 /// `user_id`, because the broker rejects any value other than the publisher's own user name.
 fn properties(outgoing: &Outgoing<'_, Delivery>) -> BasicProperties {
     let original = &outgoing.message.properties;
-    let mut headers: BTreeMap<_, _> = original
-        .headers()
-        .as_ref()
-        .map(|table| table.inner().clone())
-        .unwrap_or_default();
+    let mut headers: BTreeMap<_, _> =
+        original.headers().as_ref().map(|table| table.inner().clone()).unwrap_or_default();
     // Remove `CC` and `BCC`, or the broker would copy messages, including dead-lettered ones, to
     // the listed queues. Also remove the delivery count, which applies only to the source queue.
     headers.retain(|name, _| {
@@ -295,9 +272,7 @@ fn properties(outgoing: &Outgoing<'_, Delivery>) -> BasicProperties {
             .iter()
             .map(|(name, value)| ((*name).into(), AMQPValue::LongString((*value).into()))),
     );
-    let mut copy = BasicProperties::default()
-        .with_headers(headers.into())
-        .with_delivery_mode(2);
+    let mut copy = BasicProperties::default().with_headers(headers.into()).with_delivery_mode(2);
     macro_rules! keep {
         ($($get:ident $set:ident),*) => {
             $(if let Some(value) = original.$get().to_owned() {

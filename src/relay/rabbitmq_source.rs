@@ -56,10 +56,7 @@ impl QueueConsumer {
             None => other_consumer(queue),
         };
         let channel = connection.create_channel().await?;
-        ensure!(
-            describe(&channel, queue).await?.consumer_count() == 0,
-            in_use()
-        );
+        ensure!(describe(&channel, queue).await?.consumer_count() == 0, in_use());
         let source = |channel, deliveries, slow_start, warning| Self {
             channel,
             queue: queue.to_owned(),
@@ -81,17 +78,10 @@ impl QueueConsumer {
             }
         }
 
-        let (tag, prefetch) = if classic {
-            (name.as_str(), PREFETCH)
-        } else {
-            (SLOW_START, 1)
-        };
+        let (tag, prefetch) = if classic { (name.as_str(), PREFETCH) } else { (SLOW_START, 1) };
         let deliveries = consume(&channel, queue, tag, prefetch, false).await?;
         // Detect a concurrent consumer that does not use the lock.
-        ensure!(
-            describe(&channel, queue).await?.consumer_count() <= 1,
-            in_use()
-        );
+        ensure!(describe(&channel, queue).await?.consumer_count() <= 1, in_use());
         Ok(source(channel, deliveries, !classic, warning))
     }
 
@@ -113,9 +103,7 @@ impl QueueConsumer {
             // queue without a consumer.
             let deliveries =
                 consume(&self.channel, &self.queue, &self.name, PREFETCH, false).await?;
-            self.channel
-                .basic_cancel(SLOW_START.into(), BasicCancelOptions::default())
-                .await?;
+            self.channel.basic_cancel(SLOW_START.into(), BasicCancelOptions::default()).await?;
             (self.deliveries, self.slow_start) = (deliveries, false);
         }
         ensure!(
@@ -143,10 +131,7 @@ pub fn other_consumer(queue: &str) -> Error {
 }
 
 pub async fn describe(channel: &Channel, queue: &str) -> Result<Queue> {
-    let passive = QueueDeclareOptions {
-        passive: true,
-        ..Default::default()
-    };
+    let passive = QueueDeclareOptions { passive: true, ..Default::default() };
     channel
         .queue_declare(queue.into(), passive, FieldTable::default())
         .await
@@ -160,16 +145,9 @@ async fn consume(
     prefetch: u16,
     exclusive: bool,
 ) -> lapin::Result<Consumer> {
-    channel
-        .basic_qos(prefetch, BasicQosOptions::default())
-        .await?;
-    let options = BasicConsumeOptions {
-        exclusive,
-        ..Default::default()
-    };
-    channel
-        .basic_consume(queue.into(), tag.into(), options, FieldTable::default())
-        .await
+    channel.basic_qos(prefetch, BasicQosOptions::default()).await?;
+    let options = BasicConsumeOptions { exclusive, ..Default::default() };
+    channel.basic_consume(queue.into(), tag.into(), options, FieldTable::default()).await
 }
 
 /// Returns `true` if the broker identifies the queue as a classic queue. Fails if the queue is a
@@ -181,16 +159,9 @@ async fn is_classic(connection: &Connection, queue: &str) -> Result<bool> {
     let channel = connection.create_channel().await?;
     channel.basic_qos(1, BasicQosOptions::default()).await?;
     let mut offset = FieldTable::default();
-    offset.insert(
-        "x-stream-offset".into(),
-        AMQPValue::LongString("next".into()),
-    );
-    let probe = channel.basic_consume(
-        queue.into(),
-        "".into(),
-        BasicConsumeOptions::default(),
-        offset,
-    );
+    offset.insert("x-stream-offset".into(), AMQPValue::LongString("next".into()));
+    let probe =
+        channel.basic_consume(queue.into(), "".into(), BasicConsumeOptions::default(), offset);
     match probe.await {
         Err(error) if is_error(&error, &AMQPSoftError::PRECONDITIONFAILED) => {
             Ok(error.to_string().contains("rabbit_classic_queue"))
@@ -231,20 +202,11 @@ async fn lock(connection: &Connection, queue: &str) -> Result<Option<String>> {
     if name.len() > usize::from(u8::MAX) {
         return Ok(warning("the queue name is longer than 255 bytes"));
     }
-    let exclusive = QueueDeclareOptions {
-        exclusive: true,
-        ..Default::default()
-    };
+    let exclusive = QueueDeclareOptions { exclusive: true, ..Default::default() };
     let mut classic = FieldTable::default();
-    classic.insert(
-        "x-queue-type".into(),
-        AMQPValue::LongString("classic".into()),
-    );
+    classic.insert("x-queue-type".into(), AMQPValue::LongString("classic".into()));
     let channel = connection.create_channel().await?;
-    match channel
-        .queue_declare(name.as_str().into(), exclusive, classic)
-        .await
-    {
+    match channel.queue_declare(name.as_str().into(), exclusive, classic).await {
         Ok(_) => Ok(None),
         Err(error) if is_error(&error, &AMQPSoftError::ACCESSREFUSED) => {
             Ok(warning("the RabbitMQ user lacks the configure permission"))

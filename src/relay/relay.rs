@@ -72,11 +72,7 @@ impl Relay {
             "kafka" => Box::pin(runner::<super::kafka::Kafka>(&options.route)).await,
             _ => Err(built_without(feature)),
         };
-        Ok(Self {
-            stats: Arc::new(RelayStats::new(&options, notify)),
-            options,
-            runner: runner?,
-        })
+        Ok(Self { stats: Arc::new(RelayStats::new(&options, notify)), options, runner: runner? })
     }
 
     /// Like [`Self::new`], but uses the broker `B` regardless of the route's URL.
@@ -119,11 +115,7 @@ impl Relay {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Self {
-            options,
-            runner,
-            stats,
-        } = self;
+        let Self { options, runner, stats } = self;
         let request = CheckRequest {
             purpose: options.purpose,
             region: options.region,
@@ -154,9 +146,8 @@ impl Relay {
 }
 
 async fn runner<B: Broker + 'static>(route: &Route) -> Result<Runner, Failure> {
-    let settings = B::settings(route)
-        .await
-        .map_err(|error| Failure::usage(format!("{error:#}")))?;
+    let settings =
+        B::settings(route).await.map_err(|error| Failure::usage(format!("{error:#}")))?;
     Ok(runner_with::<B>(settings))
 }
 
@@ -166,11 +157,10 @@ fn runner_with<B: Broker + 'static>(settings: B::Settings) -> Runner {
 
 /// Returns the error for a broker whose Cargo feature is disabled.
 pub fn built_without(feature: &str) -> Failure {
-    Failure::usage(format!(
-        "this binary was built without the `{feature}` feature"
-    ))
-    .advise(format!(
-        "rebuild the binary from the source repository: cargo install --locked --path . \
+    Failure::usage(format!("this binary was built without the `{feature}` feature")).advise(
+        format!(
+            "rebuild the binary from the source repository: cargo install --locked --path . \
          --features {feature}"
-    ))
+        ),
+    )
 }

@@ -47,13 +47,9 @@ pub struct Condition {
 
 /// Parses `TYPE=SELECTOR`, such as `email=json:customer.email`.
 pub fn parse_person(text: &str) -> Result<(IdentifierType, Selector), String> {
-    let (kind, selector) = text
-        .split_once('=')
-        .ok_or("expected TYPE=SELECTOR, such as email=json:customer.email")?;
-    Ok((
-        IdentifierType::parse(kind).map_err(|error| error.to_string())?,
-        parse_selector(selector)?,
-    ))
+    let (kind, selector) =
+        text.split_once('=').ok_or("expected TYPE=SELECTOR, such as email=json:customer.email")?;
+    Ok((IdentifierType::parse(kind).map_err(|error| error.to_string())?, parse_selector(selector)?))
 }
 
 /// Parses `SELECTOR=VALUE`, such as `json:op=d`.
@@ -67,10 +63,7 @@ pub fn parse_condition(text: &str) -> Result<Condition, String> {
     if value == "null" {
         return Err("a condition cannot match null; select a field that has a value".into());
     }
-    Ok(Condition {
-        selector: parse_selector(selector)?,
-        value: value.to_owned(),
-    })
+    Ok(Condition { selector: parse_selector(selector)?, value: value.to_owned() })
 }
 
 /// Parses `json:PATH`, `header:NAME`, `ce:ATTRIBUTE`, `ce:data.PATH`, `key`, `key:PATH` or `key:$`.
@@ -92,11 +85,9 @@ pub fn parse_selector(text: &str) -> Result<Selector, String> {
         "ce" => Ok(Selector::CloudEvent(path)),
         "header" if !name.is_empty() => Ok(Selector::Header(name.to_owned())),
         "key" => Ok(Selector::JsonKey(path)),
-        _ => Err(
-            "expected one of json:PATH, header:NAME, ce:ATTRIBUTE, ce:data.PATH, key or \
+        _ => Err("expected one of json:PATH, header:NAME, ce:ATTRIBUTE, ce:data.PATH, key or \
              key:PATH"
-                .into(),
-        ),
+            .into()),
     }
 }
 
@@ -160,10 +151,9 @@ pub fn binding(message: &impl Message) -> Option<(&'static str, &'static str)> {
     let mut found = None;
     message.headers(|name, _| {
         let is_specversion = |(prefix, _): &(&str, &str)| {
-            name.split_at_checked(prefix.len())
-                .is_some_and(|(first, rest)| {
-                    first.eq_ignore_ascii_case(prefix) && rest.eq_ignore_ascii_case("specversion")
-                })
+            name.split_at_checked(prefix.len()).is_some_and(|(first, rest)| {
+                first.eq_ignore_ascii_case(prefix) && rest.eq_ignore_ascii_case("specversion")
+            })
         };
         found = found.or(BINDINGS.into_iter().find(is_specversion));
     });

@@ -98,15 +98,10 @@ impl RelayStats {
             consumer: options.route.name(),
             counts: Mutex::new(Counts {
                 selectors: selectors
-                    .map(|name| SelectorCounts {
-                        name,
-                        ..Default::default()
-                    })
+                    .map(|name| SelectorCounts { name, ..Default::default() })
                     .collect(),
                 condition_misses: vec![Some(0); conditions.len()],
-                conditions: conditions
-                    .map(|condition| (condition.to_string(), 0))
-                    .collect(),
+                conditions: conditions.map(|condition| (condition.to_string(), 0)).collect(),
                 ..Counts::default()
             }),
         }
@@ -191,21 +186,11 @@ impl RelayStats {
             ("undeliverable", counts.totals.undeliverable),
             ("pass_through", counts.totals.pass_through),
         ];
-        page.counters(
-            "messages",
-            "Messages processed, by outcome",
-            "outcome",
-            &outcomes,
-        );
+        page.counters("messages", "Messages processed, by outcome", "outcome", &outcomes);
         let (matches, misses): (Vec<_>, Vec<_>) = counts
             .selectors
             .iter()
-            .map(|selector| {
-                (
-                    (&selector.name, selector.matches),
-                    (&selector.name, selector.misses),
-                )
-            })
+            .map(|selector| ((&selector.name, selector.matches), (&selector.name, selector.misses)))
             .unzip();
         page.counters(
             "selector_matches",

@@ -43,10 +43,7 @@ struct State {
 impl Status {
     pub fn new(notify: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Self {
-            state: Mutex::new(State {
-                busy_since: Some(Instant::now()),
-                ..State::default()
-            }),
+            state: Mutex::new(State { busy_since: Some(Instant::now()), ..State::default() }),
             client_errors: ClientErrors::default(),
             notify: Box::new(notify),
         }
@@ -80,11 +77,7 @@ impl Status {
     }
 
     pub fn standby(&self, cause: &Error) {
-        let standby = State {
-            started: true,
-            standby: true,
-            ..State::default()
-        };
+        let standby = State { started: true, standby: true, ..State::default() };
         if !std::mem::replace(&mut *self.state(), standby).standby {
             self.notify(&cause.to_string());
         }
@@ -158,9 +151,7 @@ impl Status {
         let state = self.state();
         state.error.is_some()
             || state.probe_error.is_some()
-            || state
-                .busy_since
-                .is_some_and(|since| since.elapsed() > STALL_TIME)
+            || state.busy_since.is_some_and(|since| since.elapsed() > STALL_TIME)
     }
 
     pub fn is_healthy(&self) -> bool {

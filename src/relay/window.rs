@@ -30,10 +30,7 @@ pub struct Window<M> {
 
 impl<M: Message> Window<M> {
     pub fn new() -> Self {
-        Self {
-            entries: VecDeque::new(),
-            bytes: 0,
-        }
+        Self { entries: VecDeque::new(), bytes: 0 }
     }
 
     pub fn has_room(&self) -> bool {
@@ -76,15 +73,8 @@ impl<M: Message> Window<M> {
     /// Removes and returns the messages that can be acknowledged.
     pub fn pop_done(&mut self) -> Vec<M> {
         let count = self.entries.iter().take_while(|entry| entry.done).count();
-        let done: Vec<M> = self
-            .entries
-            .drain(..count)
-            .map(|entry| entry.message)
-            .collect();
-        self.bytes -= done
-            .iter()
-            .map(|message| message.body().len())
-            .sum::<usize>();
+        let done: Vec<M> = self.entries.drain(..count).map(|entry| entry.message).collect();
+        self.bytes -= done.iter().map(|message| message.body().len()).sum::<usize>();
         done
     }
 
@@ -121,11 +111,7 @@ mod tests {
             let bypass = keys.is_empty().then_some(Bypass::Condition(0));
             window.push(
                 ("body", &[]),
-                Extracted {
-                    keys: keys.to_vec(),
-                    bypass,
-                    ..Extracted::default()
-                },
+                Extracted { keys: keys.to_vec(), bypass, ..Extracted::default() },
             );
         }
         let (mut batches, mut acknowledged) = (Vec::new(), 0);
@@ -143,10 +129,7 @@ mod tests {
 
     #[test]
     fn other_keys_overtake_a_run() {
-        assert_eq!(
-            batches(&[&[1], &[1], &[2], &[2], &[3], &[4]]),
-            [[0, 2, 4], [1, 3, 5]]
-        );
+        assert_eq!(batches(&[&[1], &[1], &[2], &[2], &[3], &[4]]), [[0, 2, 4], [1, 3, 5]]);
     }
 
     #[test]

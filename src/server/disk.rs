@@ -70,14 +70,7 @@ impl Disk {
         let log =
             SledLog::open(Arc::clone(&files), dir, &options, on_failure).map_err(add_context)?;
         let identity = stored.unwrap_or_else(|| Identity::random(entropy));
-        Ok(Self {
-            log: Arc::new(log),
-            files,
-            space,
-            log_sync,
-            identity,
-            is_new: stored.is_none(),
-        })
+        Ok(Self { log: Arc::new(log), files, space, log_sync, identity, is_new: stored.is_none() })
     }
 
     /// Creates an in-memory disk for simulations. Clones of `log` and `files` outlive the node and
@@ -105,9 +98,7 @@ impl Disk {
     /// call, the next start reuses the files created so far.
     pub fn persist_identity(&self) -> anyhow::Result<()> {
         if self.is_new {
-            self.identity
-                .save(&*self.files)
-                .context("cannot save the node's identity")?;
+            self.identity.save(&*self.files).context("cannot save the node's identity")?;
         }
         // Remove the `first-start` marker file even if the node is not new. A previous run may have
         // crashed after saving the identity but before removing the marker.

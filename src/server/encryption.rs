@@ -21,15 +21,10 @@ pub(super) fn certificate(config: &Config) -> anyhow::Result<Option<Certificate>
     };
     let files = Files {
         certificate: certificate.clone(),
-        key: config
-            .tls_key
-            .clone()
-            .unwrap_or_else(|| certificate.clone()),
+        key: config.tls_key.clone().unwrap_or_else(|| certificate.clone()),
         client_authorities: config.tls_client_ca.clone(),
     };
-    Ok(Some(
-        Certificate::load(files).context("cannot load the TLS certificate")?,
-    ))
+    Ok(Some(Certificate::load(files).context("cannot load the TLS certificate")?))
 }
 
 /// Returns the keys in `file`, with the active key first, or the token key if no file is set.

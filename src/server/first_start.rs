@@ -56,9 +56,7 @@ pub(super) fn begin(files: &dyn Files, dir: &Path, join: bool) -> anyhow::Result
             "the file is missing, but the data directory has been used before (it \
                 contains `{file}`)"
         );
-        return Err(OpenError::damaged(IDENTITY_FILE, reason)
-            .with_data_dir(dir)
-            .into());
+        return Err(OpenError::damaged(IDENTITY_FILE, reason).with_data_dir(dir).into());
     }
     if interrupted {
         return Ok(());
@@ -107,8 +105,7 @@ mod tests {
     /// Runs the storage part of node startup on `dir`, and returns the error message if it fails.
     fn start(dir: &Path, join: bool) -> Result<(), String> {
         let disk = Disk::open(dir, join, &SystemEntropy).map_err(|error| format!("{error:#}"))?;
-        disk.persist_identity()
-            .map_err(|error| format!("{error:#}"))?;
+        disk.persist_identity().map_err(|error| format!("{error:#}"))?;
         Ok(())
     }
 
@@ -140,11 +137,7 @@ mod tests {
                 let files = refrain_storage::data_dir::DataDir::open(dir.path()).unwrap();
                 let result = begin(&files, dir.path(), true);
                 let expected = interrupted && LOG.contains(&name);
-                assert_eq!(
-                    result.is_ok(),
-                    expected,
-                    "{name}, interrupted: {interrupted}"
-                );
+                assert_eq!(result.is_ok(), expected, "{name}, interrupted: {interrupted}");
             }
         }
     }
@@ -155,10 +148,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             std::fs::write(dir.path().join(name), "").unwrap();
             let message = start(dir.path(), false).unwrap_err();
-            assert!(
-                message.contains(name) && message.contains("--join"),
-                "{message}"
-            );
+            assert!(message.contains(name) && message.contains("--join"), "{message}");
             assert!(!dir.path().join("identity").exists());
             start(dir.path(), true).unwrap();
         }

@@ -221,9 +221,7 @@ async fn bootstrap(consensus: &Consensus, delay: Duration) -> anyhow::Result<()>
     if consensus.cluster_id().is_some() {
         return Ok(());
     }
-    let (cluster_id, _) = consensus
-        .init(Instant::now() + limits::BOOTSTRAP_TIMEOUT)
-        .await?;
+    let (cluster_id, _) = consensus.init(Instant::now() + limits::BOOTSTRAP_TIMEOUT).await?;
     tracing::info!(
         cluster_id = hex::encode(cluster_id),
         "formed a new single-node cluster with no opt-outs. To join an existing cluster \
@@ -235,11 +233,7 @@ async fn bootstrap(consensus: &Consensus, delay: Duration) -> anyhow::Result<()>
 }
 
 fn bootstrap_delay(peer: SocketAddr) -> Duration {
-    if peer.ip().is_loopback() {
-        Duration::ZERO
-    } else {
-        limits::BOOTSTRAP_DELAY
-    }
+    if peer.ip().is_loopback() { Duration::ZERO } else { limits::BOOTSTRAP_DELAY }
 }
 
 /// Returns the node's advertised addresses, which default to the bound ones.
@@ -293,16 +287,9 @@ fn journal_tasks(
     clock: &Arc<dyn Clock>,
     files: Arc<dyn Files>,
 ) -> [BoxFuture<'static, ()>; 2] {
-    let removals = removal::run(
-        consensus.clone(),
-        feed.clone(),
-        Arc::clone(clock),
-        config.erasure_period,
-    );
-    [
-        feed.clone().maintain_statistics(files).boxed(),
-        removals.boxed(),
-    ]
+    let removals =
+        removal::run(consensus.clone(), feed.clone(), Arc::clone(clock), config.erasure_period);
+    [feed.clone().maintain_statistics(files).boxed(), removals.boxed()]
 }
 
 fn accept_public(listener: Listener, certificate: Option<Certificate>, insecure: bool) -> Incoming {
@@ -353,18 +340,12 @@ impl Node {
         let _certificate_watcher = self.certificate.map(|certificate| {
             AbortOnDropHandle::new(tokio::spawn(encryption::watch_certificate(certificate)))
         });
-        let _journal_tasks = self
-            .journal_tasks
-            .map(|task| AbortOnDropHandle::new(tokio::spawn(task)));
-        let _pages_task = self
-            .pages_task
-            .map(|task| AbortOnDropHandle::new(tokio::spawn(task)));
+        let _journal_tasks =
+            self.journal_tasks.map(|task| AbortOnDropHandle::new(tokio::spawn(task)));
+        let _pages_task = self.pages_task.map(|task| AbortOnDropHandle::new(tokio::spawn(task)));
         let _stalls = AbortOnDropHandle::new(tokio::spawn(stalls::measure(self.meters)));
-        let serve = self.edge.serve(
-            self.clients,
-            self.public,
-            stop_serving.clone().cancelled_owned(),
-        );
+        let serve =
+            self.edge.serve(self.clients, self.public, stop_serving.clone().cancelled_owned());
         tokio::pin!(serve);
         let stop_peers = CancellationToken::new();
         let peers = AbortOnDropHandle::new(tokio::spawn(

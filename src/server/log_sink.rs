@@ -133,10 +133,7 @@ mod tests {
     fn blocking_sink(capacity: usize) -> (LogSink, SyncSender<()>, Arc<Mutex<Vec<u8>>>) {
         let (permit, permits) = sync_channel(PERMITS);
         let output = Arc::default();
-        let out = BlockingWriter {
-            permits,
-            output: Arc::clone(&output),
-        };
+        let out = BlockingWriter { permits, output: Arc::clone(&output) };
         (LogSink::spawn(out, capacity).unwrap(), permit, output)
     }
 
@@ -153,10 +150,7 @@ mod tests {
         }
         sink.flush(Duration::from_secs(60));
         let text = String::from_utf8(output.lock().unwrap().clone()).unwrap();
-        let written: Vec<&str> = text
-            .lines()
-            .filter(|line| line.starts_with("line "))
-            .collect();
+        let written: Vec<&str> = text.lines().filter(|line| line.starts_with("line ")).collect();
         let lost = text.lines().filter_map(|line| {
             let count = line.strip_suffix(
                 " log lines were dropped because the output was not read fast enough",

@@ -151,11 +151,7 @@ pub fn print_exit_message(text: &str) {
 /// Installs the global subscriber, which logs to stderr and, if `traced` is set, collects spans.
 /// Call this once per process.
 pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGuard> {
-    let quiet = if settings.filter == DEFAULT_FILTER {
-        QUIET
-    } else {
-        ""
-    };
+    let quiet = if settings.filter == DEFAULT_FILTER { QUIET } else { "" };
     // Never log the spans that exist only for trace export, regardless of the configured filter.
     let filter = EnvFilter::try_new(with_crate_targets(&settings.filter) + quiet)?
         .add_directive(format!("{TARGET}=off").parse()?)
@@ -267,39 +263,15 @@ mod tests {
         for (filter, target, enabled) in [
             ("refrain=debug", "refrain_consensus::reads", true),
             ("refrain_consensus=debug", "refrain_consensus::reads", true),
-            (
-                "info,refrain::consensus=debug",
-                "refrain_consensus::reads",
-                true,
-            ),
-            (
-                "info,refrain::consensus=debug",
-                "refrain_storage::log",
-                false,
-            ),
-            (
-                "refrain::consensus::reads",
-                "refrain_consensus::reads",
-                true,
-            ),
+            ("info,refrain::consensus=debug", "refrain_consensus::reads", true),
+            ("info,refrain::consensus=debug", "refrain_storage::log", false),
+            ("refrain::consensus::reads", "refrain_consensus::reads", true),
             ("refrain::api=debug", "refrain_web::console::sso", true),
-            (
-                "refrain::api::people::mailer=debug",
-                "refrain_web::preference_center::mailer",
-                true,
-            ),
+            ("refrain::api::people::mailer=debug", "refrain_web::preference_center::mailer", true),
             ("refrain::api::people=debug", "refrain_web::console", false),
-            (
-                "refrain::api::console=off,refrain::api=debug",
-                "refrain_web::console",
-                false,
-            ),
+            ("refrain::api::console=off,refrain::api=debug", "refrain_web::console", false),
             ("refrain::storage=debug", "refrain_consensus::spool", true),
-            (
-                "refrain_consensus::duties=debug",
-                "refrain_consensus::tasks::health",
-                true,
-            ),
+            ("refrain_consensus::duties=debug", "refrain_consensus::tasks::health", true),
             (
                 "refrain::consensus::duties::upkeep=debug",
                 "refrain_consensus::tasks::compaction",
@@ -308,11 +280,7 @@ mod tests {
             ("refrain::storage=debug", "refrain_consensus::reads", false),
         ] {
             let targets: Targets = with_crate_targets(filter).parse().unwrap();
-            assert_eq!(
-                targets.would_enable(target, &Level::DEBUG),
-                enabled,
-                "{filter}: {target}"
-            );
+            assert_eq!(targets.would_enable(target, &Level::DEBUG), enabled, "{filter}: {target}");
         }
     }
 }

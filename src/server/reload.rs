@@ -116,11 +116,7 @@ impl ActiveConfig {
                 (PROXIED, proxied.then(|| "refused".to_owned())),
             ];
             let problems = problems.into_iter().filter_map(|(name, value)| {
-                Some(Setting {
-                    name: name.to_owned(),
-                    value: value?,
-                    own: true,
-                })
+                Some(Setting { name: name.to_owned(), value: value?, own: true })
             });
             let settings = state.settings.iter().chain(&key_sets);
             settings.cloned().chain(problems).collect()
@@ -281,10 +277,7 @@ struct Debouncer<T> {
 
 impl<T: Clone + PartialEq> Debouncer<T> {
     fn new() -> Self {
-        Self {
-            previous: None,
-            applied: None,
-        }
+        Self { previous: None, applied: None }
     }
 
     fn should_apply(&mut self, content: &T, is_forced: bool) -> bool {
@@ -348,11 +341,7 @@ mod tests {
     }
 
     fn active_config() -> ActiveConfig {
-        ActiveConfig::new(
-            &config_with(&["mailer"]),
-            Arc::new(SystemClock),
-            Meters::default(),
-        )
+        ActiveConfig::new(&config_with(&["mailer"]), Arc::new(SystemClock), Meters::default())
     }
 
     /// Returns the value of a setting as reported to other nodes.
@@ -371,10 +360,7 @@ mod tests {
         active_config.reload(Ok(changed));
         assert_eq!(active_config.roster().current().len(), 2);
         assert_eq!(reported(&active_config, "principal"), Some(fingerprint));
-        assert_eq!(
-            reported(&active_config, "max_calls").as_deref(),
-            Some("4096")
-        );
+        assert_eq!(reported(&active_config, "max_calls").as_deref(), Some("4096"));
         assert_eq!(active_config.state().needs_restart, ["max_calls"]);
         active_config.reload(Ok(config_with(&["mailer", "shop"])));
         assert_eq!(active_config.state().needs_restart, [""; 0]);
@@ -383,17 +369,11 @@ mod tests {
     #[tokio::test]
     async fn invalid_configuration_is_reported_and_not_applied() {
         let active_config = active_config();
-        let args = ServeArgs {
-            max_calls: Some("many".to_owned()),
-            ..ServeArgs::default()
-        };
+        let args = ServeArgs { max_calls: Some("many".to_owned()), ..ServeArgs::default() };
         let invalid = Config::load_without_env(&args);
         for (loaded, reason) in [
             (invalid, "flag --max-calls"),
-            (
-                Ok(config_with(&[])),
-                "the new configuration has no principals",
-            ),
+            (Ok(config_with(&[])), "the new configuration has no principals"),
         ] {
             active_config.reload(loaded);
             assert_eq!(active_config.roster().current().len(), 1);

@@ -55,10 +55,7 @@ impl RestoreWriter {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => Err(error).with_context(|| format!("cannot read {}", dir.display()))?,
         };
-        if existing
-            .iter()
-            .any(|entry| entry.file_name() != LOST_AND_FOUND)
-        {
+        if existing.iter().any(|entry| entry.file_name() != LOST_AND_FOUND) {
             anyhow::bail!(
                 "{} is not empty and will not be overwritten: choose a new directory, or rename \
                  the existing one. Keep an old data directory until `refrain cluster bring-in` has \
@@ -75,11 +72,7 @@ impl RestoreWriter {
         Self::check(dir)?;
         let disk = Disk::open_with(dir, first_start::begin_restoring, &SystemEntropy)?;
         let journal = Journal::open(Arc::clone(&disk.files), &JournalFrontier::default())?;
-        Ok(Self {
-            dir: dir.to_owned(),
-            disk,
-            journal,
-        })
+        Ok(Self { dir: dir.to_owned(), disk, journal })
     }
 
     /// Appends the next event from the backup to the journal, unchanged.
@@ -136,9 +129,7 @@ impl RestoreWriter {
         SystemEntropy.fill(&mut *secret);
         EVIDENCE.save(files, &[secret])?;
         // Generate the sealing key, as a node does on its first start.
-        Config::with_data_dir(&self.dir)
-            .sealing_key
-            .resolve(&SystemEntropy)?;
+        Config::with_data_dir(&self.dir).sealing_key.resolve(&SystemEntropy)?;
         consensus::restored::store(
             Arc::clone(&self.disk.files),
             &*self.disk.log,

@@ -53,9 +53,9 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
     let peer_listener =
         Listener::from_std(listen("peers", "--peer-listen", config.peer_listen).await?)?;
     let public_listener = match config.public_listen {
-        Some(address) => Some(Listener::from_std(
-            listen("visitors", "--public-listen", address).await?,
-        )?),
+        Some(address) => {
+            Some(Listener::from_std(listen("visitors", "--public-listen", address).await?)?)
+        }
         None => None,
     };
     let numbering_plans = std::thread::spawn(refrain_domain::load_numbering_plans);
@@ -63,11 +63,7 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
     let traces = Traces::start(&config.traces, disk.identity.node_id)?;
     let ready_file = config.ready_file.clone();
     let stop_timeout = config.drain_delay + config.drain_timeout + limits::CLOSE_TIMEOUT;
-    let scheme = if config.tls_cert.is_some() {
-        "https"
-    } else {
-        "http"
-    };
+    let scheme = if config.tls_cert.is_some() { "https" } else { "http" };
     let deps = NodeDependencies {
         client_listener,
         peer_listener,
@@ -77,10 +73,7 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
         entropy: Arc::new(SystemEntropy),
         disk,
     };
-    anyhow::ensure!(
-        numbering_plans.join().is_ok(),
-        "cannot load the phone numbering plans"
-    );
+    anyhow::ensure!(numbering_plans.join().is_ok(), "cannot load the phone numbering plans");
     let running = start(config, deps).await?;
     drop(loading);
     tracing::info!(
@@ -156,10 +149,7 @@ fn raise_file_limit() {
     if limit.current.is_none_or(|current| current >= wanted) {
         return;
     }
-    let raised = Rlimit {
-        current: Some(wanted),
-        ..limit
-    };
+    let raised = Rlimit { current: Some(wanted), ..limit };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
         tracing::warn!(%error, wanted, "cannot raise the open file limit");
     }
@@ -185,11 +175,7 @@ impl ShutdownSignals {
         } else {
             Some(signal(SignalKind::hangup())?)
         };
-        let (hangup, reload) = if has_terminal {
-            (hangup, None)
-        } else {
-            (None, hangup)
-        };
+        let (hangup, reload) = if has_terminal { (hangup, None) } else { (None, hangup) };
         let stop = Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,

@@ -84,10 +84,7 @@ impl Tracer for DeferredTracer {
     type Span = Span;
 
     fn build_with_context(&self, builder: SpanBuilder, parent: &Context) -> Span {
-        TRACER
-            .get()
-            .unwrap_or(&self.0)
-            .build_with_context(builder, parent)
+        TRACER.get().unwrap_or(&self.0).build_with_context(builder, parent)
     }
 }
 
@@ -139,16 +136,9 @@ impl Traces {
             .build();
         let _ = TRACER.set(provider.tracer("refrain"));
         let stop = CancellationToken::new();
-        let sender = Sender {
-            exporter,
-            spans: SPANS.clone(),
-            warned: None,
-        };
+        let sender = Sender { exporter, spans: SPANS.clone(), warned: None };
         let task = tokio::spawn(sender.run(waiting, stop.clone()));
-        Ok(Self(Some(ExportTask {
-            stop,
-            task: AbortOnDropHandle::new(task),
-        })))
+        Ok(Self(Some(ExportTask { stop, task: AbortOnDropHandle::new(task) })))
     }
 
     /// Exports the remaining spans, waiting at most `SPANS_FLUSH_TIMEOUT`.
@@ -243,10 +233,7 @@ impl<E: SpanExporter> Sender<E> {
             Err(_) => format!("no response within {EXPORT_TIMEOUT:?}"),
         };
         self.spans.lost(count);
-        if self
-            .warned
-            .is_none_or(|warned| warned.elapsed() >= SPANS_LOST_INTERVAL)
-        {
+        if self.warned.is_none_or(|warned| warned.elapsed() >= SPANS_LOST_INTERVAL) {
             self.warned = Some(Instant::now());
             tracing::warn!(
                 why = reason,

@@ -52,10 +52,7 @@ impl Hashes {
         bytes[end] = 0x80;
         let bits = (prefix.length + rest.len() as u64) * 8;
         self.blocks[last][LENGTH_OFFSET..].copy_from_slice(&bits.to_be_bytes());
-        self.messages.push(Message {
-            state: prefix.state,
-            blocks: first..self.blocks.len(),
-        });
+        self.messages.push(Message { state: prefix.state, blocks: first..self.blocks.len() });
     }
 
     /// Returns the hash of each message, in order.
@@ -123,10 +120,7 @@ pub struct Tags {
 
 impl Tags {
     pub fn with_capacity(messages: usize) -> Self {
-        Self {
-            inner: Hashes::with_capacity(messages),
-            outer: Vec::with_capacity(messages),
-        }
+        Self { inner: Hashes::with_capacity(messages), outer: Vec::with_capacity(messages) }
     }
 
     /// Adds the message that consists of `prefix` and `rest`, with the key of `prefix`.

@@ -4,10 +4,7 @@
 //! module is faster, because it is compiled for BMI2 and AVX2 and can process eight messages at
 //! once. It has no branch or table lookup that depends on the data.
 
-#![allow(
-    clippy::inline_always,
-    reason = "only inlined code uses the caller's CPU features"
-)]
+#![allow(clippy::inline_always, reason = "only inlined code uses the caller's CPU features")]
 
 use std::array::from_fn;
 

@@ -31,11 +31,7 @@ pub struct Sha256 {
 impl Default for Sha256 {
     #[inline]
     fn default() -> Self {
-        Self {
-            state: INITIAL_STATE,
-            block: [0; BLOCK_BYTES],
-            length: 0,
-        }
+        Self { state: INITIAL_STATE, block: [0; BLOCK_BYTES], length: 0 }
     }
 }
 

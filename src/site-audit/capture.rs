@@ -126,11 +126,7 @@ impl LoadFailure {
         let is_code = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
         let code = error.strip_prefix("net::").unwrap_or(error);
         let code: String = code.chars().take_while(|c| is_code(*c)).take(64).collect();
-        let ordinary = [
-            "ERR_ABORTED",
-            "ERR_BLOCKED_BY_ORB",
-            "ERR_BLOCKED_BY_RESPONSE",
-        ];
+        let ordinary = ["ERR_ABORTED", "ERR_BLOCKED_BY_ORB", "ERR_BLOCKED_BY_RESPONSE"];
         (!ordinary.contains(&&*code)).then_some(Self::Network(code))
     }
 
@@ -171,10 +167,7 @@ pub fn parse_set_cookie(line: &str) -> (&str, bool) {
     let (name, rest) = line.split_once('=').unwrap_or_default();
     let rest = rest.to_ascii_lowercase() + ";";
     let signs = ["max-age=0;", "max-age=-", "1970 00:00"];
-    (
-        name.trim(),
-        rest.starts_with(';') || signs.iter().any(|sign| rest.contains(sign)),
-    )
+    (name.trim(), rest.starts_with(';') || signs.iter().any(|sign| rest.contains(sign)))
 }
 
 /// Returns whether a request for the URL leaves the browser.

@@ -54,20 +54,15 @@ impl ConsentMode {
     }
 
     fn advertising(self) -> Consent {
-        self.ad_storage
-            .min(self.ad_user_data)
-            .min(self.ad_personalization)
+        self.ad_storage.min(self.ad_user_data).min(self.ad_personalization)
     }
 
     /// Returns the purposes for which the request claims consent.
     pub fn granted(self) -> impl Iterator<Item = &'static str> {
-        [
-            (self.advertising(), ADVERTISING),
-            (self.analytics_storage, ANALYTICS),
-        ]
-        .into_iter()
-        .filter(|(consent, _)| *consent == Consent::Granted)
-        .flat_map(|(_, purposes)| purposes.iter().copied())
+        [(self.advertising(), ADVERTISING), (self.analytics_storage, ANALYTICS)]
+            .into_iter()
+            .filter(|(consent, _)| *consent == Consent::Granted)
+            .flat_map(|(_, purposes)| purposes.iter().copied())
     }
 
     pub fn denies(self, purpose: &str) -> bool {
@@ -97,22 +92,10 @@ mod tests {
     fn parameters_are_read_from_query_and_path() {
         for (rest, expected) in [
             ("?gcs=G111", Some("advertising granted, analytics granted")),
-            (
-                "?v=2&gcs=G100",
-                Some("advertising denied, analytics denied"),
-            ),
-            (
-                ";gcs=G101;o=1",
-                Some("advertising denied, analytics granted"),
-            ),
-            (
-                "?gcs=G100&gcd=13p3p3r3p5l1",
-                Some("advertising granted, analytics denied"),
-            ),
-            (
-                "?gcd=13l3l3l3l1l1",
-                Some("advertising not set, analytics not set"),
-            ),
+            ("?v=2&gcs=G100", Some("advertising denied, analytics denied")),
+            (";gcs=G101;o=1", Some("advertising denied, analytics granted")),
+            ("?gcs=G100&gcd=13p3p3r3p5l1", Some("advertising granted, analytics denied")),
+            ("?gcd=13l3l3l3l1l1", Some("advertising not set, analytics not set")),
             ("?gcs=bucket&gcd=1&xgcs=G111", None),
         ] {
             let url = Url::parse(&format!("https://a.example/collect{rest}")).unwrap();

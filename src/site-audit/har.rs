@@ -89,19 +89,13 @@ impl Message {
     /// Returns the name and value of each cookie in a request.
     fn sent_cookies(&self) -> impl Iterator<Item = (&str, &str)> {
         let pairs = self.headers("cookie").flat_map(|header| header.split(';'));
-        let listed = self
-            .cookies
-            .iter()
-            .map(|cookie| (&*cookie.name, &*cookie.value));
+        let listed = self.cookies.iter().map(|cookie| (&*cookie.name, &*cookie.value));
         listed.chain(pairs.filter_map(|pair| pair.trim().split_once('=')))
     }
 
     /// Returns the name of each cookie that a response sets, without those that it deletes.
     fn set_cookies(&self) -> BTreeSet<&str> {
-        let listed = self
-            .cookies
-            .iter()
-            .filter(|cookie| !cookie.value.is_empty());
+        let listed = self.cookies.iter().filter(|cookie| !cookie.value.is_empty());
         let mut names: BTreeSet<&str> = listed.map(|cookie| &*cookie.name).collect();
         for line in self.headers("set-cookie").flat_map(str::lines) {
             match parse_set_cookie(line) {
@@ -117,24 +111,16 @@ impl Entry {
     /// Returns whether the entry may load a page of the site, and not merely a resource.
     fn is_page(&self, plan: &Plan) -> bool {
         let is_own = parse_url(&self.request.url).is_some_and(|url| plan.site.contains(host(&url)));
-        let is_document = self
-            .resource_type
-            .as_ref()
-            .is_none_or(|kind| kind == "document");
+        let is_document = self.resource_type.as_ref().is_none_or(|kind| kind == "document");
         is_own && is_document && !matches!(self.response.status, 301..=303 | 307 | 308)
     }
 
     /// Returns whether the entry navigates away from the page in `group`. Some tools record all
     /// navigations of a tab as one page.
     fn replaces_page(&self, group: &[&Self], plan: &Plan) -> bool {
-        let is_html = self
-            .request
-            .headers("accept")
-            .any(|types| types.starts_with("text/html"));
-        let is_top = self
-            .request
-            .headers("sec-fetch-dest")
-            .all(|destination| destination == "document");
+        let is_html = self.request.headers("accept").any(|types| types.starts_with("text/html"));
+        let is_top =
+            self.request.headers("sec-fetch-dest").all(|destination| destination == "document");
         let is_own = parse_url(&self.request.url).is_some_and(|url| plan.site.contains(host(&url)));
         (is_html || self.resource_type.as_deref() == Some("document"))
             && is_top
@@ -157,14 +143,9 @@ impl Entry {
 pub fn read_har(path: &Path, scenario: Scenario, plan: &mut Plan) -> anyhow::Result<Run> {
     let name = path.display();
     let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
-    ensure!(
-        file.metadata()?.len() <= MAX_HAR_BYTES,
-        "{name} is larger than 512 MiB"
-    );
+    ensure!(file.metadata()?.len() <= MAX_HAR_BYTES, "{name} is larger than 512 MiB");
     let mut reader = BufReader::new(file.take(MAX_HAR_BYTES));
-    let start = reader
-        .fill_buf()
-        .with_context(|| format!("cannot read {name}"))?;
+    let start = reader.fill_buf().with_context(|| format!("cannot read {name}"))?;
     if start.starts_with("\u{feff}".as_bytes()) {
         reader.consume(3);
     }
@@ -189,17 +170,10 @@ pub fn read_har(path: &Path, scenario: Scenario, plan: &mut Plan) -> anyhow::Res
             }
             _ => groups.push(vec![entry]),
         }
-        ensure!(
-            groups.len() <= MAX_PAGES,
-            "{name} has more than {MAX_PAGES} pages"
-        );
+        ensure!(groups.len() <= MAX_PAGES, "{name} has more than {MAX_PAGES} pages");
     }
     let mut run = Run::new(scenario);
-    let date = har
-        .log
-        .entries
-        .first()
-        .and_then(|entry| entry.started_date_time.get(..10));
+    let date = har.log.entries.first().and_then(|entry| entry.started_date_time.get(..10));
     let date = date.filter(|date| date.chars().all(|c| c.is_ascii_digit() || c == '-'));
     run.recorded_on = date.map(str::to_owned);
     let mut jar = BTreeMap::new();
@@ -208,19 +182,10 @@ pub fn read_har(path: &Path, scenario: Scenario, plan: &mut Plan) -> anyhow::Res
         let mut visit = visit.with_context(|| name.to_string())?;
         // Some tools store the URL as the title, and some store one title for a whole tab.
         let id = &entries[0].pageref;
-        let is_only = groups
-            .iter()
-            .filter(|group| group[0].pageref == *id)
-            .count()
-            == 1;
-        let page = har
-            .log
-            .pages
-            .iter()
-            .find(|page| is_only && Some(&page.id) == id.as_ref());
-        let title = page
-            .and_then(|page| page.title.as_ref())
-            .filter(|title| !title.contains("://"));
+        let is_only = groups.iter().filter(|group| group[0].pageref == *id).count() == 1;
+        let page = har.log.pages.iter().find(|page| is_only && Some(&page.id) == id.as_ref());
+        let title =
+            page.and_then(|page| page.title.as_ref()).filter(|title| !title.contains("://"));
         if let Some(title) = title {
             visit.set_title(title);
         }
@@ -248,13 +213,8 @@ fn read_visit(
             visit.place = Place::Listed(page_index(plan, url));
         }
         let failure = document.failure();
-        visit
-            .problems
-            .extend(failure.map(|failure| format!("The page did not load ({failure}).")));
-        let has_signal = document
-            .request
-            .headers("sec-gpc")
-            .any(|value| value == "1");
+        visit.problems.extend(failure.map(|failure| format!("The page did not load ({failure}).")));
+        let has_signal = document.request.headers("sec-gpc").any(|value| value == "1");
         if has_signal != scenario.sends_gpc() {
             let with = if has_signal { "with" } else { "without" };
             visit.problems.push(format!(
@@ -270,21 +230,15 @@ fn read_visit(
         }
         visit.cookies.extend(cookies(entry, &url, scenario, jar));
         let kind = entry.resource_type.as_deref();
-        let is_script = kind.map_or_else(
-            || url.path().rsplit('.').next() == Some("js"),
-            |kind| kind == "script",
-        );
+        let is_script = kind
+            .map_or_else(|| url.path().rsplit('.').next() == Some("js"), |kind| kind == "script");
         let initiator = initiator_url(&entry.initiator)
             .or_else(|| parse_url(entry.initiator.as_str()?))
             // A referrer without a path may have been cut to its origin.
             .or_else(|| {
                 parse_url(entry.request.headers("referer").next()?).filter(|url| url.path() != "/")
             });
-        let values: Vec<_> = entry
-            .request
-            .sent_cookies()
-            .map(|(_, value)| value)
-            .collect();
+        let values: Vec<_> = entry.request.sent_cookies().map(|(_, value)| value).collect();
         visit.stored_ids.extend(id_tokens(&values.join(" ")));
         let body = entry.request.body["text"].as_str().unwrap_or_default();
         let mut payload = Payload::parse(&url, body, !values.is_empty());
@@ -298,10 +252,7 @@ fn read_visit(
                 _ => Role::Other,
             },
             url,
-            source: Source {
-                initiator,
-                frame: None,
-            },
+            source: Source { initiator, frame: None },
             failure: entry.failure(),
         });
     }
@@ -325,10 +276,7 @@ fn cookies(entry: &Entry, url: &Url, scenario: Scenario, jar: &mut Jar) -> Vec<C
         name: name.to_owned(),
         domain: host(url).to_owned(),
         is_new,
-        source: Source {
-            initiator,
-            frame: None,
-        },
+        source: Source { initiator, frame: None },
     };
     // These two scenarios are recorded from the profile's first request.
     let has_baseline = scenario <= Scenario::Gpc || jar.contains_key(host(url));

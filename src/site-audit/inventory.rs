@@ -39,30 +39,19 @@ pub struct Inventory {
 impl Inventory {
     /// Loads the built-in list and, if `path` is set, the user's inventory.
     pub fn load(path: Option<&Path>, plan: &Plan) -> anyhow::Result<Self> {
-        let mut inventory = Self {
-            entries: Vec::new(),
-            has_file: path.is_some(),
-        };
+        let mut inventory = Self { entries: Vec::new(), has_file: path.is_some() };
         for (vendor, purposes, hosts, cookies) in VENDORS {
-            let hosts = hosts
-                .split_whitespace()
-                .map(|host| Subject::Host(host.into()));
-            let cookies = cookies
-                .split_whitespace()
-                .map(|name| Subject::Cookie(name.into()));
-            inventory
-                .entries
-                .extend(hosts.chain(cookies).map(|subject| Entry {
-                    subject,
-                    purposes: purposes::to_owned(purposes),
-                    vendor: Some(vendor),
-                    is_built_in: true,
-                }));
+            let hosts = hosts.split_whitespace().map(|host| Subject::Host(host.into()));
+            let cookies = cookies.split_whitespace().map(|name| Subject::Cookie(name.into()));
+            inventory.entries.extend(hosts.chain(cookies).map(|subject| Entry {
+                subject,
+                purposes: purposes::to_owned(purposes),
+                vendor: Some(vendor),
+                is_built_in: true,
+            }));
         }
         if let Some(path) = path {
-            inventory
-                .add(read_toml(path)?, plan)
-                .with_context(|| path.display().to_string())?;
+            inventory.add(read_toml(path)?, plan).with_context(|| path.display().to_string())?;
         }
         // A misspelled purpose would exempt trackers from the audit, so a custom purpose must
         // appear in both files.
@@ -137,9 +126,7 @@ impl Inventory {
 
     /// Returns whether a host belongs to Google, whose tags are the only ones with Consent Mode.
     pub(crate) fn is_google(host: &str) -> bool {
-        let vendors = VENDORS
-            .iter()
-            .filter(|(name, ..)| name.starts_with("Google"));
+        let vendors = VENDORS.iter().filter(|(name, ..)| name.starts_with("Google"));
         let mut patterns = vendors.flat_map(|(_, _, hosts, _)| hosts.split_whitespace());
         registrable_domain(host).starts_with("google.")
             || patterns.any(|pattern| is_within(host, split_path(pattern).0))
@@ -158,10 +145,7 @@ impl Inventory {
 
     /// Returns the matching entry with the highest rank. Classified entries come first.
     fn best(&self, rank: impl Fn(&Subject) -> Option<(usize, usize)>) -> Option<&Entry> {
-        let ranked = self
-            .entries
-            .iter()
-            .filter_map(|entry| Some((rank(&entry.subject)?, entry)));
+        let ranked = self.entries.iter().filter_map(|entry| Some((rank(&entry.subject)?, entry)));
         // An entry without purposes is a placeholder. It must not hide a classification.
         let best = ranked.max_by_key(|(rank, entry)| (!entry.purposes.is_empty(), *rank));
         best.map(|(_, entry)| entry)

@@ -4,12 +4,7 @@ use crate::purposes::{ADVERTISING, ANALYTICS};
 
 /// A service's name, purposes, hosts and cookies. Hosts and cookies are inventory patterns,
 /// separated by spaces.
-pub type Vendor = (
-    &'static str,
-    &'static [&'static str],
-    &'static str,
-    &'static str,
-);
+pub type Vendor = (&'static str, &'static [&'static str], &'static str, &'static str);
 
 #[rustfmt::skip]
 pub const VENDORS: &[Vendor] = &[

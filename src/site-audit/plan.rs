@@ -54,11 +54,7 @@ struct StepFile {
 pub enum Action {
     Open(Url),
     Click(String),
-    Type {
-        selector: String,
-        text: String,
-        is_secret: bool,
-    },
+    Type { selector: String, text: String, is_secret: bool },
     WaitFor(String),
     Pause(Duration),
 }
@@ -127,10 +123,7 @@ impl Plan {
             if !plan.pages.contains(&url) {
                 plan.pages.push(url);
             }
-            ensure!(
-                plan.pages.len() <= MAX_PAGES,
-                "an audit can have at most {MAX_PAGES} pages"
-            );
+            ensure!(plan.pages.len() <= MAX_PAGES, "an audit can have at most {MAX_PAGES} pages");
         }
         plan.listed = plan.pages.len();
         plan.add_scenarios(file.steps)?;
@@ -168,11 +161,7 @@ impl Plan {
     /// Returns a redacted and unique name for a listed page.
     pub(crate) fn page_label(&self, index: usize) -> String {
         let redact = |index: usize| {
-            let redact = if index < self.listed {
-                Redactor::page
-            } else {
-                Redactor::url
-            };
+            let redact = if index < self.listed { Redactor::page } else { Redactor::url };
             redact(&self.redactor, &self.pages[index])
         };
         let label = redact(index);
@@ -194,15 +183,9 @@ impl Plan {
         let account_opt_in = self.steps("account_opt_in", file.account_opt_in)?;
         let account_opt_out = self.steps("account_opt_out", file.account_opt_out)?;
         // Where trackers wait for consent, an opt-out proves nothing unless consent came first.
-        self.scenarios = vec![
-            (Scenario::Control, opt_in.clone()),
-            (Scenario::Gpc, Vec::new()),
-        ];
-        let returning = if opt_in.is_empty() {
-            Scenario::GpcReturning
-        } else {
-            Scenario::GpcAfterConsent
-        };
+        self.scenarios = vec![(Scenario::Control, opt_in.clone()), (Scenario::Gpc, Vec::new())];
+        let returning =
+            if opt_in.is_empty() { Scenario::GpcReturning } else { Scenario::GpcAfterConsent };
         self.scenarios.push((returning, opt_in.clone()));
         if sign_in.is_empty() {
             ensure!(
@@ -210,13 +193,10 @@ impl Plan {
                 "steps.account_opt_in and steps.account_opt_out require steps.sign_in"
             );
         } else {
-            let steps = [&account_opt_out, &opt_out]
-                .into_iter()
-                .find(|steps| !steps.is_empty());
+            let steps = [&account_opt_out, &opt_out].into_iter().find(|steps| !steps.is_empty());
             let sign_in = [&*opt_in, &sign_in].concat();
             let opted_in = [&*sign_in, &account_opt_in].concat();
-            self.scenarios
-                .push((Scenario::AccountControl, opted_in.clone()));
+            self.scenarios.push((Scenario::AccountControl, opted_in.clone()));
             let mut tests = vec![(Scenario::AccountGpc, opted_in)];
             if let Some(steps) = steps {
                 tests.push((Scenario::AccountOptOut, [&*sign_in, steps].concat()));
@@ -230,8 +210,7 @@ impl Plan {
             self.scenarios.extend(tests);
         }
         if !opt_out.is_empty() {
-            self.scenarios
-                .push((Scenario::OptOut, [opt_in, opt_out].concat()));
+            self.scenarios.push((Scenario::OptOut, [opt_in, opt_out].concat()));
         }
         Ok(())
     }
@@ -246,28 +225,15 @@ impl Plan {
             let label = format!("step {number} of {name}");
             let completes = step.completes;
             let action = self.action(step).with_context(|| label.clone())?;
-            steps.push(Step {
-                action,
-                label,
-                completes,
-            });
+            steps.push(Step { action, label, completes });
         }
-        let first = steps
-            .first()
-            .with_context(|| format!("steps.{name} is empty"))?;
+        let first = steps.first().with_context(|| format!("steps.{name} is empty"))?;
         // A visitor who opts out has usually been tracked on other pages before.
         let is_started = matches!(&first.action, Action::Open(url) if *url == self.pages[0] || !name.ends_with("opt_out"));
         if !is_started {
             let action = Action::Open(self.pages[0].clone());
             let label = format!("the start of {name}");
-            steps.insert(
-                0,
-                Step {
-                    action,
-                    label,
-                    completes: false,
-                },
-            );
+            steps.insert(0, Step { action, label, completes: false });
         }
         let marked = steps.iter().filter(|step| step.completes).count();
         ensure!(marked <= 1, "only one step of {name} can have `completes`");
@@ -275,9 +241,7 @@ impl Plan {
             let input = steps
                 .iter()
                 .rposition(|step| matches!(step.action, Action::Click(_) | Action::Type { .. }));
-            let page = steps
-                .iter()
-                .rposition(|step| matches!(step.action, Action::Open(_)));
+            let page = steps.iter().rposition(|step| matches!(step.action, Action::Open(_)));
             steps[input.or(page).unwrap_or(0)].completes = true;
         }
         Ok(steps)
@@ -299,11 +263,7 @@ impl Plan {
             (None, Some(selector), None, None, None) => Action::Click(selector),
             (None, None, Some(selector), None, Some(text)) => {
                 self.redactor.add_secret(&text);
-                Action::Type {
-                    selector,
-                    text,
-                    is_secret,
-                }
+                Action::Type { selector, text, is_secret }
             }
             // A CSS selector cannot start with a digit.
             (None, None, None, Some(time), None) if time.starts_with(char::is_numeric) => {
@@ -337,18 +297,10 @@ pub fn read_toml<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     fs::File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text))
         .with_context(|| format!("cannot read {name}"))?;
-    ensure!(
-        text.len() as u64 <= MAX_FILE_BYTES,
-        "{name} is larger than 1 MiB"
-    );
+    ensure!(text.len() as u64 <= MAX_FILE_BYTES, "{name} is larger than 1 MiB");
     toml::from_str(&text).map_err(|error| {
         let start = error.span().map_or(0, |span| span.start);
-        let line = text
-            .bytes()
-            .take(start)
-            .filter(|byte| *byte == b'\n')
-            .count()
-            + 1;
+        let line = text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;
         match error.message().rsplit_once(", expected") {
             Some((problem, expected)) if problem.starts_with("invalid") => {
                 anyhow!("{name}, line {line}: expected{expected}")

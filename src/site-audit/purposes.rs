@@ -40,9 +40,7 @@ pub fn describe(purposes: &[String]) -> String {
 /// Returns whether opting out of `opted_out` denies `purpose`. As in a check, an opt-out also
 /// denies the parents of its purposes.
 pub fn is_denied(purpose: &str, opted_out: &[String]) -> bool {
-    opted_out
-        .iter()
-        .any(|other| is_within(purpose, other) || is_within(other, purpose))
+    opted_out.iter().any(|other| is_within(purpose, other) || is_within(other, purpose))
 }
 
 pub fn to_owned(purposes: &[&str]) -> Vec<String> {

@@ -18,11 +18,7 @@ impl Redactor {
         // A site may show the local part of an email address as the user name.
         let local_part = secret.split('@').next().unwrap_or_default();
         let values = [secret, local_part].into_iter();
-        self.secrets.extend(
-            values
-                .filter(|value| value.len() >= 3)
-                .map(str::to_lowercase),
-        );
+        self.secrets.extend(values.filter(|value| value.len() >= 3).map(str::to_lowercase));
     }
 
     pub fn secrets(&self) -> &[String] {
@@ -130,9 +126,7 @@ fn is_word(word: &str) -> bool {
     let digits = word.chars().filter(|c| c.is_numeric()).count();
     let capitals = word.chars().filter(|c| c.is_uppercase()).count();
     let length = word.chars().count();
-    let has_digits_inside = word
-        .trim_end_matches(char::is_numeric)
-        .contains(char::is_numeric);
+    let has_digits_inside = word.trim_end_matches(char::is_numeric).contains(char::is_numeric);
     let is_mixed_case = capitals < length && capitals > 2 && capitals * 3 > length;
     length <= 24 && digits <= 2 && !(has_digits_inside && length > 3) && !is_mixed_case
 }
@@ -148,10 +142,7 @@ mod tests {
         for (url, expected) in [
             ("https://u:p@a.example/tag.js?id=7#x", "a.example/tag.js"),
             ("https://a.example/", "a.example/"),
-            (
-                "https://a.example/js/app.3f2a1b.js",
-                "a.example/js/app.*.js",
-            ),
+            ("https://a.example/js/app.3f2a1b.js", "a.example/js/app.*.js"),
             ("https://a.example/users/ada/t.js", "a.example/users/*/t.js"),
             ("https://a.example/users/ada.king", "a.example/users/*"),
             ("https://a.example/ada%40example.com", "a.example/*"),

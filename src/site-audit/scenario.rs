@@ -78,10 +78,7 @@ impl Scenario {
     }
 
     pub(crate) fn sends_gpc(self) -> bool {
-        matches!(
-            self,
-            Self::Gpc | Self::GpcReturning | Self::GpcAfterConsent | Self::AccountGpc
-        )
+        matches!(self, Self::Gpc | Self::GpcReturning | Self::GpcAfterConsent | Self::AccountGpc)
     }
 
     /// Returns whether the scenario's steps end with a visitor who has opted out.

@@ -23,10 +23,7 @@ pub struct KeySet {
 impl KeySet {
     /// Creates a key set for a cluster. Duplicate keys are ignored.
     pub fn new(cluster_id: &[u8; 16], keys: impl IntoIterator<Item = PublicKey>) -> Self {
-        let mut set = Self {
-            cluster_id: hex::encode(cluster_id),
-            keys: Vec::new(),
-        };
+        let mut set = Self { cluster_id: hex::encode(cluster_id), keys: Vec::new() };
         for key in keys {
             set.add(key);
         }
@@ -155,9 +152,7 @@ impl Jwk {
             .as_ref()
             .and_then(|x| URL_SAFE_NO_PAD.decode(x).ok())
             .and_then(|bytes| PublicKey::from_bytes(&bytes.try_into().ok()?))
-            .ok_or(KeySetError(
-                "the `x` parameter of a JWK is not a valid Ed25519 public key",
-            ))?;
+            .ok_or(KeySetError("the `x` parameter of a JWK is not a valid Ed25519 public key"))?;
         if !absent_or(&self.kid, key.kid()) {
             return Err(KeySetError("a key's `kid` does not match its thumbprint"));
         }

@@ -35,10 +35,7 @@ pub struct SigningKey {
 
 impl SigningKey {
     /// Creates a signing key from a secret, random 32-byte seed.
-    #[expect(
-        clippy::expect_used,
-        reason = "`from_seed_unchecked` accepts any 32-byte seed"
-    )]
+    #[expect(clippy::expect_used, reason = "`from_seed_unchecked` accepts any 32-byte seed")]
     pub fn new(secret: &[u8; 32]) -> Self {
         Self {
             secret: Ed25519KeyPair::from_seed_unchecked(secret)
@@ -60,11 +57,7 @@ impl SigningKey {
     pub fn sign(&self, claims: &Claims) -> Result<String, StampError> {
         claims.check()?;
 
-        let header = Header {
-            alg: ALGORITHM,
-            typ: TYPE,
-            kid: self.public.kid(),
-        };
+        let header = Header { alg: ALGORITHM, typ: TYPE, kid: self.public.kid() };
         let serialize_error = |_| StampError::Malformed("cannot serialize to JSON");
         let header = serde_json::to_vec(&header).map_err(serialize_error)?;
         let claims = serde_json::to_vec(claims).map_err(serialize_error)?;
@@ -124,12 +117,7 @@ impl<'a> Parts<'a> {
         let signature = decoded(signature)?;
         let signature = Signature::from_slice(&signature)
             .map_err(|_| StampError::Malformed("the signature must be 64 bytes long"))?;
-        Ok(Self {
-            signed,
-            payload,
-            signature,
-            kid: key_id(&header)?,
-        })
+        Ok(Self { signed, payload, signature, kid: key_id(&header)? })
     }
 
     /// Verifies the signature with `key` and returns the payload.
@@ -172,11 +160,7 @@ pub(super) fn claims(payload: &[u8]) -> Result<Claims, StampError> {
 fn key_id(header: &[u8]) -> Result<String, StampError> {
     let invalid = StampError::Malformed("invalid header");
     let parsed: Header<'_> = serde_json::from_slice(header).map_err(|_| invalid)?;
-    let canonical = Header {
-        alg: ALGORITHM,
-        typ: TYPE,
-        kid: parsed.kid,
-    };
+    let canonical = Header { alg: ALGORITHM, typ: TYPE, kid: parsed.kid };
     let canonical = serde_json::to_vec(&canonical).map_err(|_| invalid)?;
     if canonical != header {
         return Err(invalid);

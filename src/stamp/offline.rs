@@ -120,18 +120,12 @@ impl KeySet {
         if claims.namespace != namespace {
             return Err(Denied::NamespaceDiffers);
         }
-        if !claims
-            .purposes
-            .iter()
-            .any(|purpose| purpose == wanted.purpose)
-        {
+        if !claims.purposes.iter().any(|purpose| purpose == wanted.purpose) {
             return Err(Denied::PurposeDiffers);
         }
         match claims.decision {
             Stamped::Allow => Ok(AllowedAsOf(claims)),
-            Stamped::Deny => Err(Denied::Said {
-                revision: claims.revision,
-            }),
+            Stamped::Deny => Err(Denied::Said { revision: claims.revision }),
         }
     }
 }

@@ -57,10 +57,7 @@ pub enum DataDirError {
 impl DataDir {
     /// Opens and locks a data directory, creating it with mode 0700 if it does not exist.
     pub fn open(root: &Path) -> Result<Self, DataDirError> {
-        let io_error = |source| DataDirError::Io {
-            dir: root.to_owned(),
-            source,
-        };
+        let io_error = |source| DataDirError::Io { dir: root.to_owned(), source };
         let lock_error = |error| io_error(with_path(Path::new(LOCK))(error));
         create_root(root).map_err(io_error)?;
         let path = root.join(LOCK);
@@ -82,11 +79,7 @@ impl DataDir {
             .and_then(|()| writeln!(lock, "{}", std::process::id()))
             .map_err(lock_error)?;
         clear_dir(&root.join(TEMP_DIR)).map_err(io_error)?;
-        Ok(Self {
-            root: root.to_owned(),
-            _lock: lock,
-            next_temp_id: AtomicU64::default(),
-        })
+        Ok(Self { root: root.to_owned(), _lock: lock, next_temp_id: AtomicU64::default() })
     }
 
     /// Returns the directory's path, for components such as sled that manage their own files.
@@ -147,9 +140,7 @@ impl Files for DataDir {
         let previous = OpenOptions::new().write(true).open(self.root.join(path));
         let previous = if_present(previous).map_err(with_path(path))?;
         self.replace_durably(path, bytes, SECRET_MODE)?;
-        previous
-            .map_or(Ok(()), overwrite_with_zeros)
-            .map_err(with_path(path))
+        previous.map_or(Ok(()), overwrite_with_zeros).map_err(with_path(path))
     }
 
     fn sync(&self, paths: &[PathBuf]) -> io::Result<()> {
@@ -273,16 +264,11 @@ impl Drop for TempFile {
 
 /// Creates the data directory and any missing ancestors, and syncs the new directory entries.
 fn create_root(root: &Path) -> io::Result<()> {
-    let missing: Vec<&Path> = root
-        .ancestors()
-        .take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists())
-        .collect();
+    let missing: Vec<&Path> =
+        root.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
     let mut builder = fs::DirBuilder::new();
     builder.recursive(true).mode(0o700).create(root)?;
-    missing
-        .into_iter()
-        .filter_map(Path::parent)
-        .try_for_each(sync)
+    missing.into_iter().filter_map(Path::parent).try_for_each(sync)
 }
 
 /// Overwrites a file with zeros. Flash storage and copy-on-write file systems may still retain the

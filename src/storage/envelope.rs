@@ -83,10 +83,7 @@ impl Envelope {
 mod tests {
     use super::*;
 
-    const TEST: Envelope = Envelope {
-        kind: b"TEST",
-        format: 3,
-    };
+    const TEST: Envelope = Envelope { kind: b"TEST", format: 3 };
 
     #[test]
     fn body_round_trips() {
@@ -110,10 +107,7 @@ mod tests {
     #[test]
     fn kind_and_format_mismatches_have_distinct_errors() {
         let bytes = TEST.wrap(b"body");
-        let vote = Envelope {
-            kind: b"VOTE",
-            ..TEST
-        };
+        let vote = Envelope { kind: b"VOTE", ..TEST };
         assert_eq!(vote.unwrap(&bytes), Err(EnvelopeError::WrongKind));
         let earlier = Envelope { format: 2, ..TEST };
         assert_eq!(earlier.unwrap(&bytes), Err(EnvelopeError::Format(3)));

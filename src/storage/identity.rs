@@ -14,14 +14,8 @@ use super::open_error::{Cause, OpenError};
 pub const IDENTITY_FILE: &str = "identity";
 pub const VOTE_FILE: &str = "vote";
 
-const IDENTITY: Envelope = Envelope {
-    kind: b"RFID",
-    format: 1,
-};
-const VOTE: Envelope = Envelope {
-    kind: b"RFVT",
-    format: 1,
-};
+const IDENTITY: Envelope = Envelope { kind: b"RFID", format: 1 };
+const VOTE: Envelope = Envelope { kind: b"RFVT", format: 1 };
 
 /// The identity of a node. It is permanently tied to the data directory, so wiping the directory
 /// gives the node a new identity.
@@ -45,11 +39,7 @@ impl Identity {
         while bytes == [0; 8] {
             entropy.fill(&mut bytes);
         }
-        Self {
-            node_id: u64::from_be_bytes(bytes),
-            cluster_id: None,
-            format: DATA_DIR_FORMAT,
-        }
+        Self { node_id: u64::from_be_bytes(bytes), cluster_id: None, format: DATA_DIR_FORMAT }
     }
 
     /// Loads the identity. Returns `None` if the data directory does not have one yet.
@@ -91,11 +81,7 @@ impl Identity {
             _ => return None,
         };
         let node_id = u64::from_be_bytes(*node_id);
-        (node_id != 0).then_some(Self {
-            node_id,
-            cluster_id,
-            format: u32::from_be_bytes(*format),
-        })
+        (node_id != 0).then_some(Self { node_id, cluster_id, format: u32::from_be_bytes(*format) })
     }
 }
 
@@ -107,9 +93,7 @@ pub fn load_vote(files: &dyn Files) -> Result<Option<Bytes>, OpenError> {
     // If the previous process was killed between the rename and the directory fsync, the vote is
     // readable but could still be lost in a power failure. Make it durable before the node acts on
     // it.
-    files
-        .sync(&[PathBuf::from(VOTE_FILE)])
-        .map_err(|error| OpenError::io(VOTE_FILE, error))?;
+    files.sync(&[PathBuf::from(VOTE_FILE)]).map_err(|error| OpenError::io(VOTE_FILE, error))?;
     Ok(Some(body.into()))
 }
 
@@ -196,11 +180,8 @@ mod tests {
     /// The on-disk encoding is stable. Changing these bytes requires a new format version.
     #[test]
     fn encodings_match_golden_bytes() {
-        let identity = Identity {
-            node_id: 0x0102_0304_0506_0708,
-            cluster_id: Some([0xab; 16]),
-            format: 1,
-        };
+        let identity =
+            Identity { node_id: 0x0102_0304_0506_0708, cluster_id: Some([0xab; 16]), format: 1 };
         let bytes = IDENTITY.wrap(&identity.encode());
         assert_eq!(hex::encode(bytes), IDENTITY_GOLDEN);
         let bytes = VOTE.wrap(b"\x01\x02\x03");

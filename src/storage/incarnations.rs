@@ -16,10 +16,7 @@ use super::open_error::OpenError;
 
 pub const INCARNATIONS_FILE: &str = "starts";
 /// The body is a postcard-encoded [`IncarnationTable`].
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFST",
-    format: 1,
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFST", format: 1 };
 /// Maximum number of this node's own incarnations (process runs) to keep. A peer's report cannot be
 /// verified if it refers to an incarnation that is no longer kept.
 const MAX_OWN_INCARNATIONS: usize = 256;
@@ -65,10 +62,9 @@ impl IncarnationTable {
     /// `lost` set.
     pub fn load(files: &dyn Files) -> Result<Self, OpenError> {
         let read = ENVELOPE.load(files, INCARNATIONS_FILE).and_then(|body| {
-            body.map_or_else(|| Ok(Self::default()), |body| postcard::from_bytes(&body))
-                .map_err(|_| {
-                    OpenError::damaged(INCARNATIONS_FILE, "the file contents are malformed")
-                })
+            body.map_or_else(|| Ok(Self::default()), |body| postcard::from_bytes(&body)).map_err(
+                |_| OpenError::damaged(INCARNATIONS_FILE, "the file contents are malformed"),
+            )
         });
         if let Err(error) = &read
             && let Some(reason) = error.damage()
@@ -80,10 +76,7 @@ impl IncarnationTable {
                 "the file used to detect lost Raft log entries is damaged; as a precaution, this \
                  node assumes that acknowledged entries are missing from its log"
             );
-            return Ok(Self {
-                lost: true,
-                ..Self::default()
-            });
+            return Ok(Self { lost: true, ..Self::default() });
         }
         read
     }
@@ -135,13 +128,7 @@ mod tests {
         let mut table = IncarnationTable::default();
         table.begin(0x0a);
         table.begin(0x0b);
-        let record = PeerRecord {
-            start: Incarnation {
-                number: 7,
-                mark: 0x0c,
-            },
-            applied: 300,
-        };
+        let record = PeerRecord { start: Incarnation { number: 7, mark: 0x0c }, applied: 300 };
         table.others.insert(0xff, record);
         table
     }
@@ -149,10 +136,7 @@ mod tests {
     #[test]
     fn table_round_trips_and_damage_counts_as_loss() {
         let files = MemoryFiles::new();
-        assert_eq!(
-            IncarnationTable::load(&files).unwrap(),
-            IncarnationTable::default()
-        );
+        assert_eq!(IncarnationTable::load(&files).unwrap(), IncarnationTable::default());
         sample_table().save(&files).unwrap();
         assert_eq!(IncarnationTable::load(&files).unwrap(), sample_table());
         let original = files.read(Path::new(INCARNATIONS_FILE)).unwrap().unwrap();
@@ -160,15 +144,9 @@ mod tests {
             let mut damaged = original.clone();
             damaged[offset] ^= 1;
             files.write(Path::new(INCARNATIONS_FILE), &damaged).unwrap();
-            assert!(
-                IncarnationTable::load(&files).unwrap().lost,
-                "byte {offset}"
-            );
+            assert!(IncarnationTable::load(&files).unwrap().lost, "byte {offset}");
         }
-        let newer = Envelope {
-            format: 2,
-            ..ENVELOPE
-        };
+        let newer = Envelope { format: 2, ..ENVELOPE };
         let newer = newer.wrap(&[]);
         files.write(Path::new(INCARNATIONS_FILE), &newer).unwrap();
         let error = IncarnationTable::load(&files).unwrap_err();
@@ -179,10 +157,7 @@ mod tests {
     fn incarnation_from_another_copy_is_unknown_until_adopted() {
         let mut table = sample_table();
         assert!(table.knows(Incarnation::default()) && table.knows(table.latest()));
-        let other = Incarnation {
-            number: 2,
-            mark: 0x0d,
-        };
+        let other = Incarnation { number: 2, mark: 0x0d };
         assert!(!table.knows(other));
         table.adopt(other);
         table.begin(0x0e);
@@ -194,15 +169,9 @@ mod tests {
         let mut table = IncarnationTable::default();
         (0..1_000).for_each(|mark| table.begin(mark));
         assert_eq!(table.own.len(), MAX_OWN_INCARNATIONS);
-        let old = Incarnation {
-            number: 5,
-            mark: 99,
-        };
+        let old = Incarnation { number: 5, mark: 99 };
         assert!(table.knows(old));
-        assert!(!table.knows(Incarnation {
-            number: 999,
-            mark: 99
-        }));
+        assert!(!table.knows(Incarnation { number: 999, mark: 99 }));
     }
 
     /// The on-disk encoding is stable. Changing these bytes requires a new format version.

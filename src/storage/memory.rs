@@ -166,11 +166,7 @@ impl Disk {
         if bytes as u64 <= self.free() {
             return Ok(());
         }
-        Err(error(
-            io::ErrorKind::StorageFull,
-            path,
-            "no space left on device",
-        ))
+        Err(error(io::ErrorKind::StorageFull, path, "no space left on device"))
     }
 
     fn sync(&mut self, path: &Path) -> io::Result<()> {
@@ -197,8 +193,7 @@ impl Files for MemoryFiles {
         self.check(Operation::Write, path)?;
         let mut disk = self.disk();
         disk.check_space(path, bytes.len())?;
-        disk.current
-            .insert(path.to_owned(), Bytes::copy_from_slice(bytes));
+        disk.current.insert(path.to_owned(), Bytes::copy_from_slice(bytes));
         Ok(())
     }
 
@@ -246,11 +241,7 @@ impl Files for MemoryFiles {
 
     fn size(&self, path: &Path) -> io::Result<Option<u64>> {
         self.check(Operation::Read, path)?;
-        Ok(self
-            .disk()
-            .current
-            .get(path)
-            .map(|bytes| bytes.len() as u64))
+        Ok(self.disk().current.get(path).map(|bytes| bytes.len() as u64))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -258,12 +249,7 @@ impl Files for MemoryFiles {
         let disk = self.disk();
         let inside = |path: &&PathBuf| path.parent() == Some(dir);
         let name = |path: &PathBuf| Some(path.file_name()?.to_str()?.to_owned());
-        Ok(disk
-            .current
-            .keys()
-            .filter(inside)
-            .filter_map(name)
-            .collect())
+        Ok(disk.current.keys().filter(inside).filter_map(name).collect())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

@@ -56,12 +56,7 @@ impl From<DamagedFile> for io::Error {
 
 impl OpenError {
     pub fn new(path: impl Into<PathBuf>, cause: Cause) -> Self {
-        Self {
-            cause,
-            path: path.into(),
-            data_dir: None,
-            node_id: None,
-        }
+        Self { cause, path: path.into(), data_dir: None, node_id: None }
     }
 
     pub fn damaged(path: impl Into<PathBuf>, reason: impl Into<String>) -> Self {
@@ -131,9 +126,8 @@ impl OpenError {
             || "the data directory".to_owned(),
             |data_dir| data_dir.display().to_string(),
         );
-        let id = self
-            .node_id
-            .map_or_else(|| "<old node ID>".to_owned(), |id| NodeId(id).to_string());
+        let id =
+            self.node_id.map_or_else(|| "<old node ID>".to_owned(), |id| NodeId(id).to_string());
         format!(
             "Acknowledged writes may be missing, so this node must not rejoin the cluster with \
              its current data.\nIf the other nodes are healthy, replace this node with a new, \
@@ -271,9 +265,7 @@ mod tests {
     #[test]
     fn unexpected_eof_is_reported_as_damage() {
         assert!(
-            OpenError::io("log", io::Error::from(io::ErrorKind::UnexpectedEof))
-                .damage()
-                .is_some()
+            OpenError::io("log", io::Error::from(io::ErrorKind::UnexpectedEof)).damage().is_some()
         );
     }
 }

@@ -15,10 +15,7 @@ use super::open_error::DamagedFile;
 
 pub const REPLACED_DIR: &str = "replaced";
 /// The body is a postcard-encoded list of `(term, index, payload)` tuples.
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFRE",
-    format: 1,
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFRE", format: 1 };
 
 #[derive(Clone)]
 pub struct ReplacedEntries(Arc<dyn Files>);
@@ -40,9 +37,7 @@ impl ReplacedEntries {
     }
 
     fn write(&self, path: &Path, entries: &[LogEntry]) -> io::Result<()> {
-        let rows = entries
-            .iter()
-            .map(|entry| (entry.term, entry.index, &entry.payload[..]));
+        let rows = entries.iter().map(|entry| (entry.term, entry.index, &entry.payload[..]));
         let body = postcard::to_stdvec(&rows.collect::<Vec<_>>()).map_err(io::Error::other)?;
         self.0.write_durably(path, &ENVELOPE.wrap(&body))
     }
@@ -53,10 +48,7 @@ impl ReplacedEntries {
         let mut dropped = 0;
         for file in self.paths()? {
             let before = self.read(file.clone())?;
-            let after = before
-                .iter()
-                .cloned()
-                .filter_map(|entry| edit(entry).transpose());
+            let after = before.iter().cloned().filter_map(|entry| edit(entry).transpose());
             let after = after.collect::<io::Result<Vec<_>>>()?;
             if after != before {
                 self.write(&file, &after)?;
@@ -111,11 +103,7 @@ mod tests {
     use crate::memory::MemoryFiles;
 
     fn entry(index: u64) -> LogEntry {
-        LogEntry {
-            term: 3,
-            index,
-            payload: Bytes::from(vec![7; 3]),
-        }
+        LogEntry { term: 3, index, payload: Bytes::from(vec![7; 3]) }
     }
 
     #[test]

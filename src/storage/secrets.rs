@@ -109,10 +109,7 @@ mod tests {
     }
 
     fn secrets(bytes: &[u8]) -> Vec<Secret> {
-        bytes
-            .iter()
-            .map(|byte| Zeroizing::new([*byte; 32]))
-            .collect()
+        bytes.iter().map(|byte| Zeroizing::new([*byte; 32])).collect()
     }
 
     #[test]
@@ -137,18 +134,12 @@ mod tests {
             let mut damaged = original.clone();
             damaged[offset] ^= 1;
             files.write(path, &damaged).unwrap();
-            assert!(
-                STAMPS.load(&files).unwrap_err().damage().is_some(),
-                "byte {offset}"
-            );
+            assert!(STAMPS.load(&files).unwrap_err().damage().is_some(), "byte {offset}");
         }
         let misaligned = STAMPS.envelope.wrap(&[1; 33]);
         files.write(path, &misaligned).unwrap();
         assert!(STAMPS.load(&files).unwrap_err().damage().is_some());
-        let newer = Envelope {
-            format: 2,
-            ..STAMPS.envelope
-        };
+        let newer = Envelope { format: 2, ..STAMPS.envelope };
         let newer = newer.wrap(&[1; 32]);
         files.write(path, &newer).unwrap();
         let error = STAMPS.load(&files).unwrap_err();

@@ -49,10 +49,7 @@ impl DiskSpace {
         Self {
             files,
             ballast: dir.map(|dir| dir.join(BALLAST_FILE)),
-            last_poll: Mutex::new(LastPoll {
-                at: None,
-                enough: true,
-            }),
+            last_poll: Mutex::new(LastPoll { at: None, enough: true }),
         }
     }
 
@@ -86,11 +83,8 @@ impl DiskSpace {
     pub fn enough_space(&self) -> bool {
         let mut last_poll = ignore_poison(self.last_poll.lock());
         if last_poll.at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
-            last_poll.enough = self.has_free(if last_poll.enough {
-                REJECT_BELOW
-            } else {
-                ACCEPT_FROM
-            });
+            last_poll.enough =
+                self.has_free(if last_poll.enough { REJECT_BELOW } else { ACCEPT_FROM });
             last_poll.at = Some(Instant::now());
         }
         last_poll.enough
@@ -118,10 +112,7 @@ impl DiskSpace {
 fn reserve(file: &File) -> io::Result<()> {
     match fallocate(file, FallocateFlags::empty(), 0, BALLAST_BYTES) {
         Err(rustix::io::Errno::OPNOTSUPP) => {
-            io::copy(
-                &mut io::Read::take(io::repeat(0x5a), BALLAST_BYTES),
-                &mut &*file,
-            )?;
+            io::copy(&mut io::Read::take(io::repeat(0x5a), BALLAST_BYTES), &mut &*file)?;
             file.sync_all()
         }
         reserved => Ok(reserved?),
@@ -227,10 +218,7 @@ mod tests {
         disk.set(REJECT_BELOW - 1);
         assert!(!space.may_grow());
         disk.set(u64::MAX);
-        assert!(
-            !space.fits(0) && !space.may_grow(),
-            "a failed query must count as a full disk"
-        );
+        assert!(!space.fits(0) && !space.may_grow(), "a failed query must count as a full disk");
     }
 
     #[test]
@@ -247,10 +235,7 @@ mod tests {
         let path = dir.path().join(BALLAST_FILE);
         let (disk, space) = space(ACCEPT_FROM + BALLAST_BYTES - 1, Some(dir.path()));
         space.prepare().unwrap();
-        assert!(
-            !path.exists(),
-            "the ballast must not be created if too little space would remain"
-        );
+        assert!(!path.exists(), "the ballast must not be created if too little space would remain");
         disk.set(ACCEPT_FROM + BALLAST_BYTES);
         space.prepare().unwrap();
         assert_eq!(fs::metadata(&path).unwrap().len(), BALLAST_BYTES);
@@ -258,10 +243,7 @@ mod tests {
         {
             use std::os::unix::fs::MetadataExt as _;
             let blocks = fs::metadata(&path).unwrap().blocks();
-            assert!(
-                blocks * 512 >= BALLAST_BYTES,
-                "the ballast must not be a sparse file"
-            );
+            assert!(blocks * 512 >= BALLAST_BYTES, "the ballast must not be a sparse file");
         }
         disk.set(RELEASE_BELOW);
         space.prepare().unwrap();

@@ -19,10 +19,7 @@ use crate::{
 /// invalid.
 pub fn read_file(path: &Path, kinds: Vec<String>, ignores_zeros: bool) -> Batches<Key> {
     let keys = move |identifiers: Vec<Identifier>| {
-        let mut row = identifiers
-            .into_iter()
-            .map(|one| key(one, &kinds))
-            .collect();
+        let mut row = identifiers.into_iter().map(|one| key(one, &kinds)).collect();
         if ignores_zeros {
             remove_ignored_zeros(&mut row);
         }

@@ -127,10 +127,7 @@ impl Config {
     pub fn uses(&self, namespace: &str) -> bool {
         self.postgres.values().any(|one| one.namespace == namespace)
             || self.postfix.values().any(|one| one.namespace == namespace)
-            || self
-                .providers
-                .iter()
-                .any(|(_, one)| one.settings.namespace == namespace)
+            || self.providers.iter().any(|(_, one)| one.settings.namespace == namespace)
     }
 
     pub(crate) fn parse(text: &str, directory: &Path) -> Result<Self> {
@@ -144,15 +141,9 @@ impl Config {
         config.check_names()?;
         config.check_providers()?;
         let cluster = &mut config.cluster;
-        let mut paths = vec![
-            &mut cluster.token_file,
-            &mut cluster.ca_file,
-            &mut cluster.cert_file,
-        ];
+        let mut paths = vec![&mut cluster.token_file, &mut cluster.ca_file, &mut cluster.cert_file];
         for (name, postgres) in &mut config.postgres {
-            postgres
-                .validate()
-                .with_context(|| format!("[postgres.{name}]"))?;
+            postgres.validate().with_context(|| format!("[postgres.{name}]"))?;
             paths.extend(postgres.paths());
         }
         if let Some(webhooks) = &mut config.webhooks {
@@ -163,9 +154,7 @@ impl Config {
             *path = directory.join(&*path);
         }
         for (name, postfix) in &config.postfix {
-            postfix
-                .validate()
-                .with_context(|| format!("[postfix.{name}]"))?;
+            postfix.validate().with_context(|| format!("[postfix.{name}]"))?;
         }
         Ok(config)
     }
@@ -191,10 +180,7 @@ impl Config {
     }
 
     fn check_providers(&self) -> Result<()> {
-        let lacks_url = self
-            .webhooks
-            .as_ref()
-            .is_some_and(|hooks| hooks.public_url.is_none());
+        let lacks_url = self.webhooks.as_ref().is_some_and(|hooks| hooks.public_url.is_none());
         for (name, provider) in &self.providers {
             let check = || {
                 ensure!(
@@ -208,9 +194,7 @@ impl Config {
                     "add a [webhooks] section with the address to listen on"
                 );
                 provider.validate()?;
-                self.providers
-                    .iter()
-                    .try_for_each(|(_, other)| provider.check_sibling(other))
+                self.providers.iter().try_for_each(|(_, other)| provider.check_sibling(other))
             };
             check().with_context(|| format!("[{}.{name}]", provider.kind))?;
         }
@@ -261,25 +245,13 @@ mod tests {
         let url = "url = 'postgres://sync:hunter2@db/shop'";
         for (text, expected) in [
             (String::new(), "no connector is configured"),
-            (
-                format!("{POSTGRES}url = 'postgres://a:hunter2@db"),
-                "line 5",
-            ),
+            (format!("{POSTGRES}url = 'postgres://a:hunter2@db"), "line 5"),
             (format!("{POSTGRES}url = 'hunter2'"), "`url` is invalid"),
             (format!("{POSTGRES}{url}\nfreshness = '5'"), "a duration"),
             (format!("{POSTGRES}{url}\nfreshnes = '5s'"), "unknown field"),
-            (
-                "[postfix.mail]\npurpose = 'sale'\nlisten = '0.0.0.0:1'".to_owned(),
-                "allow_remote",
-            ),
-            (
-                format!("{SENDGRID}api_key = 'hunter2'"),
-                "unknown field `api_key`",
-            ),
-            (
-                format!("{SENDGRID}audience = 'hunter2'"),
-                "`audience` must be",
-            ),
+            ("[postfix.mail]\npurpose = 'sale'\nlisten = '0.0.0.0:1'".to_owned(), "allow_remote"),
+            (format!("{SENDGRID}api_key = 'hunter2'"), "unknown field `api_key`"),
+            (format!("{SENDGRID}audience = 'hunter2'"), "`audience` must be"),
             (format!("{SENDGRID}audience.file = 'a'"), "password resets"),
             (
                 format!(

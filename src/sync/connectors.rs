@@ -35,11 +35,7 @@ pub struct Summary {
 /// The changes that a single run made, or would make.
 pub enum Counts {
     /// The numbers of decisions that were written as allowed, written as denied, and removed.
-    Table {
-        allowed: u64,
-        denied: u64,
-        removed: u64,
-    },
+    Table { allowed: u64, denied: u64, removed: u64 },
     /// The numbers of opt-outs that were recorded from a provider and sent to it.
     Provider { imported: u64, suppressed: u64 },
 }
@@ -132,14 +128,8 @@ fn open_providers<'a>(
             Box::new(move |key, action| show(name, &Difference::Provider(key, action)))
         });
         let directory = config.state_dir(name)?;
-        let connector = Connector::open(
-            (name, provider),
-            directory,
-            &mut siblings,
-            client,
-            log,
-            preview,
-        );
+        let connector =
+            Connector::open((name, provider), directory, &mut siblings, client, log, preview);
         connector.with_context(|| name.clone())
     });
     open.collect()
@@ -194,10 +184,7 @@ async fn mirror(source: &Rc<Source>, once: bool, target: &mut impl Target) -> Re
         audience: &|| source.audience(),
         additions: (config.poll_column.is_some() && !once).then_some(&additions),
         reports_all: false,
-        unverified_types: config
-            .unverified_columns()
-            .map(|(_, kind)| kind.clone())
-            .collect(),
+        unverified_types: config.unverified_columns().map(|(_, kind)| kind.clone()).collect(),
         refresh: config.refresh,
         full_run: config.full_run,
         once,
@@ -249,17 +236,9 @@ async fn run_each(
             Err(error) => Err(error),
         };
         let counted = provider.count().await;
-        let counts = totals.and_then(
-            |Totals {
-                 imported,
-                 suppressed,
-             }| {
-                counted.map(|()| Counts::Provider {
-                    imported,
-                    suppressed,
-                })
-            },
-        );
+        let counts = totals.and_then(|Totals { imported, suppressed }| {
+            counted.map(|()| Counts::Provider { imported, suppressed })
+        });
         results.push((Rc::clone(&provider.status), counts));
     }
     let mut summaries = Vec::new();
@@ -276,24 +255,12 @@ async fn run_each(
         if dry_run.is_none() && !status.is_standby() && !is_denied {
             reported = client.report_connector(report.clone()).await;
         }
-        summaries.push(
-            counts
-                .with_context(|| report.name.clone())
-                .and_then(|counts| {
-                    reported
-                        .context("the run has finished, but the report to the cluster failed")?;
-                    Ok(Summary {
-                        status: report,
-                        counts,
-                    })
-                }),
-        );
+        summaries.push(counts.with_context(|| report.name.clone()).and_then(|counts| {
+            reported.context("the run has finished, but the report to the cluster failed")?;
+            Ok(Summary { status: report, counts })
+        }));
     }
-    for error in summaries
-        .iter()
-        .filter_map(|result| result.as_ref().err())
-        .skip(1)
-    {
+    for error in summaries.iter().filter_map(|result| result.as_ref().err()).skip(1) {
         log(&format!("error: {error:#}"));
     }
     summaries.into_iter().collect()
@@ -315,20 +282,11 @@ async fn run_table(
         status.log("warning: the counts omit the effects of `link_identifiers`");
     }
     let source = table.source(client, status);
-    let mut counting = Counting {
-        name,
-        target: table,
-        dry_run,
-        counts: [0; 3],
-    };
+    let mut counting = Counting { name, target: table, dry_run, counts: [0; 3] };
     mirror(&source, true, &mut counting).await?;
     config.audit(name, status).await;
     let [allowed, denied, removed] = counting.counts;
-    Ok(Counts::Table {
-        allowed,
-        denied,
-        removed,
-    })
+    Ok(Counts::Table { allowed, denied, removed })
 }
 
 /// Counts the changes to a target, and withholds them in a dry run.
@@ -347,14 +305,12 @@ impl<T: Target> Target for Counting<'_, T> {
 
     async fn write(&mut self, changes: &[Change]) -> Result<()> {
         for change in changes {
-            self.counts[change
-                .after
-                .map_or(2, |outcome| usize::from(!outcome.allowed))] += 1;
+            self.counts[change.after.map_or(2, |outcome| usize::from(!outcome.allowed))] += 1;
         }
         match self.dry_run {
-            Some(show) => changes
-                .iter()
-                .try_for_each(|one| show(self.name, &Difference::Table(one))),
+            Some(show) => {
+                changes.iter().try_for_each(|one| show(self.name, &Difference::Table(one)))
+            }
             None => self.target.write(changes).await,
         }
     }

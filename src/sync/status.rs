@@ -77,9 +77,7 @@ impl Status {
     fn set_error(&self, activity: &'static str, error: Option<String>) {
         let mut state = self.state.borrow_mut();
         let previous = state.errors.remove(activity);
-        state
-            .errors
-            .extend(error.clone().map(|error| (activity, error)));
+        state.errors.extend(error.clone().map(|error| (activity, error)));
         state.report.errors += u64::from(error.is_some());
         let is_healthy = state.errors.is_empty();
         drop(state);
@@ -100,14 +98,9 @@ impl Status {
         }
         let mut state = self.state.borrow_mut();
         let total = state.skipped.get(reason).map_or(0, |items| items.count) + count as u64;
-        state
-            .skipped
-            .insert(reason, skipped(reason, total, message));
+        state.skipped.insert(reason, skipped(reason, total, message));
         state.report.errors += 1;
-        if state
-            .warned_at
-            .is_none_or(|at| at.elapsed() >= limits::PROGRESS_INTERVAL)
-        {
+        if state.warned_at.is_none_or(|at| at.elapsed() >= limits::PROGRESS_INTERVAL) {
             state.warned_at = Some(Instant::now());
             drop(state);
             self.log(&format!("warning: {total} {message}"));
@@ -119,9 +112,7 @@ impl Status {
         let mut state = self.state.borrow_mut();
         let is_new = state.skipped.remove(reason).is_none();
         if count > 0 {
-            state
-                .skipped
-                .insert(reason, skipped(reason, count as u64, message));
+            state.skipped.insert(reason, skipped(reason, count as u64, message));
             drop(state);
             if is_new {
                 self.log(&format!("warning: {count} {message}"));
@@ -212,13 +203,7 @@ impl Status {
         ConnectorStatus {
             lag_ms: state.verified_at.map(|at| millis(oldest(at).elapsed())),
             error: errors.join("; "),
-            skipped: state
-                .skipped
-                .values()
-                .rev()
-                .chain(&state.note)
-                .cloned()
-                .collect(),
+            skipped: state.skipped.values().rev().chain(&state.note).cloned().collect(),
             ..state.report.clone()
         }
     }
@@ -241,11 +226,7 @@ impl Status {
 }
 
 fn skipped(reason: &str, count: u64, message: &str) -> SkippedItems {
-    SkippedItems {
-        reason: reason.to_owned(),
-        count,
-        message: message.to_owned(),
-    }
+    SkippedItems { reason: reason.to_owned(), count, message: message.to_owned() }
 }
 
 /// Joins the first few names, for a message of limited length.

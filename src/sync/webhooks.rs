@@ -77,11 +77,7 @@ fn health(path: &str, statuses: &[Rc<Status>]) -> Option<Response> {
         "/healthz" => statuses.iter().all(|status| status.is_healthy()),
         _ => return None,
     };
-    Some(if is_ok {
-        Response::text(200, "ok")
-    } else {
-        Response::text(503, "not ok")
-    })
+    Some(if is_ok { Response::text(200, "ok") } else { Response::text(503, "not ok") })
 }
 
 /// Serves webhooks and health probes. Fails only if the listener cannot start.
@@ -93,21 +89,10 @@ pub async fn serve(
 ) -> Result<()> {
     let files = config.cert_file.clone().zip(config.key_file.clone());
     let certificate = files.map(|(certificate, key)| {
-        Certificate::load(Files {
-            certificate,
-            key,
-            client_authorities: None,
-        })
+        Certificate::load(Files { certificate, key, client_authorities: None })
     });
     let respond = async |request| handle(config, connectors, statuses, request).await;
-    listen(
-        "webhooks",
-        config.listen,
-        certificate.transpose()?,
-        log,
-        respond,
-    )
-    .await
+    listen("webhooks", config.listen, certificate.transpose()?, log, respond).await
 }
 
 async fn listen(
@@ -125,14 +110,8 @@ async fn listen(
         // A failed connection is the client's concern, and anyone can cause one.
         let Ok(connection) = accepted else { return };
         let service = service_fn(async |request| {
-            let Response {
-                status,
-                headers,
-                body,
-            } = respond(request).await;
-            let mut response = http::Response::builder()
-                .status(status)
-                .body(Full::new(body))?;
+            let Response { status, headers, body } = respond(request).await;
+            let mut response = http::Response::builder().status(status).body(Full::new(body))?;
             *response.headers_mut() = headers;
             Ok::<_, http::Error>(response)
         });

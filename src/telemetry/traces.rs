@@ -74,11 +74,7 @@ fn server_span(parent: Context, name: &str) -> Span {
         info_span!(target: TARGET, parent: None, "call", otel.name = name, otel.kind = "server");
     // Ignore the result. The call fails only if there is no tracer or the span has already started.
     let _ = span.set_parent(parent);
-    if span.context().span().span_context().is_sampled() {
-        span
-    } else {
-        Span::none()
-    }
+    if span.context().span().span_context().is_sampled() { span } else { Span::none() }
 }
 
 /// Creates a child of the current span. Returns a disabled span if the current call is not traced.
@@ -115,9 +111,7 @@ pub fn current() -> Span {
         return Span::none();
     }
     let span = Span::current();
-    let ours = span
-        .metadata()
-        .is_some_and(|metadata| metadata.target() == TARGET);
+    let ours = span.metadata().is_some_and(|metadata| metadata.target() == TARGET);
     if ours { span } else { Span::none() }
 }
 
@@ -178,10 +172,7 @@ impl Extractor for HeaderExtractor<'_> {
 fn well_formed(text: &str) -> bool {
     let fields: Vec<&str> = text.splitn(5, '-').collect();
     let is_hex = |(field, length): (&&str, usize)| {
-        field.len() == length
-            && field
-                .bytes()
-                .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+        field.len() == length && field.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
     };
     let later_version = fields[0] != "00";
     (fields.len() == 4 || (fields.len() == 5 && later_version))

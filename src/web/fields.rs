@@ -30,9 +30,7 @@ pub struct UploadedFile {
 impl UploadedFile {
     /// Returns the file name without its extension.
     pub fn stem(&self) -> &str {
-        self.name
-            .rsplit_once('.')
-            .map_or(&self.name, |parts| parts.0)
+        self.name.rsplit_once('.').map_or(&self.name, |parts| parts.0)
     }
 }
 
@@ -64,9 +62,7 @@ impl Fields {
         (max_file_bytes, max_field_bytes): (usize, usize),
         deadline: Instant,
     ) -> Result<(Self, UploadedFile), Failure> {
-        let kind = headers
-            .get(header::CONTENT_TYPE)
-            .and_then(|value| value.to_str().ok());
+        let kind = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let boundary = multer::parse_boundary(kind.unwrap_or_default());
         let boundary = boundary.map_err(|_| Input::FileRequired)?;
         let form = receive(body, max_file_bytes + max_field_bytes, deadline).await?;
@@ -119,17 +115,12 @@ impl Fields {
     /// Splits a field's value on spaces and commas.
     pub fn split_list(&self, name: &str) -> Vec<String> {
         let split_list = self.get(name).split([' ', ',']);
-        split_list
-            .filter(|item| !item.is_empty())
-            .map(str::to_owned)
-            .collect()
+        split_list.filter(|item| !item.is_empty()).map(str::to_owned).collect()
     }
 
     /// Parses a number entered by the user, ignoring commas. Returns `None` if the field is empty.
     pub fn optional_number(&self, name: &str) -> Result<Option<u32>, Input> {
-        let number = self
-            .has(name)
-            .then(|| self.get(name).replace(',', "").parse());
+        let number = self.has(name).then(|| self.get(name).replace(',', "").parse());
         number.transpose().map_err(|_| Input::NumberInvalid)
     }
 
@@ -183,10 +174,7 @@ mod tests {
         let chunks = stream::iter([Ok::<_, Infallible>("--")]).chain(stream::pending());
         let deadline = Instant::now() + limits::UPLOAD_TIMEOUT;
         let received = receive(Body::from_stream(chunks), 100, deadline).await;
-        assert!(matches!(
-            received,
-            Err(Failure::Transport(Transport::MessageSlow))
-        ));
+        assert!(matches!(received, Err(Failure::Transport(Transport::MessageSlow))));
         assert!(Instant::now() < deadline);
     }
 

@@ -18,7 +18,5 @@ use self::state::WebState;
 /// Returns the routes of all pages. Sessions are encrypted with a key derived from `peer_key`,
 /// which gates never receive.
 pub fn routes(api: Api, peer_key: &[u8; 32]) -> Router {
-    preference_center::routes()
-        .merge(console::routes())
-        .with_state(WebState::new(api, peer_key))
+    preference_center::routes().merge(console::routes()).with_state(WebState::new(api, peer_key))
 }

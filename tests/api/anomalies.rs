@@ -25,10 +25,7 @@ async fn settings(node: &Node) -> AnomalySettings {
 }
 
 fn configure_request(settings: AnomalySettings) -> ConfigureAnomaliesRequest {
-    ConfigureAnomaliesRequest {
-        request_id: String::new(),
-        settings: Some(settings),
-    }
+    ConfigureAnomaliesRequest { request_id: String::new(), settings: Some(settings) }
 }
 
 async fn list_anomalies(node: &Node, request: ListAnomaliesRequest) -> Vec<Event> {
@@ -40,18 +37,11 @@ async fn list_anomalies(node: &Node, request: ListAnomaliesRequest) -> Vec<Event
 async fn frequent_changes_raise_anomaly_in_watch_and_list() {
     let node = Node::start().await;
     let current = settings(&node).await;
-    let next = AnomalySettings {
-        subject_changes: 3,
-        ..current
-    };
-    let set = monitor(&node)
-        .configure_anomalies(configure_request(next))
-        .await;
+    let next = AnomalySettings { subject_changes: 3, ..current };
+    let set = monitor(&node).configure_anomalies(configure_request(next)).await;
     let set = set.unwrap().into_inner();
     assert!(set.changed && !set.event_id.is_empty(), "{set:?}");
-    let again = monitor(&node)
-        .configure_anomalies(configure_request(next))
-        .await;
+    let again = monitor(&node).configure_anomalies(configure_request(next)).await;
     assert!(!again.unwrap().into_inner().changed);
     assert_eq!(settings(&node).await, next);
 
@@ -77,25 +67,17 @@ async fn frequent_changes_raise_anomaly_in_watch_and_list() {
     let elsewhere = send_json(&node, "PUT", "/admin/v1/namespaces/elsewhere", &json!({})).await;
     elsewhere.ok();
     let others = [
-        ListAnomaliesRequest {
-            kind: AnomalyKind::Burst.into(),
-            ..ListAnomaliesRequest::default()
-        },
+        ListAnomaliesRequest { kind: AnomalyKind::Burst.into(), ..ListAnomaliesRequest::default() },
         ListAnomaliesRequest {
             namespace: "elsewhere".to_owned(),
             ..ListAnomaliesRequest::default()
         },
-        ListAnomaliesRequest {
-            before_revision: event.revision,
-            ..ListAnomaliesRequest::default()
-        },
+        ListAnomaliesRequest { before_revision: event.revision, ..ListAnomaliesRequest::default() },
     ];
     for request in others {
         assert_eq!(list_anomalies(&node, request).await, []);
     }
-    let page = get(&node, "/admin/v1/anomalies?kind=many_changes")
-        .await
-        .ok();
+    let page = get(&node, "/admin/v1/anomalies?kind=many_changes").await.ok();
     assert_eq!(page["events"][0]["anomaly"]["token"], found.token, "{page}");
     let page = get(&node, "/metrics").await.body;
     let line = r#"refrain_anomalies{kind="many_changes"} 1"#;
@@ -106,19 +88,13 @@ async fn frequent_changes_raise_anomaly_in_watch_and_list() {
 async fn invalid_settings_are_rejected() {
     let node = Node::start().await;
     let current = settings(&node).await;
-    let wrong = configure_request(AnomalySettings {
-        repeats: 1,
-        ..current
-    });
+    let wrong = configure_request(AnomalySettings { repeats: 1, ..current });
     let rejected = monitor(&node).configure_anomalies(wrong).await.unwrap_err();
     assert_status(&rejected, Code::InvalidArgument, "THRESHOLD_INVALID");
     let nothing = ConfigureAnomaliesRequest::default();
     let rejected = monitor(&node).configure_anomalies(nothing).await;
     assert_rejected(rejected, Code::InvalidArgument, "SETTINGS_REQUIRED");
-    let unknown = ListAnomaliesRequest {
-        kind: 63,
-        ..ListAnomaliesRequest::default()
-    };
+    let unknown = ListAnomaliesRequest { kind: 63, ..ListAnomaliesRequest::default() };
     let rejected = monitor(&node).list_anomalies(unknown).await.unwrap_err();
     assert_status(&rejected, Code::InvalidArgument, "ANOMALY_KIND_UNKNOWN");
 

@@ -60,17 +60,11 @@ async fn export_returns_each_matching_event_once() {
     assert_eq!(kinds[0], EventKind::Created);
     assert!(kinds.contains(&EventKind::Namespace));
 
-    let of_shop = ExportRequest {
-        service: "shop".to_owned(),
-        ..ExportRequest::default()
-    };
+    let of_shop = ExportRequest { service: "shop".to_owned(), ..ExportRequest::default() };
     let of_shop = exported(&node, of_shop).await;
     assert_eq!(revisions(&of_shop), [ours.revision]);
     assert_eq!(of_shop[0].service, "shop");
-    let of_other = ExportRequest {
-        namespace: "other".to_owned(),
-        ..ExportRequest::default()
-    };
+    let of_other = ExportRequest { namespace: "other".to_owned(), ..ExportRequest::default() };
     let of_other = revisions(&exported(&node, of_other).await);
     assert!(of_other.contains(&theirs) && !of_other.contains(&ours.revision));
     let of_person = ExportRequest {
@@ -78,11 +72,7 @@ async fn export_returns_each_matching_event_once() {
         ..ExportRequest::default()
     };
     let of_person = revisions(&exported(&node, of_person).await);
-    assert_eq!(
-        of_person,
-        [ours.revision],
-        "only events in `default` should match"
-    );
+    assert_eq!(of_person, [ours.revision], "only events in `default` should match");
 
     // Filter by time, from the third event up to but excluding the import. All imported rows share
     // one timestamp, so all of them are excluded.
@@ -113,20 +103,14 @@ async fn interrupted_export_resumes() {
     let whole = chunks(&node, ExportRequest::default()).await.unwrap();
     assert!(whole.len() > 1, "expected more than one chunk");
     let from = whole[0].next_revision;
-    let rest = ExportRequest {
-        from_revision: from,
-        ..ExportRequest::default()
-    };
+    let rest = ExportRequest { from_revision: from, ..ExportRequest::default() };
     let rest = exported(&node, rest).await;
     assert_eq!(rest.first().map(|event| event.revision), Some(from));
     let newest = rest.last().unwrap().revision;
     let whole: Vec<Event> = whole.into_iter().flat_map(|chunk| chunk.events).collect();
     assert_eq!(revisions(&whole), (1..=newest).collect::<Vec<_>>());
 
-    let next = |from_revision| ExportRequest {
-        from_revision,
-        ..ExportRequest::default()
-    };
+    let next = |from_revision| ExportRequest { from_revision, ..ExportRequest::default() };
     assert_eq!(exported(&node, next(newest + 1)).await, []);
     let ahead = chunks(&node, next(newest + 2)).await;
     assert_rejected(ahead, Code::FailedPrecondition, "REVISION_AHEAD");
@@ -143,10 +127,7 @@ async fn invalid_or_unauthorized_export_is_rejected() {
     };
     let empty = chunks(&node, empty).await;
     assert_rejected(empty, Code::InvalidArgument, "SPAN_EMPTY");
-    let unknown = ExportRequest {
-        namespace: "nowhere".to_owned(),
-        ..ExportRequest::default()
-    };
+    let unknown = ExportRequest { namespace: "nowhere".to_owned(), ..ExportRequest::default() };
     let unknown = chunks(&node, unknown).await;
     assert_rejected(unknown, Code::NotFound, "NAMESPACE_UNKNOWN");
 
@@ -154,19 +135,10 @@ async fn invalid_or_unauthorized_export_is_rejected() {
     let here = grant(&[Permission::Audit], Some(&["default"]), None);
     let node = with_principals([("auditor".to_owned(), vec![here])]).await;
     let mut client = AuditServiceClient::new(node.channel.clone());
-    let all = client
-        .export(with_token("auditor", ExportRequest::default()))
-        .await;
+    let all = client.export(with_token("auditor", ExportRequest::default())).await;
     assert_rejected(all, Code::PermissionDenied, "PERMISSION_DENIED");
-    let ours = ExportRequest {
-        namespace: "default".to_owned(),
-        ..ExportRequest::default()
-    };
-    let mut ours = client
-        .export(with_token("auditor", ours))
-        .await
-        .unwrap()
-        .into_inner();
+    let ours = ExportRequest { namespace: "default".to_owned(), ..ExportRequest::default() };
+    let mut ours = client.export(with_token("auditor", ours)).await.unwrap().into_inner();
     let first = ours.message().await.unwrap().unwrap();
     assert!(first.complete && first.events.is_empty(), "{first:?}");
 }

@@ -63,10 +63,7 @@ async fn start(change: impl FnOnce(&mut refrain::node::config::Config)) -> Node 
 async fn call(node: &Node, caller: &str, route: &str, body: Value) -> Response {
     let (method, path) = route.split_once(' ').unwrap();
     let bearer = format!("Bearer {caller}");
-    let headers = [
-        ("authorization", &*bearer),
-        ("content-type", "application/json"),
-    ];
+    let headers = [("authorization", &*bearer), ("content-type", "application/json")];
     send(node, method, path, &headers, body.to_string()).await
 }
 
@@ -120,10 +117,7 @@ async fn setting_a_parent_requires_permission_in_the_parent() {
 }
 
 async fn export(node: &Node, namespace: &str) -> Vec<Event> {
-    let request = ExportRequest {
-        namespace: namespace.to_owned(),
-        ..Default::default()
-    };
+    let request = ExportRequest { namespace: namespace.to_owned(), ..Default::default() };
     let mut client = AuditServiceClient::new(node.channel.clone());
     let stream = client.export(with_token(namespace, request)).await;
     let (mut stream, mut events) = (stream.unwrap().into_inner(), Vec::new());
@@ -146,14 +140,8 @@ async fn leaving_a_parent_needs_its_permission_and_both_logs_show_each_step() {
     let list = with_token("shop", ListPendingChangesRequest {});
     let listed = node.registry().list_pending_changes(list).await.unwrap();
     assert_eq!(listed.into_inner().changes, []);
-    let withdraw = WithdrawChangeRequest {
-        change_id: change_id.clone(),
-        ..Default::default()
-    };
-    let withdrawn = (node
-        .registry()
-        .withdraw_change(with_token("shop", withdraw)))
-    .await;
+    let withdraw = WithdrawChangeRequest { change_id: change_id.clone(), ..Default::default() };
+    let withdrawn = (node.registry().withdraw_change(with_token("shop", withdraw))).await;
     assert_rejected(withdrawn, Code::NotFound, "CHANGE_UNKNOWN");
     let approve = change_approval(&change_id);
     let approved = (node.registry().approve_change(with_token("root", approve))).await;
@@ -183,21 +171,12 @@ async fn errors_do_not_reveal_the_settings_of_another_namespace() {
     for namespace in ["bank", "default", "unknown"] {
         for (route, mut body) in [
             ("POST check", json!({ "purpose": "sale" })),
-            (
-                "POST stamps/verify",
-                json!({ "purpose": "sale", "stamp": "x" }),
-            ),
-            (
-                "PATCH preferences",
-                json!({ "preferences": { "sale": "out" } }),
-            ),
+            ("POST stamps/verify", json!({ "purpose": "sale", "stamp": "x" })),
+            ("PATCH preferences", json!({ "preferences": { "sale": "out" } })),
             ("POST preferences:query", json!({})),
             ("POST identifiers:link", json!({})),
             ("POST evidence:erase", json!({})),
-            (
-                "POST evidence:read",
-                json!({ "revision": 1, "reason": "x" }),
-            ),
+            ("POST evidence:read", json!({ "revision": 1, "reason": "x" })),
             ("POST tokens", json!({})),
             ("POST links", json!({ "purposes": ["sale"] })),
             ("POST page-links", json!({})),
@@ -253,9 +232,7 @@ async fn console_form_fails_if_its_principal_is_removed_before_the_body_arrives(
         browser.headers(),
         form.len()
     );
-    let mut stream = TcpStream::connect(node.running.client_address)
-        .await
-        .unwrap();
+    let mut stream = TcpStream::connect(node.running.client_address).await.unwrap();
     stream.write_all(head.as_bytes()).await.unwrap();
     // The node asks for the body once it has authenticated the request.
     let mut interim = *b"HTTP/1.1 000 Continue\r\n\r\n";
@@ -305,9 +282,7 @@ async fn stalled_calls_of_one_principal_leave_room_for_others() {
         Content-Type: application/json\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n";
     let mut stalled = Vec::new();
     for expected in ["100", "100", "100", "429"] {
-        let mut stream = TcpStream::connect(node.running.client_address)
-            .await
-            .unwrap();
+        let mut stream = TcpStream::connect(node.running.client_address).await.unwrap();
         stream.write_all(head.as_bytes()).await.unwrap();
         let mut status = *b"HTTP/1.1 000";
         stream.read_exact(&mut status).await.unwrap();

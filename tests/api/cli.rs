@@ -28,11 +28,7 @@ pub fn command_for(node: &Node, arguments: &str) -> Command {
 }
 
 pub async fn run(command: &mut Command) -> (i32, String, String) {
-    let Output {
-        status,
-        stdout,
-        stderr,
-    } = command.output().await.expect("run");
+    let Output { status, stdout, stderr } = command.output().await.expect("run");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     (status.code().expect("status"), text(stdout), text(stderr))
 }
@@ -96,16 +92,11 @@ async fn unusable_token_file_is_rejected_before_connecting() {
         let (status, _, stderr) = run(&mut refrain_command(&line)).await;
         assert_eq!(status, 64, "{stderr}");
         assert!(stderr.contains(expected), "{stderr}");
-        assert!(
-            !stderr.contains("secret") && !stderr.contains("sec ret"),
-            "{stderr}"
-        );
+        assert!(!stderr.contains("secret") && !stderr.contains("sec ret"), "{stderr}");
     }
     // There is no `--token` flag, because it would expose the token in the process list.
-    let (status, _, _) = run(&mut refrain_command(&format!(
-        "{CHECK_ARGS} sale --token secret"
-    )))
-    .await;
+    let (status, _, _) =
+        run(&mut refrain_command(&format!("{CHECK_ARGS} sale --token secret"))).await;
     assert_eq!(status, 64);
 }
 
@@ -115,15 +106,9 @@ async fn principal_new_prints_working_token_and_config() {
     assert_eq!(status, 0, "{lines}");
     let token = token.trim_end();
     assert_eq!(token.len(), 43, "256 bits");
-    assert!(
-        !lines.contains(token),
-        "the printed configuration contains the token"
-    );
+    assert!(!lines.contains(token), "the printed configuration contains the token");
     let hash = TokenHash::of(token.as_bytes()).to_hex();
-    assert!(
-        lines.contains(&format!("token_sha256 = \"{hash}\"")),
-        "{lines}"
-    );
+    assert!(lines.contains(&format!("token_sha256 = \"{hash}\"")), "{lines}");
     assert!(lines.contains("\nservices = [\"newsletter\"] "), "{lines}");
 
     // The printed configuration works unmodified: a node that loads it accepts the new token.
@@ -131,10 +116,7 @@ async fn principal_new_prints_working_token_and_config() {
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("refrain.toml");
     fs::write(&file, &lines[begin..]).expect("file");
-    let args = refrain::node::config::ServeArgs {
-        config: Some(file),
-        ..Default::default()
-    };
+    let args = refrain::node::config::ServeArgs { config: Some(file), ..Default::default() };
     let principals = Config::load(&args).expect("config").principals;
     let node = Node::start_with(|config| config.principals = principals).await;
     let mut check = command_for(&node, "check --email ada@example.com --purpose analytics");
@@ -143,17 +125,12 @@ async fn principal_new_prints_working_token_and_config() {
 
     let (_, again, _) = run(&mut refrain_command("principal new newsletter")).await;
     assert_ne!(again.trim_end(), token);
-    let (_, json, json_stderr) = run(&mut refrain_command(
-        "--output json principal new newsletter",
-    ))
-    .await;
+    let (_, json, json_stderr) =
+        run(&mut refrain_command("--output json principal new newsletter")).await;
     let created: serde_json::Value = serde_json::from_str(&json).expect("json");
     let token = created["token"].as_str().expect("token");
     let hash = TokenHash::of(token.as_bytes()).to_hex();
-    assert_eq!(
-        (created["token_sha256"].as_str(), json_stderr.as_str()),
-        (Some(hash.as_str()), "")
-    );
+    assert_eq!((created["token_sha256"].as_str(), json_stderr.as_str()), (Some(hash.as_str()), ""));
 
     for bad in ["local", "cluster", "\u{e4}", ""] {
         let mut command = refrain_command("principal new");
@@ -193,9 +170,7 @@ async fn cert_and_context_write_nothing_that_cannot_be_used() {
     let dir = tempfile::tempdir().expect("temp dir");
     let status = async |line: &str| {
         let mut command = refrain_command(line);
-        run(command.current_dir(&dir).env("XDG_CONFIG_HOME", dir.path()))
-            .await
-            .0
+        run(command.current_dir(&dir).env("XDG_CONFIG_HOME", dir.path())).await.0
     };
     let path = |name: &str| dir.path().join(name);
     assert_eq!(status("cert node").await, 0);
@@ -214,11 +189,7 @@ async fn cert_and_context_write_nothing_that_cannot_be_used() {
         "https://localhost:1 --ca-file ca.key",
         "https://localhost:1 --ca-file ca.pem --cert-file ca.pem",
     ] {
-        assert_eq!(
-            status(&format!("context set a --endpoint {flags}")).await,
-            64,
-            "{flags}"
-        );
+        assert_eq!(status(&format!("context set a --endpoint {flags}")).await, 64, "{flags}");
     }
     assert!(!path("refrain").exists());
 }
@@ -233,10 +204,7 @@ async fn unknown_name_suggests_closest_match() {
     ] {
         let (status, _, stderr) = run(&mut command_for(&node, &check(line))).await;
         assert_eq!(status, 65, "{stderr}");
-        assert!(
-            stderr.contains(&format!("did you mean {suggestion}?")),
-            "{stderr}"
-        );
+        assert!(stderr.contains(&format!("did you mean {suggestion}?")), "{stderr}");
     }
     let (_, _, stderr) = run(&mut command_for(&node, &check("--purpose zebra"))).await;
     assert!(!stderr.contains("did you mean"), "{stderr}");
@@ -254,13 +222,7 @@ async fn opt_out_applies_to_linked_identifiers() {
     let out = format!("opt-out {ada} --purpose sale --purpose nosuch");
     let (status, _, stderr) = run(&mut command_for(&node, &out)).await;
     assert_eq!(status, 65, "{stderr}");
-    assert_contains(
-        &stderr,
-        &[
-            "only the opt-outs for sale were recorded",
-            "were applied (event ",
-        ],
-    );
+    assert_contains(&stderr, &["only the opt-outs for sale were recorded", "were applied (event "]);
     assert!(!stderr.contains("the outcome is unknown"), "{stderr}");
     let (_, _, stderr) = run(&mut command_for(&node, &format!("-o json {out}"))).await;
     let error: serde_json::Value = serde_json::from_str(&stderr).expect("json");
@@ -271,11 +233,8 @@ async fn opt_out_applies_to_linked_identifiers() {
     let (_, text, _) = run(&mut command_for(&node, &format!("preferences {ada}"))).await;
     assert!(!text.contains(" account "), "{text}");
     for command in ["preferences", "history"] {
-        let (status, text, stderr) = run(&mut command_for(
-            &node,
-            &format!("{command} --linked {ada}"),
-        ))
-        .await;
+        let (status, text, stderr) =
+            run(&mut command_for(&node, &format!("{command} --linked {ada}"))).await;
         assert_eq!(status, 0, "{stderr}");
         assert_contains(&text, &["email 1:", "account 1:"]);
     }
@@ -338,10 +297,7 @@ async fn status_and_doctor_fail_until_cluster_is_initialized() {
     for line in ["cluster status", "doctor"] {
         let (status, text, _) = run(&mut command_for(&node, line)).await;
         assert_eq!(status, 2, "{text}");
-        assert!(
-            text.contains("cluster init") && !text.contains("healthy"),
-            "{text}"
-        );
+        assert!(text.contains("cluster init") && !text.contains("healthy"), "{text}");
         assert!(text.contains("a trial check failed"), "{text}");
     }
     assert_eq!(run(&mut command_for(&node, "cluster init")).await.0, 0);
@@ -356,10 +312,7 @@ async fn doctor_claims_no_health_without_permission_to_check() {
     for line in ["cluster status", "doctor"] {
         let (_, text, _) = run(command_for(&node, line).env("REFRAIN_TOKEN", "operator")).await;
         assert!(text.contains("no trial check was possible"), "{text}");
-        assert!(
-            !text.contains("healthy") && !text.contains("ALARM"),
-            "{text}"
-        );
+        assert!(!text.contains("healthy") && !text.contains("ALARM"), "{text}");
     }
 }
 
@@ -388,10 +341,7 @@ async fn server_error_names_flag_instead_of_field() {
     let node = Node::start().await;
     let (status, _, stderr) = run(&mut command_for(&node, "purpose put newsletter")).await;
     assert_eq!(status, 65);
-    assert!(
-        stderr.contains("--default-deny") && !stderr.contains("default_deny"),
-        "{stderr}"
-    );
+    assert!(stderr.contains("--default-deny") && !stderr.contains("default_deny"), "{stderr}");
 }
 
 #[tokio::test]

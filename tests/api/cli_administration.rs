@@ -70,10 +70,7 @@ async fn purpose_put_keeps_fields_without_flags() {
     assert_eq!(push["default_deny"], true);
 
     let text = run_text(&node, "purpose rename marketing.push marketing.app").await;
-    assert!(
-        text.starts_with("marketing.push renamed to marketing.app"),
-        "{text}"
-    );
+    assert!(text.starts_with("marketing.push renamed to marketing.app"), "{text}");
     let text = run_text(&node, "purpose list").await;
     assert_contains(&text, &["(formerly marketing.push)"]);
     // An update through the former name also keeps the other fields.
@@ -164,19 +161,11 @@ async fn widening_change_requires_proposal_and_approval() {
     assert_contains(&text, &["cluster schema floor: 0", essential, floor]);
     let waiting = run_json(&node, "changes list").await;
     let changes = waiting["changes"].as_array().unwrap();
-    let change = |key| {
-        changes
-            .iter()
-            .find(|change| change[key].is_object())
-            .unwrap()
-    };
+    let change = |key| changes.iter().find(|change| change[key].is_object()).unwrap();
     assert_eq!(change("schema_floor")["schema_floor"]["version"], 0);
     assert_eq!(change("purpose")["purpose"]["essential"], true);
 
-    let approve = format!(
-        "changes approve {}",
-        change("purpose")["change_id"].as_str().unwrap()
-    );
+    let approve = format!("changes approve {}", change("purpose")["change_id"].as_str().unwrap());
     assert_contains(&proposed, &[&format!("refrain {approve}")]);
     run_as(&node, "ada", &approve, 77).await;
     run_as(&node, "grace", &approve, 0).await;
@@ -199,18 +188,12 @@ async fn namespace_configure_updates_settings() {
     run_as(&node, "ada", line, 65).await;
     run_text(&node, "namespace add acme").await;
     assert_contains(&run_text(&node, line).await, &["analytics, sale"]);
-    assert_contains(
-        &run_text(&node, "namespace list").await,
-        &["analytics sale"],
-    );
+    assert_contains(&run_text(&node, "namespace list").await, &["analytics sale"]);
 
     let line = "namespace configure acme --gpc-purpose sale --propose";
     let proposed = run_json(&node, line).await;
     let text = run_text(&node, "changes list").await;
-    assert_contains(
-        &text,
-        &["settings for acme: Global Privacy Control applies only to sale"],
-    );
+    assert_contains(&text, &["settings for acme: Global Privacy Control applies only to sale"]);
     let waiting = run_json(&node, "changes list").await;
     let settings = &waiting["changes"][0]["settings"];
     assert_eq!(settings["namespace"], "acme");
@@ -246,21 +229,11 @@ async fn override_is_proposed_listed_and_revoked() {
     let text = list().await;
     assert_contains(
         &text,
-        &[
-            "PROPOSED",
-            &until,
-            "approved   no",
-            "acme",
-            "mailer, recall",
-            warning,
-        ],
+        &["PROPOSED", &until, "approved   no", "acme", "mailer, recall", warning],
     );
     assert!(!text.contains("ada@example.com"), "{text}");
 
-    let (approve, revoke) = (
-        format!("override approve {id}"),
-        format!("override revoke {id}"),
-    );
+    let (approve, revoke) = (format!("override approve {id}"), format!("override revoke {id}"));
     run_as(&node, "ada", &approve, 77).await;
     let (_, stdout, stderr) = run(command_for(&node, &approve).env("REFRAIN_TOKEN", "grace")).await;
     assert_contains(&stdout, &[&revoke]);
@@ -292,11 +265,7 @@ async fn cluster_commands_manage_members() {
     assert_contains(&text, &[&two.to_string(), &three.to_string()]);
     assert_eq!(text.lines().count(), 3, "{text}");
     run_as(&node, "ada", "cluster init", 77).await;
-    run_text(
-        &node,
-        &format!("cluster init --if-needed --with {two},{three}"),
-    )
-    .await;
+    run_text(&node, &format!("cluster init --if-needed --with {two},{three}")).await;
 
     let [two, three] = [&second, &third].map(|node| format!("{:016x}", node.running.node_id));
     run_text(&node, &format!("cluster transfer-leader {two}")).await;

@@ -145,10 +145,9 @@ async fn empty_values_are_applied_or_rejected() {
     apply(&node, "purpose.sale.regions = {}", "", 0).await;
     run_as(&node, "ada", check, 3).await;
 
-    for file in [
-        r#"purpose."marketing.push".consent_text = """#,
-        r#"namespace.acme.phone_country = """#,
-    ] {
+    for file in
+        [r#"purpose."marketing.push".consent_text = """#, r#"namespace.acme.phone_country = """#]
+    {
         assert_contains(&apply(&node, file, "", 77).await, &["cannot be removed"]);
     }
 }
@@ -187,10 +186,7 @@ async fn invalid_file_changes_nothing() {
         ("purpose.sale.default_denny = true", "unknown field"),
         ("[purpose.marketing.push]", "need quotes"),
         ("purpose.service.default_deny = false", "essential = false"),
-        (
-            "[namespace]\na.parent = 'b'\nb.parent = 'default'",
-            "nested",
-        ),
+        ("[namespace]\na.parent = 'b'\nb.parent = 'default'", "nested"),
         ("[purpose.new]", "default_deny"),
         ("[purpose.profiling]", "renamed to `scoring`"),
         ("purpose.sale.also_denied_by = ['shring']", "does not exist"),

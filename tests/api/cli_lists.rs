@@ -81,8 +81,7 @@ impl Fixture {
     async fn interrupted_import(&self, country: Option<&str>) {
         let (id, first) = (request_id(), "phone\n2079460000\n");
         self.write("list.csv", first);
-        self.run("root", &format!("{IMPORT} --import-id {id}"), 0)
-            .await;
+        self.run("root", &format!("{IMPORT} --import-id {id}"), 0).await;
         let list = format!("{first}2079460001\n");
         self.write("list.csv", &list);
         let mut header = json!({
@@ -107,10 +106,7 @@ async fn import_validates_numbers_with_namespace_country() {
     fixture.run("root", &line, 0).await;
     fixture.assert_denied("+919876543210").await;
     let saved = fixture.read("saved.toml");
-    assert!(
-        !saved.contains("region") && !saved.contains("country"),
-        "{saved}"
-    );
+    assert!(!saved.contains("region") && !saved.contains("country"), "{saved}");
 
     fixture.write("list.csv", "phone\n9876543210\n");
     for (principal, flags) in [("root", ""), ("root", "--dry-run"), ("importer", "")] {
@@ -127,9 +123,7 @@ async fn guessed_country_column_does_not_replace_namespace_country() {
     let chosen = format!("{IMPORT} --region US");
     fixture.run("", &chosen, 0).await;
     fixture.assert_denied("+919172345678").await;
-    fixture
-        .run("", "check --phone +19172345678 --purpose sale", 0)
-        .await;
+    fixture.run("", "check --phone +19172345678 --purpose sale", 0).await;
     fixture.run("", IMPORT, 0).await;
     fixture.assert_denied("+19172345678").await;
 }
@@ -173,10 +167,7 @@ async fn progress_file_records_namespace_country() {
     // An import that fails leaves its progress file behind.
     let unknown_schema = format!("{IMPORT} --schema-version 999999");
     let mut command = command_for(&fixture.node, &unknown_schema);
-    run(command
-        .env("REFRAIN_TOKEN", "root")
-        .current_dir(fixture.dir.path()))
-    .await;
+    run(command.env("REFRAIN_TOKEN", "root").current_dir(fixture.dir.path())).await;
     let header: Value = serde_json::from_str(&fixture.read("list.csv.refrain-import")).unwrap();
     assert_eq!(header["phone_country"], "GB");
 }
@@ -207,18 +198,10 @@ async fn resume_of_undone_import_advises_restart() {
     let fixture = Fixture::start("GB", true).await;
     fixture.interrupted_import(Some("GB")).await;
     let header: Value = serde_json::from_str(&fixture.read("list.csv.refrain-import")).unwrap();
-    let undo = format!(
-        "import undo {} --output json",
-        header["import_id"].as_str().unwrap()
-    );
+    let undo = format!("import undo {} --output json", header["import_id"].as_str().unwrap());
     let proposed: Value = serde_json::from_str(&fixture.run("root", &undo, 0).await).unwrap();
-    let approve = format!(
-        "changes approve {}",
-        proposed["change_id"].as_str().unwrap()
-    );
-    let text = fixture
-        .run("root", &undo.replace(" --output json", ""), 0)
-        .await;
+    let approve = format!("changes approve {}", proposed["change_id"].as_str().unwrap());
+    let text = fixture.run("root", &undo.replace(" --output json", ""), 0).await;
     assert!(text.contains("through the import's links"), "{text}");
     fixture.run("approver", &approve, 0).await;
     let text = fixture.run("root", IMPORT, 65).await;
@@ -230,13 +213,8 @@ async fn resume_as_other_principal_advises_restart() {
     let fixture = Fixture::start("GB", true).await;
     fixture.interrupted_import(Some("GB")).await;
     let text = fixture.run("importer", IMPORT, 77).await;
-    assert!(
-        text.contains("pass --restart") && !text.contains("same command"),
-        "{text}"
-    );
-    fixture
-        .run("importer", &format!("{IMPORT} --restart"), 0)
-        .await;
+    assert!(text.contains("pass --restart") && !text.contains("same command"), "{text}");
+    fixture.run("importer", &format!("{IMPORT} --restart"), 0).await;
     fixture.assert_denied("+442079460001").await;
 }
 
@@ -249,10 +227,7 @@ async fn import_id_counts_unverified_rows_as_skipped() {
     fixture.write("list.csv", "email\nbob@example.com\neve@example.com\n");
     let text = fixture.run("", &line, 0).await;
     assert!(text.starts_with("imported 1 of 2 rows: 1 new"), "{text}");
-    assert_contains(
-        &text,
-        &["1 skipped because of --import-id, and not compared"],
-    );
+    assert_contains(&text, &["1 skipped because of --import-id, and not compared"]);
 }
 
 #[tokio::test]
@@ -260,9 +235,7 @@ async fn resume_reports_a_rejection_that_the_interrupted_run_missed() {
     let fixture = Fixture::start("US", false).await;
     let (id, list) = (request_id(), "email,purposes\nada@example.com,sael\n");
     fixture.write("list.csv", list);
-    fixture
-        .run("", &format!("{IMPORT} --import-id {id}"), 65)
-        .await;
+    fixture.run("", &format!("{IMPORT} --import-id {id}"), 65).await;
     let header = json!({
         "import_id": id,
         "namespace": "",

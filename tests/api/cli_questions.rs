@@ -21,10 +21,7 @@ struct Fixture {
 
 impl Fixture {
     async fn with_list(text: &str) -> Self {
-        let fixture = Self {
-            node: Node::start().await,
-            dir: tempfile::tempdir().unwrap(),
-        };
+        let fixture = Self { node: Node::start().await, dir: tempfile::tempdir().unwrap() };
         fixture.write("list.csv", text);
         fixture
     }
@@ -49,8 +46,7 @@ impl Fixture {
     async fn assert_denied(&self, expected: &str) {
         for name in ["a", "b", "c"] {
             let check = format!("check --email {name}@example.com --purpose marketing.email");
-            self.run(&check, if expected.contains(name) { 3 } else { 0 })
-                .await;
+            self.run(&check, if expected.contains(name) { 3 } else { 0 }).await;
         }
     }
 
@@ -69,25 +65,16 @@ async fn certain_rows_are_imported_and_saved_answers_stay_silent() {
     assert_contains(&output, &["would send 1 of 3 rows", "raises 2 questions"]);
     fixture.assert_denied("").await;
 
-    let output = fixture
-        .run(&format!("{IMPORT} --save-mapping crm.toml"), 65)
-        .await;
+    let output = fixture.run(&format!("{IMPORT} --save-mapping crm.toml"), 65).await;
     assert_contains(
         &output,
-        &[
-            "imported 1 of 3 rows",
-            "held back 2 rows",
-            "`paused`",
-            "Stage=DNC",
-        ],
+        &["imported 1 of 3 rows", "held back 2 rows", "`paused`", "Stage=DNC"],
     );
     assert_eq!(fixture.read("crm.toml"), None);
     fixture.assert_denied("a").await;
 
     let answers = "--opted-out-if Stage=DNC --opted-out-if status=unsubscribed";
-    fixture
-        .run(&format!("{IMPORT} {answers} --save-mapping crm.toml"), 0)
-        .await;
+    fixture.run(&format!("{IMPORT} {answers} --save-mapping crm.toml"), 0).await;
     fixture.run("import list.csv --mapping crm.toml", 0).await;
     fixture.assert_denied("ab").await;
 }
@@ -99,28 +86,17 @@ async fn unread_date_is_reported_if_a_row_meets_a_consent() {
 
     fixture.opt_in("--email a@example.com").await;
     let output = fixture.run(IMPORT, 65).await;
-    assert_contains(
-        &output,
-        &["1 row kept a newer consent (line 2)", "--time-column Left"],
-    );
+    assert_contains(&output, &["1 row kept a newer consent (line 2)", "--time-column Left"]);
     assert!(!output.contains("already opted out"), "{output}");
 
     fixture.opt_in("--email b@example.com").await;
     fixture.opt_in("--email c@example.com").await;
     fixture.write("list.csv", "Email,Left\nb@example.com,2020-07-01\n");
     let output = fixture.run(IMPORT, 65).await;
-    assert_contains(
-        &output,
-        &[
-            "1 row revoked a consent",
-            "undo it first: refrain import undo",
-        ],
-    );
+    assert_contains(&output, &["1 row revoked a consent", "undo it first: refrain import undo"]);
 
     fixture.write("list.csv", "Email,Left\nc@example.com,2020-07-01\n");
-    let output = fixture
-        .run(&format!("{IMPORT} --time-column Left -o json"), 0)
-        .await;
+    let output = fixture.run(&format!("{IMPORT} --time-column Left -o json"), 0).await;
     let summary: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(summary["kept_consent"], 1);
     fixture.assert_denied("b").await;
@@ -130,24 +106,10 @@ async fn unread_date_is_reported_if_a_row_meets_a_consent() {
 async fn joined_accounts_are_reported_and_rows_count_once() {
     let list = "email,phone,Customer\nb@example.com,+12025550101,2\nunknown@example.com,,3\n";
     let fixture = Fixture::with_list(list).await;
-    let first = fixture
-        .opt_in("--email a@example.com --phone +12025550101 --id account:1")
-        .await;
+    let first = fixture.opt_in("--email a@example.com --phone +12025550101 --id account:1").await;
     assert!(!first.contains("linked"), "{first}");
-    let output = fixture
-        .run(
-            "import list.csv --purpose sale --column account=Customer",
-            0,
-        )
-        .await;
-    assert_contains(
-        &output,
-        &[
-            "imported 2 of 2 rows: 2 new",
-            "linked two accounts",
-            "(line 2)",
-        ],
-    );
+    let output = fixture.run("import list.csv --purpose sale --column account=Customer", 0).await;
+    assert_contains(&output, &["imported 2 of 2 rows: 2 new", "linked two accounts", "(line 2)"]);
     let output = fixture.opt_in("--email b@example.com --id account:4").await;
     assert_contains(&output, &["linked two accounts", "unlink --together"]);
     assert_contains(&fixture.run("anomalies", 0).await, &["SHARED_IDENTIFIER"]);
@@ -158,32 +120,18 @@ async fn scrub_applies_suppression_files_and_the_cluster() {
     let list = "email\na@example.com\nb@example.com\nAda.Quill+x@gmail.com\nd@example.org\n";
     let fixture = Fixture::with_list(list).await;
     fixture.node.opt_out("a@example.com", "marketing").await;
-    fixture.write(
-        "hashes.txt",
-        &hex::encode(Sha256::digest("adaquill@gmail.com")),
-    );
+    fixture.write("hashes.txt", &hex::encode(Sha256::digest("adaquill@gmail.com")));
     fixture.write("domains.txt", "*@example.org\nnot an entry\n");
     let scrub = "scrub list.csv --purpose marketing --suppress hashes.txt --suppress domains.txt";
     assert_contains(&fixture.run(scrub, 65).await, &["domains.txt: line 2"]);
     assert_eq!(fixture.read("list.allowed.csv"), None);
 
     fixture.write("domains.txt", "*@example.org\n");
-    fixture
-        .run(&format!("{scrub} --denied domains.txt --force"), 64)
-        .await;
-    assert_contains(
-        &fixture.run(scrub, 0).await,
-        &["2 only because of --suppress"],
-    );
-    assert_eq!(
-        fixture.read("list.allowed.csv").unwrap(),
-        "email\nb@example.com\n"
-    );
+    fixture.run(&format!("{scrub} --denied domains.txt --force"), 64).await;
+    assert_contains(&fixture.run(scrub, 0).await, &["2 only because of --suppress"]);
+    assert_eq!(fixture.read("list.allowed.csv").unwrap(), "email\nb@example.com\n");
     let denied = fixture.read("list.denied.csv").unwrap();
-    assert_contains(
-        &denied,
-        &["a@example.com,OPTED_OUT", "d@example.org,SUPPRESSED"],
-    );
+    assert_contains(&denied, &["a@example.com,OPTED_OUT", "d@example.org,SUPPRESSED"]);
 }
 
 #[tokio::test]
@@ -191,9 +139,7 @@ async fn output_cannot_overwrite_the_list_through_a_hard_link() {
     let fixture = Fixture::with_list("email\na@example.com\n").await;
     let path = |name| fixture.dir.path().join(name);
     fs::hard_link(path("list.csv"), path("link.csv")).unwrap();
-    fixture
-        .run(&format!("{IMPORT} --report link.csv"), 64)
-        .await;
+    fixture.run(&format!("{IMPORT} --report link.csv"), 64).await;
     assert_eq!(fixture.read("list.csv").unwrap(), "email\na@example.com\n");
 }
 

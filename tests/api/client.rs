@@ -31,11 +31,7 @@ fn builder(node: &Node) -> ClientBuilder {
 
 /// Returns a client of the principal `name` for the namespace `acme`, which it creates.
 async fn acme_client(node: &Node, name: &str) -> Client {
-    let client = builder(node)
-        .bearer(name)
-        .namespace("acme")
-        .build()
-        .unwrap();
+    let client = builder(node).bearer(name).namespace("acme").build().unwrap();
     client.add_namespace("acme").await.unwrap();
     client
 }
@@ -53,32 +49,20 @@ async fn opt_out_denies_until_opt_in() {
     assert!(matches!(&denied.cause, Cause::Decided(response) if response.revision >= out.revision));
     assert!(denied.error().is_none());
 
-    let unproven = SetOptInRequest {
-        evidence: None,
-        ..opt_in(ADA, "sale")
-    };
+    let unproven = SetOptInRequest { evidence: None, ..opt_in(ADA, "sale") };
     let rejection = client.opt_in(unproven).await.unwrap_err();
     assert_eq!(rejection.reason(), "EVIDENCE_REQUIRED");
     assert_eq!(rejection.outcome(), Outcome::NotApplied);
-    let consent = SetOptInRequest {
-        if_last_revision: Some(out.revision),
-        ..opt_in(ADA, "sale")
-    };
+    let consent = SetOptInRequest { if_last_revision: Some(out.revision), ..opt_in(ADA, "sale") };
     let consent = client.opt_in(consent).await.unwrap();
     check().await.unwrap();
 
-    let request = ListEventsRequest {
-        identifiers: vec![email(ADA)],
-        page_size: 1,
-        ..Default::default()
-    };
+    let request =
+        ListEventsRequest { identifiers: vec![email(ADA)], page_size: 1, ..Default::default() };
     let history = client.list_events(request).await.unwrap();
     assert_eq!(history.events.len(), 1);
     assert_eq!(history.next_before_revision, consent.revision);
-    let request = GetPreferencesRequest {
-        identifiers: vec![email(ADA)],
-        ..Default::default()
-    };
+    let request = GetPreferencesRequest { identifiers: vec![email(ADA)], ..Default::default() };
     let response = client.preferences(request).await.unwrap();
     assert_eq!(response.preferences.len(), 1);
 }
@@ -105,10 +89,7 @@ async fn registry_and_cluster_calls_reach_their_service() {
 #[tokio::test]
 async fn widening_change_requires_second_approver() {
     let node = ada_and_grace().await;
-    let (ada, grace) = (
-        acme_client(&node, "ada").await,
-        acme_client(&node, "grace").await,
-    );
+    let (ada, grace) = (acme_client(&node, "ada").await, acme_client(&node, "grace").await);
     let proposal = change_proposal(Change::Purpose(Purpose {
         name: "security".to_owned(),
         essential: true,
@@ -119,18 +100,12 @@ async fn widening_change_requires_second_approver() {
     assert_eq!(own.unwrap_err().reason(), "SECOND_PRINCIPAL_REQUIRED");
     let waiting = ada.pending_changes().await.unwrap().changes;
     assert_eq!(waiting[0].proposed_by, "ada");
-    grace
-        .approve_change(change_approval(&change_id))
-        .await
-        .unwrap();
+    grace.approve_change(change_approval(&change_id)).await.unwrap();
     let purposes = ada.purposes().await.unwrap().purposes;
     let added = purposes.iter().find(|purpose| purpose.name == "security");
     assert!(added.unwrap().essential);
 
-    let withdrawal = WithdrawChangeRequest {
-        change_id,
-        ..Default::default()
-    };
+    let withdrawal = WithdrawChangeRequest { change_id, ..Default::default() };
     let rejection = grace.withdraw_change(withdrawal).await.unwrap_err();
     assert_eq!(rejection.reason(), "CHANGE_UNKNOWN");
     assert_eq!(rejection.outcome(), Outcome::NotApplied);
@@ -139,16 +114,11 @@ async fn widening_change_requires_second_approver() {
 #[tokio::test]
 async fn override_requires_second_approver_but_revocation_does_not() {
     let node = ada_and_grace().await;
-    let (ada, grace) = (
-        acme_client(&node, "ada").await,
-        acme_client(&node, "grace").await,
-    );
+    let (ada, grace) = (acme_client(&node, "ada").await, acme_client(&node, "grace").await);
     let proposed = ada.propose_override(override_proposal("sale")).await;
     let override_id = proposed.unwrap().override_id;
-    let approval = ApproveOverrideRequest {
-        override_id: override_id.clone(),
-        ..Default::default()
-    };
+    let approval =
+        ApproveOverrideRequest { override_id: override_id.clone(), ..Default::default() };
     let rejection = ada.approve_override(approval.clone()).await.unwrap_err();
     assert_eq!(rejection.reason(), "SECOND_PRINCIPAL_REQUIRED");
     grace.approve_override(approval).await.unwrap();
@@ -157,10 +127,7 @@ async fn override_requires_second_approver_but_revocation_does_not() {
     assert_eq!(active.approved_by, "grace");
     assert_eq!(active.scope.unwrap().namespace, "acme");
 
-    let revocation = RevokeOverrideRequest {
-        override_id,
-        ..Default::default()
-    };
+    let revocation = RevokeOverrideRequest { override_id, ..Default::default() };
     let first = ada.revoke_override(revocation.clone()).await.unwrap();
     let second = ada.revoke_override(revocation).await.unwrap();
     assert!(!first.event_id.is_empty() && second.event_id.is_empty());
@@ -174,10 +141,7 @@ async fn floor_settings_token_and_link_calls_reach_server() {
     let push = purpose_request(new_purpose("marketing.push", true));
     client.put_purpose(push).await.unwrap();
     let floor = |version, dry_run| SetSchemaFloorRequest {
-        floor: Some(SchemaFloor {
-            purpose: "marketing".to_owned(),
-            version,
-        }),
+        floor: Some(SchemaFloor { purpose: "marketing".to_owned(), version }),
         dry_run,
         ..Default::default()
     };
@@ -207,18 +171,10 @@ async fn floor_settings_token_and_link_calls_reach_server() {
     };
     let tokens = client.get_tokens(request).await.unwrap().tokens;
     let forms: Vec<_> = tokens.into_iter().map(|token| token.form).collect();
-    assert!(matches!(
-        forms[..],
-        [Some(Form::Token(_)), Some(Form::Token(_))]
-    ));
+    assert!(matches!(forms[..], [Some(Form::Token(_)), Some(Form::Token(_))]));
     let link = client.create_link(link_request(ADA, &["sale"])).await;
     let path = link.unwrap().path;
-    send(&node, "POST", &path, &[], "List-Unsubscribe=One-Click")
-        .await
-        .assert_status(200);
+    send(&node, "POST", &path, &[], "List-Unsubscribe=One-Click").await.assert_status(200);
     let denied = client.check(check_request(ADA, "sale")).await.unwrap_err();
-    assert!(
-        denied.answer().is_some(),
-        "the link belongs to the client's namespace"
-    );
+    assert!(denied.answer().is_some(), "the link belongs to the client's namespace");
 }

@@ -15,9 +15,7 @@ use test_support::{
 use super::support::Node;
 
 fn builder(node: &Node) -> ClientBuilder {
-    Client::builder()
-        .endpoint(node.running.client_address.to_string())
-        .deadline(TEST_TIMEOUT)
+    Client::builder().endpoint(node.running.client_address.to_string()).deadline(TEST_TIMEOUT)
 }
 
 async fn cli(node: &Node, command: &str) -> Output {
@@ -28,10 +26,7 @@ async fn cli(node: &Node, command: &str) -> Output {
 
 async fn call(client: &Client, name: &str, identifiers: Vec<Identifier>) {
     let (purpose, purposes) = ("sale".to_owned(), vec!["sale".to_owned()]);
-    let template = v1::CheckRequest {
-        purpose: purpose.clone(),
-        ..Default::default()
-    };
+    let template = v1::CheckRequest { purpose: purpose.clone(), ..Default::default() };
     macro_rules! send {
         ($method:ident, $request:ident { $($fields:tt)* }) => {
             drop(client.$method(v1::$request { $($fields)*, ..Default::default() }).await.unwrap())
@@ -43,77 +38,34 @@ async fn call(client: &Client, name: &str, identifiers: Vec<Identifier>) {
         expressed_at: None,
     };
     match name {
-        "check" => send!(
-            check,
-            CheckRequest {
-                identifiers,
-                purpose
-            }
-        ),
-        "batch" => drop(
-            client
-                .batch_check(vec![v1::CheckRequest {
-                    identifiers,
-                    ..template
-                }])
-                .await,
-        ),
+        "check" => send!(check, CheckRequest { identifiers, purpose }),
+        "batch" => {
+            drop(client.batch_check(vec![v1::CheckRequest { identifiers, ..template }]).await)
+        }
         "encoded" => {
             let mut batch = client.batch_from_template(template);
             batch.push(&identifiers);
             client.check_each(batch, |_| Ok(())).await.unwrap();
         }
-        "audience" => send!(
-            check_audience,
-            CheckAudienceRequest {
-                identifiers,
-                purpose
-            }
-        ),
+        "audience" => send!(check_audience, CheckAudienceRequest { identifiers, purpose }),
         "get" => send!(preferences, GetPreferencesRequest { identifiers }),
         "link" => send!(link_identifiers, LinkIdentifiersRequest { identifiers }),
         "opt-in" => send!(
             opt_in,
-            SetOptInRequest {
-                identifiers,
-                purposes,
-                evidence: Some(evidence("yes"))
-            }
+            SetOptInRequest { identifiers, purposes, evidence: Some(evidence("yes")) }
         ),
-        "opt-out" => send!(
-            opt_out,
-            SetOptOutRequest {
-                identifiers,
-                purposes
-            }
-        ),
-        "set" => send!(
-            set_preferences,
-            SetPreferencesRequest {
-                identifiers,
-                opt_out: purposes
-            }
-        ),
+        "opt-out" => send!(opt_out, SetOptOutRequest { identifiers, purposes }),
+        "set" => send!(set_preferences, SetPreferencesRequest { identifiers, opt_out: purposes }),
         "signal" => send!(
             report_signal,
-            ReportSignalRequest {
-                identifiers,
-                signal: v1::Signal::Gpc.into()
-            }
+            ReportSignalRequest { identifiers, signal: v1::Signal::Gpc.into() }
         ),
-        "append" => send!(
-            append_opt_outs,
-            AppendOptOutsRequest {
-                list: "crm".to_owned(),
-                rows: vec![row]
-            }
-        ),
+        "append" => {
+            send!(append_opt_outs, AppendOptOutsRequest { list: "crm".to_owned(), rows: vec![row] })
+        }
         "import" => {
             let rows = futures::stream::iter([TaggedRow { tag: 1, row }]);
-            client
-                .import(v1::ImportHeader::default(), rows, |_| {})
-                .await
-                .unwrap();
+            client.import(v1::ImportHeader::default(), rows, |_| {}).await.unwrap();
         }
         _ => unreachable!(),
     }
@@ -129,18 +81,11 @@ async fn every_call_reports_a_warning_once() {
             builder(&node).on_warning(move |warning| sender.send(warning.reason.clone()).unwrap());
         let client = builder.build().unwrap();
         for _ in 0..2 {
-            let person = vec![
-                email("ada@example.com"),
-                email("ada@example.org"),
-                value("account", "null"),
-            ];
+            let person =
+                vec![email("ada@example.com"), email("ada@example.org"), value("account", "null")];
             Box::pin(call(&client, name, person)).await;
         }
-        assert_eq!(
-            warnings.try_iter().collect::<Vec<_>>(),
-            ["VALUE_PLACEHOLDER"],
-            "{name}"
-        );
+        assert_eq!(warnings.try_iter().collect::<Vec<_>>(), ["VALUE_PLACEHOLDER"], "{name}");
     }
 }
 
@@ -174,9 +119,7 @@ async fn cli_prints_one_warning_in_its_output_format() {
 async fn opt_out_with_too_many_identifiers_names_the_recorded_ones() {
     let node = Node::start().await;
     let request = v1::SetOptOutRequest {
-        identifiers: (1..=17)
-            .map(|number| value("member", &number.to_string()))
-            .collect(),
+        identifiers: (1..=17).map(|number| value("member", &number.to_string())).collect(),
         purposes: vec!["sale".to_owned()],
         ..Default::default()
     };
@@ -184,14 +127,8 @@ async fn opt_out_with_too_many_identifiers_names_the_recorded_ones() {
     let error = client.opt_out(request).await.unwrap_err();
     assert_eq!(error.recorded_identifiers(), (1..=16).collect::<Vec<_>>());
 
-    let flags: Vec<_> = (1..=17)
-        .map(|number| format!("--id=device:{number}"))
-        .collect();
-    let output = cli(
-        &node,
-        &format!("opt-out --purpose sale {}", flags.join(" ")),
-    )
-    .await;
+    let flags: Vec<_> = (1..=17).map(|number| format!("--id=device:{number}")).collect();
+    let output = cli(&node, &format!("opt-out --purpose sale {}", flags.join(" "))).await;
     assert_contains(&expect(&output, 65), &[error.message(), "numbered by flag"]);
     expect(&cli(&node, "check --purpose sale --id device:16").await, 3);
     expect(&cli(&node, "check --purpose sale --id device:17").await, 0);

@@ -28,16 +28,10 @@ fn sign_up(purpose: &str) -> SetOptInRequest {
 #[tokio::test]
 async fn double_opt_in_applies_after_confirmation() {
     let node = Node::start().await;
-    let request = SetOptInRequest {
-        confirm: true,
-        ..sign_up("marketing.email")
-    };
+    let request = SetOptInRequest { confirm: true, ..sign_up("marketing.email") };
     let response = node.preferences().set_opt_in(request).await;
     let path = response.expect("asked").into_inner().confirmation_path;
-    assert!(
-        path.starts_with("/u/") && !path.contains("example.com"),
-        "{path}"
-    );
+    assert!(path.starts_with("/u/") && !path.contains("example.com"), "{path}");
     let pending = node.check(ADA, "marketing.email").await;
     assert_eq!(pending.reason(), Reason::Unconfirmed);
 
@@ -46,61 +40,41 @@ async fn double_opt_in_applies_after_confirmation() {
     // A one-click unsubscribe request must not confirm the opt-in.
     let other = send_raw(&node, "POST", &path, FORM, b"List-Unsubscribe=One-Click").await;
     other.assert_status(400);
-    assert_eq!(
-        node.check(ADA, "marketing.email").await.decision(),
-        Decision::Deny
-    );
+    assert_eq!(node.check(ADA, "marketing.email").await.decision(), Decision::Deny);
 
     let headers = format!("{FORM}{PAGE}");
     let done = send_raw(&node, "POST", &path, &headers, b"Confirm=Yes").await;
     done.assert_status(200);
     done.assert_contains("Thank you");
-    assert_eq!(
-        node.check(ADA, "marketing.email").await.reason(),
-        Reason::OptedIn
-    );
+    assert_eq!(node.check(ADA, "marketing.email").await.reason(), Reason::OptedIn);
 
     node.opt_out(ADA, "marketing").await;
     let late = send_raw(&node, "POST", &path, &headers, b"Confirm=Yes").await;
     late.assert_contains("You unsubscribed after signing up");
-    assert_eq!(
-        node.check(ADA, "marketing.email").await.decision(),
-        Decision::Deny
-    );
+    assert_eq!(node.check(ADA, "marketing.email").await.decision(), Decision::Deny);
 }
 
 #[tokio::test]
 async fn default_decision_depends_on_region() {
     let node = Node::start().await;
     let put = purpose_request(Purpose {
-        regions: vec![RegionalDefault {
-            region: "eu".to_owned(),
-            deny: true,
-        }],
+        regions: vec![RegionalDefault { region: "eu".to_owned(), deny: true }],
         ..new_purpose("marketing.email", false)
     });
     let put = node.registry().put_purpose(put).await.expect("put");
     assert_eq!(put.into_inner().purpose.unwrap().regions[0].region, "EU");
     let check_in = async |region: &str| {
-        let request = CheckRequest {
-            region: region.to_owned(),
-            ..check_request(ADA, "marketing.email")
-        };
+        let request =
+            CheckRequest { region: region.to_owned(), ..check_request(ADA, "marketing.email") };
         node.decisions().check(request).await
     };
-    for (region, decision) in [
-        ("FR", Decision::Deny),
-        ("US", Decision::Allow),
-        ("", Decision::Deny),
-    ] {
+    for (region, decision) in
+        [("FR", Decision::Deny), ("US", Decision::Allow), ("", Decision::Deny)]
+    {
         let response = check_in(region).await.expect("check").into_inner();
         assert_eq!(response.decision(), decision, "{region}");
     }
-    assert_rejected(
-        check_in("USA").await,
-        Code::InvalidArgument,
-        "REGION_INVALID",
-    );
+    assert_rejected(check_in("USA").await, Code::InvalidArgument, "REGION_INVALID");
 }
 
 #[tokio::test]
@@ -112,16 +86,10 @@ async fn stamp_expires_with_consent() {
     let request = SetOptInRequest {
         valid_for_days: 1,
         // The consent expires in one minute, which is less than a stamp's normal lifetime.
-        expressed_at: Some(prost_types::Timestamp {
-            seconds: now - day + 60,
-            nanos: 0,
-        }),
+        expressed_at: Some(prost_types::Timestamp { seconds: now - day + 60, nanos: 0 }),
         ..sign_up("ai_training")
     };
-    node.preferences()
-        .set_opt_in(request)
-        .await
-        .expect("opted in");
+    node.preferences().set_opt_in(request).await.expect("opted in");
     let stamp = stamped(&node, ADA, "ai_training").await.stamp;
     let claims = stamp.split('.').nth(1).expect("claims");
     let claims = base64::Engine::decode(&base64::prelude::BASE64_URL_SAFE_NO_PAD, claims);

@@ -65,11 +65,7 @@ impl<'a> Browser<'a> {
         response.assert_header("location", "/console/person");
         let cookie = response.header("set-cookie");
         assert!(cookie.contains("; HttpOnly") && cookie.contains("; SameSite=Lax"));
-        cookie
-            .split(';')
-            .next()
-            .expect("a value")
-            .clone_into(&mut browser.cookie);
+        cookie.split(';').next().expect("a value").clone_into(&mut browser.cookie);
         browser
     }
 
@@ -96,11 +92,7 @@ fn all_grants() -> Vec<Grant> {
 
 async fn with_two_admins() -> Node {
     let mailer = vec![Grant::unlimited(Permissions::of(&[Permission::Check]))];
-    let names = [
-        ("ida", all_grants()),
-        ("ole", all_grants()),
-        ("mailer", mailer),
-    ];
+    let names = [("ida", all_grants()), ("ole", all_grants()), ("mailer", mailer)];
     with_principals(names.map(|(name, grants)| (name.to_owned(), grants))).await
 }
 
@@ -119,28 +111,16 @@ async fn pages_require_session() {
     }
     let response = anonymous.post("/console/sign-in", "token=guessed").await;
     assert!(
-        response.status == 401
-            && response
-                .body
-                .contains("Sign-in failed: unknown access token")
+        response.status == 401 && response.body.contains("Sign-in failed: unknown access token")
             || response.body.contains("unknown access token"),
         "{}",
         response.body
     );
-    let forged = Browser {
-        node: &node,
-        cookie: "refrain_session=AAAA".to_owned(),
-    };
+    let forged = Browser { node: &node, cookie: "refrain_session=AAAA".to_owned() };
     let response = forged.get("/console/person").await;
     assert!(response.status == 401 && response.body.contains("session has expired"));
     let form = format!("who={ADA}&what=all");
-    assert_eq!(
-        anonymous
-            .post("/console/person/opt-out", &form)
-            .await
-            .status,
-        401
-    );
+    assert_eq!(anonymous.post("/console/person/opt-out", &form).await.status, 401);
 }
 
 #[tokio::test]
@@ -169,33 +149,19 @@ async fn menu_shows_only_permitted_pages() {
         assert_eq!(response.status, 200, "{page}: {}", response.body);
         assert_eq!(response.header("cache-control"), "no-store", "{page}");
         for other in PAGES {
-            assert!(
-                response.body.contains(&format!("href=\"{other}\"")),
-                "{page}"
-            );
+            assert!(response.body.contains(&format!("href=\"{other}\"")), "{page}");
         }
         assert!(response.body.len() < 100_000, "{page}");
     }
     let mailer = Browser::signed_in(&node, "mailer").await;
     let home = mailer.get("/console").await;
     assert!(home.status == 200 && !home.body.contains("/console/cluster"));
-    for page in [
-        "/console/cluster",
-        "/console/audit",
-        "/console/approvals",
-        "/console/overrides",
-    ] {
+    for page in ["/console/cluster", "/console/audit", "/console/approvals", "/console/overrides"] {
         let response = mailer.get(page).await;
-        assert!(
-            response.status == 403 || response.body.contains("No pending approvals"),
-            "{page}"
-        );
+        assert!(response.status == 403 || response.body.contains("No pending approvals"), "{page}");
     }
     let left = mailer.post("/console/sign-out", "").await;
-    assert!(
-        left.head
-            .contains("refrain_session=; Path=/console; Max-Age=0")
-    );
+    assert!(left.head.contains("refrain_session=; Path=/console; Max-Age=0"));
 }
 
 #[tokio::test]
@@ -206,12 +172,7 @@ async fn person_page_explains_decisions_and_records_opt_out() {
     let before = ida.post("/console/person", person_form).await;
     before.assert_status(200);
     assert!(before.body.contains("No preference is recorded"));
-    let out = ida
-        .post(
-            "/console/person/opt-out",
-            &format!("{person_form}&what=all"),
-        )
-        .await;
+    let out = ida.post("/console/person/opt-out", &format!("{person_form}&what=all")).await;
     out.assert_contains("Opted out of all non-essential purposes");
     assert!(out.body.contains("The person opted out"));
     let addresses = out.body.split("href=\"").chain(out.body.split("action=\""));
@@ -220,11 +181,7 @@ async fn person_page_explains_decisions_and_records_opt_out() {
         assert!(!address.to_lowercase().contains("example.com"), "{address}");
     }
 
-    let receipt = out
-        .body
-        .split("/console/receipts/")
-        .nth(1)
-        .expect("a receipt");
+    let receipt = out.body.split("/console/receipts/").nth(1).expect("a receipt");
     let receipt = receipt.split('"').next().expect("receipt path");
     let receipt = ida.get(&format!("/console/receipts/{receipt}")).await;
     assert_eq!(receipt.status, 200);
@@ -241,34 +198,20 @@ async fn resubmitted_opt_in_keeps_newer_opt_out() {
     let node = with_two_admins().await;
     let ida = Browser::signed_in(&node, "ida").await;
     let person_form = format!("who={ADA}");
-    ida.post(
-        "/console/person/opt-out",
-        &format!("{person_form}&purpose=marketing.email"),
-    )
-    .await;
+    ida.post("/console/person/opt-out", &format!("{person_form}&purpose=marketing.email")).await;
     let page = ida.post("/console/person", &person_form).await.body;
-    let last = page
-        .split("name=\"last_revision\" value=\"")
-        .nth(1)
-        .expect("a revision");
+    let last = page.split("name=\"last_revision\" value=\"").nth(1).expect("a revision");
     let last = last.split('"').next().expect("a revision");
     let agree = format!(
         "{person_form}&purpose=marketing.email&statement=by+telephone&last_revision={last}"
     );
     let undated = ida.post("/console/person/opt-in", &agree).await;
-    assert_eq!(
-        undated.status, 409,
-        "the time of consent should be required"
-    );
+    assert_eq!(undated.status, 409, "the time of consent should be required");
     let now = page.split("name=\"shown_at\" value=\"").nth(1).unwrap();
     let agree = format!("{agree}&shown_at={}", now.split('"').next().unwrap());
     let agreed = ida.post("/console/person/opt-in", &agree).await;
     agreed.assert_contains("Opted in to");
-    ida.post(
-        "/console/person/opt-out",
-        &format!("{person_form}&purpose=marketing.email"),
-    )
-    .await;
+    ida.post("/console/person/opt-out", &format!("{person_form}&purpose=marketing.email")).await;
     let again = ida.post("/console/person/opt-in", &agree).await;
     again.assert_status(412);
     assert!(!again.body.contains("notice good"), "{}", again.body);
@@ -279,21 +222,12 @@ async fn cross_origin_form_is_rejected() {
     let node = Node::start().await;
     let browser = Browser::new(&node);
     let form = format!("who={ADA}&what=all");
-    for origin in [
-        "",
-        "Origin: http://example.org\r\n",
-        "Origin: null\r\n",
-        "Sec-Fetch-Site: cross-site\r\n",
-    ] {
+    for origin in
+        ["", "Origin: http://example.org\r\n", "Origin: null\r\n", "Sec-Fetch-Site: cross-site\r\n"]
+    {
         let headers = browser.headers() + origin;
-        let response = send_raw(
-            &node,
-            "POST",
-            "/console/person/opt-out",
-            &headers,
-            form.as_bytes(),
-        )
-        .await;
+        let response =
+            send_raw(&node, "POST", "/console/person/opt-out", &headers, form.as_bytes()).await;
         assert_eq!(response.status, 403, "{origin}");
     }
     let current = node.check(ADA, "marketing.email").await;
@@ -301,10 +235,7 @@ async fn cross_origin_form_is_rejected() {
     // If no principals are configured, local requests need no access token.
     let done = browser.post("/console/person/opt-out", &form).await;
     assert!(
-        done.status == 200
-            && done
-                .body
-                .contains("Opted out of all non-essential purposes"),
+        done.status == 200 && done.body.contains("Opted out of all non-essential purposes"),
         "{}",
         done.body
     );
@@ -313,10 +244,8 @@ async fn cross_origin_form_is_rejected() {
 #[tokio::test]
 async fn override_requires_second_approver() {
     let node = with_two_admins().await;
-    let (ida, ole) = (
-        Browser::signed_in(&node, "ida").await,
-        Browser::signed_in(&node, "ole").await,
-    );
+    let (ida, ole) =
+        (Browser::signed_in(&node, "ida").await, Browser::signed_in(&node, "ole").await);
     let form =
         "purposes=marketing&services=newsletter&reason=<b>The+flood</b>&hours=2&what=propose";
     let proposed = ida.post("/console/overrides", form).await;
@@ -329,36 +258,21 @@ async fn override_requires_second_approver() {
     assert!(waiting.contains("&lt;b&gt;The flood&lt;/b&gt;") && !waiting.contains("<b>"));
     let id = waiting.split("name=\"id\" value=\"").nth(1).expect("an id");
     let id = id.split('"').next().expect("an id");
-    let own = ida
-        .post(
-            "/console/approvals",
-            &format!("id={id}&what=approve-override"),
-        )
-        .await;
+    let own = ida.post("/console/approvals", &format!("id={id}&what=approve-override")).await;
     own.assert_status(409);
-    let approved = ole
-        .post(
-            "/console/approvals",
-            &format!("id={id}&what=approve-override"),
-        )
-        .await;
+    let approved = ole.post("/console/approvals", &format!("id={id}&what=approve-override")).await;
     approved.assert_contains("Override approved and active");
     let current = ida.get("/console/overrides").await.body;
     assert!(current.contains("Checks allowed"), "{current}");
     let person_form = format!("who={ADA}&what=all");
     let person = ida.post("/console/person/opt-out", &person_form).await.body;
     assert!(person.contains("An override allows"), "{person}");
-    let ended = ida
-        .post("/console/overrides", &format!("id={id}&what=end"))
-        .await;
+    let ended = ida.post("/console/overrides", &format!("id={id}&what=end")).await;
     ended.assert_contains("Opt-outs apply again");
     let person = ida.post("/console/person", &person_form).await.body;
     assert!(!person.contains("An override allows"), "{person}");
     for kind in ["OVERRIDE_BEGAN", "OVERRIDE_REVOKED"] {
-        let table = ida
-            .get(&format!("/console/audit/export?kind={kind}"))
-            .await
-            .body;
+        let table = ida.get(&format!("/console/audit/export?kind={kind}")).await.body;
         assert!(
             [",newsletter,", "The flood", "applies to everyone until"]
                 .iter()
@@ -373,42 +287,24 @@ async fn purpose_is_previewed_and_html_escaped() {
     let node = Node::start().await;
     let browser = Browser::new(&node);
     let form = "name=marketing.fax&description=<script>alert(1)</script>&rule=deny";
-    let preview = browser
-        .post("/console/purposes", &format!("{form}&what=preview"))
-        .await;
+    let preview = browser.post("/console/purposes", &format!("{form}&what=preview")).await;
     preview.assert_contains("Preview only");
-    let saved = browser
-        .post("/console/purposes", &format!("{form}&what=save"))
-        .await;
+    let saved = browser.post("/console/purposes", &format!("{form}&what=save")).await;
     saved.assert_contains("was saved");
     for page in ["/console/purposes", "/console/audit"] {
         let page = browser.get(page).await.body;
         assert!(!page.contains("<script>alert"), "{page}");
     }
-    assert!(
-        browser
-            .get("/console/audit")
-            .await
-            .body
-            .contains("denied by default")
-    );
+    assert!(browser.get("/console/audit").await.body.contains("denied by default"));
     let table = browser.get("/console/audit/export").await.body;
     assert!(table.contains("denied by default"), "{table}");
     let widens = "name=marketing.fax&rule=allow&what=save";
     let rejected = browser.post("/console/purposes", widens).await;
-    assert_contains(
-        &rejected.body,
-        &["Nothing has changed yet", "Request approval"],
-    );
+    assert_contains(&rejected.body, &["Nothing has changed yet", "Request approval"]);
     let purpose = new_purpose("marketing.fax", true);
     let request = purpose_request(purpose);
     let put = node.registry().put_purpose(request).await.expect("put");
-    assert_eq!(
-        put.into_inner()
-            .purpose
-            .map(|purpose| purpose.default_deny()),
-        Some(true)
-    );
+    assert_eq!(put.into_inner().purpose.map(|purpose| purpose.default_deny()), Some(true));
 }
 
 #[tokio::test]
@@ -447,39 +343,18 @@ async fn purpose_form_confirms_new_consent_text_and_rejects_ineffective_input() 
         ("rule=deny&allowed_in=us&consent_text=v1", "was saved"),
         ("rule=deny", "is unchanged"),
         ("rule=deny&adding=yes&denied_in=EU", "already in use"),
-        (
-            "rule=deny&editing=sharing&denied_in=EU",
-            "renamed or removed",
-        ),
-        (
-            "rule=deny&editing=sale&allowed_in=US",
-            "version cannot be removed",
-        ),
-        (
-            "rule=deny&editing=sale&consent_text=v1",
-            "default cannot be removed",
-        ),
+        ("rule=deny&editing=sharing&denied_in=EU", "renamed or removed"),
+        ("rule=deny&editing=sale&allowed_in=US", "version cannot be removed"),
+        ("rule=deny&editing=sale&consent_text=v1", "default cannot be removed"),
         ("rule=deny&denied_in=Europe", "Unknown region"),
-        (
-            "rule=deny&denied_in=US&allowed_in=US",
-            "list each region once",
-        ),
+        ("rule=deny&denied_in=US&allowed_in=US", "list each region once"),
         ("rule=essential&denied_in=EU", "leave the regional defaults"),
-        (
-            "rule=deny&consent_text=v2",
-            "invalidates every earlier consent",
-        ),
-        (
-            "rule=deny&consent_text=v3&confirmed_text=v2",
-            "Nothing has changed yet",
-        ),
+        ("rule=deny&consent_text=v2", "invalidates every earlier consent"),
+        ("rule=deny&consent_text=v3&confirmed_text=v2", "Nothing has changed yet"),
     ] {
         let form = format!("name=sale&what=save&{form}");
         let page = browser.post("/console/purposes", &form).await.body;
-        assert_contains(
-            &page,
-            &[expected, "Denied, allowed in US<small> (consent text v1)"],
-        );
+        assert_contains(&page, &[expected, "Denied, allowed in US<small> (consent text v1)"]);
     }
     let form = "name=sale&what=save&rule=deny&consent_text=v2&confirmed_text=v2";
     let page = browser.post("/console/purposes", form).await.body;
@@ -558,14 +433,10 @@ async fn override_warns_until_service_is_seen() {
     proposed.assert_contains("No service named <code>shop</code> or <code>shpo</code>");
     let mut check = check_request(ADA, "sale");
     check.service = "shop".to_owned();
-    node.decisions()
-        .check(with_token("ida", check))
-        .await
-        .unwrap();
+    node.decisions().check(with_token("ida", check)).await.unwrap();
     let page = eventually("the node reports its callers", || async {
         let page = ole.get("/console/approvals").await.body;
-        page.contains("No service named <code>shpo</code> has")
-            .then_some(page)
+        page.contains("No service named <code>shpo</code> has").then_some(page)
     });
     assert_contains(&page.await, &["Sale of data", "AI training"]);
 }
@@ -573,15 +444,11 @@ async fn override_warns_until_service_is_seen() {
 #[tokio::test]
 async fn session_expires() {
     let clock = Arc::new(OffsetClock::default());
-    let node = Node::start_with_clock(
-        clock.clone(),
-        MemoryLog::new(),
-        MemoryFiles::new(),
-        |config| {
+    let node =
+        Node::start_with_clock(clock.clone(), MemoryLog::new(), MemoryFiles::new(), |config| {
             config.principals.add(entry("ida", all_grants())).unwrap();
-        },
-    )
-    .await;
+        })
+        .await;
     let ida = Browser::signed_in(&node, "ida").await;
     clock.0.store(limits::SESSION_TTL_MS, Relaxed);
     let response = ida.get("/console").await;
@@ -592,12 +459,7 @@ async fn session_expires() {
 async fn schema_floor_exempts_console_and_lowering_records_reason() {
     let node = with_two_admins().await;
     let ida = Browser::signed_in(&node, "ida").await;
-    assert_eq!(
-        ida.post("/console/purposes", "version=one&what=save")
-            .await
-            .status,
-        400
-    );
+    assert_eq!(ida.post("/console/purposes", "version=one&what=save").await.status, 400);
     assert!(
         ida.post("/console/purposes", "version=1&what=save")
             .await
@@ -605,11 +467,7 @@ async fn schema_floor_exempts_console_and_lowering_records_reason() {
             .contains("Schema floor saved")
     );
     let page = ida.post("/console/person", &format!("who={ADA}")).await;
-    assert!(
-        page.status == 200 && page.body.contains(">Timeline<"),
-        "{}",
-        page.body
-    );
+    assert!(page.status == 200 && page.body.contains(">Timeline<"), "{}", page.body);
     assert!(
         ida.get("/console/audit")
             .await
@@ -618,21 +476,11 @@ async fn schema_floor_exempts_console_and_lowering_records_reason() {
     );
     let lower = "version=0&what=propose&reason=";
     assert_eq!(
-        ida.post(
-            "/console/purposes",
-            &format!("{lower}{}", "x".repeat(1_025))
-        )
-        .await
-        .status,
+        ida.post("/console/purposes", &format!("{lower}{}", "x".repeat(1_025))).await.status,
         400
     );
-    ida.post("/console/purposes", &format!("{lower}Set+too+early"))
-        .await;
-    for page in [
-        "/console/approvals",
-        "/console/audit",
-        "/console/audit/export",
-    ] {
+    ida.post("/console/purposes", &format!("{lower}Set+too+early")).await;
+    for page in ["/console/approvals", "/console/audit", "/console/audit/export"] {
         assert!(ida.get(page).await.body.contains("Set too early"), "{page}");
     }
 }
@@ -655,19 +503,9 @@ async fn audit_pages_list_each_event_once_newest_first() {
     assert_eq!(seen, (1..=601).rev().collect::<Vec<_>>());
     let folded = browser.get("/console/audit").await.body;
     assert!(folded.contains(": 600 events") && !folded.contains("Older events"));
+    assert!(browser.get("/console/audit?kind=CREATED").await.body.contains("/console/receipts/1?"));
     assert!(
-        browser
-            .get("/console/audit?kind=CREATED")
-            .await
-            .body
-            .contains("/console/receipts/1?")
-    );
-    assert!(
-        browser
-            .get("/console/audit?until=2001-01-01")
-            .await
-            .body
-            .contains("No matching events")
+        browser.get("/console/audit?until=2001-01-01").await.body.contains("No matching events")
     );
 }
 
@@ -675,38 +513,23 @@ async fn audit_pages_list_each_event_once_newest_first() {
 async fn export_and_erasure_cover_only_linked_identifiers() {
     let node = Node::start().await;
     let post = async |route: &str, body| {
-        call(&node, "POST", &format!("/v1/default/{route}"), &body)
-            .await
-            .ok()
+        call(&node, "POST", &format!("/v1/default/{route}"), &body).await.ok()
     };
     let [account, device] =
         ["account", "device"].map(|kind| json!({ "type": kind, "value": "4155550123" }));
-    post(
-        "identifiers:link",
-        json!({ "identifiers": [email(ADA), account] }),
-    )
-    .await;
+    post("identifiers:link", json!({ "identifiers": [email(ADA), account] })).await;
     let body = json!({
         "identifiers": [account],
         "preferences": { "sale": "in" },
         "evidence": { "statement": "yes" }
     });
-    call(&node, "PATCH", "/v1/default/preferences", &body)
-        .await
-        .ok();
+    call(&node, "PATCH", "/v1/default/preferences", &body).await.ok();
     let bob = json!([email("bob@example.com")]);
     let reports = [&bob, &json!([device, email(ADA)])].map(|identifiers| json!({ "identifiers": identifiers, "purpose": "sale", "processed_at": "2026-01-31T12:00:00Z" }));
-    post(
-        "processing",
-        json!({ "service": "shop", "reports": reports }),
-    )
-    .await;
+    post("processing", json!({ "service": "shop", "reports": reports })).await;
     let bob = post("tokens", json!({ "identifiers": bob })).await;
     let (browser, person_form) = (Browser::new(&node), format!("who={ADA}"));
-    let table = browser
-        .post("/console/audit/export", &person_form)
-        .await
-        .body;
+    let table = browser.post("/console/audit/export", &person_form).await.body;
     assert_contains(&table, &[",OPT_IN,", ",VIOLATION,"]);
     assert!(!table.contains(bob["tokens"][0]["token"].as_str().unwrap()));
     assert!(
@@ -750,23 +573,16 @@ async fn sign_in_does_not_redirect_to_unfiltered_export() {
 async fn approvals_page_describes_affected_import_and_namespace() {
     let node = with_two_admins().await;
     let ida = Browser::signed_in(&node, "ida").await;
-    let headers = [
-        ("authorization", "Bearer ida"),
-        ("content-type", "application/json"),
-    ];
+    let headers = [("authorization", "Bearer ida"), ("content-type", "application/json")];
     let dir = tempfile::tempdir().unwrap();
     let list = dir.path().join("bounces.csv");
     std::fs::write(&list, format!("email\n{ADA}\n")).unwrap();
     let mut import = tokio::process::Command::new(binary());
-    import
-        .args(["import", "--purpose=sale", "--list=bounces"])
-        .arg(list);
+    import.args(["import", "--purpose=sale", "--list=bounces"]).arg(list);
     import.env("REFRAIN_TOKEN", "ida");
     import.env("REFRAIN_ENDPOINT", node.running.client_address.to_string());
     assert!(import.output().await.unwrap().status.success());
-    let imports = send(&node, "GET", "/v1/default/imports", &headers, "")
-        .await
-        .ok();
+    let imports = send(&node, "GET", "/v1/default/imports", &headers, "").await.ok();
     let id = imports["imports"][0]["import_id"].as_str().unwrap();
     for (page, form) in [
         ("lists", &*format!("id={id}&reason=wrong")),
@@ -792,21 +608,14 @@ async fn approvals_page_describes_affected_import_and_namespace() {
 #[tokio::test]
 async fn auditor_sees_overrides_but_cannot_act_on_them() {
     let audit = vec![grant(&[Permission::Audit], None, None)];
-    let principals = [
-        ("ida", all_grants()),
-        ("ole", all_grants()),
-        ("auditor", audit),
-    ];
+    let principals = [("ida", all_grants()), ("ole", all_grants()), ("auditor", audit)];
     let node = with_principals(principals.map(|(name, grants)| (name.to_owned(), grants))).await;
     let form = "purposes=sale&services=shop&reason=Recall&hours=1&what=propose";
     let ida = Browser::signed_in(&node, "ida").await;
     assert_eq!(ida.post("/console/overrides", form).await.status, 200);
     let auditor = Browser::signed_in(&node, "auditor").await;
     let page = auditor.get("/console/approvals").await.body;
-    assert!(
-        page.contains("Recall") && !page.contains("-override\""),
-        "{page}"
-    );
+    assert!(page.contains("Recall") && !page.contains("-override\""), "{page}");
     let page = auditor.get("/console/overrides").await;
     assert!(page.status == 200 && !page.body.contains("Request an override"));
     assert_eq!(auditor.post("/console/overrides", form).await.status, 403);
@@ -815,11 +624,8 @@ async fn auditor_sees_overrides_but_cannot_act_on_them() {
 #[tokio::test]
 async fn namespace_grant_proposes_overrides_but_cannot_list_them() {
     let limited = vec![grant(&[Permission::Override], Some(&["default"]), None)];
-    let node = with_principals([
-        ("ida".to_owned(), limited),
-        ("ole".to_owned(), all_grants()),
-    ])
-    .await;
+    let node =
+        with_principals([("ida".to_owned(), limited), ("ole".to_owned(), all_grants())]).await;
     let ida = Browser::signed_in(&node, "ida").await;
     let form = "purposes=marketing&services=newsletter&reason=flood&hours=2&what=propose";
     let proposed = ida.post("/console/overrides", form).await;

@@ -91,11 +91,9 @@ async fn page_says_what_a_connector_enforces_and_what_to_do() {
 async fn page_hides_connectors_of_other_principals() {
     let node = start().await;
     report(&node, "", 0).await;
-    for (name, status, is_visible) in [
-        ("sync", 200, true),
-        ("other", 200, false),
-        ("mailer", 403, false),
-    ] {
+    for (name, status, is_visible) in
+        [("sync", 200, true), ("other", 200, false), ("mailer", 403, false)]
+    {
         let page = Browser::signed_in(&node, name).await.get(PAGE).await;
         assert_eq!(page.status, status, "{name}");
         assert_eq!(page.body.contains("shop-texts"), is_visible, "{name}");
@@ -144,21 +142,11 @@ async fn backup_reports_are_authorized_bounded_and_separate_from_connectors() {
         let destination = destination.to_owned();
         let request = with_token(token, ReportBackupRequest { destination });
         let mut client = BackupServiceClient::new(node.channel.clone());
-        client
-            .report_backup(request)
-            .await
-            .err()
-            .map(|status| status.code())
+        client.report_backup(request).await.err().map(|status| status.code())
     };
-    assert_eq!(
-        report("brand", "/a").await,
-        Some(tonic::Code::PermissionDenied)
-    );
+    assert_eq!(report("brand", "/a").await, Some(tonic::Code::PermissionDenied));
     for invalid in ["", "a\"b", "s3://key:secret@bucket", &"a".repeat(257)] {
-        assert_eq!(
-            report("backup", invalid).await,
-            Some(tonic::Code::InvalidArgument)
-        );
+        assert_eq!(report("backup", invalid).await, Some(tonic::Code::InvalidArgument));
     }
     for day in 10..30 {
         assert_eq!(report("backup", &format!("/day{day}")).await, None);

@@ -34,16 +34,12 @@ async fn set(node: &Node, purpose: &str, choice: &str) {
     if choice == "in" {
         body["evidence"] = json!({ "statement": "ticked the box" });
     }
-    call(node, "PATCH", "/v1/default/preferences", &body)
-        .await
-        .ok();
+    call(node, "PATCH", "/v1/default/preferences", &body).await.ok();
 }
 
 async fn confirmation(node: &Node) -> String {
     let form = format!("{ADA_FORM}&company=Shop");
-    let response = Browser::new(node)
-        .post("/console/person/confirmation", &form)
-        .await;
+    let response = Browser::new(node).post("/console/person/confirmation", &form).await;
     response.assert_status(200);
     response.body
 }
@@ -68,10 +64,7 @@ async fn confirmation_lists_only_the_choices_that_the_person_made() {
     assert_eq!(choices(&node).await, [row("Heatmaps", true)]);
     set(&node, "analytics", "out").await;
     set(&node, "analytics.heatmaps", "in").await;
-    assert_eq!(
-        choices(&node).await,
-        [row("Analytics", true), row("Heatmaps", false)]
-    );
+    assert_eq!(choices(&node).await, [row("Analytics", true), row("Heatmaps", false)]);
     set(&node, "analytics", "in").await;
     set(&node, "analytics.heatmaps", "out").await;
     assert_eq!(choices(&node).await, [row("Heatmaps", true)]);
@@ -88,34 +81,18 @@ async fn confirmation_states_its_scope_and_marks_an_entered_company() {
     add_company_and_brand(&node).await;
     assert!(confirmation(&node).await.contains(scope));
     let form = format!("{ADA_FORM}&company=Shop&namespace=brand");
-    let page = Browser::new(&node)
-        .post("/console/person/confirmation", &form)
-        .await
-        .body;
-    for text in [
-        "Shop (name entered by staff)",
-        scope,
-        "<code>/u/verify</code>",
-        ADA,
-    ] {
+    let page = Browser::new(&node).post("/console/person/confirmation", &form).await.body;
+    for text in ["Shop (name entered by staff)", scope, "<code>/u/verify</code>", ADA] {
         assert!(page.contains(text), "{text}: {page}");
     }
-    let unnamed = Browser::new(&node)
-        .post("/console/person/confirmation", ADA_FORM)
-        .await;
+    let unnamed = Browser::new(&node).post("/console/person/confirmation", ADA_FORM).await;
     assert_eq!(unnamed.status, 400);
 }
 
 fn assert_no_internal_names(document: &str) {
     let (_, rest) = document.split_once("<body>").unwrap();
     let (body, _) = rest.split_once("</body>").unwrap();
-    for name in [
-        "marketing.email",
-        "default",
-        "local",
-        "Namespace",
-        "Refrain",
-    ] {
+    for name in ["marketing.email", "default", "local", "Namespace", "Refrain"] {
         assert!(!body.contains(name), "{name}: {body}");
     }
 }
@@ -132,11 +109,7 @@ async fn confirmation_uses_the_chosen_language_and_no_internal_names() {
         page.assert_contains(choice);
         assert_no_internal_names(&page.body);
         let verified = post_file(&node, ("/u/verify?lang=de", ""), &[], page.body.as_bytes()).await;
-        assert!(
-            verified.body.contains("Bearbeitet von"),
-            "{}",
-            verified.body
-        );
+        assert!(verified.body.contains("Bearbeitet von"), "{}", verified.body);
     }
 }
 
@@ -165,17 +138,11 @@ async fn resubmitted_form_counts_once_unless_the_person_opted_in_again() {
     let requests =
         async || get(&node, "/admin/v1/statistics").await.ok()["total"]["opt_outs"].clone();
     for _ in 0..3 {
-        assert_eq!(
-            browser.post("/console/person/opt-out", &form).await.status,
-            200
-        );
+        assert_eq!(browser.post("/console/person/opt-out", &form).await.status, 200);
     }
     assert_eq!(requests().await, 1);
     set(&node, "sale", "in").await;
-    assert_eq!(
-        browser.post("/console/person/opt-out", &form).await.status,
-        200
-    );
+    assert_eq!(browser.post("/console/person/opt-out", &form).await.status, 200);
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
     assert_eq!(requests().await, 2);
 }
@@ -209,17 +176,12 @@ async fn control_and_bidirectional_characters_do_not_reach_pages_or_documents() 
     let purposes = node.registry().list_purposes(ListPurposesRequest {}).await;
     let mut purposes = purposes.unwrap().into_inner().purposes.into_iter();
     let sale = purposes.find(|purpose| purpose.name == "sale").unwrap();
-    assert_eq!(
-        (sale.default_deny, sale.description),
-        (Some(true), format!("a{text}z"))
-    );
+    assert_eq!((sale.default_deny, sale.description), (Some(true), format!("a{text}z")));
 }
 
 async fn change_address(node: &Node, new: &str, extra: &str) -> Response {
     let form = format!("{ADA_FORM}&new_type=email&new={new}&{extra}");
-    Browser::new(node)
-        .post("/console/person/address", &form)
-        .await
+    Browser::new(node).post("/console/person/address", &form).await
 }
 
 #[tokio::test]
@@ -266,14 +228,8 @@ async fn lookup_reveals_only_permitted_namespaces() {
     let node = with_principals([("root".to_owned(), root), ("clerk".to_owned(), clerk)]).await;
     let root = Browser::signed_in(&node, "root").await;
     for name in ["shop", "clinic", "bank"] {
-        let add = AddNamespaceRequest {
-            namespace: name.to_owned(),
-            ..Default::default()
-        };
-        node.registry()
-            .add_namespace(with_token("root", add))
-            .await
-            .unwrap();
+        let add = AddNamespaceRequest { namespace: name.to_owned(), ..Default::default() };
+        node.registry().add_namespace(with_token("root", add)).await.unwrap();
         let form = format!("{ADA_FORM}&namespace={name}&what=all");
         (root.post("/console/person/opt-out", &form).await).assert_status(200);
     }
@@ -336,10 +292,7 @@ async fn address_change_considers_child_and_unrelated_namespaces() {
     page.await.assert_contains("View in brand");
     for (extra, text) in [
         ("", "It has a record in <code>brand</code>"),
-        (
-            "same_person=yes",
-            "Repeat this change in <code>default</code>,",
-        ),
+        ("same_person=yes", "Repeat this change in <code>default</code>,"),
     ] {
         let form = format!("namespace=company&confirmed=yes&{extra}");
         (change_address(&node, "b@example.com", &form).await).assert_contains(text);
@@ -349,10 +302,7 @@ async fn address_change_considers_child_and_unrelated_namespaces() {
 type Files = BTreeMap<String, Vec<u8>>;
 
 async fn dossier(node: &Node, who: &str) -> (Vec<u8>, Files) {
-    let (form, headers) = (
-        format!("{who}&company=Shop"),
-        [("sec-fetch-site", "same-origin")],
-    );
+    let (form, headers) = (format!("{who}&company=Shop"), [("sec-fetch-site", "same-origin")]);
     let response = open(node, "POST", "/console/person/dossier", &headers, form).await;
     let bytes = response.into_body().collect().await.unwrap().to_bytes();
     let mut archive = zip::ZipArchive::new(Cursor::new(&bytes)).unwrap();
@@ -368,9 +318,7 @@ fn pack(directory: &str, files: &Files) -> Vec<u8> {
     let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
     for (name, contents) in files {
         let options = zip::write::SimpleFileOptions::default();
-        archive
-            .start_file(format!("{directory}{name}"), options)
-            .unwrap();
+        archive.start_file(format!("{directory}{name}"), options).unwrap();
         archive.write_all(contents).unwrap();
     }
     archive.finish().unwrap().into_inner()
@@ -400,44 +348,21 @@ async fn verifiers_distinguish_genuine_modified_and_unsupported_files() {
         (genuine, 0, unsigned, unsigned),
         (pack("dossier/", &files), 0, unsigned, "and 1 receipt"),
         (files[&name].clone(), 0, "is genuine", "opted out of sale"),
-        (
-            changed("dossier.html", Some(page.as_bytes())),
-            1,
-            modified,
-            "was modified",
-        ),
+        (changed("dossier.html", Some(page.as_bytes())), 1, modified, "was modified"),
         (changed(&name, Some(&other)), 1, modified, "another event"),
         (changed(&name, None), 1, modified, "is missing"),
-        (
-            changed(&other_name, Some(&other)),
-            1,
-            modified,
-            "not part of",
-        ),
-        (
-            changed("dossier.html", None),
-            1,
-            unsupported,
-            "not a supported file",
-        ),
+        (changed(&other_name, Some(&other)), 1, modified, "not part of"),
+        (changed("dossier.html", None), 1, unsupported, "not a supported file"),
         (b"%PDF-1.7".to_vec(), 1, unsupported, "not a supported file"),
         (b"<html>".to_vec(), 1, unsupported, "not a supported file"),
-        (
-            changed("history.csv", Some(&vec![0; 5 << 20])),
-            0,
-            "too large",
-            unsigned,
-        ),
+        (changed("history.csv", Some(&vec![0; 5 << 20])), 0, "too large", unsigned),
     ] {
         let page = post_file(&node, ("/u/verify", ""), &[], &file).await.body;
         assert!(page.contains(on_page), "{on_page}, {in_cli}: {page}");
         fs::write(dir.path().join("file"), file).unwrap();
         let (code, out, err) =
             run(refrain_command("verify file --keys keys").current_dir(&dir)).await;
-        assert!(
-            code == status && (out + &err).contains(in_cli),
-            "{in_cli}: {err}"
-        );
+        assert!(code == status && (out + &err).contains(in_cli), "{in_cli}: {err}");
     }
 }
 

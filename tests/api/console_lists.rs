@@ -36,14 +36,9 @@ pub async fn post_file(
     file: &[u8],
 ) -> Response {
     let part = "--cut\r\nContent-Disposition: form-data; name=";
-    let fields: Vec<_> = fields
-        .iter()
-        .map(|(name, value)| format!("{part}\"{name}\"\r\n\r\n{value}\r\n"))
-        .collect();
-    let head = format!(
-        "{}{part}\"file\"; filename=\"left 2026.csv\"\r\n\r\n",
-        fields.concat()
-    );
+    let fields: Vec<_> =
+        fields.iter().map(|(name, value)| format!("{part}\"{name}\"\r\n\r\n{value}\r\n")).collect();
+    let head = format!("{}{part}\"file\"; filename=\"left 2026.csv\"\r\n\r\n", fields.concat());
     let body = [head.as_bytes(), file, b"\r\n--cut--\r\n"].concat();
     let headers = [
         ("content-type", "multipart/form-data; boundary=cut"),
@@ -60,9 +55,7 @@ async fn upload(node: &Node, action: &str, fields: &[(&str, &str)], file: &[u8])
 
 fn downloaded(page: &str, name: &str) -> Option<Vec<u8>> {
     let (_, rest) = page.split_once(&format!("download=\"{name}\""))?;
-    STANDARD
-        .decode(rest.split_once("base64,")?.1.split('"').next()?)
-        .ok()
+    STANDARD.decode(rest.split_once("base64,")?.1.split('"').next()?).ok()
 }
 
 const IMPORT: [(&str, &str); 2] = [("purpose", "sale"), ("what", "import")];
@@ -70,9 +63,7 @@ const IMPORT: [(&str, &str); 2] = [("purpose", "sale"), ("what", "import")];
 #[tokio::test]
 async fn rejected_rows_can_be_downloaded_and_reimported() {
     let node = Node::start().await;
-    let rows: Vec<_> = (0..1_500)
-        .map(|n| format!("{n}@example.com;x;\r\n"))
-        .collect();
+    let rows: Vec<_> = (0..1_500).map(|n| format!("{n}@example.com;x;\r\n")).collect();
     let file = format!(
         "E-Mail;Name;purposes\r\n{}bob at example.com;=1+1;\r\neve@example.com;<b>;slae\r\n",
         rows.concat()
@@ -96,11 +87,7 @@ async fn rejected_rows_can_be_downloaded_and_reimported() {
     let corrected = rejected.replace("bob at ", "bob@").replace("slae", "sale");
     upload(&node, "import", &confirmed("2"), corrected.as_bytes()).await;
     for address in ["1499@example.com", "bob@example.com", "eve@example.com"] {
-        assert_eq!(
-            node.check(address, "sale").await.decision(),
-            Decision::Deny,
-            "{address}"
-        );
+        assert_eq!(node.check(address, "sale").await.decision(), Decision::Deny, "{address}");
     }
 }
 
@@ -115,10 +102,9 @@ async fn ambiguous_file_is_imported_once_the_question_is_answered() {
     assert_eq!(revision(&node).await, before);
     let answered = [fields[0], fields[1], ("answer_value", "status=gone")];
     upload(&node, "import", &answered, file).await;
-    for (address, decision) in [
-        ("ada@example.com", Decision::Deny),
-        ("bob@example.com", Decision::Allow),
-    ] {
+    for (address, decision) in
+        [("ada@example.com", Decision::Deny), ("bob@example.com", Decision::Allow)]
+    {
         assert_eq!(node.check(address, "marketing").await.decision(), decision);
     }
 }
@@ -132,10 +118,7 @@ async fn all_questions_and_the_date_column_are_asked_before_importing() {
     let page = upload(&node, "import", &IMPORT, file).await;
     assert_contains(&page, &["Zgoda=nie", "email=Backup"]);
     let mut fields = IMPORT.to_vec();
-    fields.extend([
-        ("answer_value", "Zgoda=nie"),
-        ("answer_column", "email=Backup"),
-    ]);
+    fields.extend([("answer_value", "Zgoda=nie"), ("answer_column", "email=Backup")]);
     let dated = b"email,Left\ncy@example.com,2020-07-01\n";
     let page = upload(&node, "import", &IMPORT, dated).await;
     assert_contains(&page, &[r#"name="time_column" value="Left""#]);
@@ -147,28 +130,16 @@ async fn all_questions_and_the_date_column_are_asked_before_importing() {
         let page = upload(&node, "import", &[&IMPORT[..], &answers].concat(), dated).await;
         assert_contains(&page, &["Imported 1 row"]);
     }
-    assert_eq!(
-        node.check("a@example.org", "sale").await.decision(),
-        Decision::Deny
-    );
-    assert_eq!(
-        node.check("bob@example.com", "sale").await.decision(),
-        Decision::Allow
-    );
+    assert_eq!(node.check("a@example.org", "sale").await.decision(), Decision::Deny);
+    assert_eq!(node.check("bob@example.com", "sale").await.decision(), Decision::Allow);
 }
 
 #[tokio::test]
 async fn counts_are_rows_of_the_file() {
     let node = Node::start().await;
     let file = b"email,phone\nunknown@example.com,+12025550101\n";
-    assert_contains(
-        &upload(&node, "import", &IMPORT[..1], file).await,
-        &["1 row will be"],
-    );
-    assert_contains(
-        &upload(&node, "import", &IMPORT, file).await,
-        &["Imported 1 row: 1 new"],
-    );
+    assert_contains(&upload(&node, "import", &IMPORT[..1], file).await, &["1 row will be"]);
+    assert_contains(&upload(&node, "import", &IMPORT, file).await, &["Imported 1 row: 1 new"]);
 }
 
 #[tokio::test]
@@ -179,17 +150,11 @@ async fn scrub_asks_for_the_country_and_offers_the_rejected_rows() {
     assert_contains(&page, &["1 of 2 rows can be used", "1 row with a phone"]);
     let fields = [("purpose", "marketing.sms"), ("answer_country", "us")];
     let page = upload(&node, "scrub", &fields[..1], file).await;
-    assert!(
-        page.contains("answer_country") && !page.contains("can be used"),
-        "{page}"
-    );
+    assert!(page.contains("answer_country") && !page.contains("can be used"), "{page}");
     let page = upload(&node, "scrub", &fields, file).await;
     assert_contains(&page, &["1 of 2 rows can be used"]);
     let rejected = String::from_utf8(downloaded(&page, "left 2026.rejected.csv").unwrap()).unwrap();
-    assert_contains(
-        &rejected,
-        &["email;phone;refrain_reason;refrain_line\nbob at "],
-    );
+    assert_contains(&rejected, &["email;phone;refrain_reason;refrain_line\nbob at "]);
     let corrected = rejected.replace("bob at ", "bob@");
     let page = upload(&node, "scrub", &fields, corrected.as_bytes()).await;
     assert_contains(&page, &["1 of 1 row can be used"]);
@@ -208,36 +173,21 @@ async fn scrub_preserves_bytes_and_offers_no_download_on_error() {
             && page.contains("omitted from both the file of allowed rows")
     );
     let page = upload(&node, "scrub", &[("purpose", "slae")], file).await;
-    assert!(
-        page.contains("slae") && !page.contains("download="),
-        "{page}"
-    );
+    assert!(page.contains("slae") && !page.contains("download="), "{page}");
 }
 
 #[tokio::test]
 async fn spreadsheet_is_imported_and_unusable_files_are_rejected() {
     let node = Node::start().await;
     let mut book = rust_xlsxwriter::Workbook::new();
-    book.add_worksheet()
-        .write_column(0, 0, ["Email", "ada@example.com"])
-        .unwrap();
+    book.add_worksheet().write_column(0, 0, ["Email", "ada@example.com"]).unwrap();
     let page = upload(&node, "import", &IMPORT, &book.save_to_buffer().unwrap()).await;
     assert!(page.contains("Imported 1 row"), "{page}");
     let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
-    archive
-        .start_file(
-            "xl/sharedStrings.xml",
-            zip::write::SimpleFileOptions::default(),
-        )
-        .unwrap();
-    archive
-        .write_all(&vec![b' '; limits::MAX_UNPACKED_UPLOAD_BYTES + 1])
-        .unwrap();
+    archive.start_file("xl/sharedStrings.xml", zip::write::SimpleFileOptions::default()).unwrap();
+    archive.write_all(&vec![b' '; limits::MAX_UNPACKED_UPLOAD_BYTES + 1]).unwrap();
     for (file, expected) in [
-        (
-            &archive.finish().unwrap().into_inner()[..],
-            "expands to more than 128 MiB",
-        ),
+        (&archive.finish().unwrap().into_inner()[..], "expands to more than 128 MiB"),
         (b"%PDF-1.7", "PDF document"),
         (b"a,b\nc,d\n", "under Options"),
     ] {
@@ -258,10 +208,7 @@ async fn oversized_mapping_and_too_many_fields_are_rejected() {
         (vec![("answer_value", "a=b"); 2_000], "too large"),
     ] {
         let page = upload(&node, "scrub", &[&IMPORT[..1], &fields].concat(), LIST).await;
-        assert!(
-            page.contains(expected) && !page.contains("download="),
-            "{page}"
-        );
+        assert!(page.contains(expected) && !page.contains("download="), "{page}");
     }
 }
 
@@ -275,10 +222,7 @@ async fn with_staff() -> Node {
     ];
     let root = vec![grant(&Permission::ALL, None, None)];
     let node = with_principals([("staff".to_owned(), staff), ("root".to_owned(), root)]).await;
-    let added = node
-        .registry()
-        .add_namespace(with_token("root", new_namespace("shop")))
-        .await;
+    let added = node.registry().add_namespace(with_token("root", new_namespace("shop"))).await;
     added.unwrap();
     node
 }
@@ -302,16 +246,11 @@ async fn list_actions_require_the_permission_for_their_namespace_and_purpose() {
     let target = (IMPORT_PATH, &*staff.cookie);
     let fields = [("namespace", "shop"), ("purpose", "marketing"), IMPORT[1]];
     let other_purpose = b"email,purposes\nada@example.com,sale\n";
-    let preview = post_file(&node, target, &fields[..2], other_purpose)
-        .await
-        .body;
+    let preview = post_file(&node, target, &fields[..2], other_purpose).await.body;
     assert!(preview.contains("role=\"alert\"") && !preview.contains("will be opted out"));
     post_file(&node, target, &fields, LIST).await;
     let page = staff.get("/console/lists?namespace=shop").await.body;
-    assert!(
-        page.contains("Imported by") && !page.contains("Undo import"),
-        "{page}"
-    );
+    assert!(page.contains("Imported by") && !page.contains("Undo import"), "{page}");
     let page = staff.get("/console/lists").await.body;
     assert!(page.contains("permission to view imports"), "{page}");
     for namespace in ["shop", "missing"] {
@@ -323,9 +262,7 @@ async fn list_actions_require_the_permission_for_their_namespace_and_purpose() {
 
 /// Starts an upload whose body never arrives. Returns once the node waits for the body.
 async fn stalled_upload(node: &Node, cookie: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(node.running.client_address)
-        .await
-        .unwrap();
+    let mut stream = TcpStream::connect(node.running.client_address).await.unwrap();
     let head = format!(
         "POST {IMPORT_PATH} HTTP/1.1\r\nHost: localhost\r\nCookie: {cookie}\r\n\
          Sec-Fetch-Site: same-origin\r\nContent-Type: multipart/form-data; boundary=cut\r\n\
@@ -372,11 +309,7 @@ async fn running_import_ends_on_revocation() {
     let node = with_staff().await;
     let staff = Browser::signed_in(&node, "staff").await.cookie;
     let rows: Vec<_> = (0..10_000).map(|n| format!("p{n}@example.com\n")).collect();
-    let fields = [
-        ("namespace", "shop"),
-        ("purpose", "marketing"),
-        ("confirmed", "10000"),
-    ];
+    let fields = [("namespace", "shop"), ("purpose", "marketing"), ("confirmed", "10000")];
     let is_denied = async |address: &str| {
         let mut request = check_request(address, "marketing");
         "shop".clone_into(&mut request.namespace);

@@ -22,38 +22,19 @@ use super::support::{Node, TOKEN_KEY, assert_rejected, assert_status};
 async fn opt_out_is_visible_to_next_check() {
     let node = Node::start().await;
     let before = node.check("ada@example.com", "marketing.email").await;
-    assert_eq!(
-        (before.decision(), before.reason()),
-        (Decision::Allow, Reason::DefaultAllow)
-    );
+    assert_eq!((before.decision(), before.reason()), (Decision::Allow, Reason::DefaultAllow));
     assert_eq!((before.event_id.as_str(), before.revision), ("", 1));
 
     let done = node.opt_out("Ada@Example.com ", "marketing").await;
     let after = node.check("ada@example.com", "marketing.email").await;
-    assert_eq!(
-        (after.decision(), after.reason()),
-        (Decision::Deny, Reason::OptedOut)
-    );
-    assert_eq!(
-        (after.event_id, after.revision),
-        (done.event_id, done.revision)
-    );
-    assert!(
-        after
-            .evaluated_at
-            .is_some_and(|at| at.seconds > 1_600_000_000)
-    );
+    assert_eq!((after.decision(), after.reason()), (Decision::Deny, Reason::OptedOut));
+    assert_eq!((after.event_id, after.revision), (done.event_id, done.revision));
+    assert!(after.evaluated_at.is_some_and(|at| at.seconds > 1_600_000_000));
 
     let essential = node.check("ada@example.com", "service.security").await;
-    assert_eq!(
-        (essential.decision(), essential.reason()),
-        (Decision::Allow, Reason::Essential)
-    );
+    assert_eq!((essential.decision(), essential.reason()), (Decision::Allow, Reason::Essential));
     let denied = node.check("bob@example.com", "ai_training").await;
-    assert_eq!(
-        (denied.decision(), denied.reason()),
-        (Decision::Deny, Reason::DefaultDeny)
-    );
+    assert_eq!((denied.decision(), denied.reason()), (Decision::Deny, Reason::DefaultDeny));
 }
 
 #[tokio::test]
@@ -61,12 +42,7 @@ async fn decision_id_is_verifiable() {
     let node = Node::start().await;
     let mut check = check_request("ada@example.com", "analytics");
     check.service = "web-1.eu".to_owned();
-    let response = node
-        .decisions()
-        .check(check)
-        .await
-        .expect("check")
-        .into_inner();
+    let response = node.decisions().check(check).await.expect("check").into_inner();
     assert!(response.decision_id.len() <= 256);
 
     let namespace = Namespace::default_namespace();
@@ -81,13 +57,9 @@ async fn decision_id_is_verifiable() {
         purpose: &purpose,
         service: "web-1.eu",
     };
-    let verified = DecisionKey::derive(&TOKEN_KEY)
-        .verify(&response.decision_id, &scope)
-        .expect("ours");
-    assert_eq!(
-        (verified.node, verified.revision),
-        (node.running.node_id, response.revision)
-    );
+    let verified =
+        DecisionKey::derive(&TOKEN_KEY).verify(&response.decision_id, &scope).expect("ours");
+    assert_eq!((verified.node, verified.revision), (node.running.node_id, response.revision));
     assert_eq!(verified.decision, domain::Decision::Allow);
 }
 
@@ -100,11 +72,7 @@ async fn value_hash_and_token_identify_same_subject() {
             identifiers: vec![email("ada@example.com")],
             ..Default::default()
         };
-        let found = node
-            .preferences()
-            .get_preferences(request)
-            .await
-            .expect("preferences");
+        let found = node.preferences().get_preferences(request).await.expect("preferences");
         found.into_inner().preferences[0].token.clone()
     };
     for form in [
@@ -115,20 +83,12 @@ async fn value_hash_and_token_identify_same_subject() {
         let check = CheckRequest {
             identifiers: vec![
                 value("account", "nobody"),
-                Identifier {
-                    r#type: "email".to_owned(),
-                    form: Some(form.clone()),
-                },
+                Identifier { r#type: "email".to_owned(), form: Some(form.clone()) },
             ],
             purpose: "sale".to_owned(),
             ..CheckRequest::default()
         };
-        let response = node
-            .decisions()
-            .check(check)
-            .await
-            .expect("check")
-            .into_inner();
+        let response = node.decisions().check(check).await.expect("check").into_inner();
         assert_eq!(response.decision(), Decision::Deny, "{form:?}");
     }
 }
@@ -136,132 +96,40 @@ async fn value_hash_and_token_identify_same_subject() {
 /// Returns invalid requests, each with its expected status code and reason.
 fn invalid_checks() -> Vec<(CheckRequest, Code, &'static str)> {
     let good = || check_request("ada@example.com", "analytics");
-    let with = |identifiers| CheckRequest {
-        identifiers,
-        ..good()
-    };
-    let form = |form| Identifier {
-        r#type: "email".to_owned(),
-        form,
-    };
+    let with = |identifiers| CheckRequest { identifiers, ..good() };
+    let form = |form| Identifier { r#type: "email".to_owned(), form };
     let invalid = Code::InvalidArgument;
     vec![
         (with(vec![]), invalid, "IDENTIFIERS_REQUIRED"),
         (with(vec![email(""); 17]), invalid, "TOO_MANY_IDENTIFIERS"),
-        (
-            with(vec![email("a@b.c"), email("A@b.c ")]),
-            invalid,
-            "DUPLICATE_IDENTIFIER",
-        ),
+        (with(vec![email("a@b.c"), email("A@b.c ")]), invalid, "DUPLICATE_IDENTIFIER"),
         (with(vec![email("")]), invalid, "IDENTIFIER_INVALID"),
         (with(vec![email("nobody")]), invalid, "IDENTIFIER_INVALID"),
-        (
-            with(vec![value("phone", "12")]),
-            invalid,
-            "IDENTIFIER_INVALID",
-        ),
-        (
-            with(vec![value("device", &"x".repeat(513))]),
-            invalid,
-            "IDENTIFIER_INVALID",
-        ),
+        (with(vec![value("phone", "12")]), invalid, "IDENTIFIER_INVALID"),
+        (with(vec![value("device", &"x".repeat(513))]), invalid, "IDENTIFIER_INVALID"),
         (with(vec![value("", "x")]), invalid, "IDENTIFIER_INVALID"),
-        (
-            with(vec![value("E-Mail", "x")]),
-            invalid,
-            "IDENTIFIER_INVALID",
-        ),
+        (with(vec![value("E-Mail", "x")]), invalid, "IDENTIFIER_INVALID"),
         (with(vec![form(None)]), invalid, "IDENTIFIER_INVALID"),
+        (with(vec![form(Some(Form::Sha256(vec![1; 31])))]), invalid, "IDENTIFIER_INVALID"),
+        (with(vec![form(Some(Form::Token("1:xyz".to_owned())))]), invalid, "IDENTIFIER_INVALID"),
+        (CheckRequest { purpose: String::new(), ..good() }, invalid, "PURPOSE_INVALID"),
+        (CheckRequest { purpose: "*".to_owned(), ..good() }, invalid, "PURPOSE_INVALID"),
+        (CheckRequest { purpose: "Marketing".to_owned(), ..good() }, invalid, "PURPOSE_INVALID"),
         (
-            with(vec![form(Some(Form::Sha256(vec![1; 31])))]),
-            invalid,
-            "IDENTIFIER_INVALID",
-        ),
-        (
-            with(vec![form(Some(Form::Token("1:xyz".to_owned())))]),
-            invalid,
-            "IDENTIFIER_INVALID",
-        ),
-        (
-            CheckRequest {
-                purpose: String::new(),
-                ..good()
-            },
-            invalid,
-            "PURPOSE_INVALID",
-        ),
-        (
-            CheckRequest {
-                purpose: "*".to_owned(),
-                ..good()
-            },
-            invalid,
-            "PURPOSE_INVALID",
-        ),
-        (
-            CheckRequest {
-                purpose: "Marketing".to_owned(),
-                ..good()
-            },
-            invalid,
-            "PURPOSE_INVALID",
-        ),
-        (
-            CheckRequest {
-                purpose: "nothing".to_owned(),
-                ..good()
-            },
+            CheckRequest { purpose: "nothing".to_owned(), ..good() },
             Code::NotFound,
             "PURPOSE_UNKNOWN",
         ),
         (
-            CheckRequest {
-                namespace: "nobody".to_owned(),
-                ..good()
-            },
+            CheckRequest { namespace: "nobody".to_owned(), ..good() },
             Code::NotFound,
             "NAMESPACE_UNKNOWN",
         ),
-        (
-            CheckRequest {
-                namespace: "No Body".to_owned(),
-                ..good()
-            },
-            invalid,
-            "NAMESPACE_INVALID",
-        ),
-        (
-            CheckRequest {
-                schema_version: 99,
-                ..good()
-            },
-            Code::FailedPrecondition,
-            "SCHEMA_UNKNOWN",
-        ),
-        (
-            CheckRequest {
-                min_revision: 2,
-                ..good()
-            },
-            Code::FailedPrecondition,
-            "REVISION_AHEAD",
-        ),
-        (
-            CheckRequest {
-                service: "a b".to_owned(),
-                ..good()
-            },
-            invalid,
-            "SERVICE_INVALID",
-        ),
-        (
-            CheckRequest {
-                service: "a".repeat(129),
-                ..good()
-            },
-            invalid,
-            "SERVICE_INVALID",
-        ),
+        (CheckRequest { namespace: "No Body".to_owned(), ..good() }, invalid, "NAMESPACE_INVALID"),
+        (CheckRequest { schema_version: 99, ..good() }, Code::FailedPrecondition, "SCHEMA_UNKNOWN"),
+        (CheckRequest { min_revision: 2, ..good() }, Code::FailedPrecondition, "REVISION_AHEAD"),
+        (CheckRequest { service: "a b".to_owned(), ..good() }, invalid, "SERVICE_INVALID"),
+        (CheckRequest { service: "a".repeat(129), ..good() }, invalid, "SERVICE_INVALID"),
     ]
 }
 
@@ -272,30 +140,20 @@ async fn invalid_checks_are_rejected() {
         let response = node.decisions().check(check).await;
         assert_rejected(response, code, reason);
     }
-    let reached = CheckRequest {
-        min_revision: 1,
-        ..check_request("ada@example.com", "analytics")
-    };
+    let reached = CheckRequest { min_revision: 1, ..check_request("ada@example.com", "analytics") };
     node.decisions().check(reached).await.expect("reached");
 }
 
 #[tokio::test]
 async fn errors_do_not_leak_identifiers() {
     let node = Node::start().await;
-    for raw in [
-        "ada.lovelace",
-        "ada.lovelace@@ x",
-        "\u{1}ada.lovelace@example.com",
-    ] {
+    for raw in ["ada.lovelace", "ada.lovelace@@ x", "\u{1}ada.lovelace@example.com"] {
         let check = CheckRequest {
             identifiers: vec![email(raw), email(raw)],
             ..check_request("", "analytics")
         };
-        let status = node
-            .decisions()
-            .check(check)
-            .await
-            .expect_err("the identifier should be rejected");
+        let status =
+            node.decisions().check(check).await.expect_err("the identifier should be rejected");
         assert!(!format!("{status:?}").contains("lovelace"), "{status:?}");
     }
 }
@@ -307,50 +165,31 @@ async fn invalid_batch_item_does_not_affect_others() {
     let bad = invalid_checks();
     let mut items = vec![check_request("ada@example.com", "sale")];
     items.extend(
-        bad.iter()
-            .map(|(check, ..)| check.clone())
-            .filter(|check| check.min_revision == 0),
+        bad.iter().map(|(check, ..)| check.clone()).filter(|check| check.min_revision == 0),
     );
     items.push(check_request("bob@example.com", "sale"));
     let response = node
         .decisions()
-        .batch_check(BatchCheckRequest {
-            items: items.clone(),
-        })
+        .batch_check(BatchCheckRequest { items: items.clone() })
         .await
         .expect("batch")
         .into_inner();
-    assert_eq!(
-        (response.results.len(), response.revision),
-        (items.len(), done.revision)
-    );
-    let mut results = response
-        .results
-        .into_iter()
-        .map(|item| item.result.expect("result"));
+    assert_eq!((response.results.len(), response.revision), (items.len(), done.revision));
+    let mut results = response.results.into_iter().map(|item| item.result.expect("result"));
     let Some(Item::Ok(first)) = results.next() else {
         panic!("expected a decision");
     };
-    assert_eq!(
-        (first.decision(), first.event_id),
-        (Decision::Deny, done.event_id)
-    );
+    assert_eq!((first.decision(), first.event_id), (Decision::Deny, done.event_id));
     for (check, code, reason) in bad.iter().filter(|(check, ..)| check.min_revision == 0) {
         let Some(Item::Error(error)) = results.next() else {
             panic!("{check:?} should have been rejected");
         };
-        assert_eq!(
-            (error.code, error.reason.as_str()),
-            (i32::from(*code), *reason)
-        );
+        assert_eq!((error.code, error.reason.as_str()), (i32::from(*code), *reason));
     }
     let Some(Item::Ok(last)) = results.next() else {
         panic!("expected a decision");
     };
-    assert_eq!(
-        (last.decision(), last.revision),
-        (Decision::Allow, done.revision)
-    );
+    assert_eq!((last.decision(), last.revision), (Decision::Allow, done.revision));
 }
 
 #[tokio::test]
@@ -358,9 +197,7 @@ async fn batch_size_is_bounded() {
     let node = &Node::start().await;
     let batch = |items: usize| async move {
         let items = vec![check_request("ada@example.com", "sale"); items];
-        node.decisions()
-            .batch_check(BatchCheckRequest { items })
-            .await
+        node.decisions().batch_check(BatchCheckRequest { items }).await
     };
     assert_rejected(batch(0).await, Code::InvalidArgument, "BATCH_EMPTY");
     assert_rejected(batch(1_001).await, Code::InvalidArgument, "BATCH_TOO_LARGE");
@@ -396,9 +233,7 @@ async fn batch_items_match_single_checks() {
         }
         items.push(item.clone());
     }
-    let batch = BatchCheckRequest {
-        items: items.clone(),
-    };
+    let batch = BatchCheckRequest { items: items.clone() };
     let batch = node.decisions().batch_check(batch).await.unwrap();
     let results = batch.into_inner().results;
     assert_eq!(results.len(), items.len());

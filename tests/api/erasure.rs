@@ -57,22 +57,12 @@ async fn history(node: &Node, address: &str) -> Vec<u64> {
         linked: true,
         ..Default::default()
     };
-    let events = node
-        .preferences()
-        .list_events(request)
-        .await
-        .unwrap()
-        .into_inner()
-        .events;
+    let events = node.preferences().list_events(request).await.unwrap().into_inner().events;
     events.iter().map(|event| event.revision).collect()
 }
 
 async fn status(node: &Node) -> StatusResponse {
-    node.cluster()
-        .status(StatusRequest {})
-        .await
-        .unwrap()
-        .into_inner()
+    node.cluster().status(StatusRequest {}).await.unwrap().into_inner()
 }
 
 /// Lets half of the erasure period pass, and waits for the removal.
@@ -115,41 +105,19 @@ async fn queries_by_person_show_only_the_erasure() {
     let (key, body) = (request_id(), request.to_string());
     let erase = async || {
         let headers = [JSON, ("idempotency-key", &key)];
-        send(
-            node,
-            "POST",
-            "/v1/default/people:erase",
-            &headers,
-            body.clone(),
-        )
-        .await
-        .ok()
+        send(node, "POST", "/v1/default/people:erase", &headers, body.clone()).await.ok()
     };
     let erased = erase().await;
     assert!(erased["confirmation"].as_str().unwrap().contains(ADA));
     assert_eq!(json!(history(node, ADA).await), json!([erased["revision"]]));
-    assert_eq!(
-        node.check(ADA, "analytics").await.decision(),
-        Decision::Deny
-    );
+    assert_eq!(node.check(ADA, "analytics").await.decision(), Decision::Deny);
     let person = json!({ "identifiers": [email(ADA)] });
     let processing = post(node, "default/processing:query", &person).await;
-    assert_eq!(
-        (&processing["reports"], &processing["violations"]),
-        (&json!([]), &json!([]))
-    );
-    let export = Browser::new(node)
-        .post("/console/audit/export", &format!("who={ADA}&type=email"))
-        .await;
-    let rows: Vec<_> = export
-        .body
-        .lines()
-        .filter(|line| line.contains(",default,"))
-        .collect();
-    assert!(
-        matches!(rows[..], [row] if row.contains("Person erased")),
-        "{rows:?}"
-    );
+    assert_eq!((&processing["reports"], &processing["violations"]), (&json!([]), &json!([])));
+    let export =
+        Browser::new(node).post("/console/audit/export", &format!("who={ADA}&type=email")).await;
+    let rows: Vec<_> = export.body.lines().filter(|line| line.contains(",default,")).collect();
+    assert!(matches!(rows[..], [row] if row.contains("Person erased")), "{rows:?}");
     assert_eq!(status(node).await.pending_erasures, 1);
 
     let retried = erase().await;
@@ -165,39 +133,23 @@ async fn removal_skips_events_and_keeps_statistics() {
     let (removed, kept) = (history(node, ADA).await, history(node, BOB).await[0]);
     let statistics = async || get(node, "/admin/v1/statistics").await.ok();
     let before = statistics().await;
-    post(
-        node,
-        "default/people:erase",
-        &json!({ "identifiers": [email(ADA)], "linked": true }),
-    )
-    .await;
+    post(node, "default/people:erase", &json!({ "identifiers": [email(ADA)], "linked": true }))
+        .await;
     remove(&shop).await;
 
     let after = statistics().await;
     for field in ["total", "days", "purposes", "sources", "violations"] {
         assert_eq!(after[field], before[field], "{field}");
     }
-    assert_eq!(
-        (&after["total"]["violated"], &after["erasures"]),
-        (&json!(1), &json!(1))
-    );
+    assert_eq!((&after["total"]["violated"], &after["erasures"]), (&json!(1), &json!(1)));
     let receipt = async |revision| get(node, &format!("/v1/default/receipts/{revision}")).await;
-    receipt(removed[0])
-        .await
-        .assert_rejected(404, "EVENT_REMOVED");
+    receipt(removed[0]).await.assert_rejected(404, "EVENT_REMOVED");
     receipt(kept).await.assert_status(200);
-    get(node, "/tile/entries/000.p/9")
-        .await
-        .assert_rejected(404, "EVENT_REMOVED");
+    get(node, "/tile/entries/000.p/9").await.assert_rejected(404, "EVENT_REMOVED");
     get(node, "/tile/entries/000.p/1").await.assert_status(200);
     get(node, "/tile/redacted/000.p/9").await.assert_status(200);
 
-    let mut watch = node
-        .watches()
-        .watch(watch_from(1))
-        .await
-        .unwrap()
-        .into_inner();
+    let mut watch = node.watches().watch(watch_from(1)).await.unwrap().into_inner();
     let mut seen = Vec::new();
     loop {
         match watch.message().await.unwrap().unwrap().item {
@@ -237,25 +189,13 @@ async fn request_stays_violated_if_its_copy_is_removed() {
 /// Deletes the saved statistics, so that the node counts the journal as a new member does.
 async fn assert_same_after_recount(shop: Shop) {
     let after = get(&shop.node, "/admin/v1/statistics").await.ok();
-    let Shop {
-        node,
-        clock,
-        disk: (log, files),
-    } = shop;
+    let Shop { node, clock, disk: (log, files) } = shop;
     node.running.shutdown();
     node.running.wait().await.unwrap();
     files.remove("statistics".as_ref()).unwrap();
     let node = Node::start_with_clock(clock, log, files, |_| {}).await;
     let recounted = get(&node, "/admin/v1/statistics").await.ok();
-    for field in [
-        "total",
-        "days",
-        "purposes",
-        "sources",
-        "violations",
-        "erasures",
-        "truncated",
-    ] {
+    for field in ["total", "days", "purposes", "sources", "violations", "erasures", "truncated"] {
         assert_eq!(recounted[field], after[field], "{field}");
     }
 }
@@ -268,20 +208,11 @@ async fn related_namespaces_need_their_own_permission() {
         ("brand".to_owned(), eraser(Some(&["brand"]))),
         ("officer".to_owned(), eraser(None)),
         ("narrow".to_owned(), vec![narrow]),
-        (
-            "evidence".to_owned(),
-            vec![grant(&[Permission::Erase], None, None)],
-        ),
-        (
-            "admin".to_owned(),
-            vec![grant(&[Permission::Registry], None, None)],
-        ),
+        ("evidence".to_owned(), vec![grant(&[Permission::Erase], None, None)]),
+        ("admin".to_owned(), vec![grant(&[Permission::Registry], None, None)]),
     ])
     .await;
-    for (name, body) in [
-        ("company", json!({})),
-        ("brand", json!({ "parent": "company" })),
-    ] {
+    for (name, body) in [("company", json!({})), ("brand", json!({ "parent": "company" }))] {
         let path = format!("/admin/v1/namespaces/{name}");
         send_as(&node, "admin", "PUT", &path, &body).await.ok();
     }
@@ -293,9 +224,7 @@ async fn related_namespaces_need_their_own_permission() {
             preview,
             ..Default::default()
         };
-        node.preferences()
-            .erase_person(with_token(caller, request))
-            .await
+        node.preferences().erase_person(with_token(caller, request)).await
     };
     for preview in [true, false] {
         for (caller, related) in [("narrow", false), ("evidence", false), ("brand", true)] {
@@ -307,18 +236,9 @@ async fn related_namespaces_need_their_own_permission() {
         }
         let response = erase("brand", false, preview).await.unwrap().into_inner();
         assert_eq!(response.other_namespaces, 1);
-        assert!(
-            preview
-                || response
-                    .confirmation
-                    .contains("related brands were not erased")
-        );
+        assert!(preview || response.confirmation.contains("related brands were not erased"));
         assert_eq!(
-            erase("officer", true, preview)
-                .await
-                .unwrap()
-                .into_inner()
-                .namespaces,
+            erase("officer", true, preview).await.unwrap().into_inner().namespaces,
             ["brand", "company"]
         );
     }
@@ -356,10 +276,7 @@ async fn console_previews_before_it_erases() {
     assert!(!preview.body.contains("different people"));
     assert_eq!(status(&shop.node).await.pending_erasures, 0);
     let value = |name: &str| {
-        let (_, rest) = preview
-            .body
-            .split_once(&format!("name=\"{name}\" value=\""))
-            .unwrap();
+        let (_, rest) = preview.body.split_once(&format!("name=\"{name}\" value=\"")).unwrap();
         format!("&{name}={}", rest.split('"').next().unwrap())
     };
     let form = format!("{person}{}{}", value("request"), value("scope"));
@@ -380,30 +297,15 @@ async fn console_previews_before_it_erases() {
 async fn child_records_the_opt_out_for_linked_identifiers() {
     let node = Node::start().await;
     add_company_and_brand(&node).await;
-    post(
-        &node,
-        "brand/identifiers:link",
-        &json!({ "identifiers": [email(ADA), account()] }),
-    )
-    .await;
-    post(
-        &node,
-        "company/people:erase",
-        &json!({ "identifiers": [email(ADA)], "linked": true }),
-    )
-    .await;
+    post(&node, "brand/identifiers:link", &json!({ "identifiers": [email(ADA), account()] })).await;
+    post(&node, "company/people:erase", &json!({ "identifiers": [email(ADA)], "linked": true }))
+        .await;
     let request = ListEventsRequest {
         namespace: "brand".to_owned(),
         identifiers: vec![builders::value("account", "4711")],
         ..Default::default()
     };
-    let events = node
-        .preferences()
-        .list_events(request)
-        .await
-        .unwrap()
-        .into_inner()
-        .events;
+    let events = node.preferences().list_events(request).await.unwrap().into_inner().events;
     assert!(
         matches!(&events[..], [event] if event.from_parent && event.purposes == ["*"]),
         "{events:?}"
@@ -420,27 +322,10 @@ async fn shared_event_does_not_lead_to_the_erased_history() {
         ..builders::opt_out(ADA, "analytics")
     };
     node.preferences().set_opt_out(shared).await.unwrap();
-    post(
-        &node,
-        "default/people:erase",
-        &json!({ "identifiers": [email(ADA)] }),
-    )
-    .await;
-    let request = ListEventsRequest {
-        identifiers,
-        ..Default::default()
-    };
-    let events = node
-        .preferences()
-        .list_events(request)
-        .await
-        .unwrap()
-        .into_inner()
-        .events;
-    assert!(
-        events.len() == 2 && events.iter().all(|event| event.revision != own),
-        "{events:?}"
-    );
+    post(&node, "default/people:erase", &json!({ "identifiers": [email(ADA)] })).await;
+    let request = ListEventsRequest { identifiers, ..Default::default() };
+    let events = node.preferences().list_events(request).await.unwrap().into_inner().events;
+    assert!(events.len() == 2 && events.iter().all(|event| event.revision != own), "{events:?}");
 }
 
 #[tokio::test]
@@ -451,20 +336,9 @@ async fn namespace_without_the_link_is_reported_as_incomplete() {
     }
     let unshared = json!({ "identifiers": [email(BOB), account()] });
     post(&node, "brand/identifiers:link", &unshared).await;
-    post(
-        &node,
-        "company/identifiers:link",
-        &json!({ "identifiers": [email(ADA), account()] }),
-    )
-    .await;
-    call(
-        &node,
-        "PUT",
-        "/admin/v1/namespaces/brand",
-        &json!({ "parent": "company" }),
-    )
-    .await
-    .ok();
+    post(&node, "company/identifiers:link", &json!({ "identifiers": [email(ADA), account()] }))
+        .await;
+    call(&node, "PUT", "/admin/v1/namespaces/brand", &json!({ "parent": "company" })).await.ok();
     let request =
         json!({ "identifiers": [email(ADA)], "linked": true, "related_namespaces": true });
     let erased = post(&node, "brand/people:erase", &request).await;
@@ -488,21 +362,15 @@ async fn hash_of_a_phone_number_covers_its_other_tokens() {
     };
     node.preferences().set_opt_in(opt_in).await.unwrap();
     let hash = |text: &str| json!({ "type": "phone", "sha256": hex::encode(Sha256::digest(text)) });
-    let erased = post(
-        &node,
-        "default/people:erase",
-        &json!({ "identifiers": [hash("+12025550111")] }),
-    )
-    .await;
+    let erased =
+        post(&node, "default/people:erase", &json!({ "identifiers": [hash("+12025550111")] }))
+            .await;
     assert_eq!(
         (&erased["identifier_types"], &erased["other_identifiers"]),
         (&json!(["phone"]), &json!(1))
     );
     let check = json!({ "identifiers": [hash("12025550111")], "purpose": "sale" });
-    assert_eq!(
-        post(&node, "default/check", &check).await["decision"],
-        "deny"
-    );
+    assert_eq!(post(&node, "default/check", &check).await["decision"], "deny");
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Allow);
 }
 
@@ -514,9 +382,7 @@ async fn preview_warns_about_several_accounts() {
         post(&node, "default/identifiers:link", &link).await;
     }
     let form = format!("who={ADA}&type=email&linked=on");
-    let preview = Browser::new(&node)
-        .post("/console/person/erasure", &form)
-        .await;
+    let preview = Browser::new(&node).post("/console/person/erasure", &form).await;
     preview.assert_contains("these 2 accounts may belong to different people");
     preview.assert_contains("name=\"linked\" value=\"yes\" checked");
     assert!(!preview.body.contains("Erase permanently"));
@@ -532,9 +398,7 @@ async fn preview_warns_about_several_accounts() {
 async fn preview_counts_the_devices_that_stay_opted_out() {
     let node = Node::start().await;
     let mut opt_out = builders::opt_out(ADA, "sale");
-    opt_out
-        .identifiers
-        .push(builders::value("device", "tablet-1"));
+    opt_out.identifiers.push(builders::value("device", "tablet-1"));
     node.preferences().set_opt_out(opt_out).await.unwrap();
     let request = json!({ "identifiers": [email(ADA)], "preview": true });
     let preview = post(&node, "default/people:erase", &request).await;
@@ -573,10 +437,8 @@ async fn report_from_before_the_erasure_is_rejected() {
     let person = json!({ "identifiers": [email(ADA)] });
     let found = post(&shop.node, "brand/tokens", &person).await;
     // As in events, the token lacks the part that names the person in the parent.
-    let (token, _) = found["tokens"][0]["token"]
-        .as_str()
-        .and_then(|token| token.split_once('.'))
-        .unwrap();
+    let (token, _) =
+        found["tokens"][0]["token"].as_str().and_then(|token| token.split_once('.')).unwrap();
     let token = json!({ "type": "email", "token": token });
     let before = shop.clock.now().timestamp().to_string();
     shop.clock.0.fetch_add(DAY_MS, Relaxed);
@@ -592,9 +454,6 @@ async fn report_from_before_the_erasure_is_rejected() {
         let report = json!({ "identifiers": [who], "purpose": "sale", "processed_at": at });
         let body = json!({ "service": "shop", "reports": [report] });
         let response = post(&shop.node, &format!("{namespace}/processing"), &body).await;
-        assert!(
-            response.to_string().contains("HISTORY_ERASED"),
-            "{namespace}, {who}: {response}"
-        );
+        assert!(response.to_string().contains("HISTORY_ERASED"), "{namespace}, {who}: {response}");
     }
 }

@@ -52,24 +52,15 @@ async fn erasure_is_idempotent_and_keeps_events() {
     assert_eq!((done.revision, done.erased, done.remaining), (4, 1, 0));
     assert_eq!(done.request_id, request.request_id);
     assert_eq!(erase(&node, request.clone()).await.unwrap(), done);
-    let nothing = erase(&node, erase_request("ada@example.com"))
-        .await
-        .unwrap();
+    let nothing = erase(&node, erase_request("ada@example.com")).await.unwrap();
     assert_eq!((nothing.event_id.as_str(), nothing.erased), ("", 0));
 
-    let other = EraseEvidenceRequest {
-        identifiers: vec![email("ben@example.com")],
-        ..request
-    };
+    let other = EraseEvidenceRequest { identifiers: vec![email("ben@example.com")], ..request };
     let reused = erase(&node, other).await;
     assert_rejected(reused, Code::AlreadyExists, "REQUEST_ID_REUSED");
     let no_identifiers = EraseEvidenceRequest::default();
     let no_identifiers = erase(&node, no_identifiers).await;
-    assert_rejected(
-        no_identifiers,
-        Code::InvalidArgument,
-        "IDENTIFIERS_REQUIRED",
-    );
+    assert_rejected(no_identifiers, Code::InvalidArgument, "IDENTIFIERS_REQUIRED");
     let unknown_namespace = EraseEvidenceRequest {
         namespace: "nowhere".to_owned(),
         ..erase_request("ada@example.com")
@@ -129,51 +120,30 @@ async fn reading_evidence_requires_permission_and_reason() {
     let mut preferences = node.preferences();
     let ada = || vec![email("ada@example.com")];
     let opt_in = opt_in("ada@example.com", "sale");
-    let done = preferences
-        .set_opt_in(with_token("shop", opt_in))
-        .await
-        .unwrap();
+    let done = preferences.set_opt_in(with_token("shop", opt_in)).await.unwrap();
     let read = |reason: &str| ReadEvidenceRequest {
         identifiers: ada(),
         revision: done.get_ref().revision,
         reason: reason.to_owned(),
         ..ReadEvidenceRequest::default()
     };
-    let rejected = preferences
-        .read_evidence(with_token("auditor", read("an audit")))
-        .await;
+    let rejected = preferences.read_evidence(with_token("auditor", read("an audit"))).await;
     assert_rejected(rejected, Code::PermissionDenied, "PERMISSION_DENIED");
-    let rejected = preferences
-        .read_evidence(with_token("officer", read("")))
-        .await;
+    let rejected = preferences.read_evidence(with_token("officer", read(""))).await;
     assert_rejected(rejected, Code::InvalidArgument, "REASON_REQUIRED");
-    let response = preferences
-        .read_evidence(with_token("officer", read("an audit")))
-        .await;
+    let response = preferences.read_evidence(with_token("officer", read("an audit"))).await;
     let response = response.unwrap().into_inner();
     assert_eq!(response.evidence.unwrap().statement, "ticked the box");
-    let export = ExportRequest {
-        identifiers: ada(),
-        ..ExportRequest::default()
-    };
+    let export = ExportRequest { identifiers: ada(), ..ExportRequest::default() };
     let mut audit = AuditServiceClient::new(node.channel.clone());
-    let mut events = audit
-        .export(with_token("auditor", export))
-        .await
-        .unwrap()
-        .into_inner();
+    let mut events = audit.export(with_token("auditor", export)).await.unwrap().into_inner();
     let events = events.message().await.unwrap().unwrap().events;
-    let event = events
-        .iter()
-        .find(|event| event.id == response.event_id)
-        .unwrap();
+    let event = events.iter().find(|event| event.id == response.event_id).unwrap();
     assert_eq!(event.principal, "officer");
     assert_eq!(event.evidence_read.as_ref().unwrap().reason, "an audit");
     let erase = with_token("eraser", erase_request("ada@example.com"));
     preferences.erase_evidence(erase).await.unwrap();
-    let rejected = preferences
-        .read_evidence(with_token("officer", read("again")))
-        .await;
+    let rejected = preferences.read_evidence(with_token("officer", read("again"))).await;
     assert_rejected(rejected, Code::NotFound, "EVIDENCE_UNKNOWN");
 }
 
@@ -182,10 +152,7 @@ async fn exporting_keys_needs_both_permissions_and_is_recorded() {
     use Permission::{Audit, Backup, OptIn};
     let may = |name: &str, permissions| (name.to_owned(), vec![grant(permissions, None, None)]);
     let both = [Backup, Permission::Evidence];
-    let partial = [
-        grant(&both[..1], None, None),
-        grant(&both[1..], Some(&["default"]), None),
-    ];
+    let partial = [grant(&both[..1], None, None), grant(&both[1..], Some(&["default"]), None)];
     let node = with_principals([
         may("shop", &[OptIn, Audit][..]),
         may("copier", &both[..1]),
@@ -198,11 +165,8 @@ async fn exporting_keys_needs_both_permissions_and_is_recorded() {
     let done = node.preferences().set_opt_in(opt_in).await.unwrap();
     let revision = done.get_ref().revision;
     let export = |name, recorded_at| {
-        let request = ExportEvidenceKeysRequest {
-            from_revision: 1,
-            to_revision: revision,
-            recorded_at,
-        };
+        let request =
+            ExportEvidenceKeysRequest { from_revision: 1, to_revision: revision, recorded_at };
         let mut backup = BackupServiceClient::new(node.channel.clone());
         async move { backup.export_evidence_keys(with_token(name, request)).await }
     };
@@ -218,9 +182,7 @@ async fn exporting_keys_needs_both_permissions_and_is_recorded() {
     let again = export("archiver", page.recorded_at).await.unwrap();
     assert_eq!(again.into_inner(), page);
     let mut audit = AuditServiceClient::new(node.channel.clone());
-    let events = audit
-        .export(with_token("shop", ExportRequest::default()))
-        .await;
+    let events = audit.export(with_token("shop", ExportRequest::default())).await;
     let events = events.unwrap().into_inner().message().await.unwrap();
     let last = events.unwrap().events.pop().unwrap();
     assert_eq!(
@@ -232,19 +194,12 @@ async fn exporting_keys_needs_both_permissions_and_is_recorded() {
 #[tokio::test]
 async fn opaque_keys_of_different_principals_do_not_collide() {
     let may = |name: &str| {
-        let grants = vec![grant(
-            &[Permission::OptIn, Permission::Registry],
-            None,
-            None,
-        )];
+        let grants = vec![grant(&[Permission::OptIn, Permission::Registry], None, None)];
         (name.to_owned(), grants)
     };
     let node = with_principals([may("shop"), may("app")]).await;
     let send = |name, address| {
-        let request = SetOptInRequest {
-            request_id: "1".to_owned(),
-            ..opt_in(address, "sale")
-        };
+        let request = SetOptInRequest { request_id: "1".to_owned(), ..opt_in(address, "sale") };
         let mut preferences = node.preferences();
         async move { preferences.set_opt_in(with_token(name, request)).await }
     };
@@ -252,10 +207,7 @@ async fn opaque_keys_of_different_principals_do_not_collide() {
     send("app", "ben@example.com").await.unwrap();
     let reused = send("shop", "cyd@example.com").await;
     assert_rejected(reused, Code::AlreadyExists, "REQUEST_ID_REUSED");
-    let add = AddNamespaceRequest {
-        request_id: "2".to_owned(),
-        namespace: "other".to_owned(),
-    };
+    let add = AddNamespaceRequest { request_id: "2".to_owned(), namespace: "other".to_owned() };
     let added = node.registry().add_namespace(with_token("shop", add)).await;
     assert_rejected(added, Code::InvalidArgument, "REQUEST_ID_INVALID");
 }
@@ -266,10 +218,7 @@ async fn opaque_keys_of_different_principals_do_not_collide() {
 async fn evidence_digest_depends_on_the_peer_key() {
     let key_file = tempfile::NamedTempFile::new().unwrap();
     let (log, files) = (MemoryLog::new(), MemoryFiles::new());
-    let request = SetOptInRequest {
-        request_id: request_id(),
-        ..opt_in("ada@example.com", "sale")
-    };
+    let request = SetOptInRequest { request_id: request_id(), ..opt_in("ada@example.com", "sale") };
     let send_with_peer_key = async |byte: &str| {
         let path = key_file.path().to_owned();
         std::fs::write(&path, byte.repeat(32)).unwrap();

@@ -29,17 +29,10 @@ async fn brand_without_own_token() -> Shop {
 #[tokio::test]
 async fn history_and_export_have_parent_opt_out_once_and_none_of_sibling() {
     let shop = brand_without_own_token().await;
-    for command in [
-        "history",
-        "history --linked",
-        "audit export --of-namespace brand",
-    ] {
+    for command in ["history", "history --linked", "audit export --of-namespace brand"] {
         let output = shop.cli(&format!("{command} {EMAIL} -o json")).await;
         assert_eq!(output.matches("\"INHERITED\"").count(), 1, "{output}");
-        assert!(
-            !output.contains("analytics") && !output.contains("outlet"),
-            "{output}"
-        );
+        assert!(!output.contains("analytics") && !output.contains("outlet"), "{output}");
     }
 }
 
@@ -50,22 +43,13 @@ async fn watch_by_extended_token_receives_only_own_namespace() {
         namespace: "brand".to_owned(),
         identifiers: vec![email("ada@example.com")],
     };
-    let tokens = shop
-        .node
-        .preferences()
-        .get_tokens(with_token("root", request))
-        .await;
+    let tokens = shop.node.preferences().get_tokens(with_token("root", request)).await;
     let Some(Form::Token(token)) = tokens.unwrap().into_inner().tokens.remove(0).form else {
         panic!("expected a subject token");
     };
-    shop.cli(&format!("opt-out {EMAIL} --purpose sharing"))
-        .await;
+    shop.cli(&format!("opt-out {EMAIL} --purpose sharing")).await;
     for (namespaces, first) in [(vec!["brand".to_owned()], "sale"), (vec![], "sharing")] {
-        let request = WatchRequest {
-            namespaces,
-            tokens: vec![token.clone()],
-            ..watch_from(1)
-        };
+        let request = WatchRequest { namespaces, tokens: vec![token.clone()], ..watch_from(1) };
         let items = shop.node.watches().watch(with_token("root", request)).await;
         let mut items = items.unwrap().into_inner();
         let event = loop {
@@ -81,10 +65,8 @@ async fn watch_by_extended_token_receives_only_own_namespace() {
 #[tokio::test]
 async fn parent_unsubscribe_reaches_type_that_only_the_child_links() {
     let shop = Shop::start("brand").await;
-    shop.cli("namespace configure brand --linked-types email,phone,account,crm")
-        .await;
-    shop.cli(&format!("identifiers link {EMAIL} --id crm:7"))
-        .await;
+    shop.cli("namespace configure brand --linked-types email,phone,account,crm").await;
+    shop.cli(&format!("identifiers link {EMAIL} --id crm:7")).await;
     shop.unsubscribe_in_company().await;
     assert!(!shop.allows("--id crm:7").await);
 }
@@ -92,18 +74,14 @@ async fn parent_unsubscribe_reaches_type_that_only_the_child_links() {
 #[tokio::test]
 async fn ten_digit_opt_out_follows_links_made_through_signed_links() {
     let hash = hex::encode(Sha256::digest("2025550101"));
-    for (command, form) in [
-        ("link --purpose analytics", "List-Unsubscribe=One-Click"),
-        ("page-link", "off=analytics"),
-    ] {
+    for (command, form) in
+        [("link --purpose analytics", "List-Unsubscribe=One-Click"), ("page-link", "off=analytics")]
+    {
         let shop = Shop::start("brand").await;
-        let path = shop
-            .field(&format!("{command} {EMAIL} --phone +12025550101"), "path")
-            .await;
+        let path = shop.field(&format!("{command} {EMAIL} --phone +12025550101"), "path").await;
         (Browser::new(&shop.node).post(&path, form).await).assert_status(200);
         assert!(shop.allows(EMAIL).await);
-        shop.cli(&format!("opt-out --sha256 phone:{hash} --purpose sale"))
-            .await;
+        shop.cli(&format!("opt-out --sha256 phone:{hash} --purpose sale")).await;
         assert!(!shop.allows(EMAIL).await, "{command}");
     }
 }

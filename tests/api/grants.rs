@@ -35,10 +35,7 @@ async fn set(node: &Node, opt_out: &[&str], opt_in: &[&str]) -> u64 {
         evidence: (!opt_in.is_empty()).then(|| evidence("ticked the box")),
         ..SetPreferencesRequest::default()
     };
-    let done = node
-        .preferences()
-        .set_preferences(with_token("root", request))
-        .await;
+    let done = node.preferences().set_preferences(with_token("root", request)).await;
     done.expect("set").into_inner().revision
 }
 
@@ -55,10 +52,7 @@ async fn watched(node: &Node, count: usize) -> Vec<Event> {
     let mut events = Vec::new();
     while events.len() < count {
         let item = tokio::time::timeout(Duration::from_secs(20), items.message()).await;
-        let item = item
-            .expect("timed out")
-            .expect("item")
-            .expect("the watch ended early");
+        let item = item.expect("timed out").expect("item").expect("the watch ended early");
         if let Some(Item::Event(event)) = item.item
             && !event.tokens.is_empty()
         {
@@ -82,12 +76,7 @@ async fn watch_shows_only_granted_purposes() {
     let summary = |event: &Event| {
         assert!(event.opted_in_purposes.is_empty());
         let before = event.tokens[0].previous_revision;
-        (
-            event.revision,
-            before,
-            event.kind(),
-            event.purposes.join(" "),
-        )
+        (event.revision, before, event.kind(), event.purposes.join(" "))
     };
     let summary: Vec<_> = events.iter().map(summary).collect();
     // `previous_revision` skips events that the grant does not cover.
@@ -104,16 +93,10 @@ async fn watch_shows_only_granted_purposes() {
     // The presence of an evidence hash reveals that the event contains an opt-in. The hash is
     // therefore omitted unless the caller's grant covers that opt-in.
     let has_evidence = events.iter().map(|event| !event.evidence_sha256.is_empty());
-    assert_eq!(
-        has_evidence.collect::<Vec<_>>(),
-        [false, false, true, false]
-    );
+    assert_eq!(has_evidence.collect::<Vec<_>>(), [false, false, true, false]);
     for event in &events {
         let mut decided = event.decisions.iter();
-        assert!(
-            decided.all(|decision| decision.purpose.starts_with("marketing")),
-            "{event:?}"
-        );
+        assert!(decided.all(|decision| decision.purpose.starts_with("marketing")), "{event:?}");
     }
 }
 
@@ -122,16 +105,10 @@ async fn revision_condition_ignores_changes_outside_grant() {
     let permissions = [Permission::OptOut, Permission::OptIn];
     let node = with_principals([
         ("root".to_owned(), vec![grant(&Permission::ALL, None, None)]),
-        (
-            "form".to_owned(),
-            vec![grant(&permissions, None, Some(&["marketing"]))],
-        ),
+        ("form".to_owned(), vec![grant(&permissions, None, Some(&["marketing"]))]),
     ])
     .await;
-    let added = node
-        .registry()
-        .add_namespace(with_token("root", new_namespace("shop")))
-        .await;
+    let added = node.registry().add_namespace(with_token("root", new_namespace("shop"))).await;
     added.expect("namespace");
     let opt_in = |if_last: u64| SetOptInRequest {
         request_id: request_id(),
@@ -150,30 +127,19 @@ async fn revision_condition_ignores_changes_outside_grant() {
     set(&node, &["sale"], &[]).await;
     let first = opt_in(0);
     let done = client.set_opt_in(with_token("form", first.clone())).await;
-    let own = done
-        .expect("`marketing` has no changes yet")
-        .into_inner()
-        .revision;
+    let own = done.expect("`marketing` has no changes yet").into_inner().revision;
     let elsewhere = set(&node, &["analytics"], &[]).await;
     // A retry returns the original response.
     let again = client.set_opt_in(with_token("form", first)).await;
     assert_eq!(again.expect("a retry").into_inner().revision, own);
 
     for revision in [0, elsewhere] {
-        let rejected = client
-            .set_opt_in(with_token("form", opt_in(revision)))
-            .await;
+        let rejected = client.set_opt_in(with_token("form", opt_in(revision))).await;
         let message = rejected.as_ref().expect_err("changed").message().to_owned();
         assert_rejected(rejected, Code::FailedPrecondition, "SUBJECT_CHANGED");
-        assert!(
-            message.contains(&format!("last changed at revision {own},")),
-            "{message}"
-        );
+        assert!(message.contains(&format!("last changed at revision {own},")), "{message}");
     }
-    client
-        .set_opt_in(with_token("form", opt_in(own)))
-        .await
-        .expect("the revision should match");
+    client.set_opt_in(with_token("form", opt_in(own))).await.expect("the revision should match");
 
     // Opting out of `*` also changes `marketing`, so `if_last_revision` no longer matches. On a
     // mismatch, an opt-in is rejected, whereas an opt-out returns an error but is still applied.
@@ -188,16 +154,8 @@ async fn revision_condition_ignores_changes_outside_grant() {
     };
     let response = client.set_opt_out(with_token("form", out)).await;
     let message = response.as_ref().expect_err("changed").message().to_owned();
-    assert_opted_out(
-        response,
-        Code::FailedPrecondition,
-        "SUBJECT_CHANGED",
-        "marketing.sms",
-    );
-    assert!(
-        message.contains(&format!("last changed at revision {all},")),
-        "{message}"
-    );
+    assert_opted_out(response, Code::FailedPrecondition, "SUBJECT_CHANGED", "marketing.sms");
+    assert!(message.contains(&format!("last changed at revision {all},")), "{message}");
 
     // If the caller's grant covers all purposes, `if_last_revision` must match the revision of the
     // person's most recent preference change, regardless of that change's purpose.
@@ -222,16 +180,12 @@ async fn receipt_requires_grant_for_all_purposes() {
     // history. The receipt must be withheld for both. Withholding only Ada's receipt would reveal
     // that she has an earlier change.
     for address in [ADA, "bob@example.com"] {
-        let done = client
-            .set_opt_out(with_token("mailer", with_receipt(address)))
-            .await;
+        let done = client.set_opt_out(with_token("mailer", with_receipt(address))).await;
         let done = done.expect("the opt-out should succeed").into_inner();
         assert!(done.changed && done.receipt.is_none());
         assert_eq!(done.receipt_missing, "PERMISSION_DENIED");
     }
-    let done = client
-        .set_opt_out(with_token("root", with_receipt("eve@example.com")))
-        .await;
+    let done = client.set_opt_out(with_token("root", with_receipt("eve@example.com"))).await;
     assert!(done.expect("done").into_inner().receipt.is_some());
 }
 
@@ -240,35 +194,21 @@ async fn services_and_scores_require_unrestricted_grant() {
     let permissions = [Permission::Audit];
     let node = with_principals([
         ("all".to_owned(), vec![grant(&permissions, None, None)]),
-        (
-            "shop".to_owned(),
-            vec![grant(&permissions, Some(&["default"]), None)],
-        ),
-        (
-            "mail".to_owned(),
-            vec![grant(&permissions, None, Some(&["marketing"]))],
-        ),
+        ("shop".to_owned(), vec![grant(&permissions, Some(&["default"]), None)]),
+        ("mail".to_owned(), vec![grant(&permissions, None, Some(&["marketing"]))]),
     ])
     .await;
     let mut monitor = MonitorServiceClient::new(node.channel.clone());
     let mut registry = node.registry();
     for token in ["shop", "mail"] {
-        let services = registry
-            .list_services(with_token(token, ListServicesRequest {}))
-            .await;
+        let services = registry.list_services(with_token(token, ListServicesRequest {})).await;
         assert_rejected(services, Code::PermissionDenied, "PERMISSION_DENIED");
-        let scores = monitor
-            .get_scores(with_token(token, GetScoresRequest::default()))
-            .await;
+        let scores = monitor.get_scores(with_token(token, GetScoresRequest::default())).await;
         assert_rejected(scores, Code::PermissionDenied, "PERMISSION_DENIED");
     }
-    let services = registry
-        .list_services(with_token("all", ListServicesRequest {}))
-        .await;
+    let services = registry.list_services(with_token("all", ListServicesRequest {})).await;
     services.expect("services");
-    let scores = monitor
-        .get_scores(with_token("all", GetScoresRequest::default()))
-        .await;
+    let scores = monitor.get_scores(with_token("all", GetScoresRequest::default())).await;
     scores.expect("scores");
 }
 
@@ -283,41 +223,27 @@ async fn pending_changes_are_scoped_to_grant() {
     let permissions = [Permission::Registry];
     let node = with_principals([
         ("root".to_owned(), vec![grant(&Permission::ALL, None, None)]),
-        (
-            "shop".to_owned(),
-            vec![grant(&permissions, Some(&["shop"]), None)],
-        ),
-        (
-            "mail".to_owned(),
-            vec![grant(&permissions, None, Some(&["marketing"]))],
-        ),
+        ("shop".to_owned(), vec![grant(&permissions, Some(&["shop"]), None)]),
+        ("mail".to_owned(), vec![grant(&permissions, None, Some(&["marketing"]))]),
     ])
     .await;
     let mut proposed = Vec::new();
     for namespace in ["shop", "bank"] {
-        let added = node
-            .registry()
-            .add_namespace(with_token("root", new_namespace(namespace)))
-            .await;
+        let added =
+            node.registry().add_namespace(with_token("root", new_namespace(namespace))).await;
         added.expect("namespace");
         // Using both identifiers in a single opt-out creates a link between them.
         let mut out = opt_out(ADA, "sale");
         out.namespace = namespace.to_owned();
         out.identifiers.push(value("account", "4711"));
-        let out = node
-            .preferences()
-            .set_opt_out(with_token("root", out))
-            .await;
+        let out = node.preferences().set_opt_out(with_token("root", out)).await;
         out.expect("opt out");
         let unlink = UnlinkIdentifiers {
             namespace: namespace.to_owned(),
             identifiers: vec![value("account", "4711")],
         };
         let propose = change_proposal(Change::Unlink(unlink));
-        let change = node
-            .registry()
-            .propose_change(with_token("root", propose))
-            .await;
+        let change = node.registry().propose_change(with_token("root", propose)).await;
         proposed.push(change.expect("proposed").into_inner().change_id);
     }
     let [own, others] = [proposed.remove(0), proposed.remove(0)];
@@ -328,10 +254,7 @@ async fn pending_changes_are_scoped_to_grant() {
     assert_eq!(seen[0].change_id, own);
 
     let withdraw = |token: &'static str, id: &str| {
-        let request = WithdrawChangeRequest {
-            request_id: request_id(),
-            change_id: id.to_owned(),
-        };
+        let request = WithdrawChangeRequest { request_id: request_id(), change_id: id.to_owned() };
         let mut registry = node.registry();
         async move { registry.withdraw_change(with_token(token, request)).await }
     };
@@ -339,9 +262,7 @@ async fn pending_changes_are_scoped_to_grant() {
         let rejected = withdraw(token, id).await;
         assert_rejected(rejected, Code::NotFound, "CHANGE_UNKNOWN");
     }
-    withdraw("shop", &own)
-        .await
-        .expect("withdraw within the grant");
+    withdraw("shop", &own).await.expect("withdraw within the grant");
     withdraw("root", &others).await.expect("withdraw as root");
 }
 
@@ -350,28 +271,17 @@ async fn withdrawing_override_requires_permission_to_propose_it() {
     let permissions = [Permission::Override];
     let node = with_principals([
         ("root".to_owned(), vec![grant(&permissions, None, None)]),
-        (
-            "mail".to_owned(),
-            vec![grant(&permissions, None, Some(&["marketing"]))],
-        ),
+        ("mail".to_owned(), vec![grant(&permissions, None, Some(&["marketing"]))]),
     ])
     .await;
     let mut overrides = OverrideServiceClient::new(node.channel.clone());
-    let proposed = overrides
-        .propose_override(with_token("root", override_proposal("sale")))
-        .await;
+    let proposed = overrides.propose_override(with_token("root", override_proposal("sale"))).await;
     let id = proposed.expect("proposed").into_inner().override_id;
-    let revoke = || RevokeOverrideRequest {
-        override_id: id.clone(),
-        ..RevokeOverrideRequest::default()
-    };
-    let rejected = overrides
-        .revoke_override(with_token("mail", revoke()))
-        .await;
+    let revoke =
+        || RevokeOverrideRequest { override_id: id.clone(), ..RevokeOverrideRequest::default() };
+    let rejected = overrides.revoke_override(with_token("mail", revoke())).await;
     assert_rejected(rejected, Code::NotFound, "CHANGE_UNKNOWN");
-    let revoked = overrides
-        .revoke_override(with_token("root", revoke()))
-        .await;
+    let revoked = overrides.revoke_override(with_token("root", revoke())).await;
     revoked.expect("revoke as the proposer");
 }
 

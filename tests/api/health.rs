@@ -24,13 +24,9 @@ const SERVICES: [&str; 4] = [
 ];
 
 async fn health(node: &Node, service: &str) -> Result<ServingStatus, Code> {
-    let request = HealthCheckRequest {
-        service: service.to_owned(),
-    };
+    let request = HealthCheckRequest { service: service.to_owned() };
     let response = HealthClient::new(node.channel.clone()).check(request).await;
-    response
-        .map(|response| response.into_inner().status())
-        .map_err(|status| status.code())
+    response.map(|response| response.into_inner().status()).map_err(|status| status.code())
 }
 
 async fn http(node: &Node, path: &str) -> (u16, String) {
@@ -54,18 +50,10 @@ async fn readiness_requires_cluster_but_liveness_does_not() {
     let node = Node::start_with(|config| config.join = true).await;
     wait_for_status(&node, ServingStatus::NotServing).await;
     for service in SERVICES {
-        assert_eq!(
-            health(&node, service).await,
-            Ok(ServingStatus::NotServing),
-            "{service}"
-        );
+        assert_eq!(health(&node, service).await, Ok(ServingStatus::NotServing), "{service}");
     }
     for service in ["live", "refrain.v1.ClusterService"] {
-        assert_eq!(
-            health(&node, service).await,
-            Ok(ServingStatus::Serving),
-            "{service}"
-        );
+        assert_eq!(health(&node, service).await, Ok(ServingStatus::Serving), "{service}");
     }
     // The node has not joined a cluster, so it must not report itself ready for unsubscribe links.
     // Opt-outs spooled to disk at this stage might never be replayed.
@@ -74,35 +62,20 @@ async fn readiness_requires_cluster_but_liveness_does_not() {
     assert_eq!(health(&node, "nothing").await, Err(Code::NotFound));
     assert_eq!(http(&node, "/livez").await.0, 200);
     let (code, reason) = http(&node, "/readyz").await;
-    assert_eq!(
-        (code, reason.contains("waiting_for_cluster")),
-        (503, true),
-        "{reason}"
-    );
+    assert_eq!((code, reason.contains("waiting_for_cluster")), (503, true), "{reason}");
 
     node.cluster().init(InitRequest {}).await.expect("init");
     wait_for_status(&node, ServingStatus::Serving).await;
     for service in SERVICES {
-        assert_eq!(
-            health(&node, service).await,
-            Ok(ServingStatus::Serving),
-            "{service}"
-        );
+        assert_eq!(health(&node, service).await, Ok(ServingStatus::Serving), "{service}");
     }
     let (code, reason) = http(&node, "/readyz").await;
-    assert_eq!(
-        (code, reason.as_str()),
-        (200, r#"{"ready":true,"reason":"ok"}"#)
-    );
+    assert_eq!((code, reason.as_str()), (200, r#"{"ready":true,"reason":"ok"}"#));
     assert_eq!(health(&node, "links").await, Ok(ServingStatus::Serving));
     assert_eq!(http(&node, "/readyz/links").await.0, 200);
     assert_eq!(http(&node, "/").await.0, 303);
     let (code, body) = http(&node, "/nothing").await;
-    assert_eq!(
-        (code, body.contains("ROUTE_UNKNOWN")),
-        (404, true),
-        "{body}"
-    );
+    assert_eq!((code, body.contains("ROUTE_UNKNOWN")), (404, true), "{body}");
 }
 
 async fn reflected(node: &Node) -> Result<Vec<String>, Code> {
@@ -114,17 +87,11 @@ async fn reflected(node: &Node) -> Result<Vec<String>, Code> {
         .server_reflection_info(tokio_stream::iter([request]))
         .await
         .map_err(|status| status.code())?;
-    let response = stream
-        .into_inner()
-        .message()
-        .await
-        .map_err(|status| status.code())?;
+    let response = stream.into_inner().message().await.map_err(|status| status.code())?;
     match response.and_then(|response| response.message_response) {
-        Some(MessageResponse::ListServicesResponse(list)) => Ok(list
-            .service
-            .into_iter()
-            .map(|service| service.name)
-            .collect()),
+        Some(MessageResponse::ListServicesResponse(list)) => {
+            Ok(list.service.into_iter().map(|service| service.name).collect())
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -133,14 +100,10 @@ async fn reflected(node: &Node) -> Result<Vec<String>, Code> {
 async fn reflection_can_be_disabled() {
     let node = Node::start().await;
     let services = reflected(&node).await.expect("services");
-    for service in SERVICES
-        .into_iter()
-        .chain(["refrain.v1.ClusterService", "grpc.health.v1.Health"])
+    for service in
+        SERVICES.into_iter().chain(["refrain.v1.ClusterService", "grpc.health.v1.Health"])
     {
-        assert!(
-            services.iter().any(|name| name == service),
-            "{service}: {services:?}"
-        );
+        assert!(services.iter().any(|name| name == service), "{service}: {services:?}");
     }
     let older =
         v1alpha::server_reflection_client::ServerReflectionClient::new(node.channel.clone())

@@ -43,9 +43,7 @@ async fn history_is_paginated_newest_first() {
     let mut paged = Vec::new();
     let mut before = 0;
     loop {
-        let page = list(&node, &["ada@example.com"], 2, before)
-            .await
-            .expect("page");
+        let page = list(&node, &["ada@example.com"], 2, before).await.expect("page");
         assert!(page.events.len() <= 2);
         paged.extend(page.events);
         before = page.next_before_revision;
@@ -68,14 +66,8 @@ async fn history_of_several_identifiers_is_merged() {
     node.opt_out("ada@example.com", "sharing").await;
     node.preferences().set_opt_out(both).await.expect("both");
     node.opt_out("ada@work.example", "sharing").await;
-    let found = list(&node, &["ada@work.example", "ada@example.com"], 10, 0)
-        .await
-        .expect("list");
-    assert_eq!(
-        revisions(&found.events),
-        [6, 5, 4, 3, 2],
-        "each event should appear once"
-    );
+    let found = list(&node, &["ada@work.example", "ada@example.com"], 10, 0).await.expect("list");
+    assert_eq!(revisions(&found.events), [6, 5, 4, 3, 2], "each event should appear once");
     let [.., linked, shared, _] = &found.events[..] else {
         panic!("expected five events");
     };
@@ -85,20 +77,11 @@ async fn history_of_several_identifiers_is_merged() {
         "the earlier opt-out should propagate to the linked identifier"
     );
     assert_eq!(linked.follows, found.events[4].id);
-    assert_eq!(
-        (shared.kind(), shared.signal()),
-        (EventKind::OptOut, Signal::Operator)
-    );
+    assert_eq!((shared.kind(), shared.signal()), (EventKind::OptOut, Signal::Operator));
     assert_eq!(shared.principal, "local");
-    let previous: Vec<u64> = shared
-        .tokens
-        .iter()
-        .map(|token| token.previous_revision)
-        .collect();
+    let previous: Vec<u64> = shared.tokens.iter().map(|token| token.previous_revision).collect();
     assert_eq!(previous, [2, 0]);
-    let unknown = list(&node, &["nobody@example.com"], 10, 0)
-        .await
-        .expect("list");
+    let unknown = list(&node, &["nobody@example.com"], 10, 0).await.expect("list");
     assert!(unknown.events.is_empty() && unknown.revision == 6);
 }
 
@@ -111,16 +94,10 @@ async fn opt_in_event_exposes_only_evidence_hash() {
         evidence: Some(evidence("said yes aloud")),
         ..SetOptInRequest::default()
     };
-    node.preferences()
-        .set_opt_in(request)
-        .await
-        .expect("opt in");
+    node.preferences().set_opt_in(request).await.expect("opt in");
     let found = list(&node, &["ada@example.com"], 1, 0).await.expect("list");
     let event = &found.events[0];
-    assert_eq!(
-        (event.kind(), event.evidence_sha256.len()),
-        (EventKind::OptIn, 32)
-    );
+    assert_eq!((event.kind(), event.evidence_sha256.len()), (EventKind::OptIn, 32));
     assert!(!format!("{event:?}").contains("aloud"));
 }
 
@@ -132,11 +109,7 @@ async fn invalid_history_requests_are_rejected() {
         Code::InvalidArgument,
         "PAGE_SIZE_INVALID",
     );
-    assert_rejected(
-        list(&node, &[], 0, 0).await,
-        Code::InvalidArgument,
-        "IDENTIFIERS_REQUIRED",
-    );
+    assert_rejected(list(&node, &[], 0, 0).await, Code::InvalidArgument, "IDENTIFIERS_REQUIRED");
     let ahead = ListEventsRequest {
         identifiers: vec![email("ada@example.com")],
         min_revision: 9,

@@ -24,10 +24,7 @@ fn subject(text: &str) -> Vec<Identifier> {
             ("=", token) => Form::Token(token.to_owned()),
             _ => Form::Value(text.to_owned()),
         });
-        Identifier {
-            form,
-            ..value(kind, "")
-        }
+        Identifier { form, ..value(kind, "") }
     };
     text.split(' ').map(identifier).collect()
 }
@@ -72,12 +69,7 @@ impl Calls<'_> {
             evidence: (!opt_in.is_empty()).then(|| evidence("Agreed")),
             ..Default::default()
         };
-        let response = self
-            .0
-            .preferences()
-            .set_preferences(request)
-            .await?
-            .into_inner();
+        let response = self.0.preferences().set_preferences(request).await?.into_inner();
         assert!(!response.joined_accounts, "{who}");
         Ok(summary(&response.warnings))
     }
@@ -92,30 +84,13 @@ impl Calls<'_> {
             identifiers: subject(who),
             ..Default::default()
         };
-        Ok(summary(
-            &self
-                .0
-                .preferences()
-                .link_identifiers(request)
-                .await?
-                .into_inner()
-                .warnings,
-        ))
+        Ok(summary(&self.0.preferences().link_identifiers(request).await?.into_inner().warnings))
     }
 
     async fn tokens(&self, who: &str) -> String {
-        let request = v1::GetTokensRequest {
-            namespace: self.1.to_owned(),
-            identifiers: subject(who),
-        };
-        let tokens = self
-            .0
-            .preferences()
-            .get_tokens(request)
-            .await
-            .unwrap()
-            .into_inner()
-            .tokens;
+        let request =
+            v1::GetTokensRequest { namespace: self.1.to_owned(), identifiers: subject(who) };
+        let tokens = self.0.preferences().get_tokens(request).await.unwrap().into_inner().tokens;
         let tokens = tokens.into_iter().map(|one| match one.form {
             Some(Form::Token(token)) => format!("{}:={token}", one.r#type),
             other => panic!("{other:?}"),
@@ -133,22 +108,11 @@ impl Calls<'_> {
             }),
             ..Default::default()
         };
-        Ok(self
-            .0
-            .registry()
-            .configure_namespace(request)
-            .await?
-            .into_inner()
-            .changed)
+        Ok(self.0.registry().configure_namespace(request).await?.into_inner().changed)
     }
 
     async fn services(&self) -> v1::ListServicesResponse {
-        self.0
-            .registry()
-            .list_services(v1::ListServicesRequest {})
-            .await
-            .unwrap()
-            .into_inner()
+        self.0.registry().list_services(v1::ListServicesRequest {}).await.unwrap().into_inner()
     }
 }
 
@@ -160,12 +124,7 @@ fn words(text: &str) -> Vec<String> {
 async fn unknown_type_is_reported_until_it_is_written() {
     let node = Node::start().await;
     let calls = Calls(&node, "default");
-    assert_eq!(
-        calls
-            .opt_out("email:ada@example.com account:42 patron:7 mobile:555")
-            .await,
-        ""
-    );
+    assert_eq!(calls.opt_out("email:ada@example.com account:42 patron:7 mobile:555").await, "");
     for (who, warning) in [
         ("account_id:42", "TYPE_UNKNOWN account_id account"),
         ("user_id:42", "TYPE_UNKNOWN user_id account"),
@@ -181,10 +140,7 @@ async fn unknown_type_is_reported_until_it_is_written() {
     assert_eq!(services.mistakes.len(), 6);
     assert!(services.mistakes.iter().all(|one| one.service == "mailer"));
 
-    assert_eq!(
-        calls.opt_out("account_id:1").await,
-        "TYPE_UNKNOWN account_id account"
-    );
+    assert_eq!(calls.opt_out("account_id:1").await, "TYPE_UNKNOWN account_id account");
     assert_eq!(calls.opt_out("lovelace:account").await, "");
     calls.expect("account_id:2", Decision::Allow, "").await;
     let later = calls.services().await;
@@ -199,27 +155,13 @@ async fn undeclared_type_fails_checks_and_opt_ins_but_not_opt_outs() {
     let calls = Calls(&node, "default");
     assert!(calls.configure("email patron", "").await.unwrap());
     assert!(!calls.configure("patron email", "").await.unwrap());
-    calls
-        .expect("patron:1 sha256_email:#a@example.com", Decision::Allow, "")
-        .await;
+    calls.expect("patron:1 sha256_email:#a@example.com", Decision::Allow, "").await;
     let error = calls.try_check("patron:1 account:1").await.unwrap_err();
-    assert!(
-        error
-            .message()
-            .contains("`account`; use one of its types (email, patron)"),
-        "{error}"
-    );
+    assert!(error.message().contains("`account`; use one of its types (email, patron)"), "{error}");
     let opted_in = calls.set("account:1", "", "sale").await;
-    assert_rejected(
-        opted_in,
-        Code::InvalidArgument,
-        "IDENTIFIER_TYPE_UNDECLARED",
-    );
+    assert_rejected(opted_in, Code::InvalidArgument, "IDENTIFIER_TYPE_UNDECLARED");
     assert_eq!(calls.opt_out("account:1").await, "TYPE_UNDECLARED account");
-    calls
-        .set("account:2", "sale", "profiling")
-        .await
-        .unwrap_err();
+    calls.set("account:2", "sale", "profiling").await.unwrap_err();
 
     calls.configure("any", "").await.unwrap();
     calls.expect("account:1", Decision::Deny, "").await;
@@ -232,29 +174,16 @@ async fn alias_finds_opt_outs_under_both_names_and_allows_nobody() {
     let node = Node::start().await;
     add_company_and_brand(&node).await;
     let (company, brand) = (Calls(&node, "company"), Calls(&node, "brand"));
-    for who in [
-        "account:1",
-        "account_id:2",
-        "account:3",
-        "email:ada@example.com",
-        "mail:bob@example.com",
-    ] {
+    for who in
+        ["account:1", "account_id:2", "account:3", "email:ada@example.com", "mail:bob@example.com"]
+    {
         company.opt_out(who).await;
     }
     company.set("account_id:3", "", "sale").await.unwrap();
-    company
-        .link("account:4 email:cyd@example.com")
-        .await
-        .unwrap();
-    company
-        .configure("", "account_id=account mail=email")
-        .await
-        .unwrap();
+    company.link("account:4 email:cyd@example.com").await.unwrap();
+    company.configure("", "account_id=account mail=email").await.unwrap();
     company.opt_out(&company.tokens("account_id:4").await).await;
-    company
-        .link("account_id:2 email:dee@example.com")
-        .await
-        .unwrap();
+    company.link("account_id:2 email:dee@example.com").await.unwrap();
     for calls in [&company, &brand] {
         for who in [
             "account_id:1",
@@ -271,33 +200,13 @@ async fn alias_finds_opt_outs_under_both_names_and_allows_nobody() {
             calls.expect(who, Decision::Deny, "").await;
         }
     }
-    company
-        .expect("mail:ada", Decision::Allow, "VALUE_MALFORMED mail")
-        .await;
+    company.expect("mail:ada", Decision::Allow, "VALUE_MALFORMED mail").await;
     company.set("account_id:1", "", "sale").await.unwrap();
     company.expect("account:1", Decision::Allow, "").await;
-    assert!(
-        company
-            .services()
-            .await
-            .written_types
-            .iter()
-            .all(|one| one.similar.is_empty())
-    );
+    assert!(company.services().await.written_types.iter().all(|one| one.similar.is_empty()));
 
-    assert_rejected(
-        company.configure("", "none").await,
-        Code::FailedPrecondition,
-        "WIDENS_ALLOW",
-    );
-    for invalid in [
-        "a",
-        "a=a",
-        "a=b b=c",
-        "a=b a=c",
-        "email=mail",
-        "sha256_email=phone",
-    ] {
+    assert_rejected(company.configure("", "none").await, Code::FailedPrecondition, "WIDENS_ALLOW");
+    for invalid in ["a", "a=a", "a=b b=c", "a=b a=c", "email=mail", "sha256_email=phone"] {
         assert_rejected(
             brand.configure("", invalid).await,
             Code::InvalidArgument,
@@ -312,38 +221,21 @@ async fn other_spellings_match_by_value_hash_and_token() {
     let node = Node::start().await;
     let calls = Calls(&node, "default");
     for (one, other) in [
-        (
-            &*format!("account:{UUID}"),
-            &*format!("account:{}", UUID.to_uppercase()),
-        ),
-        (
-            &format!("visitor:{UUID}"),
-            &format!("visitor:{}", UUID.to_uppercase()),
-        ),
-        (
-            "email:o'hara@example.com",
-            "email:O\u{2019}Hara@example.com",
-        ),
+        (&*format!("account:{UUID}"), &*format!("account:{}", UUID.to_uppercase())),
+        (&format!("visitor:{UUID}"), &format!("visitor:{}", UUID.to_uppercase())),
+        ("email:o'hara@example.com", "email:O\u{2019}Hara@example.com"),
         ("email:ada@example.com", &format!("sha256_email:{hash}")),
         ("email:ada@example.com", &format!("email_sha256:{hash}")),
         ("email:cyd@example.com", "sha256_email:Cyd@example.com"),
     ] {
         let tokens = (calls.tokens(one).await, calls.tokens(other).await);
-        assert!(
-            !tokens.0.contains('.'),
-            "the usual spelling keeps its token: {tokens:?}"
-        );
-        for (first, second) in [
-            (one, other),
-            (other, one),
-            (&tokens.0, other),
-            (&tokens.1, &tokens.0),
-        ] {
+        assert!(!tokens.0.contains('.'), "the usual spelling keeps its token: {tokens:?}");
+        for (first, second) in
+            [(one, other), (other, one), (&tokens.0, other), (&tokens.1, &tokens.0)]
+        {
             assert_eq!(calls.opt_out(first).await, "");
             calls.expect(second, Decision::Deny, "").await;
-            calls
-                .expect(&one.replacen(':', ":#", 1), Decision::Deny, "")
-                .await;
+            calls.expect(&one.replacen(':', ":#", 1), Decision::Deny, "").await;
             calls.set(second, "", "sale").await.unwrap();
             calls.expect(first, Decision::Allow, "").await;
         }
@@ -351,16 +243,8 @@ async fn other_spellings_match_by_value_hash_and_token() {
     }
     assert_eq!(calls.services().await.written_types[0].similar, [""; 0]);
     // A hash reaches only one spelling, as did every write of an earlier version.
-    calls
-        .opt_out(&format!("member:#{}", UUID.to_uppercase()))
-        .await;
-    calls
-        .expect(
-            &calls.tokens(&format!("member:{UUID}")).await,
-            Decision::Deny,
-            "",
-        )
-        .await;
+    calls.opt_out(&format!("member:#{}", UUID.to_uppercase())).await;
+    calls.expect(&calls.tokens(&format!("member:{UUID}")).await, Decision::Deny, "").await;
     calls.opt_out("account:Ada").await;
     calls.expect("account:ada", Decision::Allow, "").await;
 }
@@ -372,53 +256,25 @@ async fn placeholders_connect_nobody() {
     let (company, brand) = (Calls(&node, "company"), Calls(&node, "brand"));
     let zeros = format!("device:{ZEROS}");
     assert_eq!(company.opt_out(&format!("account:1 {zeros}")).await, "");
-    company
-        .opt_out(&company.tokens(&format!("account:1 {zeros}")).await)
-        .await;
-    company
-        .set(&format!("{zeros} email:invalid account:1"), "sale", "")
-        .await
-        .unwrap_err();
-    brand
-        .expect(&zeros, Decision::Allow, "VALUE_PLACEHOLDER device")
-        .await;
+    company.opt_out(&company.tokens(&format!("account:1 {zeros}")).await).await;
+    company.set(&format!("{zeros} email:invalid account:1"), "sale", "").await.unwrap_err();
+    brand.expect(&zeros, Decision::Allow, "VALUE_PLACEHOLDER device").await;
     company.opt_out(&zeros).await;
-    brand
-        .expect(&zeros, Decision::Deny, "VALUE_PLACEHOLDER device")
-        .await;
-    brand
-        .expect(&format!("account:2 {zeros}"), Decision::Allow, "")
-        .await;
+    brand.expect(&zeros, Decision::Deny, "VALUE_PLACEHOLDER device").await;
+    brand.expect(&format!("account:2 {zeros}"), Decision::Allow, "").await;
 
-    for null in [
-        "account:null",
-        "account:#undefined",
-        "account:nan",
-        &company.tokens("account:None").await,
-    ] {
-        company
-            .set(&format!("email:bob@example.com {null}"), "analytics", "")
-            .await
-            .unwrap();
-        company
-            .link(&format!("account:3 email:cyd@example.com {null}"))
-            .await
-            .unwrap();
+    for null in
+        ["account:null", "account:#undefined", "account:nan", &company.tokens("account:None").await]
+    {
+        company.set(&format!("email:bob@example.com {null}"), "analytics", "").await.unwrap();
+        company.link(&format!("account:3 email:cyd@example.com {null}")).await.unwrap();
         let linked = company.link(&format!("account:3 {null}")).await;
         assert_rejected(linked, Code::InvalidArgument, "LINK_INVALID");
-        company
-            .opt_out(&format!("email:ada@example.com {null}"))
-            .await;
-        brand
-            .expect("email:bob@example.com account:3", Decision::Allow, "")
-            .await;
+        company.opt_out(&format!("email:ada@example.com {null}")).await;
+        brand.expect("email:bob@example.com account:3", Decision::Allow, "").await;
     }
     company
-        .expect(
-            "email:bob@example.com account:null",
-            Decision::Deny,
-            "VALUE_PLACEHOLDER account",
-        )
+        .expect("email:bob@example.com account:null", Decision::Deny, "VALUE_PLACEHOLDER account")
         .await;
 }
 
@@ -430,16 +286,10 @@ async fn foreign_token_is_translated_rejected_or_reported() {
     let token = brand.tokens("account:1").await;
     let unrelated = Calls(&node, "default").set(&token, "sale", "").await;
     assert_rejected(unrelated, Code::InvalidArgument, "IDENTIFIER_INVALID");
-    assert_eq!(
-        company.tokens(&token).await,
-        company.tokens("account:1").await
-    );
+    assert_eq!(company.tokens(&token).await, company.tokens("account:1").await);
     assert_eq!(company.opt_out(&token).await, "");
     company.expect("account:1", Decision::Deny, "").await;
-    assert_eq!(
-        brand.opt_out(&company.tokens("account:2").await).await,
-        "TOKEN_UNVERIFIED account"
-    );
+    assert_eq!(brand.opt_out(&company.tokens("account:2").await).await, "TOKEN_UNVERIFIED account");
 }
 
 #[tokio::test]
@@ -458,31 +308,12 @@ async fn partial_opt_out_lists_the_recorded_identifiers() {
 #[tokio::test]
 async fn link_with_a_misspelled_type_warns_its_creator() {
     let node = Node::start().await;
-    Calls(&node, "default")
-        .opt_out("email:ada@example.com")
-        .await;
+    Calls(&node, "default").opt_out("email:ada@example.com").await;
     let identifiers = subject("emial:bob@example.com");
-    let page = v1::CreatePageLinkRequest {
-        identifiers: identifiers.clone(),
-        ..Default::default()
-    };
-    let page = node
-        .preferences()
-        .create_page_link(page)
-        .await
-        .unwrap()
-        .into_inner();
-    let link = v1::CreateLinkRequest {
-        identifiers,
-        purposes: words("sale"),
-        ..Default::default()
-    };
-    let link = node
-        .preferences()
-        .create_link(link)
-        .await
-        .unwrap()
-        .into_inner();
+    let page = v1::CreatePageLinkRequest { identifiers: identifiers.clone(), ..Default::default() };
+    let page = node.preferences().create_page_link(page).await.unwrap().into_inner();
+    let link = v1::CreateLinkRequest { identifiers, purposes: words("sale"), ..Default::default() };
+    let link = node.preferences().create_link(link).await.unwrap().into_inner();
     assert_eq!(summary(&link.warnings), "TYPE_NOT_EMAIL emial email");
     assert_eq!(link.warnings, page.warnings);
 }
@@ -496,32 +327,14 @@ async fn token_has_the_same_effect_as_its_value() {
     calls.opt_out(&account).await;
     assert_eq!(calls.tokens(&account).await, token);
     calls.set(&token, "", "sale").await.unwrap();
-    calls
-        .link(&format!("{account} email:ada@example.com"))
-        .await
-        .unwrap();
+    calls.link(&format!("{account} email:ada@example.com")).await.unwrap();
     calls.expect(&account, Decision::Allow, "").await;
 
     let hash = hex::encode(value_sha256("bob@example.com"));
-    calls
-        .link(
-            &calls
-                .tokens(&format!("sha256_email:{hash} account:2"))
-                .await,
-        )
-        .await
-        .unwrap();
+    calls.link(&calls.tokens(&format!("sha256_email:{hash} account:2")).await).await.unwrap();
     calls.opt_out("id:account:2").await;
-    calls
-        .expect("email:bob@example.com", Decision::Deny, "")
-        .await;
-    calls
-        .expect(
-            "id:bob@example.com",
-            Decision::Allow,
-            "TYPE_NOT_EMAIL id email",
-        )
-        .await;
+    calls.expect("email:bob@example.com", Decision::Deny, "").await;
+    calls.expect("id:bob@example.com", Decision::Allow, "TYPE_NOT_EMAIL id email").await;
 }
 
 #[tokio::test]
@@ -529,27 +342,11 @@ async fn other_words_for_a_type_match_or_warn() {
     let node = Node::start().await;
     let calls = Calls(&node, "default");
     let hash = hex::encode(value_sha256("ada@example.com"));
-    assert_eq!(
-        calls
-            .opt_out(&format!("hashed_email:{hash} customer_id:42"))
-            .await,
-        ""
-    );
-    for who in [
-        "email:ada@example.com",
-        "id:email:Ada@example.com",
-        &format!("email_hash:{hash}"),
-    ] {
+    assert_eq!(calls.opt_out(&format!("hashed_email:{hash} customer_id:42")).await, "");
+    for who in ["email:ada@example.com", "id:email:Ada@example.com", &format!("email_hash:{hash}")]
+    {
         calls.expect(who, Decision::Deny, "").await;
     }
-    calls
-        .expect(
-            "account:42",
-            Decision::Allow,
-            "TYPE_UNKNOWN account customer_id",
-        )
-        .await;
-    calls
-        .expect("account:1 customer_id:2", Decision::Allow, "")
-        .await;
+    calls.expect("account:42", Decision::Allow, "TYPE_UNKNOWN account customer_id").await;
+    calls.expect("account:1 customer_id:2", Decision::Allow, "").await;
 }

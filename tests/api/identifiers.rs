@@ -29,19 +29,13 @@ async fn link(
     node: &Node,
     identifiers: Vec<Identifier>,
 ) -> Result<LinkIdentifiersResponse, Status> {
-    let request = LinkIdentifiersRequest {
-        identifiers,
-        ..LinkIdentifiersRequest::default()
-    };
+    let request = LinkIdentifiersRequest { identifiers, ..LinkIdentifiersRequest::default() };
     let response = node.preferences().link_identifiers(request).await;
     response.map(tonic::Response::into_inner)
 }
 
 async fn decision(node: &Node, identifier: Identifier, purpose: &str) -> Decision {
-    let request = CheckRequest {
-        identifiers: vec![identifier],
-        ..check_request("", purpose)
-    };
+    let request = CheckRequest { identifiers: vec![identifier], ..check_request("", purpose) };
     let response = node.decisions().check(request).await;
     response.expect("check").into_inner().decision()
 }
@@ -105,9 +99,7 @@ async fn linked_identifiers_require_audit_permission() {
     };
     let linked = client.link_identifiers(with_token("shop", both)).await;
     linked.expect("linked");
-    let out = client
-        .set_opt_out(with_token("shop", opt_out(ADA, "sale")))
-        .await;
+    let out = client.set_opt_out(with_token("shop", opt_out(ADA, "sale"))).await;
     let out = out.expect("opt out").into_inner();
 
     let request = |linked| GetPreferencesRequest {
@@ -115,24 +107,15 @@ async fn linked_identifiers_require_audit_permission() {
         linked,
         ..GetPreferencesRequest::default()
     };
-    let rejected = client
-        .get_preferences(with_token("shop", request(true)))
-        .await;
+    let rejected = client.get_preferences(with_token("shop", request(true))).await;
     assert_rejected(rejected, Code::PermissionDenied, "PERMISSION_DENIED");
-    for (principal, linked, records) in [
-        ("shop", false, 1),
-        ("auditor", false, 1),
-        ("auditor", true, 2),
-    ] {
-        let found = client
-            .get_preferences(with_token(principal, request(linked)))
-            .await;
+    for (principal, linked, records) in
+        [("shop", false, 1), ("auditor", false, 1), ("auditor", true, 2)]
+    {
+        let found = client.get_preferences(with_token(principal, request(linked))).await;
         let found = found.expect("preferences").into_inner();
         assert_eq!(found.preferences.len(), records, "{found:?}");
-        assert_eq!(
-            found.last_revision, out.revision,
-            "expected the revision of the email address"
-        );
+        assert_eq!(found.last_revision, out.revision, "expected the revision of the email address");
         let actual = types(&found.linked);
         assert_eq!(actual.concat().len(), if linked { 2 } else { 0 });
     }
@@ -143,9 +126,7 @@ async fn linked_identifiers_require_audit_permission() {
         ..ListEventsRequest::default()
     };
     for (linked, events) in [(false, 1), (true, 2)] {
-        let found = client
-            .list_events(with_token("auditor", request(linked)))
-            .await;
+        let found = client.list_events(with_token("auditor", request(linked))).await;
         let found = found.expect("history").into_inner();
         assert_eq!(found.events.len(), events, "{found:?}");
         let actual = types(&found.linked);
@@ -197,12 +178,8 @@ async fn watch_shows_links_only_to_auditors() {
 
 #[tokio::test]
 async fn unlinking_over_rest_requires_second_approver() {
-    let permissions = [
-        Permission::Check,
-        Permission::OptOut,
-        Permission::Registry,
-        Permission::Audit,
-    ];
+    let permissions =
+        [Permission::Check, Permission::OptOut, Permission::Registry, Permission::Audit];
     let two = ["ann", "bob"].map(|name| (name.to_owned(), vec![grant(&permissions, None, None)]));
     let node = with_principals(two).await;
     let ann = [http::JSON, ("authorization", "Bearer ann")];
@@ -216,11 +193,7 @@ async fn unlinking_over_rest_requires_second_approver() {
     let out = json!({ "identifiers": [in_json(ADA)], "preferences": { "sale": "out" } });
     send("PATCH", "/v1/default/preferences", out).await.ok();
     let request = json!({ "identifiers": [account], "purpose": "sale" });
-    let check = async || {
-        send("POST", "/v1/default/check", request.clone())
-            .await
-            .ok()
-    };
+    let check = async || send("POST", "/v1/default/check", request.clone()).await.ok();
     assert_eq!(check().await["decision"], "deny");
     let query = json!({ "identifiers": [account], "linked": true });
     let all = send("POST", "/v1/default/preferences:query", query).await;
@@ -244,10 +217,7 @@ async fn unlinking_over_rest_requires_second_approver() {
     assert_eq!(actual["type"], "account", "{waiting}");
     assert_eq!(check().await["decision"], "deny", "nothing changed yet");
     let approve = change_approval(proposed["change_id"].as_str().expect("id"));
-    let approved = node
-        .registry()
-        .approve_change(with_token("bob", approve))
-        .await;
+    let approved = node.registry().approve_change(with_token("bob", approve)).await;
     approved.expect("approved");
     assert_eq!(check().await["decision"], "allow");
 }

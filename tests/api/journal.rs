@@ -49,18 +49,13 @@ async fn checkpoint(node: &Node) -> Checkpoint {
             .into_inner();
         if over_grpc.checkpoint == over_http.body {
             let keys = keys(node).await;
-            return Checkpoint::verify(&over_http.body, &keys)
-                .expect("signed")
-                .0;
+            return Checkpoint::verify(&over_http.body, &keys).expect("signed").0;
         }
     }
 }
 
 fn with_receipt(address: &str) -> SetOptOutRequest {
-    SetOptOutRequest {
-        receipt: true,
-        ..opt_out(address, "analytics")
-    }
+    SetOptOutRequest { receipt: true, ..opt_out(address, "analytics") }
 }
 
 async fn bytes(node: &Node, resource: Resource) -> Vec<u8> {
@@ -68,20 +63,11 @@ async fn bytes(node: &Node, resource: Resource) -> Vec<u8> {
     let path = format!("/{}", resource.path());
     let response = open(node, "GET", &path, &[], "").await;
     assert_eq!(response.status(), 200, "{path}");
-    assert_eq!(
-        response.headers()["content-type"],
-        "application/octet-stream"
-    );
+    assert_eq!(response.headers()["content-type"], "application/octet-stream");
     let full = resource.is_full();
     let cached = response.headers()["cache-control"].to_str().expect("text");
     assert_eq!(cached.contains("immutable"), full, "{path}: {cached}");
-    response
-        .into_body()
-        .collect()
-        .await
-        .expect("body")
-        .to_bytes()
-        .to_vec()
+    response.into_body().collect().await.expect("body").to_bytes().to_vec()
 }
 
 #[tokio::test]
@@ -130,10 +116,7 @@ async fn checkpoint_is_signed_by_registered_key() {
     let key = &listed.keys[0];
     assert_eq!((listed.keys.len(), key.retired_at), (1, 0));
     assert!((1..=first.size).contains(&key.added_at));
-    node.preferences()
-        .set_opt_out(opt_out("ada@example.com", "sale"))
-        .await
-        .expect("done");
+    node.preferences().set_opt_out(opt_out("ada@example.com", "sale")).await.expect("done");
     let second = checkpoint(&node).await;
     assert_eq!(second.size, first.size + 1);
     assert_ne!(second.root, first.root);
@@ -149,18 +132,11 @@ async fn tiles_and_bundles_match_checkpoint_root() {
     let mut leaves = Vec::new();
     for number in 0..after.size.div_ceil(256) {
         let width = u16::try_from((after.size - number * 256).min(256)).expect("width");
-        let resource = Resource {
-            level: None,
-            number,
-            width,
-        };
+        let resource = Resource { level: None, number, width };
         let bundle = bytes(&node, resource).await;
         let entries = tiles::entries(&bundle, width).expect("whole");
         leaves.extend(entries.into_iter().map(leaf_hash));
-        let tile = Resource {
-            level: Some(0),
-            ..resource
-        };
+        let tile = Resource { level: Some(0), ..resource };
         let hashes = tiles::hashes(&bytes(&node, tile).await, width).expect("whole");
         assert!(leaves.ends_with(&hashes));
     }
@@ -175,11 +151,7 @@ async fn tiles_and_bundles_match_checkpoint_root() {
         }
         proof.push(range_root(hashes.iter().map(Vec::as_slice)));
     }
-    assert!(extends(
-        (before.size, &before.root),
-        (after.size, &after.root),
-        &proof
-    ));
+    assert!(extends((before.size, &before.root), (after.size, &after.root), &proof));
 }
 
 async fn fetch_hashes(node: &Node, part: &Part, size: u64) -> Vec<[u8; 32]> {
@@ -205,18 +177,13 @@ async fn invalid_tile_is_not_found() {
     ] {
         get(&node, path).await.assert_rejected(404, "TILE_UNKNOWN");
     }
-    get(&node, "/tile/%ff")
-        .await
-        .assert_rejected(400, "PATH_INVALID");
+    get(&node, "/tile/%ff").await.assert_rejected(400, "PATH_INVALID");
 }
 
 #[tokio::test]
 async fn write_returns_receipt_on_request() {
     let node = Node::start().await;
-    let done = node
-        .preferences()
-        .set_opt_out(opt_out("eve@example.com", "sale"))
-        .await;
+    let done = node.preferences().set_opt_out(opt_out("eve@example.com", "sale")).await;
     let done = done.expect("done").into_inner();
     assert_eq!((done.receipt, done.receipt_missing), (None, String::new()));
 
@@ -240,9 +207,7 @@ async fn write_returns_receipt_on_request() {
         "preferences": { "sale": "out" },
         "receipt": true,
     });
-    let changed = json(&node, "PATCH", "/v1/default/preferences", &body)
-        .await
-        .ok();
+    let changed = json(&node, "PATCH", "/v1/default/preferences", &body).await.ok();
     let document = changed["receipt"].to_string();
     let verified = receipt::verify_json(document.as_bytes(), &keys).expect("whole");
     assert_eq!(verified.event.id.to_string(), changed["event_id"]);
@@ -260,10 +225,7 @@ async fn receipt_of_another_caller_requires_audit_permission() {
     let node = with_principals([
         ("shop".to_owned(), vec![grant(&permissions, None, None)]),
         ("mailer".to_owned(), vec![narrow]),
-        (
-            "officer".to_owned(),
-            vec![grant(&permissions, None, None), audit],
-        ),
+        ("officer".to_owned(), vec![grant(&permissions, None, None), audit]),
     ])
     .await;
     let mut first = with_receipt("ada@example.com");
@@ -277,10 +239,7 @@ async fn receipt_of_another_caller_requires_audit_permission() {
     let mut again = with_receipt("ada@example.com");
     again.purposes = vec!["marketing".to_owned()];
     for (name, gets) in [("mailer", false), ("officer", true), ("shop", true)] {
-        let again = SetOptOutRequest {
-            request_id: request_id(),
-            ..again.clone()
-        };
+        let again = SetOptOutRequest { request_id: request_id(), ..again.clone() };
         let again = client.set_opt_out(with_token(name, again)).await;
         let again = again.expect("done").into_inner();
         assert!(!again.changed);
@@ -305,18 +264,13 @@ async fn get_receipt_requires_audit_permission() {
     let set = node.preferences().set_opt_out(set).await;
     let revision = set.expect("done").into_inner().revision;
     let get_receipt = |token: &'static str, namespace: &str, revision| {
-        let request = GetReceiptRequest {
-            namespace: namespace.to_owned(),
-            revision,
-        };
+        let request = GetReceiptRequest { namespace: namespace.to_owned(), revision };
         let mut client = journal(&node);
         async move { client.get_receipt(with_token(token, request)).await }
     };
     for token in ["auditor", "tenant"] {
-        let response = get_receipt(token, "default", revision)
-            .await
-            .expect("a receipt")
-            .into_inner();
+        let response =
+            get_receipt(token, "default", revision).await.expect("a receipt").into_inner();
         let verified = receipt::verify(&response.receipt.expect("one"), &keys(&node).await);
         assert_eq!(verified.expect("whole").event.revision, revision);
     }
@@ -327,16 +281,8 @@ async fn get_receipt_requires_audit_permission() {
         Code::PermissionDenied,
         "PERMISSION_DENIED",
     );
-    assert_rejected(
-        get_receipt("tenant", "default", 1).await,
-        Code::NotFound,
-        "EVENT_UNKNOWN",
-    );
-    assert_rejected(
-        get_receipt("auditor", "", revision).await,
-        Code::NotFound,
-        "EVENT_UNKNOWN",
-    );
+    assert_rejected(get_receipt("tenant", "default", 1).await, Code::NotFound, "EVENT_UNKNOWN");
+    assert_rejected(get_receipt("auditor", "", revision).await, Code::NotFound, "EVENT_UNKNOWN");
     assert_rejected(
         get_receipt("auditor", "default", 0).await,
         Code::InvalidArgument,
@@ -355,9 +301,7 @@ async fn get_receipt_requires_audit_permission() {
     let document: Response = get_as(format!("/v1/default/receipts/{revision}"), "tenant").await;
     let document = document.ok().to_string();
     receipt::verify_json(document.as_bytes(), &keys(&node).await).expect("whole");
-    get_as("/admin/v1/receipts/1".to_owned(), "auditor")
-        .await
-        .ok();
+    get_as("/admin/v1/receipts/1".to_owned(), "auditor").await.ok();
     let denied = get_as("/admin/v1/receipts/1".to_owned(), "tenant").await;
     denied.assert_rejected(403, "PERMISSION_DENIED");
     // Tiles contain events from all namespaces, so a grant for one namespace is not enough.

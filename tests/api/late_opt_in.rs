@@ -22,10 +22,7 @@ async fn opt_in_older_than_opt_out_is_rejected() {
     let node = Node::start().await;
     let (ada, sale) = (ADA, "sale");
     node.opt_out(ada, sale).await;
-    let late_opt_in = SetOptInRequest {
-        request_id: request_id(),
-        ..opt_in(ada, sale)
-    };
+    let late_opt_in = SetOptInRequest { request_id: request_id(), ..opt_in(ada, sale) };
     let both = SetPreferencesRequest {
         request_id: request_id(),
         identifiers: late_opt_in.identifiers.clone(),
@@ -46,11 +43,7 @@ async fn opt_in_older_than_opt_out_is_rejected() {
     }
     assert_eq!(node.check(ada, sale).await.decision(), Decision::Deny);
     let other = node.check(ada, "analytics").await;
-    assert_eq!(
-        other.decision(),
-        Decision::Deny,
-        "the opt-out in the same request should apply"
-    );
+    assert_eq!(other.decision(), Decision::Deny, "the opt-out in the same request should apply");
 
     // An opt-in without a request ID is timestamped when it is received.
     let now = node.preferences().set_opt_in(opt_in(ada, sale)).await;
@@ -62,15 +55,9 @@ async fn opt_in_older_than_opt_out_is_rejected() {
 async fn matching_last_revision_overrides_slow_clock() {
     let node = Node::start().await;
     let (ada, sale) = (ADA, "sale");
-    let slow = SetOptInRequest {
-        request_id: request_id(),
-        ..opt_in(ada, sale)
-    };
+    let slow = SetOptInRequest { request_id: request_id(), ..opt_in(ada, sale) };
     let out = node.opt_out(ada, sale).await;
-    let seen = SetOptInRequest {
-        if_last_revision: Some(out.revision),
-        ..slow
-    };
+    let seen = SetOptInRequest { if_last_revision: Some(out.revision), ..slow };
     let done = node.preferences().set_opt_in(seen).await;
     assert!(done.expect("opt in").into_inner().changed);
     assert_eq!(node.check(ada, sale).await.decision(), Decision::Allow);
@@ -89,19 +76,15 @@ async fn stale_idempotency_key_does_not_revoke_opt_out() {
     let set = |headers: Vec<(&'static str, String)>| {
         let (node, body) = (&node, body.to_string());
         async move {
-            let headers: Vec<_> = headers
-                .iter()
-                .map(|(name, value)| (*name, value.as_str()))
-                .collect();
+            let headers: Vec<_> =
+                headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
             let headers = [&[http::JSON], &headers[..]].concat();
             http::send(node, "PATCH", "/v1/default/preferences", &headers, body).await
         }
     };
     let keyed = || ("idempotency-key", key.clone());
     for _ in 0..2 {
-        set(vec![keyed()])
-            .await
-            .assert_rejected(409, "OPTED_OUT_SINCE");
+        set(vec![keyed()]).await.assert_rejected(409, "OPTED_OUT_SINCE");
     }
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
     // With `If-Match`, the caller proves that it has seen the opt-out.
@@ -138,19 +121,13 @@ async fn backdated_opt_in_revokes_only_older_opt_outs() {
 
     // On an opt-out, `expressed_at` is recorded but does not affect the outcome.
     let out = SetOptOutRequest {
-        expressed_at: Some(prost_types::Timestamp {
-            seconds: 1_580_472_000,
-            nanos: 0,
-        }),
+        expressed_at: Some(prost_types::Timestamp { seconds: 1_580_472_000, nanos: 0 }),
         ..opt_out(ADA, "sale")
     };
     let out = node.preferences().set_opt_out(out).await;
     assert!(out.expect("opt out").into_inner().changed);
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
-    let history = format!(
-        "/v1/default/subjects/{}/events",
-        lookups::token(&node, ADA).await
-    );
+    let history = format!("/v1/default/subjects/{}/events", lookups::token(&node, ADA).await);
     let events = http::get(&node, &history).await.ok()["events"].clone();
     assert_eq!(events[0]["expressed_at"], "2020-01-31T12:00:00Z");
     assert_eq!(events[1]["id"], done["event_id"]);

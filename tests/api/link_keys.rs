@@ -39,10 +39,7 @@ async fn unsubscribe_link(node: &Node) -> String {
 async fn uses(node: &Node, kind: &str) -> Vec<u64> {
     let page = get(node, "/metrics").await.body;
     let prefix = format!("refrain_link_key_uses_total{{kind=\"{kind}\",position=");
-    let mut lines: Vec<_> = page
-        .lines()
-        .filter(|line| line.starts_with(&prefix))
-        .collect();
+    let mut lines: Vec<_> = page.lines().filter(|line| line.starts_with(&prefix)).collect();
     lines.sort_unstable();
     let count = |line: &str| line.rsplit(' ').next().unwrap().parse().unwrap();
     lines.into_iter().map(count).collect()
@@ -52,26 +49,18 @@ async fn uses(node: &Node, kind: &str) -> Vec<u64> {
 async fn unsubscribe_link_works_until_its_key_is_retired() {
     let sent = unsubscribe_link(&Node::start().await).await;
     let rotated = start(&[NEW, TOKEN_KEY], &[OLD]).await;
-    send(&rotated, "POST", &sent, &[], "")
-        .await
-        .assert_status(200);
+    send(&rotated, "POST", &sent, &[], "").await.assert_status(200);
     assert_eq!(rotated.check(ADA, "sale").await.decision(), Decision::Deny);
     assert_eq!(uses(&rotated, "link").await, [0, 1]);
 
     let retired = start(&[NEW], &[TOKEN_KEY]).await;
-    send(&retired, "POST", &sent, &[], "")
-        .await
-        .assert_status(404);
+    send(&retired, "POST", &sent, &[], "").await.assert_status(404);
     assert_eq!(retired.check(ADA, "sale").await.decision(), Decision::Allow);
-    get(&retired, &unsubscribe_link(&rotated).await)
-        .await
-        .assert_status(200);
+    get(&retired, &unsubscribe_link(&rotated).await).await.assert_status(200);
     assert_eq!(uses(&retired, "link").await, [1]);
     assert_eq!(uses(&retired, "peer").await, [0]);
     // A truncated link does not indicate a missing key.
-    get(&retired, &sent[..sent.len() - 8])
-        .await
-        .assert_status(404);
+    get(&retired, &sent[..sent.len() - 8]).await.assert_status(404);
     let metrics = get(&retired, "/metrics").await;
     metrics.assert_contains("refrain_links_rejected_total{kind=\"link\"} 1\n");
 }
@@ -79,15 +68,9 @@ async fn unsubscribe_link_works_until_its_key_is_retired() {
 #[tokio::test]
 async fn page_and_confirmation_links_work_while_their_peer_key_is_listed() {
     let node = start(&[OLD], &[OLD]).await;
-    let request = CreatePageLinkRequest {
-        identifiers: vec![email(ADA)],
-        ..Default::default()
-    };
+    let request = CreatePageLinkRequest { identifiers: vec![email(ADA)], ..Default::default() };
     let page = node.preferences().create_page_link(request).await.unwrap();
-    let request = SetOptInRequest {
-        confirm: true,
-        ..opt_in(ADA, "sale")
-    };
+    let request = SetOptInRequest { confirm: true, ..opt_in(ADA, "sale") };
     let pending = node.preferences().set_opt_in(request).await.unwrap();
 
     let rotated = start(&[OLD], &[NEW, OLD]).await;

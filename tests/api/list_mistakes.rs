@@ -26,17 +26,9 @@ struct Fixture {
 impl Fixture {
     /// Starts a node on which one address and one account have opted out.
     async fn start(list: &str) -> Self {
-        let fixture = Self {
-            node: Node::start().await,
-            dir: tempfile::tempdir().unwrap(),
-        };
+        let fixture = Self { node: Node::start().await, dir: tempfile::tempdir().unwrap() };
         fixture.write("list", list);
-        fixture
-            .run(
-                "opt-out --email ada@example.com --id account:7 --purpose sale",
-                0,
-            )
-            .await;
+        fixture.run("opt-out --email ada@example.com --id account:7 --purpose sale", 0).await;
         fixture
     }
 
@@ -54,14 +46,7 @@ impl Fixture {
         if fields.iter().all(|field| field.0 != "purpose") {
             fields.push(("purpose", "sale"));
         }
-        post_file(
-            &self.node,
-            (&path, ""),
-            &fields,
-            self.read("list").as_bytes(),
-        )
-        .await
-        .body
+        post_file(&self.node, (&path, ""), &fields, self.read("list").as_bytes()).await.body
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -76,26 +61,16 @@ impl Fixture {
 #[tokio::test]
 async fn scrub_with_wrong_type_stops_without_output() {
     let fixture = Fixture::start("").await;
-    for expected in [
-        ["TYPE_NOT_EMAIL", "line "],
-        ["IDENTIFIER_TYPE_UNDECLARED", "account"],
-    ] {
+    for expected in [["TYPE_NOT_EMAIL", "line "], ["IDENTIFIER_TYPE_UNDECLARED", "account"]] {
         for list in ["to\nbob@example.com\n", "{\"to\":\"bob@example.com\"}\n"] {
             fixture.write("list", list);
             for target in ["", "--allowed -"] {
-                let output = fixture
-                    .run(&format!("{SCRUB} --column emial=to {target}"), 65)
-                    .await;
+                let output = fixture.run(&format!("{SCRUB} --column emial=to {target}"), 65).await;
                 assert_contains(&output, &expected);
-                assert!(
-                    output.contains("--column") && !output.contains("bob@"),
-                    "{output}"
-                );
+                assert!(output.contains("--column") && !output.contains("bob@"), "{output}");
                 assert_eq!(fs::read_dir(fixture.dir.path()).unwrap().count(), 1);
             }
-            let page = fixture
-                .upload("scrub", &[("answer_column", "emial=to")])
-                .await;
+            let page = fixture.upload("scrub", &[("answer_column", "emial=to")]).await;
             assert_contains(&page, &expected);
             assert!(!page.contains("Download allowed"));
         }
@@ -109,9 +84,7 @@ async fn scrub_only_warns_about_few_addresses_among_names() {
     let names = "joe\n".repeat(399);
     let fixture = Fixture::start(&format!("to\nada@example.com\n{names}bob@example.com\n")).await;
     let output = fixture.run(&format!("{SCRUB} --column login=to"), 0).await;
-    let page = fixture
-        .upload("scrub", &[("answer_column", "login=to")])
-        .await;
+    let page = fixture.upload("scrub", &[("answer_column", "login=to")]).await;
     for text in [output, page] {
         assert_contains(&text, &["400 of 401 rows", "email address was given"]);
     }
@@ -120,9 +93,7 @@ async fn scrub_only_warns_about_few_addresses_among_names() {
 #[tokio::test]
 async fn undeclared_type_stops_scrub_only_in_mapped_column() {
     let fixture = Fixture::start("").await;
-    fixture
-        .run("namespace configure default --identifier-types account", 0)
-        .await;
+    fixture.run("namespace configure default --identifier-types account", 0).await;
     let (csv, json) = ("who,id,notes\n8,,\n", "{\"who\":8}\n");
     for (allowed, rejected) in [
         (csv, "9,,call +44 20 7946 0958"),
@@ -132,15 +103,11 @@ async fn undeclared_type_stops_scrub_only_in_mapped_column() {
         (json, r#"{"who":9,"notes":"bob@example.com"}"#),
     ] {
         fixture.write("list", &format!("{allowed}{rejected}\n"));
-        let output = fixture
-            .run(&format!("{SCRUB} --column account=who"), 65)
-            .await;
+        let output = fixture.run(&format!("{SCRUB} --column account=who"), 65).await;
         assert_contains(&output, &["1 of 2 rows", "found in this row"]);
         assert_eq!(fixture.read("list.allowed"), allowed);
     }
-    let output = fixture
-        .run(&format!("{SCRUB} --column shop7=who"), 65)
-        .await;
+    let output = fixture.run(&format!("{SCRUB} --column shop7=who"), 65).await;
     let (_, rest) = output.split_once("declare it").unwrap();
     assert_contains(rest, &["ignore=NAME", "also its opt-outs"]);
 }
@@ -148,10 +115,7 @@ async fn undeclared_type_stops_scrub_only_in_mapped_column() {
 #[tokio::test]
 async fn scrub_mentions_plain_id_column_once() {
     let fixture = Fixture::start("").await;
-    for list in [
-        "id,email\n7,bob@example.com\n",
-        r#"{"id":7,"email":"bob@example.com"}"#,
-    ] {
+    for list in ["id,email\n7,bob@example.com\n", r#"{"id":7,"email":"bob@example.com"}"#] {
         fixture.write("list", list);
         let output = fixture.run(SCRUB, 0).await;
         assert_eq!(output.matches("`id`").count(), 1, "{output}");
@@ -164,9 +128,7 @@ async fn scrub_mentions_plain_id_column_once() {
 #[tokio::test]
 async fn scrub_with_written_custom_type_does_not_warn() {
     let fixture = Fixture::start("to\nbob@example.com\neve@example.com\n").await;
-    fixture
-        .run("opt-out --id login:bob@example.com --purpose sale", 0)
-        .await;
+    fixture.run("opt-out --id login:bob@example.com --purpose sale", 0).await;
     let output = fixture.run(&format!("{SCRUB} --column login=to"), 0).await;
     assert!(!output.contains("warning"), "{output}");
     assert_eq!(fixture.read("list.allowed"), "to\neve@example.com\n");
@@ -175,12 +137,8 @@ async fn scrub_with_written_custom_type_does_not_warn() {
 #[tokio::test]
 async fn scrub_reports_unknown_type_once() {
     let fixture = Fixture::start(&format!("user\n{}", "7\n".repeat(900))).await;
-    let output = fixture
-        .run(&format!("{SCRUB} --column account_id=user"), 0)
-        .await;
-    let page = fixture
-        .upload("scrub", &[("answer_column", "account_id=user")])
-        .await;
+    let output = fixture.run(&format!("{SCRUB} --column account_id=user"), 0).await;
+    let page = fixture.upload("scrub", &[("answer_column", "account_id=user")]).await;
     for text in [output, page] {
         assert_eq!(text.matches("did you mean").count(), 1, "{text}");
     }
@@ -190,31 +148,18 @@ async fn scrub_reports_unknown_type_once() {
 async fn scrub_names_unchecked_column_and_its_flag() {
     let fixture = Fixture::start("").await;
     let flag = "--column account=user_id";
-    for list in [
-        "user_id,email\n7,bob@example.com\n",
-        r#"{"user_id":7,"email":"bob@example.com"}"#,
-    ] {
+    for list in ["user_id,email\n7,bob@example.com\n", r#"{"user_id":7,"email":"bob@example.com"}"#]
+    {
         fixture.write("list", list);
         assert_contains(&fixture.run(SCRUB, 0).await, &["not checked", flag]);
         let output = fixture.run(&format!("{SCRUB} -o json"), 0).await;
         let summary: Value = serde_json::from_str(&output).unwrap();
-        assert_eq!(
-            summary["unchecked_columns"],
-            json!([{ "name": "user_id", "flag": flag }])
-        );
-        assert_contains(
-            &fixture.upload("scrub", &[]).await,
-            &["not checked", "account=user_id"],
-        );
+        assert_eq!(summary["unchecked_columns"], json!([{ "name": "user_id", "flag": flag }]));
+        assert_contains(&fixture.upload("scrub", &[]).await, &["not checked", "account=user_id"]);
         let output = fixture.run(&format!("{SCRUB} {flag}"), 0).await;
-        let page = fixture
-            .upload("scrub", &[("answer_column", "account=user_id")])
-            .await;
+        let page = fixture.upload("scrub", &[("answer_column", "account=user_id")]).await;
         for text in [output, page] {
-            assert!(
-                text.contains("0 of 1 row") && !text.contains("not checked"),
-                "{text}"
-            );
+            assert!(text.contains("0 of 1 row") && !text.contains("not checked"), "{text}");
         }
     }
 }
@@ -224,14 +169,11 @@ async fn scrub_names_skipped_column_and_its_flag() {
     let fixture = Fixture::start("email,rep\nbob@example.com,ada@example.com\n").await;
     let flag = "--column email=rep";
     assert_contains(&fixture.run(SCRUB, 0).await, &["0 of 1 row"]);
-    fixture
-        .run("opt-out --email ada@example.com --all", 0)
-        .await;
+    fixture.run("opt-out --email ada@example.com --all", 0).await;
     let scrub = SCRUB.replace("sale", "marketing");
-    for text in [
-        fixture.run(&scrub, 0).await,
-        fixture.upload("scrub", &[("purpose", "marketing")]).await,
-    ] {
+    for text in
+        [fixture.run(&scrub, 0).await, fixture.upload("scrub", &[("purpose", "marketing")]).await]
+    {
         assert_contains(&text, &["1 of 1 row", "someone else", "email=rep"]);
     }
     let output = fixture.run(&format!("{scrub} -o json"), 0).await;
@@ -254,14 +196,10 @@ async fn import_and_its_preview_warn_once_about_wrong_type() {
             fixture.run(DECLARE, 0).await;
         }
         let (column, count) = (format!("{kind}=who"), usize::from(!reason.is_empty()));
-        let page = fixture
-            .upload("import", &[("answer_column", &column)])
-            .await;
+        let page = fixture.upload("import", &[("answer_column", &column)]).await;
         assert_eq!(page.matches("did you mean").count(), count, "{page}");
         for flags in ["--dry-run", "--dry-run -o json", "-o json"] {
-            let output = fixture
-                .run(&format!("{IMPORT} --column {column} {flags}"), 0)
-                .await;
+            let output = fixture.run(&format!("{IMPORT} --column {column} {flags}"), 0).await;
             assert_eq!(output.matches("warning").count(), count, "{output}");
             assert_contains(&output, &[reason]);
         }
@@ -271,12 +209,8 @@ async fn import_and_its_preview_warn_once_about_wrong_type() {
 #[tokio::test]
 async fn console_import_with_wrong_type_warns_once() {
     let fixture = Fixture::start("who\nbob@example.com\n").await;
-    let page = fixture
-        .upload(
-            "import",
-            &[("answer_column", "emial=who"), ("what", "import")],
-        )
-        .await;
+    let page =
+        fixture.upload("import", &[("answer_column", "emial=who"), ("what", "import")]).await;
     assert_contains(&page, &["Imported 1 row"]);
     assert_eq!(page.matches("did you mean").count(), 1, "{page}");
 }
@@ -286,21 +220,15 @@ async fn scrub_matches_other_spellings_and_ignores_zeros_beside_address() {
     let upper = "0A1B2C3D-0000-4000-8000-00000000000F";
     let fixture =
         Fixture::start(&format!("email,who\no’h@example.com,undefined\n,{upper}\n")).await;
-    fixture
-        .run(&format!("{IMPORT} --column account=who"), 0)
-        .await;
-    fixture
-        .run(&format!("opt-out --id account:{ZEROS} --purpose sale"), 0)
-        .await;
+    fixture.run(&format!("{IMPORT} --column account=who"), 0).await;
+    fixture.run(&format!("opt-out --id account:{ZEROS} --purpose sale"), 0).await;
     let allowed = format!("email,who\nbob@example.com,{ZEROS}\n");
     let denied = format!(
         "o'h@example.com,\no'h@example.com;o’h@example.com,\n,{}\n,{ZEROS}\n,undefined\n",
         upper.to_lowercase()
     );
     fixture.write("list", &format!("{allowed}{denied}"));
-    let output = fixture
-        .run(&format!("{SCRUB} --column account=who"), 0)
-        .await;
+    let output = fixture.run(&format!("{SCRUB} --column account=who"), 0).await;
     assert_contains(&output, &["denied 5", "VALUE_PLACEHOLDER"]);
     assert_eq!(fixture.read("list.allowed"), allowed);
 }
@@ -316,19 +244,10 @@ async fn drop_import_reports_only_undeclared_types() {
         assert!(!output.contains("warning"), "{output}");
     }
     fixture.run(DECLARE, 0).await;
-    assert_contains(
-        &fixture.run("drop import --again", 0).await,
-        &["TYPE_UNDECLARED", "name_vin"],
-    );
+    assert_contains(&fixture.run("drop import --again", 0).await, &["TYPE_UNDECLARED", "name_vin"]);
     let name = "20260313_4821_Removed.csv";
-    fixture.write(
-        name,
-        &format!("ID,Hash,ListType\nNameVIN00000,{hash},NameVIN\n"),
-    );
-    assert_contains(
-        &fixture.run(&format!("drop import {name}"), 65).await,
-        &["name_vin"],
-    );
+    fixture.write(name, &format!("ID,Hash,ListType\nNameVIN00000,{hash},NameVIN\n"));
+    assert_contains(&fixture.run(&format!("drop import {name}"), 65).await, &["name_vin"]);
     fixture.run(&format!("{DECLARE},name_vin"), 0).await;
     assert_contains(&fixture.run("drop import", 0).await, &["1 identifier"]);
 }

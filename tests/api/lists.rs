@@ -35,9 +35,8 @@ async fn node() -> Node {
         Permission::Import,
         Permission::Registry,
     ];
-    let entries: Vec<PrincipalEntry> = ["ann", "bob"]
-        .map(|name| entry(name, vec![grant(&all, None, None)]))
-        .into();
+    let entries: Vec<PrincipalEntry> =
+        ["ann", "bob"].map(|name| entry(name, vec![grant(&all, None, None)])).into();
     Node::start_with(|config| {
         for entry in entries {
             config.principals.add(entry).expect("principal");
@@ -59,10 +58,7 @@ async fn import(node: &Node, namespace: &str, list: &str, rows: Vec<Vec<Identifi
         purposes: vec!["sale".to_owned()],
         ..ImportRow::default()
     };
-    let rows = Part::Rows(ImportRows {
-        first_row: 0,
-        rows: rows.into_iter().map(row).collect(),
-    });
+    let rows = Part::Rows(ImportRows { first_row: 0, rows: rows.into_iter().map(row).collect() });
     let parts = [header, rows].map(|part| ImportOptOutsRequest { part: Some(part) });
     let mut client = node.preferences();
     let response = client.import_opt_outs(with_token("ann", tokio_stream::iter(parts)));
@@ -100,20 +96,12 @@ async fn undoing_import_removes_only_its_opt_outs() {
     let out = opt_out(ADA, "sale");
     let response = node.preferences().set_opt_out(with_token("ann", out)).await;
     response.expect("opted out");
-    let rows = vec![
-        vec![email(ADA)],
-        vec![email(EVE), value("phone", "+12025550101")],
-    ];
+    let rows = vec![vec![email(ADA)], vec![email(EVE), value("phone", "+12025550101")]];
     let import_id = import(&node, "", "crm", rows).await;
     assert_eq!(decision(&node, "", email(EVE)).await, Decision::Deny);
-    let request = GetPreferencesRequest {
-        identifiers: vec![email(ADA)],
-        ..GetPreferencesRequest::default()
-    };
-    let records = node
-        .preferences()
-        .get_preferences(with_token("ann", request))
-        .await;
+    let request =
+        GetPreferencesRequest { identifiers: vec![email(ADA)], ..GetPreferencesRequest::default() };
+    let records = node.preferences().get_preferences(with_token("ann", request)).await;
     let records = records.expect("preferences").into_inner().preferences;
     let lists: Vec<&str> = records.iter().map(|record| record.list.as_str()).collect();
     assert_eq!(lists, ["", "crm"], "{records:?}");
@@ -124,25 +112,13 @@ async fn undoing_import_removes_only_its_opt_outs() {
             ..UndoImport::default()
         }))
     };
-    let unknown = node
-        .registry()
-        .propose_change(with_token("ann", undo(&request_id())))
-        .await;
+    let unknown = node.registry().propose_change(with_token("ann", undo(&request_id()))).await;
     assert_rejected(unknown, Code::NotFound, "IMPORT_UNKNOWN");
-    let proposed = node
-        .registry()
-        .propose_change(with_token("ann", undo(&import_id)))
-        .await;
+    let proposed = node.registry().propose_change(with_token("ann", undo(&import_id))).await;
     let approve = || change_approval(&proposed.as_ref().expect("proposed").get_ref().change_id);
-    let alone = node
-        .registry()
-        .approve_change(with_token("ann", approve()))
-        .await;
+    let alone = node.registry().approve_change(with_token("ann", approve())).await;
     assert_rejected(alone, Code::FailedPrecondition, "SECOND_PRINCIPAL_REQUIRED");
-    let approved = node
-        .registry()
-        .approve_change(with_token("bob", approve()))
-        .await;
+    let approved = node.registry().approve_change(with_token("bob", approve())).await;
     approved.expect("approved");
     wait_for_decision(&node, "", &email(EVE), Decision::Allow).await;
     wait_for_decision(&node, "", &value("phone", "+12025550101"), Decision::Allow).await;
@@ -150,19 +126,11 @@ async fn undoing_import_removes_only_its_opt_outs() {
 }
 
 async fn undo(node: &Node, import_id: String) {
-    let propose = change_proposal(Change::UndoImport(UndoImport {
-        import_id,
-        ..UndoImport::default()
-    }));
-    let proposed = node
-        .registry()
-        .propose_change(with_token("ann", propose))
-        .await;
+    let propose =
+        change_proposal(Change::UndoImport(UndoImport { import_id, ..UndoImport::default() }));
+    let proposed = node.registry().propose_change(with_token("ann", propose)).await;
     let approve = change_approval(&proposed.expect("proposed").into_inner().change_id);
-    let approved = node
-        .registry()
-        .approve_change(with_token("bob", approve))
-        .await;
+    let approved = node.registry().approve_change(with_token("bob", approve)).await;
     approved.expect("approved");
 }
 
@@ -200,11 +168,7 @@ async fn parent_list_applies_in_child_until_person_is_removed() {
     let left = node.preferences().set_opt_in(leave()).await;
     assert!(left.expect("left").into_inner().changed);
     for namespace in ["company", "brand"] {
-        assert_eq!(
-            decision(&node, namespace, email(EVE)).await,
-            Decision::Allow,
-            "{namespace}"
-        );
+        assert_eq!(decision(&node, namespace, email(EVE)).await, Decision::Allow, "{namespace}");
     }
     let again = node.preferences().set_opt_in(leave()).await;
     assert_rejected(again, Code::NotFound, "NOT_LISTED");
@@ -233,13 +197,7 @@ async fn national_numbers_need_default_country_except_in_imports() {
     configured.expect("configured");
     let known = node.decisions().check(request).await.expect("check");
     assert_eq!(known.into_inner().decision(), Decision::Allow);
-    import(
-        &node,
-        "",
-        "other",
-        vec![vec![value("phone", "202-555-0102")]],
-    )
-    .await;
+    import(&node, "", "other", vec![vec![value("phone", "202-555-0102")]]).await;
     let number = value("phone", "+12025550102");
     assert_eq!(decision(&node, "", number).await, Decision::Deny);
     let other_country = value("phone", "+442025550102");

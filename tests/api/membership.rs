@@ -32,10 +32,7 @@ fn id(node: &Node) -> String {
 
 /// Adds a node as a learner.
 async fn add(to: &Node, node: &Node, principal: &str) {
-    let request = AddRequest {
-        peer_address: node.running.peer_address.to_string(),
-        learner: true,
-    };
+    let request = AddRequest { peer_address: node.running.peer_address.to_string(), learner: true };
     let progress = to.cluster().add(with_token(principal, request)).await;
     let mut progress = progress.expect("stream").into_inner();
     let mut done = false;
@@ -47,9 +44,7 @@ async fn add(to: &Node, node: &Node, principal: &str) {
 
 async fn exported(node: &Node) -> Vec<Event> {
     let mut client = AuditServiceClient::new(node.channel.clone());
-    let response = client
-        .export(with_token("eve", ExportRequest::default()))
-        .await;
+    let response = client.export(with_token("eve", ExportRequest::default())).await;
     let mut stream = response.expect("stream").into_inner();
     let mut events = Vec::new();
     while let Some(chunk) = stream.message().await.expect("piece") {
@@ -61,12 +56,7 @@ async fn exported(node: &Node) -> Vec<Event> {
 /// Returns the principal, action, node ID and peer address of a membership event.
 fn membership_change(event: &Event) -> Option<(&str, MembershipAct, String, String)> {
     let done = event.membership.clone()?;
-    Some((
-        &event.principal,
-        done.act(),
-        done.node_id,
-        done.peer_address,
-    ))
+    Some((&event.principal, done.act(), done.node_id, done.peer_address))
 }
 
 #[tokio::test]
@@ -101,11 +91,7 @@ async fn each_membership_change_is_recorded_once_with_principal() {
         assert_rejected(rejected, Code::FailedPrecondition, "LAST_VOTER");
     }
     remove(id(&second), true).await.expect("removed");
-    assert_rejected(
-        remove(id(&second), true).await,
-        Code::NotFound,
-        "NODE_UNKNOWN",
-    );
+    assert_rejected(remove(id(&second), true).await, Code::NotFound, "NODE_UNKNOWN");
 
     // Ignore journal key events. A background task may register a key while the node has a peer.
     let is_key = |event: &Event| event.kind() == EventKind::JournalKey;
@@ -117,10 +103,7 @@ async fn each_membership_change_is_recorded_once_with_principal() {
         assert!(event.tokens.is_empty() && event.namespace.is_empty());
         membership_change(event).expect("membership details")
     });
-    let expected = [
-        ("olga", MembershipAct::Learner),
-        ("eve", MembershipAct::RemovedByForce),
-    ];
+    let expected = [("olga", MembershipAct::Learner), ("eve", MembershipAct::RemovedByForce)];
     let expected =
         expected.map(|(principal, act)| (principal, act, other.clone(), address.clone()));
     assert_eq!(acts.collect::<Vec<_>>(), expected);

@@ -24,9 +24,7 @@ async fn page(node: &Node) -> String {
 
 /// Returns the value of a series, or `None` if it is missing.
 fn value(page: &str, series: &str) -> Option<f64> {
-    let line = page
-        .lines()
-        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;
+    let line = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;
     line.parse().ok()
 }
 
@@ -94,10 +92,7 @@ async fn metrics_report_node_state() {
         "refrain_read_round_seconds_count",
     ] {
         let value = value(&page, at_least_one);
-        assert!(
-            value.is_some_and(|value| value >= 1.0),
-            "{at_least_one} in\n{page}"
-        );
+        assert!(value.is_some_and(|value| value >= 1.0), "{at_least_one} in\n{page}");
     }
     let id = format!("{:016x}", node.running.node_id);
     assert!(page.contains(&format!("node=\"{id}\"")), "{page}");
@@ -107,33 +102,18 @@ async fn metrics_report_node_state() {
 #[tokio::test]
 async fn metrics_require_permission_and_count_rejected_calls() {
     let node = with_principals([
-        (
-            "scraper".to_owned(),
-            vec![grant(&[Permission::Metrics], None, None)],
-        ),
-        (
-            "other".to_owned(),
-            vec![grant(&[Permission::Check, Permission::Cluster], None, None)],
-        ),
-        (
-            "narrow".to_owned(),
-            vec![grant(&[Permission::Metrics], Some(&["shop"]), None)],
-        ),
+        ("scraper".to_owned(), vec![grant(&[Permission::Metrics], None, None)]),
+        ("other".to_owned(), vec![grant(&[Permission::Check, Permission::Cluster], None, None)]),
+        ("narrow".to_owned(), vec![grant(&[Permission::Metrics], Some(&["shop"]), None)]),
     ])
     .await;
     let read = async |token: &str| {
         let bearer = format!("Bearer {token}");
         send(&node, "GET", "/metrics", &[("authorization", &bearer)], "").await
     };
-    get(&node, "/metrics")
-        .await
-        .assert_rejected(401, "UNAUTHENTICATED");
-    read("other")
-        .await
-        .assert_rejected(403, "PERMISSION_DENIED");
-    read("narrow")
-        .await
-        .assert_rejected(403, "PERMISSION_DENIED");
+    get(&node, "/metrics").await.assert_rejected(401, "UNAUTHENTICATED");
+    read("other").await.assert_rejected(403, "PERMISSION_DENIED");
+    read("narrow").await.assert_rejected(403, "PERMISSION_DENIED");
     let rejected = node
         .preferences()
         .set_opt_out(with_token("scraper", opt_out("ada@example.com", "sale")))
@@ -141,10 +121,7 @@ async fn metrics_require_permission_and_count_rejected_calls() {
     assert!(rejected.is_err());
     let _ = node
         .decisions()
-        .check(with_token(
-            "nobody",
-            check_request("ada@example.com", "sale"),
-        ))
+        .check(with_token("nobody", check_request("ada@example.com", "sale")))
         .await;
     let page = read("scraper").await.body;
     for series in [

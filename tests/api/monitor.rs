@@ -153,13 +153,7 @@ async fn violations_are_recorded_as_events_and_scored() {
     )
     .await
     .expect("judged");
-    assert_eq!(
-        kinds(&response),
-        [
-            (1, ViolationKind::AfterOptOut),
-            (2, ViolationKind::StaleStamp)
-        ]
-    );
+    assert_eq!(kinds(&response), [(1, ViolationKind::AfterOptOut), (2, ViolationKind::StaleStamp)]);
     assert_eq!(response.violations[0].opt_out_event_id, out.event_id);
 
     // Violations are committed as events before the response is sent.
@@ -189,18 +183,11 @@ async fn violations_are_recorded_as_events_and_scored() {
 async fn invalid_reports_are_skipped_and_invalid_batches_end_stream() {
     let node = Node::start().await;
     let now = SystemTime::now();
-    let unknown = Processing {
-        purpose: "nonsense".to_owned(),
-        ..processed("ada@example.com", now)
-    };
-    let undated = Processing {
-        processed_at: None,
-        ..processed("ada@example.com", now)
-    };
-    let no_identifiers = Processing {
-        identifiers: Vec::new(),
-        ..processed("ada@example.com", now)
-    };
+    let unknown =
+        Processing { purpose: "nonsense".to_owned(), ..processed("ada@example.com", now) };
+    let undated = Processing { processed_at: None, ..processed("ada@example.com", now) };
+    let no_identifiers =
+        Processing { identifiers: Vec::new(), ..processed("ada@example.com", now) };
     let ahead = processed("ada@example.com", soon(3_600));
     let good = processed("ada@example.com", now);
     let reports = vec![unknown, undated, no_identifiers, ahead, good];
@@ -210,28 +197,14 @@ async fn invalid_reports_are_skipped_and_invalid_batches_end_stream() {
         .iter()
         .map(|one| (one.index, one.error.clone().expect("an error").reason))
         .collect();
-    let expected = [
-        "PURPOSE_UNKNOWN",
-        "TIME_INVALID",
-        "IDENTIFIERS_REQUIRED",
-        "PROCESSED_AHEAD",
-    ];
+    let expected = ["PURPOSE_UNKNOWN", "TIME_INVALID", "IDENTIFIERS_REQUIRED", "PROCESSED_AHEAD"];
     let expected: Vec<_> = (0..).zip(expected.map(str::to_owned)).collect();
     assert_eq!(rejected, expected);
-    assert_eq!(
-        (response.judged, kinds(&response)),
-        (1, vec![(4, ViolationKind::NoCheck)])
-    );
+    assert_eq!((response.judged, kinds(&response)), (1, vec![(4, ViolationKind::NoCheck)]));
     for (bad, reason) in [
         (batch("shop", Vec::new()), "BATCH_EMPTY"),
-        (
-            batch("", vec![processed("a@b.example", now)]),
-            "SERVICE_REQUIRED",
-        ),
-        (
-            batch("shop", vec![processed("a@b.example", now); 1_001]),
-            "BATCH_TOO_LARGE",
-        ),
+        (batch("", vec![processed("a@b.example", now)]), "SERVICE_REQUIRED"),
+        (batch("shop", vec![processed("a@b.example", now); 1_001]), "BATCH_TOO_LARGE"),
     ] {
         let status = report(&node, bad).await.expect_err(reason);
         assert_status(&status, Code::InvalidArgument, reason);
@@ -242,10 +215,7 @@ async fn invalid_reports_are_skipped_and_invalid_batches_end_stream() {
 async fn probe_reports_are_evaluated_but_not_recorded() {
     let node = Node::start().await;
     node.add_namespace("refrain-probe").await;
-    let mut probe_batch = batch(
-        "probe",
-        vec![processed("ada@example.com", SystemTime::now())],
-    );
+    let mut probe_batch = batch("probe", vec![processed("ada@example.com", SystemTime::now())]);
     probe_batch.namespace = "refrain-probe".to_owned();
     let response = report(&node, probe_batch).await.expect("judged");
     assert_eq!(kinds(&response), [(0, ViolationKind::NoCheck)]);
@@ -266,26 +236,16 @@ async fn rest_routes_report_violations_and_scores() {
             "processed_at": at,
         }],
     });
-    let found = send_json(&node, "POST", "/v1/default/processing", &body)
-        .await
-        .ok();
+    let found = send_json(&node, "POST", "/v1/default/processing", &body).await.ok();
     assert_eq!(found["violations"][0]["kind"], "after_opt_out");
     assert_eq!(found["violations"][0]["opt_out_event_id"], out.event_id);
-    let all = get(
-        &node,
-        "/admin/v1/violations?service=mailer&namespace=default",
-    )
-    .await
-    .ok();
+    let all = get(&node, "/admin/v1/violations?service=mailer&namespace=default").await.ok();
     let one = &all["events"][0];
     assert_eq!(
         (&one["kind"], &one["violations"]["service"]),
         (&json!("violation"), &json!("mailer"))
     );
-    assert_eq!(
-        one["violations"]["samples"][0]["opt_out_event_id"],
-        out.event_id
-    );
+    assert_eq!(one["violations"]["samples"][0]["opt_out_event_id"], out.event_id);
     let other = get(&node, "/admin/v1/violations?service=shop").await.ok();
     assert_eq!(other["events"], json!([]));
     let scores = get(&node, "/admin/v1/scores?service=mailer").await.ok();
@@ -299,16 +259,9 @@ async fn reporting_requires_permission_for_purpose() {
     let node = with_principals([
         (
             "mailer".to_owned(),
-            vec![grant(
-                &[Permission::Report],
-                Some(&["default"]),
-                Some(&["marketing"]),
-            )],
+            vec![grant(&[Permission::Report], Some(&["default"]), Some(&["marketing"]))],
         ),
-        (
-            "auditor".to_owned(),
-            vec![grant(&[Permission::Audit], Some(&["default"]), None)],
-        ),
+        ("auditor".to_owned(), vec![grant(&[Permission::Audit], Some(&["default"]), None)]),
     ])
     .await;
     let report = |purpose: &str| {
@@ -322,14 +275,9 @@ async fn reporting_requires_permission_for_purpose() {
         })
         .to_string()
     };
-    let as_mailer = [
-        ("authorization", "Bearer mailer"),
-        ("content-type", "application/json"),
-    ];
+    let as_mailer = [("authorization", "Bearer mailer"), ("content-type", "application/json")];
     let path = "/v1/default/processing";
-    send(&node, "POST", path, &as_mailer, report("marketing.email"))
-        .await
-        .ok();
+    send(&node, "POST", path, &as_mailer, report("marketing.email")).await.ok();
     let rejected = send(&node, "POST", path, &as_mailer, report("sale")).await;
     rejected.assert_rejected(403, "PERMISSION_DENIED");
     // The auditor can list violations in its own namespace, but not across all namespaces.
@@ -338,19 +286,11 @@ async fn reporting_requires_permission_for_purpose() {
         ..ListViolationsRequest::default()
     };
     let audit = async |namespace| {
-        monitor(&node)
-            .list_violations(with_token("auditor", list(namespace)))
-            .await
+        monitor(&node).list_violations(with_token("auditor", list(namespace))).await
     };
-    let found = audit("default")
-        .await
-        .expect("violations in the granted namespace")
-        .into_inner()
-        .events;
-    assert_eq!(
-        found[0].principal, "mailer",
-        "expected the reporting principal"
-    );
+    let found =
+        audit("default").await.expect("violations in the granted namespace").into_inner().events;
+    assert_eq!(found[0].principal, "mailer", "expected the reporting principal");
     let status = audit("").await.expect_err("all");
     assert_status(&status, Code::PermissionDenied, "PERMISSION_DENIED");
 }

@@ -50,41 +50,21 @@ fn by_token(token: &str) -> CheckRequest {
 async fn parent_opt_out_applies_in_child_namespace() {
     let node = Node::start().await;
     add_company_and_brand(&node).await;
-    let request = GetTokensRequest {
-        namespace: "brand".to_owned(),
-        identifiers: vec![email(ADA)],
-    };
-    let tokens = node
-        .preferences()
-        .get_tokens(request)
-        .await
-        .expect("tokens");
+    let request = GetTokensRequest { namespace: "brand".to_owned(), identifiers: vec![email(ADA)] };
+    let tokens = node.preferences().get_tokens(request).await.expect("tokens");
     let Some(Form::Token(token)) = tokens.into_inner().tokens.remove(0).form else {
         panic!("expected a subject token");
     };
     let (own, parent) = token.split_once('.').expect("both");
     assert_eq!((own.len(), parent.len()), (34, 36), "{token}");
-    let allowed = node
-        .decisions()
-        .check(by_token(&token))
-        .await
-        .expect("check");
+    let allowed = node.decisions().check(by_token(&token)).await.expect("check");
     assert_eq!(allowed.into_inner().decision(), Decision::Allow);
     let bare = node.decisions().check(by_token(own)).await;
     assert_rejected(bare, Code::FailedPrecondition, "TOKEN_INCOMPLETE");
 
-    let out = SetOptOutRequest {
-        namespace: "company".to_owned(),
-        ..opt_out(ADA, "sale")
-    };
-    node.preferences()
-        .set_opt_out(out)
-        .await
-        .expect("opted out");
-    let by_address = CheckRequest {
-        namespace: "brand".to_owned(),
-        ..check_request(ADA, "sale")
-    };
+    let out = SetOptOutRequest { namespace: "company".to_owned(), ..opt_out(ADA, "sale") };
+    node.preferences().set_opt_out(out).await.expect("opted out");
+    let by_address = CheckRequest { namespace: "brand".to_owned(), ..check_request(ADA, "sale") };
     for request in [by_token(&token), by_address] {
         let response = node.decisions().check(request).await.expect("check");
         assert_eq!(response.into_inner().decision(), Decision::Deny);
@@ -95,17 +75,10 @@ async fn parent_opt_out_applies_in_child_namespace() {
         identifiers: vec![email(ADA)],
         ..ListEventsRequest::default()
     };
-    let history = node
-        .preferences()
-        .list_events(history)
-        .await
-        .expect("events");
+    let history = node.preferences().list_events(history).await.expect("events");
     let events = history.into_inner().events;
     assert_eq!(events.len(), 1);
-    assert_eq!(
-        (&*events[0].namespace, &*events[0].tokens[0].token),
-        ("brand", own)
-    );
+    assert_eq!((&*events[0].namespace, &*events[0].tokens[0].token), ("brand", own));
 }
 
 /// The node applies a write of this size to a copy of the state.
@@ -130,10 +103,7 @@ async fn large_parent_opt_out_reaches_every_child() {
     };
     let first = node.preferences().set_opt_out(out.clone()).await;
     let retried = node.preferences().set_opt_out(out).await;
-    assert_eq!(
-        first.unwrap().into_inner().event_id,
-        retried.unwrap().into_inner().event_id
-    );
+    assert_eq!(first.unwrap().into_inner().event_id, retried.unwrap().into_inner().event_id);
     for namespace in children {
         let history = ListEventsRequest {
             namespace: namespace.clone(),
@@ -157,10 +127,7 @@ async fn parent_identifier_links_apply_in_child_namespace() {
         ..LinkIdentifiersRequest::default()
     };
     node.preferences().link_identifiers(link).await.unwrap();
-    let out = SetOptOutRequest {
-        namespace: "brand".to_owned(),
-        ..opt_out(ADA, "sale")
-    };
+    let out = SetOptOutRequest { namespace: "brand".to_owned(), ..opt_out(ADA, "sale") };
     node.preferences().set_opt_out(out).await.unwrap();
     let check = CheckRequest {
         namespace: "brand".to_owned(),
@@ -175,10 +142,7 @@ async fn parent_identifier_links_apply_in_child_namespace() {
 async fn parent_accepts_opt_out_with_child_token() {
     let node = Node::start().await;
     add_company_and_brand(&node).await;
-    let request = GetTokensRequest {
-        namespace: "brand".to_owned(),
-        identifiers: vec![email(ADA)],
-    };
+    let request = GetTokensRequest { namespace: "brand".to_owned(), identifiers: vec![email(ADA)] };
     let tokens = node.preferences().get_tokens(request).await;
     let out = SetOptOutRequest {
         namespace: "company".to_owned(),
@@ -188,10 +152,8 @@ async fn parent_accepts_opt_out_with_child_token() {
     let response = node.preferences().set_opt_out(out).await;
     response.expect("opted out");
     for namespace in ["company", "brand"] {
-        let request = CheckRequest {
-            namespace: namespace.to_owned(),
-            ..check_request(ADA, "sale")
-        };
+        let request =
+            CheckRequest { namespace: namespace.to_owned(), ..check_request(ADA, "sale") };
         let response = node.decisions().check(request).await.expect("check");
         assert_eq!(response.into_inner().decision(), Decision::Deny);
     }
@@ -241,10 +203,7 @@ async fn batch_checks_each_item_in_its_own_namespace() {
             expected.push((purpose == "sale").then_some(is_denied));
         }
     }
-    let batch = node
-        .decisions()
-        .batch_check(BatchCheckRequest { items })
-        .await;
+    let batch = node.decisions().batch_check(BatchCheckRequest { items }).await;
     let results = batch.unwrap().into_inner().results.into_iter();
     let denials = results.map(|item| match item.result.unwrap() {
         Item::Ok(response) => Some(response.decision() == Decision::Deny),

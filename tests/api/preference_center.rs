@@ -43,30 +43,18 @@ impl<'a> Page<'a> {
         if request["identifiers"].is_null() {
             request["identifiers"] = json!([email(ADA)]);
         }
-        let created = call(node, "POST", "/v1/default/page-links", &request)
-            .await
-            .ok();
+        let created = call(node, "POST", "/v1/default/page-links", &request).await.ok();
         let path = created["path"].as_str().expect("a path").to_owned();
         let response = send(node, "GET", &path, &BROWSER, "").await;
         response.assert_status(200);
-        Self {
-            node,
-            path,
-            response,
-        }
+        Self { node, path, response }
     }
 
     /// Returns the form body that a button submits.
     fn form(&self, button: &str) -> String {
         let field = |name| {
-            let value = self
-                .response
-                .body
-                .split(&format!("name=\"{name}\" value=\""))
-                .nth(1);
-            value
-                .and_then(|rest| rest.split('"').next())
-                .unwrap_or_default()
+            let value = self.response.body.split(&format!("name=\"{name}\" value=\"")).nth(1);
+            value.and_then(|rest| rest.split('"').next()).unwrap_or_default()
         };
         format!(
             "{button}&last_revision={}&shown={}&request_id={}",
@@ -88,15 +76,13 @@ impl<'a> Page<'a> {
     /// Returns the purposes that have a switch, in display order.
     fn switches(&self) -> Vec<&str> {
         let buttons = self.response.body.split("role=\"switch\"").skip(1);
-        buttons
-            .filter_map(|button| button.split("value=\"").nth(1)?.split('"').next())
-            .collect()
+        buttons.filter_map(|button| button.split("value=\"").nth(1)?.split('"').next()).collect()
     }
 
     fn is_on(&self, purpose: &str) -> bool {
-        self.response.body.contains(&format!(
-            "aria-checked=\"true\" name=\"off\" value=\"{purpose}\""
-        ))
+        self.response
+            .body
+            .contains(&format!("aria-checked=\"true\" name=\"off\" value=\"{purpose}\""))
     }
 
     async fn reason(&self, purpose: &str) -> Reason {
@@ -118,9 +104,7 @@ async fn opt_in_records_displayed_text_as_evidence() {
         "revision": revision(&node).await,
         "reason": "an audit"
     });
-    let read = call(&node, "POST", "/v1/default/evidence:read", &read)
-        .await
-        .ok();
+    let read = call(&node, "POST", "/v1/default/evidence:read", &read).await.ok();
     let statement = read["evidence"]["statement"].as_str().unwrap();
     assert!(
         statement.contains("willigen Sie ein")
@@ -154,34 +138,21 @@ async fn uuid_account_can_opt_out_whichever_types_are_declared() {
         let node = node_with_pages("forms.stop.purposes = ['sale']").await;
         let declare = async |name: &str| {
             let body = json!({ "identifier_types": [name], "type_aliases": ["user_id=account"] });
-            call(&node, "PUT", "/admin/v1/namespaces/default", &body)
-                .await
-                .ok();
+            call(&node, "PUT", "/admin/v1/namespaces/default", &body).await.ok();
         };
         declare(declared).await;
         let mut page = Page::open(&node, json!({ "identifiers": account(UUID) })).await;
         assert_eq!(page.press("off=marketing").await, 200);
         assert!(!page.is_on("marketing.sms"));
         let status = page.press("on=marketing.sms").await;
-        let expected = if declared == "account" {
-            (200, true)
-        } else {
-            (400, false)
-        };
+        let expected = if declared == "account" { (200, true) } else { (400, false) };
         assert_eq!((status, page.is_on("marketing.sms")), expected);
 
         let request = json!({ "identifiers": account(UUID), "for_site": true });
         let mut site = Page::open(&node, request).await;
         assert_eq!(site.send("gpc=1".into()).await, 200);
         assert_eq!(site.send("opted_out=analytics-1&now=1".into()).await, 200);
-        let form = send(
-            &node,
-            "POST",
-            "/u/form/stop",
-            &BROWSER,
-            format!("email={ADA}"),
-        )
-        .await;
+        let form = send(&node, "POST", "/u/form/stop", &BROWSER, format!("email={ADA}")).await;
         form.assert_status(200);
 
         declare("any").await;
@@ -206,10 +177,9 @@ async fn hidden_purposes_change_only_with_everything_off() {
     let node = node_with_pages("shown.default = ['marketing', 'marketing.email']").await;
     let mut page = Page::open(&node, json!({})).await;
     assert_eq!(page.switches(), ["marketing.email"]);
-    for (button, expected) in [
-        ("off=marketing.email", Reason::DefaultAllow),
-        ("off=*", Reason::OptedOut),
-    ] {
+    for (button, expected) in
+        [("off=marketing.email", Reason::DefaultAllow), ("off=*", Reason::OptedOut)]
+    {
         assert_eq!(page.press(button).await, 200);
         assert_eq!(page.press("on=marketing.email").await, 200);
         for hidden in ["marketing", "marketing.sms", "sale"] {
@@ -221,13 +191,8 @@ async fn hidden_purposes_change_only_with_everything_off() {
 
 #[tokio::test]
 async fn hidden_setting_removes_only_the_named_purposes() {
-    let hidden = [
-        "sale",
-        "marketing.sms",
-        "advertising.contextual",
-        "advertising.targeted",
-        "service",
-    ];
+    let hidden =
+        ["sale", "marketing.sms", "advertising.contextual", "advertising.targeted", "service"];
     let node = node_with_pages(&format!("hidden.default = {hidden:?}")).await;
     let mut page = Page::open(&node, json!({})).await;
     assert!(!page.response.body.contains("Legal notices"));
@@ -249,23 +214,10 @@ async fn hidden_setting_removes_only_the_named_purposes() {
 
 #[tokio::test]
 async fn shown_purposes_keep_their_order_after_rename() {
-    let listed = [
-        "marketing.sms",
-        "advertising",
-        "typo",
-        "marketing.email",
-        "service.legal",
-    ];
+    let listed = ["marketing.sms", "advertising", "typo", "marketing.email", "service.legal"];
     let node = node_with_pages(&format!("shown.default = {listed:?}")).await;
     let rename = json!({ "new_name": "news" });
-    call(
-        &node,
-        "POST",
-        "/admin/v1/purposes/marketing/rename",
-        &rename,
-    )
-    .await
-    .ok();
+    call(&node, "POST", "/admin/v1/purposes/marketing/rename", &rename).await.ok();
     let mut page = Page::open(&node, json!({})).await;
     assert_eq!(
         page.switches().join(" "),
@@ -309,20 +261,11 @@ async fn outdated_consent_text_is_rejected_but_floor_is_ignored() {
         "description": "<b>Partners</b> too",
         "consent_text": "2"
     });
-    call(&node, "PUT", "/admin/v1/purposes/ai_training", &definition)
-        .await
-        .ok();
+    call(&node, "PUT", "/admin/v1/purposes/ai_training", &definition).await.ok();
     assert_eq!(page.press("on=ai_training").await, 409);
     assert_eq!(page.reason("ai_training").await, Reason::DefaultDeny);
     assert!(page.response.body.contains("&lt;b&gt;Partners"));
-    call(
-        &node,
-        "PUT",
-        "/admin/v1/schema-floors",
-        &json!({ "version": 1 }),
-    )
-    .await
-    .ok();
+    call(&node, "PUT", "/admin/v1/schema-floors", &json!({ "version": 1 })).await.ok();
     assert_eq!(page.press("on=ai_training").await, 200);
     assert!(page.is_on("ai_training"));
 }
@@ -356,10 +299,7 @@ async fn expired_link_hides_preferences_and_only_opts_out() {
     clock.0.store(5 * 60_000, Relaxed);
     assert_eq!(page.press("on=ai_training").await, 410);
     assert_eq!(page.reason("ai_training").await, Reason::DefaultDeny);
-    assert_eq!(
-        send(&node, "GET", &page.path, &BROWSER, "").await.status,
-        410
-    );
+    assert_eq!(send(&node, "GET", &page.path, &BROWSER, "").await.status, 410);
     let followed = send(&node, "GET", &format!("{}?follow=1", site.path), &[], "").await;
     followed.assert_contains("\"allowed\":[]");
     assert_eq!(page.press("off=sale").await, 200);
@@ -370,30 +310,15 @@ async fn expired_link_hides_preferences_and_only_opts_out() {
 #[tokio::test]
 async fn creating_link_requires_all_its_permissions() {
     let grants = [
-        (
-            "all",
-            grant(&[Check, OptOut, OptIn], None, None),
-            [true, true],
-        ),
+        ("all", grant(&[Check, OptOut, OptIn], None, None), [true, true]),
         ("site", grant(&[Check, OptOut], None, None), [false, true]),
         ("blind", grant(&[OptOut, OptIn], None, None), [false, false]),
-        (
-            "mailer",
-            grant(&[Check, OptOut, OptIn], None, Some(&["marketing"])),
-            [false, false],
-        ),
-        (
-            "other",
-            grant(&[Check, OptOut, OptIn], Some(&["other"]), None),
-            [false, false],
-        ),
+        ("mailer", grant(&[Check, OptOut, OptIn], None, Some(&["marketing"])), [false, false]),
+        ("other", grant(&[Check, OptOut, OptIn], Some(&["other"]), None), [false, false]),
     ];
-    let node = with_principals(
-        grants
-            .clone()
-            .map(|(name, grant, _)| (name.to_owned(), vec![grant])),
-    )
-    .await;
+    let node =
+        with_principals(grants.clone().map(|(name, grant, _)| (name.to_owned(), vec![grant])))
+            .await;
     for (name, _, allowed) in grants {
         for (for_site, allowed) in [false, true].into_iter().zip(allowed) {
             let request = CreatePageLinkRequest {
@@ -401,10 +326,7 @@ async fn creating_link_requires_all_its_permissions() {
                 for_site,
                 ..Default::default()
             };
-            let created = node
-                .preferences()
-                .create_page_link(with_token(name, request))
-                .await;
+            let created = node.preferences().create_page_link(with_token(name, request)).await;
             assert_eq!(created.is_ok(), allowed, "{name} {for_site}: {created:?}");
         }
     }
@@ -417,14 +339,7 @@ async fn link_lifetime_is_capped_and_forms_default_off() {
     call(&node, "POST", "/v1/default/page-links", &request)
         .await
         .assert_rejected(400, "MINUTES_INVALID");
-    let sent = send(
-        &node,
-        "POST",
-        "/u/form/all",
-        &BROWSER,
-        format!("email={ADA}"),
-    )
-    .await;
+    let sent = send(&node, "POST", "/u/form/all", &BROWSER, format!("email={ADA}")).await;
     assert_eq!(sent.status, 404);
 }
 
@@ -448,18 +363,13 @@ async fn stale_page_keeps_repeated_opt_out() {
 #[tokio::test]
 async fn partially_allowed_purpose_can_be_turned_off() {
     let node = Node::start().await;
-    Page::open(&node, json!({}))
-        .await
-        .press("on=ai_training")
-        .await;
+    Page::open(&node, json!({})).await.press("on=ai_training").await;
     let definition = json!({
         "default_deny": false,
         "essential": false,
         "regions": [{ "region": "EU", "deny": true }]
     });
-    call(&node, "PUT", "/admin/v1/purposes/sale", &definition)
-        .await
-        .ok();
+    call(&node, "PUT", "/admin/v1/purposes/sale", &definition).await.ok();
     let both = json!({ "identifiers": [email(ADA), { "type": "phone", "value": "+14155550123" }] });
     let mut page = Page::open(&node, both).await;
     assert!(
@@ -478,14 +388,7 @@ async fn parent_namespace_form_records_event_in_child() {
     std::fs::write(&pages, form).unwrap();
     let node = Node::start_with(|config| config.pages = Some(pages)).await;
     super::parent_namespace::add_company_and_brand(&node).await;
-    let sent = send(
-        &node,
-        "POST",
-        "/u/form/all",
-        &BROWSER,
-        format!("email={ADA}"),
-    )
-    .await;
+    let sent = send(&node, "POST", "/u/form/all", &BROWSER, format!("email={ADA}")).await;
     sent.assert_status(200);
     let request = ListEventsRequest {
         namespace: "brand".to_owned(),

@@ -58,10 +58,7 @@ pub async fn ada_and_grace() -> Node {
 }
 
 fn in_namespace(namespace: &str, request: SetOptOutRequest) -> SetOptOutRequest {
-    SetOptOutRequest {
-        namespace: namespace.to_owned(),
-        ..request
-    }
+    SetOptOutRequest { namespace: namespace.to_owned(), ..request }
 }
 
 #[track_caller]
@@ -74,17 +71,10 @@ pub const ADA: &str = "ada@example.com";
 /// Starts a node with two principals: `mailer`, limited to `marketing` in the `shop` namespace, and
 /// `root`, which has all permissions.
 pub async fn mailer_and_root() -> Node {
-    let permissions = [
-        Permission::Check,
-        Permission::OptOut,
-        Permission::Watch,
-        Permission::Import,
-    ];
+    let permissions =
+        [Permission::Check, Permission::OptOut, Permission::Watch, Permission::Import];
     let node = with_principals([
-        (
-            "mailer".to_owned(),
-            vec![grant(&permissions, Some(&["shop"]), Some(&["marketing"]))],
-        ),
+        ("mailer".to_owned(), vec![grant(&permissions, Some(&["shop"]), Some(&["marketing"]))]),
         ("root".to_owned(), vec![grant(&Permission::ALL, None, None)]),
     ])
     .await;
@@ -101,17 +91,13 @@ pub async fn mailer_and_root() -> Node {
 async fn grant_is_limited_to_its_namespace_and_purposes() {
     let node = mailer_and_root().await;
     let check = |namespace: &str, purpose: &str| {
-        let request = CheckRequest {
-            namespace: namespace.to_owned(),
-            ..check_request(ADA, purpose)
-        };
+        let request =
+            CheckRequest { namespace: namespace.to_owned(), ..check_request(ADA, purpose) };
         let mut client = node.decisions();
         async move { client.check(with_token("mailer", request)).await }
     };
     check("shop", "marketing").await.expect("granted");
-    check("shop", "marketing.email")
-        .await
-        .expect("child purposes should be granted");
+    check("shop", "marketing.email").await.expect("child purposes should be granted");
     assert_denied(check("shop", "sale").await);
     assert_denied(check("shop", "*").await);
     assert_denied(check("bank", "marketing.email").await);
@@ -122,10 +108,7 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
 
     let mut preferences = node.preferences();
     let done = preferences
-        .set_opt_out(with_token(
-            "mailer",
-            in_namespace("shop", opt_out(ADA, "marketing.email")),
-        ))
+        .set_opt_out(with_token("mailer", in_namespace("shop", opt_out(ADA, "marketing.email"))))
         .await;
     assert!(done.expect("granted").into_inner().changed);
     for (namespace, purpose) in [("shop", "*"), ("shop", "sale"), ("bank", "marketing")] {
@@ -137,15 +120,10 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
         ..in_namespace("shop", opt_out(ADA, "sale"))
     };
     let response = preferences.set_opt_out(with_token("mailer", mixed)).await;
-    let status = response
-        .as_ref()
-        .expect_err("`sale` is not granted")
-        .clone();
+    let status = response.as_ref().expect_err("`sale` is not granted").clone();
     assert_denied(response);
     assert!(
-        status
-            .message()
-            .contains("`opt_out` for `sale` in the namespace `shop`"),
+        status.message().contains("`opt_out` for `sale` in the namespace `shop`"),
         "{status:?}"
     );
 
@@ -156,20 +134,14 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
         evidence: Some(evidence("asked")),
         ..SetOptInRequest::default()
     };
-    assert_denied(
-        preferences
-            .set_opt_in(with_token("mailer", opt_in.clone()))
-            .await,
-    );
+    assert_denied(preferences.set_opt_in(with_token("mailer", opt_in.clone())).await);
     // The rejected calls changed nothing. Ada's only event is the opt-out by `mailer`.
     let history = ListEventsRequest {
         namespace: "shop".to_owned(),
         identifiers: vec![email(ADA)],
         ..ListEventsRequest::default()
     };
-    let events = preferences
-        .list_events(with_token("root", history.clone()))
-        .await;
+    let events = preferences.list_events(with_token("root", history.clone())).await;
     let events = events.expect("history").into_inner().events;
     assert_eq!(events.len(), 1);
     assert_eq!(events[0].principal, "mailer");
@@ -183,14 +155,8 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
     };
     assert_denied(preferences.get_preferences(with_token("mailer", all)).await);
     let mut registry = node.registry();
-    assert_denied(
-        registry
-            .list_namespaces(with_token("mailer", ListNamespacesRequest {}))
-            .await,
-    );
-    let purposes = registry
-        .list_purposes(with_token("mailer", ListPurposesRequest {}))
-        .await;
+    assert_denied(registry.list_namespaces(with_token("mailer", ListNamespacesRequest {})).await);
+    let purposes = registry.list_purposes(with_token("mailer", ListPurposesRequest {})).await;
     purposes.expect("a principal that can check should be able to list purposes");
 }
 
@@ -208,16 +174,11 @@ async fn batch_and_stream_authorize_each_check() {
         );
         assert_eq!(error.decision(), Decision::Deny);
     };
-    let items = ["marketing.email", "sale", "marketing.sms"]
-        .map(check)
-        .to_vec();
+    let items = ["marketing.email", "sale", "marketing.sms"].map(check).to_vec();
     let request = with_token("mailer", BatchCheckRequest { items });
     let response = node.decisions().batch_check(request).await;
     let results = response.expect("batch").into_inner().results;
-    let results: Vec<_> = results
-        .into_iter()
-        .map(|item| item.result.expect("result"))
-        .collect();
+    let results: Vec<_> = results.into_iter().map(|item| item.result.expect("result")).collect();
     match &results[..] {
         [
             batch_check_item::Result::Ok(_),
@@ -228,32 +189,19 @@ async fn batch_and_stream_authorize_each_check() {
         }
         other => panic!("{other:?}"),
     }
-    let rejected = BatchCheckRequest {
-        items: vec![check("sale")],
-    };
-    let response = node
-        .decisions()
-        .batch_check(with_token("mailer", rejected))
-        .await;
+    let rejected = BatchCheckRequest { items: vec![check("sale")] };
+    let response = node.decisions().batch_check(with_token("mailer", rejected)).await;
     let results = response.expect("batch").into_inner().results;
-    assert!(matches!(
-        results[0].result,
-        Some(batch_check_item::Result::Error(_))
-    ));
+    assert!(matches!(results[0].result, Some(batch_check_item::Result::Error(_))));
 
     let requests =
         ["sale", "marketing.email"].map(|purpose| stream_request(purpose, check(purpose)));
-    let stream = node
-        .decisions()
-        .check_stream(with_token("mailer", tokio_stream::iter(requests)))
-        .await;
+    let stream =
+        node.decisions().check_stream(with_token("mailer", tokio_stream::iter(requests))).await;
     let mut stream = stream.expect("stream").into_inner();
     for _ in 0..2 {
         let response = stream.message().await.expect("answer").expect("one");
-        match (
-            response.correlation_id.as_str(),
-            response.result.expect("result"),
-        ) {
+        match (response.correlation_id.as_str(), response.result.expect("result")) {
             ("sale", check_stream_response::Result::Error(error)) => denied(&error),
             ("marketing.email", check_stream_response::Result::Ok(_)) => {}
             other => panic!("{other:?}"),
@@ -274,9 +222,7 @@ async fn watch_filter_must_be_within_grant() {
         let mut client = node.watches();
         async move { client.watch(with_token("mailer", request)).await.map(drop) }
     };
-    follow(&["shop"], &["marketing.email"])
-        .await
-        .expect("granted");
+    follow(&["shop"], &["marketing.email"]).await.expect("granted");
     for (namespaces, purposes) in [
         (&[][..], &[][..]),
         (&["shop"], &[]),
@@ -299,10 +245,7 @@ async fn import_requires_grant_for_every_purpose() {
             ..ImportHeader::default()
         });
         let row = |purpose: &str| import_row(ADA, purpose);
-        let rows = Part::Rows(ImportRows {
-            first_row: 0,
-            rows: purposes.map(row).to_vec(),
-        });
+        let rows = Part::Rows(ImportRows { first_row: 0, rows: purposes.map(row).to_vec() });
         let messages = [header, rows].map(|part| ImportOptOutsRequest { part: Some(part) });
         let mut client = node.preferences();
         async move {
@@ -318,11 +261,9 @@ async fn import_requires_grant_for_every_purpose() {
 #[tokio::test]
 async fn namespace_grant_cannot_make_cluster_wide_changes() {
     let permissions = [Permission::Registry, Permission::Cluster];
-    let node = with_principals([(
-        "shop".to_owned(),
-        vec![grant(&permissions, Some(&["shop"]), None)],
-    )])
-    .await;
+    let node =
+        with_principals([("shop".to_owned(), vec![grant(&permissions, Some(&["shop"]), None)])])
+            .await;
     let mut registry = node.registry();
     let add = |namespace: &str| {
         let add = new_namespace(namespace);
@@ -333,9 +274,5 @@ async fn namespace_grant_cannot_make_cluster_wide_changes() {
     assert_denied(add("bank").await);
     let put = purpose_request(new_purpose("marketing.push", false));
     assert_denied(registry.put_purpose(with_token("shop", put)).await);
-    assert_denied(
-        node.cluster()
-            .init(with_token("shop", InitRequest {}))
-            .await,
-    );
+    assert_denied(node.cluster().init(with_token("shop", InitRequest {})).await);
 }

@@ -9,9 +9,7 @@ use test_support::http::{get, json as call};
 use super::{principals::ADA, rest::lookups::email, support::Node};
 
 async fn post(node: &Node, route: &str, body: Value) -> Value {
-    call(node, "POST", &format!("/v1/default/{route}"), &body)
-        .await
-        .ok()
+    call(node, "POST", &format!("/v1/default/{route}"), &body).await.ok()
 }
 
 #[tokio::test]
@@ -19,12 +17,7 @@ async fn linked_reports_and_violations_survive_restart() {
     let (log, files) = (MemoryLog::new(), MemoryFiles::new());
     let node = Node::start_on(log.clone(), files.clone(), |_| {}).await;
     let account = json!({ "type": "account", "value": "4711" });
-    post(
-        &node,
-        "identifiers:link",
-        json!({ "identifiers": [email(ADA), account] }),
-    )
-    .await;
+    post(&node, "identifiers:link", json!({ "identifiers": [email(ADA), account] })).await;
     let allowed = post(
         &node,
         "check",
@@ -43,12 +36,7 @@ async fn linked_reports_and_violations_survive_restart() {
             "decision_id": allowed["decision_id"]
         },
     ]);
-    post(
-        &node,
-        "processing",
-        json!({ "service": "shop", "reports": reports }),
-    )
-    .await;
+    post(&node, "processing", json!({ "service": "shop", "reports": reports })).await;
     let query = json!({ "identifiers": [email(ADA)] });
     let found = post(&node, "processing:query", query.clone()).await;
     let [compliant, violating] = &found["reports"].as_array().unwrap()[..] else {
@@ -59,13 +47,8 @@ async fn linked_reports_and_violations_survive_restart() {
         (&Value::Null, &allowed["revision"])
     );
     assert_eq!(violating["violation"], "no_check");
-    let samples = found["violations"][0]["violations"]["samples"]
-        .as_array()
-        .unwrap();
-    assert!(
-        samples.len() == 1 && samples[0]["type"] == "account",
-        "{found}"
-    );
+    let samples = found["violations"][0]["violations"]["samples"].as_array().unwrap();
+    assert!(samples.len() == 1 && samples[0]["type"] == "account", "{found}");
 
     node.running.shutdown();
     node.running.wait().await.unwrap();
@@ -91,9 +74,7 @@ async fn findings_reject_unknown_namespace_unless_it_has_events() {
     let now = prost_types::Timestamp::from(SystemTime::now()).to_string();
     let report = json!({ "identifiers": [email(ADA)], "purpose": "sale", "processed_at": now });
     let body = json!({ "service": "shop", "reports": [report] });
-    call(&node, "POST", "/v1/brand/processing", &body)
-        .await
-        .ok();
+    call(&node, "POST", "/v1/brand/processing", &body).await.ok();
     call(&node, "DELETE", brand, &empty).await.ok();
     let removed = get(&node, "/admin/v1/violations?namespace=brand").await;
     assert_eq!(removed.ok()["events"].as_array().unwrap().len(), 1);
@@ -114,17 +95,7 @@ async fn report_accepts_another_spelling_and_counts_an_unknown_type() {
             "decision_id": allowed["decision_id"]
         })
     });
-    let judged = post(
-        &node,
-        "processing",
-        json!({ "service": "shop", "reports": reports }),
-    )
-    .await;
-    assert_eq!(
-        judged["violations"],
-        json!([{ "index": 1, "kind": "false_proof" }])
-    );
-    get(&node, "/admin/v1/services")
-        .await
-        .assert_contains("acount");
+    let judged = post(&node, "processing", json!({ "service": "shop", "reports": reports })).await;
+    assert_eq!(judged["violations"], json!([{ "index": 1, "kind": "false_proof" }]));
+    get(&node, "/admin/v1/services").await.assert_contains("acount");
 }

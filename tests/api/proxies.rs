@@ -27,10 +27,7 @@ async fn only_rule_principal_is_allowed_despite_visitor_headers() {
     let node = Node::start_with(|config| {
         config.proxies = Some(rules.path().to_owned());
         for (name, permission) in [("proxy", Check), ("other", Check), ("watcher", Watch)] {
-            config
-                .principals
-                .add(entry(name, vec![grant(&[permission], None, None)]))
-                .unwrap();
+            config.principals.add(entry(name, vec![grant(&[permission], None, None)])).unwrap();
         }
     })
     .await;
@@ -51,11 +48,7 @@ async fn only_rule_principal_is_allowed_despite_visitor_headers() {
              Accept: text/event-stream\r\n";
         let headers = format!("Refrain-Authorization: Bearer {token}\r\n{visitor}{extra}");
         let response = send_raw(&node, "GET", &format!("/authorize/{rule}"), &headers, b"").await;
-        assert_eq!(
-            response.status, code,
-            "{rule} {token} {extra}: {}",
-            response.body
-        );
+        assert_eq!(response.status, code, "{rule} {token} {extra}: {}", response.body);
     }
 }
 
@@ -178,11 +171,7 @@ async fn path_is_denied_if_any_reading_is_opted_out() {
     ];
     let dots = format!("/users/{}", "a.".repeat(20));
     let unclear = ["/users/4711;v=1", "/users;v=1/4711", &*dots];
-    let cases = [
-        ("OPTED_OUT", &denied[..]),
-        ("ALLOW", &allowed),
-        ("REQUEST_UNCLEAR", &unclear),
-    ];
+    let cases = [("OPTED_OUT", &denied[..]), ("ALLOW", &allowed), ("REQUEST_UNCLEAR", &unclear)];
     assert_outcomes(&node_with_opt_outs().await, "path", &cases).await;
 }
 
@@ -246,12 +235,7 @@ async fn opt_out_denies_any_query_cookie_header_reading() {
         format!("/?{}", fields.collect::<Vec<_>>().join("&"))
     };
     let (at_limit, too_many, far_too_many) = (many(16), many(17), many(500));
-    let unclear = [
-        "/?device=d2&device=d1",
-        "/?device[]=%e4",
-        &*too_many,
-        &*far_too_many,
-    ];
+    let unclear = ["/?device=d2&device=d1", "/?device[]=%e4", &*too_many, &*far_too_many];
     let cases = [
         ("OPTED_OUT", &denied[..]),
         ("ALLOW", &allowed),
@@ -307,14 +291,8 @@ async fn consent_is_required_for_values_but_not_fragments() {
 
 #[tokio::test]
 async fn purpose_with_two_readings_is_rejected() {
-    let unclear = [
-        "/users/8?for=sale&for[]=profiling",
-        "/users/8?for=sale&a=1;for=profiling",
-    ];
-    let cases = [
-        ("REQUEST_UNCLEAR", &unclear[..]),
-        ("ALLOW", &["/users/8?for=sale&for[]=sale"]),
-    ];
+    let unclear = ["/users/8?for=sale&for[]=profiling", "/users/8?for=sale&a=1;for=profiling"];
+    let cases = [("REQUEST_UNCLEAR", &unclear[..]), ("ALLOW", &["/users/8?for=sale&for[]=sale"])];
     let node = node_with_opt_outs().await;
     assert_outcomes(&node, "purpose", &cases).await;
     let dotted = [("PURPOSE_UNKNOWN", &["/users/8/sale.csv"][..])];
@@ -341,10 +319,6 @@ async fn unready_node_returns_503_only_on_request() {
         let headers = format!("X-Forwarded-Uri: /users/{account}\r\n");
         let path = format!("/authorize/path{query}");
         let response = send_raw(node, "GET", &path, &headers, b"").await;
-        assert_eq!(
-            response.status, code,
-            "{query} {account}: {}",
-            response.body
-        );
+        assert_eq!(response.status, code, "{query} {account}: {}", response.body);
     }
 }

@@ -44,16 +44,9 @@ async fn until_limited<T>(call: impl AsyncFn() -> Result<T, Status>) -> Duration
 
 #[tokio::test]
 async fn rate_limit_rejects_checks_and_delays_opt_outs() {
-    let node = node(Allowance {
-        calls_per_second: Some(2),
-        ..Allowance::default()
-    })
-    .await;
-    let check = async || {
-        node.decisions()
-            .check(with_token("mailer", check_request(ADA, "sale")))
-            .await
-    };
+    let node = node(Allowance { calls_per_second: Some(2), ..Allowance::default() }).await;
+    let check =
+        async || node.decisions().check(with_token("mailer", check_request(ADA, "sale"))).await;
     let delay = until_limited(check).await;
     assert!(delay <= Duration::from_secs(1), "{delay:?}");
     for _ in 0..3 {
@@ -83,22 +76,11 @@ async fn rate_limit_rejects_checks_and_delays_opt_outs() {
 
 #[tokio::test]
 async fn each_batch_item_counts_against_limit() {
-    let node = node(Allowance {
-        items_per_second: Some(100),
-        ..Allowance::default()
-    })
-    .await;
-    let batch = BatchCheckRequest {
-        items: vec![check_request(ADA, "sale"); 1_000],
-    };
-    let send_batch = async || {
-        node.decisions()
-            .batch_check(with_token("mailer", batch.clone()))
-            .await
-    };
-    send_batch()
-        .await
-        .expect("the first batch should be accepted");
+    let node = node(Allowance { items_per_second: Some(100), ..Allowance::default() }).await;
+    let batch = BatchCheckRequest { items: vec![check_request(ADA, "sale"); 1_000] };
+    let send_batch =
+        async || node.decisions().batch_check(with_token("mailer", batch.clone())).await;
+    send_batch().await.expect("the first batch should be accepted");
     let delay = until_limited(send_batch).await;
     assert!(delay > Duration::ZERO, "{delay:?}");
     node.decisions()
@@ -107,37 +89,19 @@ async fn each_batch_item_counts_against_limit() {
         .expect("a single check should not count against the item limit");
 
     // An import is rejected if its turn would come after its deadline.
-    let header = Part::Header(ImportHeader {
-        import_id: request_id(),
-        ..ImportHeader::default()
-    });
-    let rows = Part::Rows(ImportRows {
-        first_row: 0,
-        rows: vec![import_row(ADA, "sale")],
-    });
+    let header = Part::Header(ImportHeader { import_id: request_id(), ..ImportHeader::default() });
+    let rows = Part::Rows(ImportRows { first_row: 0, rows: vec![import_row(ADA, "sale")] });
     let parts = [header, rows].map(|part| ImportOptOutsRequest { part: Some(part) });
     let mut request = with_token("mailer", tokio_stream::iter(parts));
     request.set_timeout(Duration::from_secs(3));
-    let status = node
-        .preferences()
-        .import_opt_outs(request)
-        .await
-        .unwrap_err();
+    let status = node.preferences().import_opt_outs(request).await.unwrap_err();
     assert_status(&status, Code::ResourceExhausted, "PRINCIPAL_LIMIT");
 }
 
 #[tokio::test]
 async fn watch_over_limit_is_rejected_until_another_ends() {
-    let node = node(Allowance {
-        watches: Some(1),
-        ..Allowance::default()
-    })
-    .await;
-    let watch = async || {
-        node.watches()
-            .watch(with_token("mailer", WatchRequest::default()))
-            .await
-    };
+    let node = node(Allowance { watches: Some(1), ..Allowance::default() }).await;
+    let watch = async || node.watches().watch(with_token("mailer", WatchRequest::default())).await;
     let first = watch().await.expect("first watch");
     until_limited(watch).await;
     drop(first);

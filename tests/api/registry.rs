@@ -12,10 +12,7 @@ use tonic::Code;
 use super::support::{Node, assert_rejected};
 
 fn put(name: &str) -> PutPurposeRequest {
-    purpose_request(Purpose {
-        description: "For a test.".to_owned(),
-        ..new_purpose(name, false)
-    })
+    purpose_request(Purpose { description: "For a test.".to_owned(), ..new_purpose(name, false) })
 }
 
 /// When the registry is full, `ListPurposes` truncates descriptions. A client may list a purpose,
@@ -42,11 +39,7 @@ async fn built_in_purposes_exist_and_can_be_extended() {
     let node = Node::start().await;
     let before = node.registry().list_purposes(ListPurposesRequest {}).await;
     let before = before.expect("list").into_inner();
-    let names: Vec<&str> = before
-        .purposes
-        .iter()
-        .map(|purpose| purpose.name.as_str())
-        .collect();
+    let names: Vec<&str> = before.purposes.iter().map(|purpose| purpose.name.as_str()).collect();
     for built_in in [
         "analytics",
         "personalization",
@@ -64,44 +57,23 @@ async fn built_in_purposes_exist_and_can_be_extended() {
     }
     assert!(names.is_sorted() && !names.contains(&"*"));
 
-    let request = PutPurposeRequest {
-        request_id: request_id(),
-        ..put("marketing.email.weekly")
-    };
-    let done = node
-        .registry()
-        .put_purpose(request.clone())
-        .await
-        .expect("put")
-        .into_inner();
+    let request = PutPurposeRequest { request_id: request_id(), ..put("marketing.email.weekly") };
+    let done = node.registry().put_purpose(request.clone()).await.expect("put").into_inner();
     assert!(done.changed && !done.event_id.is_empty());
     assert_eq!((done.revision, &done.request_id), (2, &request.request_id));
     let purpose = done.purpose.clone().expect("purpose");
     assert_eq!(purpose.schema_version, before.schema_version + 1);
-    let retried = node
-        .registry()
-        .put_purpose(request)
-        .await
-        .expect("retry")
-        .into_inner();
+    let retried = node.registry().put_purpose(request).await.expect("retry").into_inner();
     assert_eq!(retried, done);
-    let repeated = node
-        .registry()
-        .put_purpose(put("marketing.email.weekly"))
-        .await;
+    let repeated = node.registry().put_purpose(put("marketing.email.weekly")).await;
     let repeated = repeated.expect("repeat").into_inner();
     assert!(!repeated.changed && repeated.event_id.is_empty());
 
-    let response = node
-        .check("ada@example.com", "marketing.email.weekly")
-        .await;
+    let response = node.check("ada@example.com", "marketing.email.weekly").await;
     assert_eq!(response.decision(), Decision::Allow);
     let mut newer = check_request("ada@example.com", "sale");
     newer.schema_version = purpose.schema_version;
-    node.decisions()
-        .check(newer)
-        .await
-        .expect("the schema version is known");
+    node.decisions().check(newer).await.expect("the schema version is known");
 }
 
 #[tokio::test]
@@ -124,28 +96,12 @@ async fn invalid_purposes_are_rejected() {
             invalid,
             "PURPOSE_INVALID",
         ),
-        (
-            with(|purpose| purpose.schema_version = 1, "fresh"),
-            invalid,
-            "PURPOSE_INVALID",
-        ),
-        (
-            with(|purpose| purpose.default_deny = None, "fresh"),
-            invalid,
-            "DEFAULT_REQUIRED",
-        ),
-        (
-            with(|purpose| purpose.default_deny = None, "sale"),
-            invalid,
-            "DEFAULT_REQUIRED",
-        ),
+        (with(|purpose| purpose.schema_version = 1, "fresh"), invalid, "PURPOSE_INVALID"),
+        (with(|purpose| purpose.default_deny = None, "fresh"), invalid, "DEFAULT_REQUIRED"),
+        (with(|purpose| purpose.default_deny = None, "sale"), invalid, "DEFAULT_REQUIRED"),
         (put("ai_training.images"), precondition, "WIDENS_ALLOW"),
         (put("nothing.below"), precondition, "PARENT_UNKNOWN"),
-        (
-            with(|purpose| purpose.essential = true, "sale"),
-            precondition,
-            "WIDENS_ALLOW",
-        ),
+        (with(|purpose| purpose.essential = true, "sale"), precondition, "WIDENS_ALLOW"),
         (put("ai_training"), precondition, "WIDENS_ALLOW"),
         (
             with(|purpose| purpose.essential = true, "marketing.legal"),
@@ -169,10 +125,7 @@ async fn adding_namespace_is_idempotent() {
     assert!(first.changed && !first.event_id.is_empty() && !first.request_id.is_empty());
     let again = add("brand-2").await.expect("again").into_inner();
     assert!(!again.changed && again.event_id.is_empty());
-    let found = node
-        .registry()
-        .list_namespaces(ListNamespacesRequest {})
-        .await;
+    let found = node.registry().list_namespaces(ListNamespacesRequest {}).await;
     let found = found.expect("list").into_inner();
     assert_eq!(
         (found.namespaces, found.revision),
@@ -195,80 +148,43 @@ async fn dry_run_counts_opt_outs_of_sibling_purposes() {
         node.opt_out(address, purpose).await;
     }
     let dry_run = |name: &str| {
-        let request = PutPurposeRequest {
-            dry_run: true,
-            ..put(name)
-        };
+        let request = PutPurposeRequest { dry_run: true, ..put(name) };
         async { node.registry().put_purpose(request).await }
     };
-    let preview = dry_run("marketing.push")
-        .await
-        .expect("dry run")
-        .into_inner();
+    let preview = dry_run("marketing.push").await.expect("dry run").into_inner();
     assert!(!preview.changed && preview.purpose.is_none() && preview.event_id.is_empty());
     let siblings = preview.siblings.iter();
-    let siblings: Vec<_> = siblings
-        .map(|sibling| (sibling.purpose.as_str(), sibling.opted_out))
-        .collect();
+    let siblings: Vec<_> =
+        siblings.map(|sibling| (sibling.purpose.as_str(), sibling.opted_out)).collect();
     assert_eq!(
         siblings,
-        [
-            ("marketing", 1),
-            ("marketing.email", 2),
-            ("marketing.phone", 0),
-            ("marketing.sms", 0)
-        ]
+        [("marketing", 1), ("marketing.email", 2), ("marketing.phone", 0), ("marketing.sms", 0)]
     );
     // A dry run needs no second approver, even if the change itself does.
-    let preview = dry_run("ai_training.images")
-        .await
-        .expect("dry run")
-        .into_inner();
+    let preview = dry_run("ai_training.images").await.expect("dry run").into_inner();
     assert_eq!(preview.siblings.len(), 1);
     let preview = dry_run("games").await.expect("dry run").into_inner();
     assert_eq!(preview.siblings[0].purpose, "*");
-    assert!(
-        preview
-            .siblings
-            .iter()
-            .all(|sibling| !sibling.purpose.starts_with("service"))
-    );
-    assert_rejected(
-        dry_run("nothing.push").await,
-        Code::FailedPrecondition,
-        "PARENT_UNKNOWN",
-    );
+    assert!(preview.siblings.iter().all(|sibling| !sibling.purpose.starts_with("service")));
+    assert_rejected(dry_run("nothing.push").await, Code::FailedPrecondition, "PARENT_UNKNOWN");
 }
 
 #[tokio::test]
 async fn only_unused_purpose_can_be_removed() {
     let node = Node::start().await;
-    node.registry()
-        .put_purpose(put("marketing.psot"))
-        .await
-        .expect("put");
+    node.registry().put_purpose(put("marketing.psot")).await.expect("put");
     let remove = |name: &str| {
-        let request = RemovePurposeRequest {
-            purpose: name.to_owned(),
-            ..RemovePurposeRequest::default()
-        };
+        let request =
+            RemovePurposeRequest { purpose: name.to_owned(), ..RemovePurposeRequest::default() };
         async { node.registry().remove_purpose(request).await }
     };
     let removed = remove("marketing.psot").await.expect("remove").into_inner();
     assert_eq!(removed.revision, 3);
-    assert_rejected(
-        remove("marketing.psot").await,
-        Code::NotFound,
-        "PURPOSE_UNKNOWN",
-    );
+    assert_rejected(remove("marketing.psot").await, Code::NotFound, "PURPOSE_UNKNOWN");
     node.opt_out("ada@example.com", "marketing.email").await;
     let used = remove("marketing.email").await;
     assert_rejected(used, Code::FailedPrecondition, "STILL_IN_USE");
     let listed = node.registry().list_purposes(ListPurposesRequest {}).await;
     let listed = listed.expect("list").into_inner().purposes;
-    assert!(
-        listed
-            .iter()
-            .all(|purpose| purpose.name != "marketing.psot")
-    );
+    assert!(listed.iter().all(|purpose| purpose.name != "marketing.psot"));
 }

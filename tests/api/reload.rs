@@ -60,26 +60,16 @@ async fn reload_ends_only_streams_of_changed_principals() {
     let again = node.watches().watch(request).await;
     assert_rejected(again, Code::PermissionDenied, "PERMISSION_DENIED");
     let request = with_token("mailer", check_request("ada@example.com", "sale"));
-    node.decisions()
-        .check(request)
-        .await
-        .expect("the new grant applies");
+    node.decisions().check(request).await.expect("the new grant applies");
 
     let change = with_token("root", opt_out("ada@example.com", "sale"));
-    node.preferences()
-        .set_opt_out(change)
-        .await
-        .expect("opt out");
+    node.preferences().set_opt_out(change).await.expect("opt out");
     next_event(&mut shop).await;
 }
 
 async fn next_event(feed: &mut Streaming<refrain::proto::v1::WatchResponse>) {
     loop {
-        let item = feed
-            .message()
-            .await
-            .expect("the stream stays open")
-            .expect("stream item");
+        let item = feed.message().await.expect("the stream stays open").expect("stream item");
         if let Some(Item::Event(_)) = item.item {
             return;
         }

@@ -35,10 +35,7 @@ fn rename() -> RenamePurposeRequest {
 async fn rename_preserves_scope_of_grants() {
     let permissions = [Permission::Check, Permission::Registry];
     let scoped = |name: &str, purpose: &str| {
-        (
-            name.to_owned(),
-            vec![grant(&permissions, None, Some(&[purpose]))],
-        )
+        (name.to_owned(), vec![grant(&permissions, None, Some(&[purpose]))])
     };
     let all = ("root".to_owned(), vec![grant(&permissions, None, None)]);
     let node = with_principals([scoped("old", OLD), scoped("new", NEW), all]).await;
@@ -52,36 +49,20 @@ async fn rename_preserves_scope_of_grants() {
     };
     let denied = "PERMISSION_DENIED";
     // The rename is denied because this principal's grant covers only the old name.
-    let alone = node
-        .registry()
-        .rename_purpose(with_token("old", rename()))
-        .await;
+    let alone = node.registry().rename_purpose(with_token("old", rename())).await;
     assert_rejected(alone, Code::PermissionDenied, denied);
     assert_rejected(check("new", OLD).await, Code::PermissionDenied, denied);
 
-    let renamed = node
-        .registry()
-        .rename_purpose(with_token("root", rename()))
-        .await;
+    let renamed = node.registry().rename_purpose(with_token("root", rename())).await;
     assert!(renamed.expect("renamed").into_inner().changed);
     let child = purpose_request(new_purpose(&format!("{NEW}.weekly"), false));
-    node.registry()
-        .put_purpose(with_token("old", child))
-        .await
-        .expect("below");
+    node.registry().put_purpose(with_token("old", child)).await.expect("below");
     for principal in ["old", "new"] {
         for purpose in [OLD, NEW, "marketing.mail.weekly", "marketing.email.weekly"] {
-            assert!(
-                allowed(check(principal, purpose).await),
-                "{principal} {purpose}"
-            );
+            assert!(allowed(check(principal, purpose).await), "{principal} {purpose}");
         }
         for purpose in ["marketing", "marketing.sms", "sale"] {
-            assert_rejected(
-                check(principal, purpose).await,
-                Code::PermissionDenied,
-                denied,
-            );
+            assert_rejected(check(principal, purpose).await, Code::PermissionDenied, denied);
         }
     }
 }
@@ -98,12 +79,7 @@ async fn links_stamps_and_watches_survive_rename() {
         purposes: vec![OLD.to_owned()],
         ..WatchRequest::default()
     };
-    let mut items = node
-        .watches()
-        .watch(follow)
-        .await
-        .expect("watch")
-        .into_inner();
+    let mut items = node.watches().watch(follow).await.expect("watch").into_inner();
     let renamed = node.registry().rename_purpose(rename()).await;
     let renamed = renamed.expect("renamed").into_inner().revision;
 
@@ -137,9 +113,6 @@ async fn links_stamps_and_watches_survive_rename() {
 
     let listed = node.registry().list_purposes(ListPurposesRequest {}).await;
     let listed = listed.expect("list").into_inner().purposes;
-    let mail = listed
-        .iter()
-        .find(|purpose| purpose.name == NEW)
-        .expect("listed");
+    let mail = listed.iter().find(|purpose| purpose.name == NEW).expect("listed");
     assert_eq!(mail.former_names, [OLD]);
 }

@@ -36,11 +36,7 @@ impl Shop {
 
     async fn run_as(&self, user: &str, arguments: &str) -> (i32, String, String) {
         let mut command = command_for(&self.node, arguments);
-        run(command.envs([
-            ("REFRAIN_TOKEN", user),
-            ("REFRAIN_NAMESPACE", self.namespace),
-        ]))
-        .await
+        run(command.envs([("REFRAIN_TOKEN", user), ("REFRAIN_NAMESPACE", self.namespace)])).await
     }
 
     pub async fn cli(&self, arguments: &str) -> String {
@@ -56,29 +52,21 @@ impl Shop {
     }
 
     pub async fn unlink_account(&self) {
-        let id = self
-            .field("identifiers unlink --id account:4711", "change_id")
-            .await;
-        let (status, _, stderr) = self
-            .run_as("second", &format!("changes approve {id}"))
-            .await;
+        let id = self.field("identifiers unlink --id account:4711", "change_id").await;
+        let (status, _, stderr) = self.run_as("second", &format!("changes approve {id}")).await;
         assert_eq!(status, 0, "{stderr}");
     }
 
     /// Opts out by subject token, so the request lacks the brand's token.
     pub async fn unsubscribe_in_company(&self) {
-        let path = self
-            .field(&format!("page-link {EMAIL} --namespace company"), "path")
-            .await;
+        let path = self.field(&format!("page-link {EMAIL} --namespace company"), "path").await;
         (Browser::new(&self.node).post(&path, "off=sale").await).assert_status(200);
     }
 
     pub async fn post(&self, user: &str, action: &str, form: &str) -> Response {
         let form = format!("who=ada%40example.com&namespace={}&{form}", self.namespace);
         let browser = Browser::signed_in(&self.node, user).await;
-        browser
-            .post(&format!("/console/person{action}"), &form)
-            .await
+        browser.post(&format!("/console/person{action}"), &form).await
     }
 
     async fn consent_form(&self, purpose: &str) -> String {
@@ -115,10 +103,7 @@ impl Shop {
 
 /// Returns an input of the page as `name=value`.
 fn input(page: &Response, name: &str) -> String {
-    let (_, rest) = page
-        .body
-        .split_once(&format!("name=\"{name}\" value=\""))
-        .expect(name);
+    let (_, rest) = page.body.split_once(&format!("name=\"{name}\" value=\"")).expect(name);
     format!("{name}={}", rest.split('"').next().unwrap())
 }
 
@@ -182,8 +167,7 @@ async fn stale_form_neither_revokes_nor_links_again() {
     let shop = Shop::start("default").await;
     let account = input(&shop.resubscribe().await, "linked:account");
     let form = format!("{}&{account}", shop.consent_form("sale").await);
-    shop.cli("opt-out --id account:4711 --purpose analytics")
-        .await;
+    shop.cli("opt-out --id account:4711 --purpose analytics").await;
     assert_ne!(shop.post("root", "/opt-in", &form).await.status, 200);
     shop.unlink_account().await;
     (shop.post("root", "/opt-in", &form).await).assert_contains("not linked to this person");
@@ -194,10 +178,8 @@ async fn stale_form_neither_revokes_nor_links_again() {
 async fn child_includes_identifier_that_only_a_sibling_knows() {
     let shop = Shop::start("brand").await;
     shop.cli("namespace add outlet").await;
-    shop.cli("namespace configure outlet --parent company")
-        .await;
-    shop.cli(&format!("identifiers link {BOTH} --namespace outlet"))
-        .await;
+    shop.cli("namespace configure outlet --parent company").await;
+    shop.cli(&format!("identifiers link {BOTH} --namespace outlet")).await;
     shop.cli(&format!("opt-out {EMAIL} --purpose sale")).await;
     let page = shop.opt_in("sale", "").await;
     page.assert_contains("Denied for a linked account ID");
@@ -217,9 +199,7 @@ async fn only_parent_hints_that_opt_in_skips_brands() {
         assert_eq!(shop.center(EMAIL, "en").await.contains(hint), is_parent);
         let in_brand = shop.allows(&format!("{EMAIL} --namespace brand")).await;
         assert_eq!(in_brand, !is_parent);
-        let history = shop
-            .cli(&format!("history {EMAIL} --namespace brand"))
-            .await;
+        let history = shop.cli(&format!("history {EMAIL} --namespace brand")).await;
         assert_eq!(history.contains("(from the parent)"), is_parent);
         shop.resubscribe().await;
         let page = shop.center(EMAIL, "en").await;

@@ -48,10 +48,7 @@ async fn exhaust_watches(
     let endpoint = Endpoint::from_shared(format!("http://{}", node.running.client_address));
     let endpoint = endpoint.unwrap().initial_stream_window_size(65_535);
     let mut client = WatchServiceClient::new(endpoint.connect().await.unwrap());
-    let request = WatchRequest {
-        snapshot,
-        ..WatchRequest::default()
-    };
+    let request = WatchRequest { snapshot, ..WatchRequest::default() };
     let mut open = Vec::new();
     loop {
         match client.watch(with_token(principal, request.clone())).await {

@@ -79,35 +79,20 @@ async fn pipelined_checks_see_earlier_opt_out() {
     let node = Node::start().await;
     let (first, all_sent) = one_by_one((0..COUNT).map(|n| check_item(&format!("{n}@example.com"))));
     let (more, rest) = mpsc::channel(1);
-    let stream = node
-        .decisions()
-        .check_stream(first.chain(ReceiverStream::new(rest)))
-        .await;
+    let stream = node.decisions().check_stream(first.chain(ReceiverStream::new(rest))).await;
     let mut stream = stream.expect("stream").into_inner();
-    timeout(HANG_TIMEOUT, all_sent)
-        .await
-        .expect("timed out sending")
-        .expect("sent");
+    timeout(HANG_TIMEOUT, all_sent).await.expect("timed out sending").expect("sent");
 
     // Opt out, then queue one more check behind all the checks already sent on the stream.
     node.opt_out("late@example.com", "sale").await;
-    more.send(check_item("late@example.com"))
-        .await
-        .expect("send");
+    more.send(check_item("late@example.com")).await.expect("send");
     drop(more);
-    assert_eq!(
-        node.check("beside@example.com", "sale").await.decision(),
-        Decision::Allow
-    );
+    assert_eq!(node.check("beside@example.com", "sale").await.decision(), Decision::Allow);
 
     let mut seen = HashSet::new();
     while let Some(response) = stream.message().await.expect("answer") {
         let late = response.correlation_id == "late@example.com";
-        let expected = if late {
-            Decision::Deny
-        } else {
-            Decision::Allow
-        };
+        let expected = if late { Decision::Deny } else { Decision::Allow };
         assert_eq!(decision(&response), expected, "{response:?}");
         assert!(seen.insert(response.correlation_id));
     }
@@ -143,10 +128,7 @@ async fn unread_stream_does_not_block_other_calls() {
         // blocked every stream.
         for _ in 0..200 {
             let unary = client.check(check_request("beside@example.com", "sale"));
-            timeout(HANG_TIMEOUT, unary)
-                .await
-                .expect("timed out")
-                .expect("answer");
+            timeout(HANG_TIMEOUT, unary).await.expect("timed out").expect("answer");
         }
         let now = sent.load(Ordering::Relaxed);
         if now == before {
@@ -158,9 +140,7 @@ async fn unread_stream_does_not_block_other_calls() {
     // The streams resume once their responses are read.
     for stream in &mut streams {
         for _ in 0..COUNT {
-            let response = timeout(HANG_TIMEOUT, stream.message())
-                .await
-                .expect("timed out");
+            let response = timeout(HANG_TIMEOUT, stream.message()).await.expect("timed out");
             decision(&response.expect("answer").expect("one"));
         }
     }
@@ -188,19 +168,12 @@ async fn reports_are_accepted_before_responses_are_read() {
     let mut monitor = MonitorServiceClient::new(node.channel.clone());
     let stream = monitor.report_processing(batches).await;
     let mut stream = stream.expect("stream").into_inner();
-    timeout(HANG_TIMEOUT, all_sent)
-        .await
-        .expect("timed out sending")
-        .expect("sent");
+    timeout(HANG_TIMEOUT, all_sent).await.expect("timed out sending").expect("sent");
     node.check("beside@example.com", "sale").await;
     let mut received = 0;
     while let Some(response) = stream.message().await.expect("answer") {
         // Each report is a violation, because the service never performed a check.
-        assert_eq!(
-            (response.judged, response.violations.len()),
-            (1, 1),
-            "{response:?}"
-        );
+        assert_eq!((response.judged, response.violations.len()), (1, 1), "{response:?}");
         received += 1;
     }
     assert_eq!(received, count);
@@ -224,25 +197,13 @@ async fn body_can_arrive_one_byte_per_frame() {
     let padded = body.replace(' ', &" ".repeat(5_000));
     let (bytes, _) = one_by_one(padded.into_bytes().into_iter());
     let frames = bytes.map(|byte| Ok::<_, Infallible>(Frame::data(Bytes::from(vec![byte]))));
-    let request = Request::post(format!(
-        "http://{}/v1/default/check",
-        node.running.client_address
-    ))
-    .header(header::CONTENT_TYPE, "application/json")
-    .body(Body::new(StreamBody::new(frames)));
-    let response = node
-        .channel
-        .clone()
-        .oneshot(request.expect("request"))
-        .await;
+    let request = Request::post(format!("http://{}/v1/default/check", node.running.client_address))
+        .header(header::CONTENT_TYPE, "application/json")
+        .body(Body::new(StreamBody::new(frames)));
+    let response = node.channel.clone().oneshot(request.expect("request")).await;
     let response = response.expect("response");
     let status = response.status();
-    let text = response
-        .into_body()
-        .collect()
-        .await
-        .expect("text")
-        .to_bytes();
+    let text = response.into_body().collect().await.expect("text").to_bytes();
     assert_eq!(status, StatusCode::OK, "{text:?}");
     assert!(text.starts_with(br#"{"decision":"allow""#), "{text:?}");
 }
@@ -264,9 +225,7 @@ async fn unread_watches_do_not_block_checks() {
     }
     // Checks must keep succeeding while the unread watch streams fill their flow-control windows.
     for _ in 0..200 {
-        let allowed = client
-            .check(check_request("beside@example.com", "sale"))
-            .await;
+        let allowed = client.check(check_request("beside@example.com", "sale")).await;
         allowed.expect("allowed");
     }
 }

@@ -34,17 +34,10 @@ async fn node_for(provider: &MockIssuer, subject: &str) -> Node {
         scopes: None,
     });
     let grants = vec![grant(&[Permission::Check], None, None)];
-    let entry = PrincipalEntry::new(
-        Principal::parse("mailer").expect("name"),
-        Vec::new(),
-        grants,
-    );
+    let entry = PrincipalEntry::new(Principal::parse("mailer").expect("name"), Vec::new(), grants);
     let claims = BTreeMap::from([("sub".to_owned(), Claim::Text(subject.to_owned()))]);
     let sign_on = Some(OidcIdentity { issuer, claims });
-    let entry = PrincipalEntry {
-        oidc: sign_on,
-        ..entry
-    };
+    let entry = PrincipalEntry { oidc: sign_on, ..entry };
     Node::start_with(|config| config.principals.add(entry).expect("principal")).await
 }
 
@@ -62,11 +55,7 @@ async fn service_account_token_works_across_key_rotation() {
     check(provider.token(POD)).await.expect("known");
     let other = check(provider.token("system:serviceaccount:test:mailer")).await;
     assert_rejected(other, Code::Unauthenticated, "UNAUTHENTICATED");
-    assert_rejected(
-        check("a.b.c".to_owned()).await,
-        Code::Unauthenticated,
-        "UNAUTHENTICATED",
-    );
+    assert_rejected(check("a.b.c".to_owned()).await, Code::Unauthenticated, "UNAUTHENTICATED");
 
     provider.rotate("second");
     // A token signed with an unknown key makes the node refetch the issuer's keys after a delay.
@@ -83,10 +72,7 @@ async fn insecure_jwks_url_is_not_fetched() {
     // The node must not fetch keys from a URL that is neither HTTPS nor loopback.
     *provider.jwks_uri.lock().expect("address") = "http://keys.example/keys".to_owned();
     let node = node_for(&provider, POD).await;
-    let request = with_token(
-        &provider.token(POD),
-        check_request("ada@example.com", "sale"),
-    );
+    let request = with_token(&provider.token(POD), check_request("ada@example.com", "sale"));
     let response = node.decisions().check(request).await;
     assert_rejected(response, Code::Unavailable, "ISSUER_AWAY");
     assert_eq!(provider.jwks_requests.load(Ordering::Relaxed), 0);
@@ -102,49 +88,30 @@ async fn console_sso_login_succeeds_and_rejects_forged_callbacks() {
     };
     let after = |text: &str, before: &str| {
         let (_, rest) = text.split_once(before).expect(before);
-        rest.split(['"', '&', ';', '\r', '\n'])
-            .next()
-            .unwrap_or_default()
-            .to_owned()
+        rest.split(['"', '&', ';', '\r', '\n']).next().unwrap_or_default().to_owned()
     };
     let page = get("/console/person", "").await;
     page.assert_contains("Sign in with 127.0.0.1");
-    let login_path = format!(
-        "/console/sign-on?issuer={}&next=/console/person",
-        provider.url
-    );
+    let login_path = format!("/console/sign-on?issuer={}&next=/console/person", provider.url);
     let redirect = get(&login_path, "").await;
     assert!(
-        redirect
-            .head
-            .contains(&format!("location: {}/sign-in?", provider.url)),
+        redirect.head.contains(&format!("location: {}/sign-in?", provider.url)),
         "{}",
         redirect.head
     );
     let state = after(&redirect.head, "state=");
     let code = after(&redirect.head, "code_challenge=");
-    let login_cookie = format!(
-        "refrain_signing_on={}",
-        after(&redirect.head, "refrain_signing_on=")
-    );
+    let login_cookie =
+        format!("refrain_signing_on={}", after(&redirect.head, "refrain_signing_on="));
     let callback = format!("/console/signed-on?code={code}&state={state}");
 
     // The callback is rejected if the login cookie is missing, the state or code is wrong, or the
     // issuer reports an error.
     for (path, cookies) in [
         (&*callback, ""),
-        (
-            &format!("/console/signed-on?code={code}&state=other"),
-            &login_cookie,
-        ),
-        (
-            &format!("/console/signed-on?code=other&state={state}"),
-            &login_cookie,
-        ),
-        (
-            &format!("/console/signed-on?error=access_denied&state={state}"),
-            &login_cookie,
-        ),
+        (&format!("/console/signed-on?code={code}&state=other"), &login_cookie),
+        (&format!("/console/signed-on?code=other&state={state}"), &login_cookie),
+        (&format!("/console/signed-on?error=access_denied&state={state}"), &login_cookie),
     ] {
         let rejected = get(path, cookies).await;
         assert_eq!(rejected.status, 401, "{path}");
@@ -153,17 +120,11 @@ async fn console_sso_login_succeeds_and_rejects_forged_callbacks() {
 
     // Make an API call first, because it waits until the node has fetched the issuer's keys. The
     // sign-in page does not wait for the keys.
-    let check = with_token(
-        &provider.token(SUBJECT),
-        check_request("ada@example.com", "sale"),
-    );
+    let check = with_token(&provider.token(SUBJECT), check_request("ada@example.com", "sale"));
     node.decisions().check(check).await.expect("known");
     let welcome = get(&callback, &login_cookie).await;
     welcome.assert_header("location", "/console/person");
-    let session = format!(
-        "refrain_session={}",
-        after(&welcome.head, "refrain_session=")
-    );
+    let session = format!("refrain_session={}", after(&welcome.head, "refrain_session="));
     let page = get("/console/person", &session).await;
     assert_eq!(page.status, 200);
     assert!(page.body.contains("mailer") && page.body.contains("Sign out"));

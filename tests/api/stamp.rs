@@ -38,10 +38,7 @@ fn stamp_request(address: &str, purpose: &str) -> CheckRequest {
 /// node's signing key is ready.
 pub async fn stamped(node: &Node, address: &str, purpose: &str) -> CheckResponse {
     for _ in 0..100 {
-        let response = node
-            .decisions()
-            .check(stamp_request(address, purpose))
-            .await;
+        let response = node.decisions().check(stamp_request(address, purpose)).await;
         let response = response.expect("check").into_inner();
         if !response.stamp.is_empty() {
             return response;
@@ -66,9 +63,7 @@ pub async fn verify(
 }
 
 pub async fn list(node: &Node) -> ListStampKeysResponse {
-    let listed = stamps(&node.channel)
-        .list_keys(ListStampKeysRequest {})
-        .await;
+    let listed = stamps(&node.channel).list_keys(ListStampKeysRequest {}).await;
     listed.expect("keys").into_inner()
 }
 
@@ -89,11 +84,7 @@ fn now() -> u64 {
 }
 
 async fn revision(node: &Node) -> u64 {
-    let status = node
-        .cluster()
-        .status(StatusRequest {})
-        .await
-        .expect("status");
+    let status = node.cluster().status(StatusRequest {}).await.expect("status");
     status.into_inner().members[0].revision
 }
 
@@ -112,9 +103,7 @@ async fn stamp_contains_decision_and_is_issued_on_request() {
     let allowed = stamped(&node, ADA, NEWS).await;
     assert_eq!(allowed.decision(), Decision::Allow);
     let keys = list(&node).await;
-    let claims = key_set(&keys)
-        .verify(&allowed.stamp, now())
-        .expect("genuine");
+    let claims = key_set(&keys).verify(&allowed.stamp, now()).expect("genuine");
     let token = claims.subject.clone();
     assert_eq!(
         claims,
@@ -137,27 +126,16 @@ async fn stamp_contains_decision_and_is_issued_on_request() {
     node.opt_out(ADA, "marketing").await;
     let denied = stamped(&node, ADA, NEWS).await;
     assert_eq!(denied.decision(), Decision::Deny);
-    let claims = key_set(&keys)
-        .verify(&denied.stamp, now())
-        .expect("genuine");
-    assert_eq!(
-        (claims.decision, claims.revision),
-        (Stamped::Deny, denied.revision)
-    );
+    let claims = key_set(&keys).verify(&denied.stamp, now()).expect("genuine");
+    assert_eq!((claims.decision, claims.revision), (Stamped::Deny, denied.revision));
 
     // The same keys are served as a JWK set, for callers that do not use a Refrain client.
     let response = send_raw(&node, "GET", "/.well-known/jwks.json", "", b"").await;
     assert_eq!(response.status, 200);
     response.assert_header("content-type", "application/jwk-set+json");
     response.assert_header("cache-control", "public, max-age=60");
-    assert_eq!(
-        KeySet::from_json(response.body.as_bytes()),
-        Ok(key_set(&keys))
-    );
-    assert_eq!(
-        keys.keys[0].node_id,
-        format!("{:016x}", node.running.node_id)
-    );
+    assert_eq!(KeySet::from_json(response.body.as_bytes()), Ok(key_set(&keys)));
+    assert_eq!(keys.keys[0].node_id, format!("{:016x}", node.running.node_id));
     assert_eq!(keys.keys[0].accepted_until, None);
 }
 
@@ -166,20 +144,12 @@ async fn batches_and_streams_return_requested_stamps() {
     let node = Node::start().await;
     stamped(&node, ADA, NEWS).await;
     let keys = key_set(&list(&node).await);
-    let mut items: Vec<_> = (0..70)
-        .map(|n| stamp_request(&format!("{n}@example.com"), NEWS))
-        .collect();
+    let mut items: Vec<_> =
+        (0..70).map(|n| stamp_request(&format!("{n}@example.com"), NEWS)).collect();
     items[1].want_stamp = false;
     items[2].purpose = "nothing".to_owned();
-    let batch = BatchCheckRequest {
-        items: items.clone(),
-    };
-    let replies = node
-        .decisions()
-        .batch_check(batch)
-        .await
-        .expect("batch")
-        .into_inner();
+    let batch = BatchCheckRequest { items: items.clone() };
+    let replies = node.decisions().batch_check(batch).await.expect("batch").into_inner();
     for (number, response) in replies.results.into_iter().enumerate() {
         match (number, response.result.expect("result")) {
             (2, batch_check_item::Result::Error(error)) => {
@@ -199,11 +169,8 @@ async fn batches_and_streams_return_requested_stamps() {
         .enumerate()
         .map(|(number, check)| stream_request(number.to_string(), check));
     let requests: Vec<_> = requests.collect();
-    let replies = node
-        .decisions()
-        .check_stream(tokio_stream::iter(requests))
-        .await
-        .expect("stream");
+    let replies =
+        node.decisions().check_stream(tokio_stream::iter(requests)).await.expect("stream");
     let mut replies = replies.into_inner();
     let mut signed = 0;
     while let Some(response) = replies.message().await.expect("response") {
@@ -259,13 +226,7 @@ async fn forged_foreign_truncated_and_expired_stamps_are_rejected() {
     };
     let invalid = async |stamp: &str| rejected(stamp, Code::InvalidArgument, "STAMP_INVALID").await;
 
-    for at in [
-        0,
-        20,
-        genuine.len() / 2,
-        genuine.len() - 40,
-        genuine.len() - 1,
-    ] {
+    for at in [0, 20, genuine.len() / 2, genuine.len() - 40, genuine.len() - 1] {
         let mut forged = genuine.clone().into_bytes();
         forged[at] = if forged[at] == b'A' { b'B' } else { b'A' };
         invalid(&String::from_utf8(forged).expect("ascii")).await;
@@ -285,31 +246,15 @@ async fn forged_foreign_truncated_and_expired_stamps_are_rejected() {
     let own = SigningKey::new(&secrets[0]);
     let sign = |claims: Claims| own.sign(&claims).expect("signed");
     assert_eq!(sign(claims.clone()), genuine);
-    invalid(&sign(Claims {
-        cluster_id: "0".repeat(32),
-        ..claims.clone()
-    }))
-    .await;
+    invalid(&sign(Claims { cluster_id: "0".repeat(32), ..claims.clone() })).await;
     let (issued_at, expires_at) = (now() + 120, now() + 600);
-    invalid(&sign(Claims {
-        issued_at,
-        expires_at,
-        ..claims.clone()
-    }))
-    .await;
+    invalid(&sign(Claims { issued_at, expires_at, ..claims.clone() })).await;
     let (issued_at, expires_at) = (now() - 900, now() - 1);
-    let expired = sign(Claims {
-        issued_at,
-        expires_at,
-        ..claims.clone()
-    });
+    let expired = sign(Claims { issued_at, expires_at, ..claims.clone() });
     rejected(&expired, Code::FailedPrecondition, "STAMP_EXPIRED").await;
     // Simulate a stamp issued before the cluster was restored from a backup. Such a stamp can have
     // a higher revision than the restored cluster.
-    let ahead = sign(Claims {
-        revision: claims.revision + 1_000,
-        ..claims.clone()
-    });
+    let ahead = sign(Claims { revision: claims.revision + 1_000, ..claims.clone() });
     rejected(&ahead, Code::FailedPrecondition, "REVISION_AHEAD").await;
     assert!(verify(&node, &genuine, NEWS).await.is_ok());
 }
@@ -328,36 +273,14 @@ async fn stamp_covers_all_identifiers_of_subject() {
     let node = Node::start().await;
     stamped(&node, ADA, NEWS).await;
     let many = CheckRequest {
-        identifiers: (0..16)
-            .map(|n| email(&format!("{n}@example.com")))
-            .collect(),
+        identifiers: (0..16).map(|n| email(&format!("{n}@example.com"))).collect(),
         ..stamp_request(ADA, NEWS)
     };
-    let response = node
-        .decisions()
-        .check(many)
-        .await
-        .expect("check")
-        .into_inner();
+    let response = node.decisions().check(many).await.expect("check").into_inner();
     let stamp = response.stamp;
     let keys = key_set(&list(&node).await);
-    assert_eq!(
-        keys.verify(&stamp, now()).expect("genuine").tokens.len(),
-        16
-    );
-    assert_eq!(
-        verify(&node, &stamp, NEWS)
-            .await
-            .expect("verified")
-            .decision(),
-        Decision::Allow
-    );
+    assert_eq!(keys.verify(&stamp, now()).expect("genuine").tokens.len(), 16);
+    assert_eq!(verify(&node, &stamp, NEWS).await.expect("verified").decision(), Decision::Allow);
     node.opt_out("15@example.com", NEWS).await;
-    assert_eq!(
-        verify(&node, &stamp, NEWS)
-            .await
-            .expect("verified")
-            .decision(),
-        Decision::Deny
-    );
+    assert_eq!(verify(&node, &stamp, NEWS).await.expect("verified").decision(), Decision::Deny);
 }

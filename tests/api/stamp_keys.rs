@@ -62,15 +62,9 @@ async fn stamps_stay_valid_after_key_rotation() {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let old = keys
-        .iter()
-        .find(|key| key.kid == kid)
-        .expect("the old key is still listed");
+    let old = keys.iter().find(|key| key.kid == kid).expect("the old key is still listed");
     assert!(old.accepted_until.is_some());
-    let in_use: Vec<_> = keys
-        .iter()
-        .filter(|key| key.accepted_until.is_none())
-        .collect();
+    let in_use: Vec<_> = keys.iter().filter(|key| key.accepted_until.is_none()).collect();
     assert_eq!(in_use.len(), 1);
     assert!(
         verify(&node, &first, NEWS).await.is_ok(),
@@ -86,8 +80,6 @@ async fn listing_keys_fails_without_cluster() {
     let waiting = Node::start_with(|config| config.join = true).await;
     let response = send_raw(&waiting, "GET", "/.well-known/jwks.json", "", b"").await;
     response.assert_status(503);
-    let listed = stamps(&waiting.channel)
-        .list_keys(ListStampKeysRequest {})
-        .await;
+    let listed = stamps(&waiting.channel).list_keys(ListStampKeysRequest {}).await;
     assert_rejected(listed, Code::Unavailable, "WAITING_FOR_CLUSTER");
 }

@@ -24,9 +24,7 @@ async fn another_subjects_stamp_does_not_verify() {
         response.map(tonic::Response::into_inner)
     };
     let grace = email("grace@example.com");
-    let response = verify(vec![grace.clone()])
-        .await
-        .expect("the subject matches");
+    let response = verify(vec![grace.clone()]).await.expect("the subject matches");
     assert_eq!(response.decision(), Decision::Allow);
     // The person can also be identified by the subject token that a message would carry.
     let [token] = response.tokens.as_slice() else {

@@ -52,16 +52,10 @@ impl Sent {
 #[track_caller]
 fn assert_recount<'a>(counts: Option<RequestCounts>, sent: impl Iterator<Item = &'a Sent>) {
     let (opt_ins, opt_outs): (Vec<_>, Vec<_>) = sent.partition(|sent| sent.is_opt_in);
-    let mut delays: Vec<_> = opt_outs
-        .iter()
-        .map(|sent| sent.delay_hours * HOUR_MS)
-        .collect();
+    let mut delays: Vec<_> = opt_outs.iter().map(|sent| sent.delay_hours * HOUR_MS).collect();
     delays.sort_unstable();
     let (counts, count) = (counts.unwrap(), delays.len());
-    assert_eq!(
-        (counts.opt_outs, counts.opt_ins),
-        (count as u64, opt_ins.len() as u64)
-    );
+    assert_eq!((counts.opt_outs, counts.opt_ins), (count as u64, opt_ins.len() as u64));
     if count > 0 {
         let median = delays[(count - 1) / 2].midpoint(delays[count / 2]);
         assert_eq!(counts.median_delay_ms, median);
@@ -81,10 +75,7 @@ async fn send_requests(node: &Node, clock: &OffsetClock) -> Vec<Sent> {
     let (mut random, mut sent) = (StdRng::seed_from_u64(40), Vec::new());
     let address = |person: u32| email(&format!("{person}@example.com"));
     let namespaces = ["default", "company", "brand"];
-    for (namespace, person) in namespaces
-        .iter()
-        .flat_map(|name| (0..8).map(move |n| (name, n)))
-    {
+    for (namespace, person) in namespaces.iter().flat_map(|name| (0..8).map(move |n| (name, n))) {
         let link = LinkIdentifiersRequest {
             namespace: (*namespace).to_owned(),
             identifiers: vec![address(person), value("account", &person.to_string())],
@@ -101,9 +92,7 @@ async fn send_requests(node: &Node, clock: &OffsetClock) -> Vec<Sent> {
         let signal = if is_opt_in {
             Signal::User
         } else {
-            *[Signal::User, Signal::ListUnsubscribe, Signal::Operator]
-                .choose(&mut random)
-                .unwrap()
+            *[Signal::User, Signal::ListUnsubscribe, Signal::Operator].choose(&mut random).unwrap()
         };
         let namespace = *namespaces.choose(&mut random).unwrap();
         let mut request = SetPreferencesRequest {
@@ -115,10 +104,8 @@ async fn send_requests(node: &Node, clock: &OffsetClock) -> Vec<Sent> {
         let mut delay_hours = 0;
         if is_opt_in {
             request.opt_in = vec![purpose.to_owned()];
-            request.evidence = Some(Evidence {
-                statement: "ticked the box".to_owned(),
-                ..Default::default()
-            });
+            request.evidence =
+                Some(Evidence { statement: "ticked the box".to_owned(), ..Default::default() });
         } else {
             request.opt_out = vec![purpose.to_owned()];
         }
@@ -132,14 +119,7 @@ async fn send_requests(node: &Node, clock: &OffsetClock) -> Vec<Sent> {
         let day = (clock.now().0 - delay_hours * HOUR_MS) / DAY_MS;
         let response = node.preferences().set_preferences(request).await;
         if response.unwrap().into_inner().changed {
-            sent.push(Sent {
-                day,
-                namespace,
-                purpose,
-                is_opt_in,
-                signal,
-                delay_hours,
-            });
+            sent.push(Sent { day, namespace, purpose, is_opt_in, signal, delay_hours });
         }
     }
     sent
@@ -159,31 +139,19 @@ async fn statistics_match_a_recount_before_and_after_a_restart() {
 
     let all = statistics(&node, GetStatisticsRequest::default()).await;
     assert_recount(all.total, sent.iter());
-    assert_recount(
-        all.sale_or_sharing,
-        sent.iter().filter(|sent| sent.concerns("sale")),
-    );
+    assert_recount(all.sale_or_sharing, sent.iter().filter(|sent| sent.concerns("sale")));
     for row in &all.days {
         let day = u64::try_from(row.day.unwrap().seconds).unwrap() / 86_400;
         assert_recount(row.counts, sent.iter().filter(|sent| sent.day == day));
     }
     for row in &all.purposes {
-        assert_recount(
-            row.counts,
-            sent.iter().filter(|sent| sent.concerns(&row.name)),
-        );
+        assert_recount(row.counts, sent.iter().filter(|sent| sent.concerns(&row.name)));
     }
     for row in &all.namespaces {
-        assert_recount(
-            row.counts,
-            sent.iter().filter(|sent| sent.namespace == row.name),
-        );
+        assert_recount(row.counts, sent.iter().filter(|sent| sent.namespace == row.name));
     }
     for row in &all.sources {
-        assert_recount(
-            row.counts,
-            sent.iter().filter(|sent| sent.signal == row.signal()),
-        );
+        assert_recount(row.counts, sent.iter().filter(|sent| sent.signal == row.signal()));
         assert_eq!(row.channel.is_some(), row.signal() == Signal::Operator);
     }
     assert_eq!((all.namespaces.len(), all.sources.len()), (3, 3));
@@ -212,13 +180,7 @@ async fn statistics_match_a_recount_before_and_after_a_restart() {
     let node = Node::start_with_clock(clock, log, files, |_| {}).await;
     let rebuilt = statistics(&node, GetStatisticsRequest::default()).await;
     let revision = all.revision;
-    assert_eq!(
-        GetStatisticsResponse {
-            revision,
-            ..rebuilt
-        },
-        all
-    );
+    assert_eq!(GetStatisticsResponse { revision, ..rebuilt }, all);
 }
 
 #[tokio::test]
@@ -226,11 +188,7 @@ async fn imports_are_not_requests_and_the_checkpoint_covers_the_counted_events()
     let node = Node::start().await;
     node.opt_out_many(7).await;
     node.opt_out(ADA, "marketing").await;
-    let request = GetStatisticsRequest {
-        totals: true,
-        checkpoint: true,
-        ..Default::default()
-    };
+    let request = GetStatisticsRequest { totals: true, checkpoint: true, ..Default::default() };
     let found = statistics(&node, request).await;
     let total = found.total.unwrap();
     assert_eq!((total.opt_outs, total.listed), (1, 7));
@@ -246,11 +204,7 @@ async fn invalid_queries_are_rejected() {
     for (query, status, reason) in [
         ("purpose=nosuch", 404, "PURPOSE_UNKNOWN"),
         ("namespace=nosuch", 404, "NAMESPACE_UNKNOWN"),
-        (
-            "since=2026-02-01T00:00:00Z&until=2026-01-01T00:00:00Z",
-            400,
-            "SPAN_EMPTY",
-        ),
+        ("since=2026-02-01T00:00:00Z&until=2026-01-01T00:00:00Z", 400, "SPAN_EMPTY"),
     ] {
         let response = get(&node, &format!("/admin/v1/statistics?{query}")).await;
         response.assert_rejected(status, reason);
@@ -265,14 +219,8 @@ async fn namespace_auditor_sees_only_that_namespace() {
     let everything = with_token("auditor", GetStatisticsRequest::default());
     let denied = client.get_statistics(everything).await;
     assert_rejected(denied, Code::PermissionDenied, "PERMISSION_DENIED");
-    let own = GetStatisticsRequest {
-        namespace: "default".to_owned(),
-        ..Default::default()
-    };
-    client
-        .get_statistics(with_token("auditor", own))
-        .await
-        .unwrap();
+    let own = GetStatisticsRequest { namespace: "default".to_owned(), ..Default::default() };
+    client.get_statistics(with_token("auditor", own)).await.unwrap();
 }
 
 #[tokio::test]
@@ -293,10 +241,7 @@ async fn reference_is_stored_encrypted_and_read_like_evidence() {
         ..Default::default()
     };
     let evidence = node.preferences().read_evidence(read).await.unwrap();
-    assert_eq!(
-        evidence.into_inner().evidence.unwrap().statement,
-        "SUP-4711"
-    );
+    assert_eq!(evidence.into_inner().evidence.unwrap().statement, "SUP-4711");
     node.running.shutdown();
     node.running.wait().await.unwrap();
     for path in files.paths() {
@@ -308,10 +253,8 @@ async fn reference_is_stored_encrypted_and_read_like_evidence() {
 #[tokio::test]
 async fn opt_out_with_an_invalid_reference_still_takes_effect() {
     let node = Node::start().await;
-    let without_channel = SetOptOutRequest {
-        reference: "SUP-4711".to_owned(),
-        ..opt_out(ADA, "sale")
-    };
+    let without_channel =
+        SetOptOutRequest { reference: "SUP-4711".to_owned(), ..opt_out(ADA, "sale") };
     let response = node.preferences().set_opt_out(without_channel).await;
     assert_opted_out(response, Code::InvalidArgument, "CHANNEL_INVALID", "sale");
 }

@@ -16,19 +16,12 @@ use super::support::{Node, assert_status};
 #[tokio::test]
 async fn shutdown_ends_long_lived_calls_with_draining() {
     let node = Node::start().await;
-    let mut watch = node
-        .watches()
-        .watch(WatchRequest::default())
-        .await
-        .expect("watch")
-        .into_inner();
+    let mut watch =
+        node.watches().watch(WatchRequest::default()).await.expect("watch").into_inner();
     let (sender, receiver) = mpsc::channel(1);
     let check = stream_request("a", check_request("ada@example.com", "sale"));
     sender.send(check).await.expect("send");
-    let responses = node
-        .decisions()
-        .check_stream(ReceiverStream::new(receiver))
-        .await;
+    let responses = node.decisions().check_stream(ReceiverStream::new(receiver)).await;
     let mut responses = responses.expect("stream").into_inner();
     responses.message().await.expect("answer").expect("one");
 
@@ -46,16 +39,10 @@ async fn shutdown_ends_long_lived_calls_with_draining() {
     assert_status(&status, Code::Unavailable, "DRAINING");
     let last = health.message().await.expect("status").expect("one");
     assert_eq!(last.status(), ServingStatus::NotServing);
-    let Node {
-        running, channel, ..
-    } = node;
+    let Node { running, channel, .. } = node;
     drop(channel);
     running.wait().await.expect("stopped");
-    assert!(
-        started.elapsed() < Duration::from_secs(8),
-        "{:?}",
-        started.elapsed()
-    );
+    assert!(started.elapsed() < Duration::from_secs(8), "{:?}", started.elapsed());
 }
 
 #[tokio::test]

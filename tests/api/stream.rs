@@ -48,29 +48,17 @@ async fn stream_continues_after_invalid_checks() {
     let node = Node::start().await;
     let (requests, receiver) = mpsc::channel(8);
     let mut stream = {
-        requests
-            .send(check_item("a", "ada@example.com", "nothing"))
-            .await
-            .expect("send");
-        let stream = node
-            .decisions()
-            .check_stream(ReceiverStream::new(receiver))
-            .await;
+        requests.send(check_item("a", "ada@example.com", "nothing")).await.expect("send");
+        let stream = node.decisions().check_stream(ReceiverStream::new(receiver)).await;
         stream.expect("stream").into_inner()
     };
     let response = stream.message().await.expect("answer").expect("one");
     let Some(Answer::Error(error)) = response.result else {
         panic!("{response:?}");
     };
-    assert_eq!(
-        (response.correlation_id.as_str(), error.reason.as_str()),
-        ("a", "PURPOSE_UNKNOWN")
-    );
+    assert_eq!((response.correlation_id.as_str(), error.reason.as_str()), ("a", "PURPOSE_UNKNOWN"));
 
-    let empty = CheckStreamRequest {
-        correlation_id: "b".to_owned(),
-        check: None,
-    };
+    let empty = CheckStreamRequest { correlation_id: "b".to_owned(), check: None };
     requests.send(empty).await.expect("send");
     let response = stream.message().await.expect("answer").expect("one");
     assert!(
@@ -79,10 +67,7 @@ async fn stream_continues_after_invalid_checks() {
 
     // A check sees a write made after the previous check on the same stream.
     for (correlation_id, decision) in [("c", Decision::Allow), ("d", Decision::Deny)] {
-        requests
-            .send(check_item(correlation_id, "ada@example.com", "sale"))
-            .await
-            .expect("send");
+        requests.send(check_item(correlation_id, "ada@example.com", "sale")).await.expect("send");
         let response = stream.message().await.expect("answer").expect("one");
         assert!(matches!(response.result, Some(Answer::Ok(ok)) if ok.decision() == decision));
         node.opt_out("ada@example.com", "sale").await;
@@ -98,10 +83,7 @@ async fn invalid_correlation_id_ends_stream_after_pending_responses() {
         check_item("fits", "ada@example.com", "sale"),
         check_item("x".repeat(65), "ada@example.com", "sale"),
     ];
-    let stream = node
-        .decisions()
-        .check_stream(tokio_stream::iter(requests))
-        .await;
+    let stream = node.decisions().check_stream(tokio_stream::iter(requests)).await;
     let mut stream = stream.expect("stream").into_inner();
     let first = stream.message().await.expect("answer").expect("one");
     assert_eq!(first.correlation_id, "fits");
@@ -128,10 +110,7 @@ async fn unread_responses_apply_backpressure() {
         }
         sent
     });
-    let stream = node
-        .decisions()
-        .check_stream(ReceiverStream::new(receiver))
-        .await;
+    let stream = node.decisions().check_stream(ReceiverStream::new(receiver)).await;
     let stream = stream.expect("stream").into_inner();
     let sent = sender.await.expect("sender");
     assert!(sent >= 1_024, "{sent}");

@@ -88,11 +88,7 @@ impl Node {
         let running = Box::pin(server::start(config, injected)).await;
         let running = running.expect("start");
         let channel = connect(&running).await;
-        let node = Self {
-            running,
-            channel,
-            _dir: dir,
-        };
+        let node = Self { running, channel, _dir: dir };
         if !joins {
             node.until_ready().await;
         }
@@ -145,10 +141,7 @@ impl Node {
 
     /// Opts an email address out of `purpose`.
     pub async fn opt_out(&self, email: &str, purpose: &str) -> SetOptOutResponse {
-        let done = self
-            .preferences()
-            .set_opt_out(opt_out(email, purpose))
-            .await;
+        let done = self.preferences().set_opt_out(opt_out(email, purpose)).await;
         done.expect("opt out").into_inner()
     }
 
@@ -157,10 +150,7 @@ impl Node {
     pub async fn opt_out_many(&self, count: u64) {
         let rows = (0..count).map(|n| import_row(&format!("{n}@example.com"), "sale"));
         let messages = import_messages(&request_id(), rows, 500);
-        let report = self
-            .preferences()
-            .import_opt_outs(tokio_stream::iter(messages))
-            .await;
+        let report = self.preferences().import_opt_outs(tokio_stream::iter(messages)).await;
         assert_eq!(report.expect("import").into_inner().changed, count);
     }
 }
@@ -213,14 +203,9 @@ pub fn assert_opted_out<T: std::fmt::Debug>(
 
 #[track_caller]
 fn assert_outcome(status: &Status, code: Code, reason: &str, expected: &str) {
-    let info = status
-        .get_details_error_info()
-        .unwrap_or_else(|| panic!("no ErrorInfo: {status:?}"));
-    assert_eq!(
-        (status.code(), info.reason.as_str()),
-        (code, reason),
-        "{status:?}"
-    );
+    let info =
+        status.get_details_error_info().unwrap_or_else(|| panic!("no ErrorInfo: {status:?}"));
+    assert_eq!((status.code(), info.reason.as_str()), (code, reason), "{status:?}");
     assert_eq!(info.domain, "refrain");
     let outcome = info.metadata.get("outcome").map(String::as_str);
     assert_eq!(outcome, Some(expected), "{status:?}");

@@ -24,12 +24,7 @@ async fn audience_check_decides_each_identifier_separately() {
     let node = Node::start().await;
     let mut sync = SyncServiceClient::new(node.channel.clone());
     let revision = node.opt_out("ada@example.com", "sale").await.revision;
-    let addresses = [
-        "Ada@example.com",
-        "grace@example.com",
-        "",
-        "ada@example.com",
-    ];
+    let addresses = ["Ada@example.com", "grace@example.com", "", "ada@example.com"];
     let response = sync.check_audience(audience("", "sale", &addresses)).await;
     let response = response.unwrap().into_inner();
     let results = response.results.iter();
@@ -65,10 +60,8 @@ async fn append_reports_rejected_rows_across_log_entries_and_adds_no_import() {
         purposes: vec![if number == 997 { "sael" } else { "sale" }.to_owned()],
         expressed_at: None,
     };
-    let mut request = v1::AppendOptOutsRequest {
-        rows: (0..1_000).map(row).collect(),
-        ..Default::default()
-    };
+    let mut request =
+        v1::AppendOptOutsRequest { rows: (0..1_000).map(row).collect(), ..Default::default() };
     let unnamed = sync.append_opt_outs(request.clone()).await;
     assert_rejected(unnamed, Code::InvalidArgument, "LIST_INVALID");
     request.list = "provider".to_owned();
@@ -162,10 +155,7 @@ async fn assumed_opt_outs_are_explained_and_not_recorded() {
     };
     let (direct, listed) = (ada.origin.as_ref().unwrap(), grace.origin.as_ref().unwrap());
     assert_eq!((direct.direct, direct.since_revision), (true, revision));
-    assert_eq!(
-        (listed.direct, listed.lists.concat()),
-        (false, "provider".to_owned())
-    );
+    assert_eq!((listed.direct, listed.lists.concat()), (false, "provider".to_owned()));
     assert!(grace.person == hopper.person && grace.person != ada.person);
 
     let after = sync.check_audience(plain).await.unwrap().into_inner();

@@ -32,13 +32,7 @@ async fn export_and_restore_include_events_from_a_fast_clock() {
     let recipient = run(&["backup", "key", &key]);
     run(&["backup", &backup, "--recipient", recipient.trim()]);
     let restore = ["restore", &backup, "--data", &data, &until];
-    let keys = [
-        "--key",
-        &key,
-        "--token-key-file",
-        &token_key,
-        "--output=json",
-    ];
+    let keys = ["--key", &key, "--token-key-file", &token_key, "--output=json"];
     let restored: serde_json::Value =
         serde_json::from_str(&run(&[restore, keys].concat())).unwrap();
     let until = restored["until_revision"].as_u64().unwrap();
@@ -51,23 +45,13 @@ async fn reset_after_a_slow_clock_spares_old_events() {
     let until = Millis(shop.clock.now().0 + 10 * DAY_MS).timestamp();
     for (number, day) in [20, 40, 1, 41].into_iter().enumerate() {
         shop.clock.0.store(day * DAY_MS, Relaxed);
-        shop.set("default", &format!("p{number}@example.com"), "sale", "out")
-            .await;
+        shop.set("default", &format!("p{number}@example.com"), "sale", "out").await;
     }
     shop.clock.0.store(40 * DAY_MS, Relaxed);
     let address = shop.node.running.client_address.to_string();
-    let mut cluster = ClusterServiceClient::connect(format!("http://{address}"))
-        .await
-        .unwrap();
+    let mut cluster = ClusterServiceClient::connect(format!("http://{address}")).await.unwrap();
     let now = Some(shop.clock.now().timestamp());
-    assert!(
-        cluster
-            .reset_time(ResetTimeRequest { now })
-            .await
-            .unwrap()
-            .get_ref()
-            .changed
-    );
+    assert!(cluster.reset_time(ResetTimeRequest { now }).await.unwrap().get_ref().changed);
     let early = refrain(&address, &["audit", "export", &format!("--until={until}")]);
     assert!(!expect(&early, 0).contains("OPT_OUT"));
 }

@@ -17,21 +17,13 @@ use super::{
 async fn loopback_caller_is_local_without_principals() {
     let node = Node::start().await;
     // A node without principals ignores the access token.
-    let response = node
-        .decisions()
-        .check(with_token("nobody's", check_request(ADA, "sale")))
-        .await;
+    let response = node.decisions().check(with_token("nobody's", check_request(ADA, "sale"))).await;
     response.expect("local");
     node.opt_out(ADA, "sale").await;
-    let history = ListEventsRequest {
-        identifiers: vec![email(ADA)],
-        ..ListEventsRequest::default()
-    };
+    let history =
+        ListEventsRequest { identifiers: vec![email(ADA)], ..ListEventsRequest::default() };
     let events = node.preferences().list_events(history).await;
-    assert_eq!(
-        events.expect("history").into_inner().events[0].principal,
-        "local"
-    );
+    assert_eq!(events.expect("history").into_inner().events[0].principal, "local");
 }
 
 #[tokio::test]
@@ -42,9 +34,7 @@ async fn unauthenticated_request_is_not_decoded() {
         async move {
             client.ready().await.expect("ready");
             // Put invalid UTF-8 in a string field.
-            let message = Garbled {
-                namespace: vec![0xff, 0xfe],
-            };
+            let message = Garbled { namespace: vec![0xff, 0xfe] };
             let request = match token {
                 Some(token) => with_token(token, message),
                 None => Request::new(message),
@@ -70,9 +60,8 @@ struct Garbled {
 async fn client_sends_token_with_calls_and_watches() {
     let node = mailer_and_root().await;
     let client = |token: Option<&str>| {
-        let builder = Client::builder()
-            .endpoint(node.running.client_address.to_string())
-            .namespace("shop");
+        let builder =
+            Client::builder().endpoint(node.running.client_address.to_string()).namespace("shop");
         let builder = match token {
             Some(token) => builder.bearer(token),
             None => builder,
@@ -80,21 +69,12 @@ async fn client_sends_token_with_calls_and_watches() {
         builder.build().expect("client")
     };
     let request = || check_request(ADA, "marketing.email");
-    client(Some("mailer"))
-        .check(request())
-        .await
-        .expect("allowed");
+    client(Some("mailer")).check(request()).await.expect("allowed");
     let denied = client(None).check(request()).await.expect_err("no token");
     let error = denied.error().expect("error");
     assert_eq!((error.code(), error.attempts()), (Code::Unauthenticated, 1));
-    let denied = client(Some("else"))
-        .check(request())
-        .await
-        .expect_err("unknown token");
-    assert!(
-        !format!("{denied} {denied:?}").contains("else"),
-        "{denied:?}"
-    );
+    let denied = client(Some("else")).check(request()).await.expect_err("unknown token");
+    assert!(!format!("{denied} {denied:?}").contains("else"), "{denied:?}");
 
     let filtered = WatchRequest {
         namespaces: vec!["shop".to_owned()],

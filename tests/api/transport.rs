@@ -48,9 +48,7 @@ async fn invalid_utf8_is_rejected() {
         namespace: vec![0xff, 0xfe, b's', b'e', b'c', b'r', b'e', b't'],
         purpose: b"sale".to_vec(),
     };
-    let status = raw(&node, CHECK, message)
-        .await
-        .expect_err("invalid UTF-8 should be rejected");
+    let status = raw(&node, CHECK, message).await.expect_err("invalid UTF-8 should be rejected");
     assert_status(&status, Code::InvalidArgument, "MESSAGE_INVALID");
     assert!(
         status.message().contains("namespace") && !status.message().contains("secret"),
@@ -61,10 +59,7 @@ async fn invalid_utf8_is_rejected() {
 #[tokio::test]
 async fn oversized_message_is_rejected_without_closing_connection() {
     let node = Node::start().await;
-    let message = RawCheck {
-        namespace: vec![b'a'; 5 << 20],
-        purpose: Vec::new(),
-    };
+    let message = RawCheck { namespace: vec![b'a'; 5 << 20], purpose: Vec::new() };
     let response = raw(&node, CHECK, message).await;
     assert_rejected(response, Code::InvalidArgument, "MESSAGE_TOO_LARGE");
     node.check("ada@example.com", "sale").await;
@@ -83,10 +78,7 @@ async fn largest_batch_fits_in_one_message() {
         ..check_request("", "marketing.email")
     };
     let items = (0..1_000).map(item).collect();
-    let response = node
-        .decisions()
-        .batch_check(BatchCheckRequest { items })
-        .await;
+    let response = node.decisions().batch_check(BatchCheckRequest { items }).await;
     assert_eq!(response.expect("batch").into_inner().results.len(), 1_000);
 }
 
@@ -101,18 +93,11 @@ struct RawBatch {
 async fn excessive_item_count_is_rejected_before_allocation() {
     let node = Node::start().await;
     // An empty item is only two bytes on the wire.
-    let message = RawBatch {
-        items: vec![Vec::new(); 200_000],
-    };
+    let message = RawBatch { items: vec![Vec::new(); 200_000] };
     let response = raw(&node, "/refrain.v1.DecisionService/BatchCheck", message).await;
-    let status = response
-        .as_ref()
-        .expect_err("the batch should be rejected")
-        .clone();
+    let status = response.as_ref().expect_err("the batch should be rejected").clone();
     assert!(
-        status
-            .message()
-            .contains("a repeated field in the request has too many items"),
+        status.message().contains("a repeated field in the request has too many items"),
         "{status:?}"
     );
     assert_rejected(response, Code::InvalidArgument, "BATCH_TOO_LARGE");
@@ -122,10 +107,7 @@ async fn excessive_item_count_is_rejected_before_allocation() {
 #[tokio::test]
 async fn unknown_methods_are_unimplemented() {
     let node = Node::start().await;
-    for path in [
-        "/refrain.v1.DecisionService/Guess",
-        "/refrain.v2.DecisionService/Check",
-    ] {
+    for path in ["/refrain.v1.DecisionService/Guess", "/refrain.v2.DecisionService/Check"] {
         let response = raw(&node, path, CheckRequest::default()).await;
         assert_rejected(response, Code::Unimplemented, "METHOD_UNKNOWN");
     }
@@ -135,18 +117,10 @@ async fn unknown_methods_are_unimplemented() {
 async fn expired_deadline_fails_check() {
     let node = Node::start().await;
     let mut request = Request::new(check_request("ada@example.com", "sale"));
-    request
-        .metadata_mut()
-        .insert("grpc-timeout", "1n".parse().expect("value"));
-    let status = node
-        .decisions()
-        .check(request)
-        .await
-        .expect_err("the deadline should have expired");
-    assert!(
-        matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled),
-        "{status:?}"
-    );
+    request.metadata_mut().insert("grpc-timeout", "1n".parse().expect("value"));
+    let status =
+        node.decisions().check(request).await.expect_err("the deadline should have expired");
+    assert!(matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled), "{status:?}");
     let mut request = Request::new(check_request("ada@example.com", "sale"));
     request.set_timeout(Duration::from_secs(30));
     node.decisions().check(request).await.expect("check");
@@ -159,19 +133,12 @@ async fn call_limit_exempts_probes_and_watches() {
     let (rows, rest) = tokio::sync::mpsc::channel(1);
     let import = tokio::spawn({
         let mut client = node.preferences();
-        async move {
-            client
-                .import_opt_outs(tokio_stream::wrappers::ReceiverStream::new(rest))
-                .await
-        }
+        async move { client.import_opt_outs(tokio_stream::wrappers::ReceiverStream::new(rest)).await }
     });
     // Give the import time to acquire the slot before making other calls.
     tokio::time::sleep(Duration::from_millis(300)).await;
     let status = loop {
-        if let Err(status) = node
-            .decisions()
-            .check(check_request("ada@example.com", "sale"))
-            .await
+        if let Err(status) = node.decisions().check(check_request("ada@example.com", "sale")).await
         {
             break status;
         }
@@ -179,15 +146,10 @@ async fn call_limit_exempts_probes_and_watches() {
     };
     assert_status(&status, Code::ResourceExhausted, "OVERLOADED");
     let probe = tonic_health::pb::health_client::HealthClient::new(node.channel.clone())
-        .check(tonic_health::pb::HealthCheckRequest {
-            service: "live".to_owned(),
-        })
+        .check(tonic_health::pb::HealthCheckRequest { service: "live".to_owned() })
         .await;
     probe.expect("health probes should bypass the call limit");
-    let watch = node
-        .watches()
-        .watch(refrain::proto::v1::WatchRequest::default())
-        .await;
+    let watch = node.watches().watch(refrain::proto::v1::WatchRequest::default()).await;
     let status = watch.expect("watches should have a separate limit");
     drop((rows, status));
     let ended = import.await.expect("task");
@@ -211,9 +173,8 @@ async fn incomplete_message_times_out() {
          \r\n\
          \0\0\0"
     );
-    let mut stream = tokio::net::TcpStream::connect(node.running.client_address)
-        .await
-        .expect("connect");
+    let mut stream =
+        tokio::net::TcpStream::connect(node.running.client_address).await.expect("connect");
     stream.write_all(partial.as_bytes()).await.expect("write");
     let mut response = Vec::new();
     let read = stream.read_to_end(&mut response);

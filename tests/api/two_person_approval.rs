@@ -46,20 +46,14 @@ async fn propose_for(
 ) -> Result<ProposeOverrideResponse, Status> {
     let mut request = override_proposal(purpose);
     request.scope.as_mut().expect("scope").subject = subject;
-    let response = overrides(node)
-        .propose_override(with_token(token, request))
-        .await;
+    let response = overrides(node).propose_override(with_token(token, request)).await;
     response.map(tonic::Response::into_inner)
 }
 
 async fn approve(node: &Node, token: &str, id: &str) -> Result<(), Status> {
-    let request = ApproveOverrideRequest {
-        override_id: id.to_owned(),
-        ..ApproveOverrideRequest::default()
-    };
-    let response = overrides(node)
-        .approve_override(with_token(token, request))
-        .await;
+    let request =
+        ApproveOverrideRequest { override_id: id.to_owned(), ..ApproveOverrideRequest::default() };
+    let response = overrides(node).approve_override(with_token(token, request)).await;
     response.map(drop)
 }
 
@@ -70,15 +64,9 @@ async fn override_needs_two_principals_but_one_revokes() {
     let node = with_principals([
         ("first".to_owned(), vec![grant(&permissions, None, None)]),
         ("second".to_owned(), vec![grant(&permissions, None, None)]),
-        (
-            "limited".to_owned(),
-            vec![grant(&permissions, None, Some(&["marketing"]))],
-        ),
+        ("limited".to_owned(), vec![grant(&permissions, None, Some(&["marketing"]))]),
         ("recall".to_owned(), vec![grant(&all, None, None)]),
-        (
-            "auditor".to_owned(),
-            vec![grant(&[Permission::Audit], None, None)],
-        ),
+        ("auditor".to_owned(), vec![grant(&[Permission::Audit], None, None)]),
     ])
     .await;
     let mut preferences = node.preferences();
@@ -112,34 +100,20 @@ async fn override_needs_two_principals_but_one_revokes() {
         Code::PermissionDenied,
         "PERMISSION_DENIED",
     );
-    approve(&node, "second", &id)
-        .await
-        .expect("a second principal approves");
+    approve(&node, "second", &id).await.expect("a second principal approves");
     let overridden = check().await;
-    assert_eq!(
-        (overridden.decision(), overridden.reason()),
-        (Decision::Allow, Reason::Overridden)
-    );
+    assert_eq!((overridden.decision(), overridden.reason()), (Decision::Allow, Reason::Overridden));
     assert_eq!(overridden.override_id, id);
-    assert_eq!(
-        overridden.stamp, "",
-        "overridden decisions are never stamped"
-    );
+    assert_eq!(overridden.stamp, "", "overridden decisions are never stamped");
 
     let mut client = overrides(&node);
     let list = client.list_overrides(with_token("second", ListOverridesRequest {}));
     let active = list.await.expect("list").into_inner().overrides;
     assert_eq!(
-        (
-            active[0].proposed_by.as_str(),
-            active[0].approved_by.as_str()
-        ),
+        (active[0].proposed_by.as_str(), active[0].approved_by.as_str()),
         ("first", "second")
     );
-    let revoke = RevokeOverrideRequest {
-        override_id: id,
-        ..RevokeOverrideRequest::default()
-    };
+    let revoke = RevokeOverrideRequest { override_id: id, ..RevokeOverrideRequest::default() };
     let revoked = client.revoke_override(with_token("limited", revoke));
     revoked.await.expect("revoking needs no second approver");
     let denied = check().await;
@@ -149,11 +123,8 @@ async fn override_needs_two_principals_but_one_revokes() {
     // An export that is filtered by service includes every event for an override that applies to
     // the service, from proposal to revocation. This holds even if the export starts after the
     // proposal.
-    let expected = [
-        EventKind::ChangeProposed,
-        EventKind::OverrideBegan,
-        EventKind::OverrideRevoked,
-    ];
+    let expected =
+        [EventKind::ChangeProposed, EventKind::OverrideBegan, EventKind::OverrideRevoked];
     let all = export_for_service(&node, "recall", 0).await;
     let kinds: Vec<EventKind> = all.iter().map(Event::kind).collect();
     assert_eq!(kinds, expected);
@@ -188,42 +159,21 @@ async fn override_applies_only_to_principals_of_its_service() {
     let id = id.override_id;
     approve(&node, "second", &id).await.expect("approved");
 
-    let request = CheckRequest {
-        service: "recall".to_owned(),
-        ..check_request(ADA, "sale")
-    };
+    let request = CheckRequest { service: "recall".to_owned(), ..check_request(ADA, "sale") };
     let mut decision_id = String::new();
     for name in ["older", "recall"] {
-        let response = node
-            .decisions()
-            .check(with_token(name, request.clone()))
-            .await;
+        let response = node.decisions().check(with_token(name, request.clone())).await;
         let response = response.expect("check").into_inner();
         assert_eq!(response.reason(), Reason::Overridden, "{name}");
         assert_eq!(response.no_override_for, "");
         decision_id = response.decision_id;
     }
-    let alone = node
-        .decisions()
-        .check(with_token("newsletter", request.clone()))
-        .await;
+    let alone = node.decisions().check(with_token("newsletter", request.clone())).await;
     let alone = alone.expect("check").into_inner();
-    let batch = BatchCheckRequest {
-        items: vec![request],
-    };
-    let batched = node
-        .decisions()
-        .batch_check(with_token("newsletter", batch))
-        .await;
-    let batched = batched
-        .expect("batch")
-        .into_inner()
-        .results
-        .remove(0)
-        .result;
-    let Some(batch_check_item::Result::Ok(one_of_many)) = batched else {
-        panic!("{batched:?}")
-    };
+    let batch = BatchCheckRequest { items: vec![request] };
+    let batched = node.decisions().batch_check(with_token("newsletter", batch)).await;
+    let batched = batched.expect("batch").into_inner().results.remove(0).result;
+    let Some(batch_check_item::Result::Ok(one_of_many)) = batched else { panic!("{batched:?}") };
     for response in [alone, one_of_many] {
         assert_eq!(response.decision(), Decision::Deny);
         assert_eq!(response.reason(), Reason::OptedOut);
@@ -253,16 +203,10 @@ async fn override_applies_only_to_principals_of_its_service() {
 }
 
 async fn export_for_service(node: &Node, service: &str, from_revision: u64) -> Vec<Event> {
-    let request = ExportRequest {
-        service: service.to_owned(),
-        from_revision,
-        ..ExportRequest::default()
-    };
+    let request =
+        ExportRequest { service: service.to_owned(), from_revision, ..ExportRequest::default() };
     let mut client = AuditServiceClient::new(node.channel.clone());
-    let stream = client
-        .export(with_token("auditor", request))
-        .await
-        .expect("begun");
+    let stream = client.export(with_token("auditor", request)).await.expect("begun");
     let mut stream = stream.into_inner();
     let mut events = Vec::new();
     while let Some(chunk) = stream.message().await.expect("export chunk") {
@@ -286,15 +230,9 @@ async fn subject_override_ignores_opt_outs_newer_than_proposal() {
         out.await.expect("opt out");
         let late = approve(&node, "second", &id).await;
         assert_rejected(late, Code::FailedPrecondition, "OPTED_OUT_SINCE");
-        let request = CheckRequest {
-            service: "recall".to_owned(),
-            ..check_request(ADA, purpose)
-        };
+        let request = CheckRequest { service: "recall".to_owned(), ..check_request(ADA, purpose) };
         let response = node.decisions().check(with_token("second", request)).await;
-        assert_eq!(
-            response.expect("check").into_inner().decision(),
-            Decision::Deny
-        );
+        assert_eq!(response.expect("check").into_inner().decision(), Decision::Deny);
     }
     // A proposal made after the opt-out can be approved.
     let second_proposal = propose_for(&node, "first", "sale", ada()).await;
@@ -338,8 +276,5 @@ async fn proposals_and_approvals_fail_without_principals() {
         Code::FailedPrecondition,
         "SECOND_PRINCIPAL_REQUIRED",
     );
-    assert_eq!(
-        node.check(ADA, "profiling").await.decision(),
-        Decision::Deny
-    );
+    assert_eq!(node.check(ADA, "profiling").await.decision(), Decision::Deny);
 }

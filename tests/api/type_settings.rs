@@ -36,10 +36,7 @@ async fn configure(node: &Node, flags: &str) -> String {
 /// Runs every command that `doctor` suggests, after which it must find nothing to fix.
 async fn follow_doctor(node: &Node) {
     let output = cli(node, "doctor", 2).await;
-    for line in output
-        .split('`')
-        .filter_map(|span| span.strip_prefix("refrain "))
-    {
+    for line in output.split('`').filter_map(|span| span.strip_prefix("refrain ")) {
         cli(node, line, 0).await;
     }
     cli(node, "doctor", 0).await;
@@ -60,24 +57,15 @@ async fn mistakes_are_reported_until_suggested_commands_repair_them() {
     ] {
         assert_contains(
             &output,
-            &[
-                "mailer",
-                "correct the service or, if",
-                "tel=phone,account_id=account,emial=email",
-            ],
+            &["mailer", "correct the service or, if", "tel=phone,account_id=account,emial=email"],
         );
         assert!(output.contains("records under both"), "{output}");
     }
     let series = r#"{namespace="default",service="mailer",type="emial",nearest_type="email","#;
     get(&node, "/metrics").await.assert_contains(series);
 
-    get(&node, "/console")
-        .await
-        .assert_contains("identifier types do not match");
-    assert_contains(
-        &cli(&node, "history --id acount:1", 0).await,
-        &["TYPE_UNKNOWN"],
-    );
+    get(&node, "/console").await.assert_contains("identifier types do not match");
+    assert_contains(&cli(&node, "history --id acount:1", 0).await, &["TYPE_UNKNOWN"]);
 
     follow_doctor(&node).await;
     for id in ["emial:ada@example.com", "account:2", "account_id:1"] {
@@ -91,12 +79,7 @@ async fn doctor_repairs_undeclared_types() {
     let node = Node::start().await;
     configure(&node, "--identifier-types account_id").await;
     assert_contains(&cli(&node, "doctor", 0).await, &["healthy"]);
-    assert!(
-        !get(&node, "/console/cluster")
-            .await
-            .body
-            .contains("trial check")
-    );
+    assert!(!get(&node, "/console/cluster").await.body.contains("trial check"));
     for id in ["account:1", "loyalty_card:2", "email:ada@example.com"] {
         opt_out(&node, id).await;
     }
@@ -112,22 +95,11 @@ async fn doctor_repairs_undeclared_types() {
 async fn unknown_type_gets_no_alias_that_cannot_help() {
     let node = Node::start().await;
     opt_out(&node, "account:1 --email ada@example.com").await;
-    for id in [
-        "user_id:1",
-        "client_id:1",
-        "user_id:bob@example.com",
-        "md5_email:abcd",
-    ] {
+    for id in ["user_id:1", "client_id:1", "user_id:bob@example.com", "md5_email:abcd"] {
         check(&node, id, 0).await;
         let output = cli(&node, "doctor", 0).await;
-        assert_contains(
-            &output,
-            &["`account`", "if the type is correct, declare it"],
-        );
-        assert!(
-            output.contains("user_id") && !output.contains("--type-aliases"),
-            "{output}"
-        );
+        assert_contains(&output, &["`account`", "if the type is correct, declare it"]);
+        assert!(output.contains("user_id") && !output.contains("--type-aliases"), "{output}");
     }
 }
 
@@ -159,10 +131,7 @@ async fn declaration_warns_only_about_omitted_written_types() {
         "--identifier-types account,shop7 --type-aliases account_id=account",
         "--identifier-types shop7,account",
     ] {
-        assert!(
-            !configure(&node, flags).await.contains("warning"),
-            "{flags}"
-        );
+        assert!(!configure(&node, flags).await.contains("warning"), "{flags}");
     }
 }
 
@@ -178,10 +147,7 @@ async fn apply_manages_types_and_proposes_removal_of_alias() {
     let exported = run_as(&node, "ada", "apply --export", 0).await;
     assert_contains(
         &exported,
-        &[
-            r#"identifier_types = ["account", "email"]"#,
-            "account_id=account",
-        ],
+        &[r#"identifier_types = ["account", "email"]"#, "account_id=account"],
     );
     apply(&node, &exported, "--dry-run", 0).await;
 
@@ -189,10 +155,7 @@ async fn apply_manages_types_and_proposes_removal_of_alias() {
     for _ in 0..2 {
         apply(&node, emptied, "", 2).await;
     }
-    assert_contains(
-        &run_as(&node, "ada", "changes list", 0).await,
-        &["no type aliases"],
-    );
+    assert_contains(&run_as(&node, "ada", "changes list", 0).await, &["no type aliases"]);
     assert_eq!(approve_all(&node).await, 1);
     apply(&node, emptied, "--dry-run", 0).await;
 }
@@ -200,30 +163,17 @@ async fn apply_manages_types_and_proposes_removal_of_alias() {
 #[tokio::test]
 async fn rest_proposal_carries_both_settings() {
     let node = ada_and_grace().await;
-    run_as(
-        &node,
-        "ada",
-        "namespace configure default --type-aliases tel=phone",
-        0,
-    )
-    .await;
+    run_as(&node, "ada", "namespace configure default --type-aliases tel=phone", 0).await;
     let settings = json!({
         "namespace": "default",
         "identifier_types": ["phone"],
         "type_aliases": ["sms=phone"],
     });
-    let headers = [
-        ("authorization", "Bearer ada"),
-        ("content-type", "application/json"),
-    ];
+    let headers = [("authorization", "Bearer ada"), ("content-type", "application/json")];
     let body = json!({ "settings": settings }).to_string();
-    send(&node, "POST", "/admin/v1/changes", &headers, body)
-        .await
-        .ok();
+    send(&node, "POST", "/admin/v1/changes", &headers, body).await.ok();
     assert_eq!(approve_all(&node).await, 1);
-    let listed = send(&node, "GET", "/admin/v1/namespaces", &headers, "")
-        .await
-        .ok();
+    let listed = send(&node, "GET", "/admin/v1/namespaces", &headers, "").await.ok();
     for key in ["identifier_types", "type_aliases"] {
         assert_eq!(listed["namespaces"][0][key], settings[key]);
     }
@@ -235,10 +185,7 @@ async fn console_form_sets_and_clears_types() {
     opt_out(&node, "account:1").await;
     let browser = Browser::new(&node);
     let submit = async |fields: &str| {
-        browser
-            .post("/console/namespaces", &format!("name=default&{fields}"))
-            .await
-            .body
+        browser.post("/console/namespaces", &format!("name=default&{fields}")).await.body
     };
     for what in ["preview", "save"] {
         let fields = format!("what={what}&identifier_types=phone+card&type_aliases=tel%3Dphone");
@@ -259,20 +206,10 @@ async fn person_page_warns_and_records_opt_out_with_undeclared_type() {
     configure(&node, "--identifier-types card").await;
     let browser = Browser::new(&node);
     let form = format!("type=account&who={UUID}&what=all&channel=PHONE");
-    browser
-        .post("/console/person/opt-out", &form)
-        .await
-        .assert_status(200);
+    browser.post("/console/person/opt-out", &form).await.assert_status(200);
     let lowercase = format!("type=account&who={}", UUID.to_lowercase());
     let page = browser.post("/console/person", &lowercase).await.body;
-    assert_contains(
-        &page,
-        &[
-            "does not declare",
-            "Opted out of all",
-            r#"<option value="card""#,
-        ],
-    );
+    assert_contains(&page, &["does not declare", "Opted out of all", r#"<option value="card""#]);
     assert!(!page.contains("Other identifiers") && !page.contains("another identifier"));
     let form = format!("{lowercase}&new={UUID}&new_type=account");
     let page = browser.post("/console/person/address", &form).await;
@@ -289,36 +226,22 @@ async fn synonym_is_reported_at_its_first_write_and_while_undeclared() {
         ("customer_id:3 --id account:3", None),
     ] {
         let output = cli(&node, &format!("opt-out --id {id} --purpose sale"), 0).await;
-        let found = output
-            .split_once("did you mean `")
-            .and_then(|(_, rest)| rest.split('`').next());
+        let found =
+            output.split_once("did you mean `").and_then(|(_, rest)| rest.split('`').next());
         assert_eq!(found, hint, "{output}");
     }
-    let output = configure(
-        &node,
-        "--identifier-types email,account --type-aliases acount=account",
-    )
-    .await;
+    let output =
+        configure(&node, "--identifier-types email,account --type-aliases acount=account").await;
     assert_contains(&output, &["import those people again"]);
     opt_out(&node, "account:4").await;
     assert!(!cli(&node, "services -o json", 0).await.contains("acount"));
-    assert_contains(
-        &cli(&node, "doctor", 0).await,
-        &["customer_id, hashed_email, user_id"],
-    );
+    assert_contains(&cli(&node, "doctor", 0).await, &["customer_id, hashed_email, user_id"]);
 }
 
 #[tokio::test]
 async fn sync_rejects_a_namespace_flag_that_no_connector_uses() {
     let (node, file) = (Node::start().await, tempfile::NamedTempFile::new().unwrap());
-    std::fs::write(
-        &file,
-        "[postfix.mail]\nlisten = '127.0.0.1:0'\npurpose = 'sale'\n",
-    )
-    .unwrap();
-    let line = format!(
-        "sync --once --namespace brand --config {}",
-        file.path().display()
-    );
+    std::fs::write(&file, "[postfix.mail]\nlisten = '127.0.0.1:0'\npurpose = 'sale'\n").unwrap();
+    let line = format!("sync --once --namespace brand --config {}", file.path().display());
     assert_contains(&cli(&node, &line, 64).await, &["not `brand`"]);
 }

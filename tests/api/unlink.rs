@@ -16,11 +16,7 @@ struct Family(Node);
 
 impl Family {
     async fn start() -> Self {
-        let users = [
-            ("root", None),
-            ("second", None),
-            ("owner", Some(&["brand"][..])),
-        ];
+        let users = [("root", None), ("second", None), ("owner", Some(&["brand"][..]))];
         let users = users.map(|(name, scope)| {
             let all = scope.map_or(&Permission::ALL[..], |_| &[Permission::Registry]);
             (name.to_owned(), vec![grant(all, scope, None)])
@@ -28,9 +24,7 @@ impl Family {
         let family = Self(with_principals(users).await);
         for name in ["brand", "sibling"] {
             family.cli(&format!("namespace add {name}")).await;
-            family
-                .cli(&format!("namespace configure {name} --parent default"))
-                .await;
+            family.cli(&format!("namespace configure {name} --parent default")).await;
         }
         family
     }
@@ -52,13 +46,9 @@ impl Family {
     }
 
     async fn link_and_opt_out(&self, linked_in: &str, opted_out_in: &[&str]) {
-        self.cli(&format!("identifiers link {BOTH} --namespace {linked_in}"))
-            .await;
+        self.cli(&format!("identifiers link {BOTH} --namespace {linked_in}")).await;
         for name in opted_out_in {
-            self.cli(&format!(
-                "opt-out {EMAIL} --purpose sale --namespace {name}"
-            ))
-            .await;
+            self.cli(&format!("opt-out {EMAIL} --purpose sale --namespace {name}")).await;
         }
     }
 }
@@ -72,9 +62,7 @@ async fn options_decide_which_opt_outs_end() {
     ] {
         let family = Family::start().await;
         family.link_and_opt_out("default", &["default"]).await;
-        family
-            .cli(&format!("identifiers link {BOTH} --id account:2"))
-            .await;
+        family.cli(&format!("identifiers link {BOTH} --id account:2")).await;
         let line = format!("identifiers unlink {EMAIL} {flags}");
         let proposed = family.json("root", line.trim()).await;
         assert_eq!(proposed["unlink_effect"]["stays_linked"], false);
@@ -92,9 +80,7 @@ async fn options_decide_which_opt_outs_end() {
 #[tokio::test]
 async fn preview_hides_sibling_from_brand_principal() {
     let family = Family::start().await;
-    family
-        .link_and_opt_out("brand", &["brand", "sibling"])
-        .await;
+    family.link_and_opt_out("brand", &["brand", "sibling"]).await;
     let line = format!("identifiers unlink {EMAIL} --namespace brand");
     let ended = |name| {
         json!({
@@ -107,10 +93,7 @@ async fn preview_hides_sibling_from_brand_principal() {
     let listed = &family.json("owner", "changes list").await["changes"][0];
     assert_eq!(&listed["unlink_effect"], effect);
     let listed = &family.json("second", "changes list").await["changes"][0];
-    assert_eq!(
-        listed["unlink_effect"]["ended"],
-        json!([ended("brand"), ended("sibling")])
-    );
+    assert_eq!(listed["unlink_effect"]["ended"], json!([ended("brand"), ended("sibling")]));
 }
 
 #[tokio::test]
@@ -118,22 +101,15 @@ async fn preview_reports_link_of_relative() {
     let family = Family::start().await;
     family.link_and_opt_out("brand", &["brand"]).await;
     family.link_and_opt_out("sibling", &[]).await;
-    let text = family
-        .cli(&format!("identifiers unlink {EMAIL} --namespace brand"))
-        .await;
-    assert!(
-        text.contains("No opt-outs would end") && text.contains("in the parent"),
-        "{text}"
-    );
+    let text = family.cli(&format!("identifiers unlink {EMAIL} --namespace brand")).await;
+    assert!(text.contains("No opt-outs would end") && text.contains("in the parent"), "{text}");
 }
 
 #[tokio::test]
 async fn preview_reports_misspelled_identifier() {
     let family = Family::start().await;
     family.link_and_opt_out("default", &[]).await;
-    let text = family
-        .cli(&format!("identifiers unlink {EMAIL} --id account:4171"))
-        .await;
+    let text = family.cli(&format!("identifiers unlink {EMAIL} --id account:4171")).await;
     assert!(
         text.contains("account identifier has no links") && !text.contains("email identifier"),
         "{text}"
@@ -156,10 +132,9 @@ async fn console_shows_effect_to_proposer_and_approver() {
     family.link_and_opt_out("default", &["default"]).await;
     let proposer = Browser::signed_in(&family.0, "root").await;
     let approver = Browser::signed_in(&family.0, "second").await;
-    for (extra, text) in [
-        ("", "No opt-outs would end"),
-        ("&wrong=yes", "would lose its opt-out of sale"),
-    ] {
+    for (extra, text) in
+        [("", "No opt-outs would end"), ("&wrong=yes", "would lose its opt-out of sale")]
+    {
         let form = format!("who=ada%40example.com&namespace=default&reason=moved{extra}");
         (proposer.post("/console/person/unlink", &form).await).assert_contains(text);
         (approver.get("/console/approvals").await).assert_contains(text);
@@ -172,18 +147,11 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
     let family = Family::start().await;
     family.cli("namespace add bought").await;
     family.link_and_opt_out("bought", &[]).await;
-    let text = family
-        .cli("namespace configure bought --parent default")
-        .await;
-    assert!(
-        text.contains(WARNING) && text.contains("IDs overlap"),
-        "{text}"
-    );
+    let text = family.cli("namespace configure bought --parent default").await;
+    assert!(text.contains(WARNING) && text.contains("IDs overlap"), "{text}");
     assert!(family.run("root", "doctor").await.1.contains(WARNING));
     assert!(text.contains("resend them in the parent"), "{text}");
-    let text = family
-        .cli(&format!("identifiers unlink {EMAIL} --namespace bought"))
-        .await;
+    let text = family.cli(&format!("identifiers unlink {EMAIL} --namespace bought")).await;
     assert!(text.contains("an unlink in each child"), "{text}");
 
     let directory = tempfile::tempdir().unwrap();
@@ -203,28 +171,17 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
     assert!(family.run("root", "doctor").await.1.contains(WARNING));
     let (status, stdout, stderr) = family.run("root", &line).await;
     assert_eq!(status, 65, "{stderr}");
-    assert!(
-        stdout.contains("linked 1 row; 2 with nothing to link; 1 with problems"),
-        "{stdout}"
-    );
-    assert!(
-        !stderr.contains("line 3:") && stderr.contains("line 4:"),
-        "{stderr}"
-    );
+    assert!(stdout.contains("linked 1 row; 2 with nothing to link; 1 with problems"), "{stdout}");
+    assert!(!stderr.contains("line 3:") && stderr.contains("line 4:"), "{stderr}");
     assert!(!family.run("root", "doctor").await.1.contains("not shared"));
 
-    std::fs::write(
-        &path,
-        "email,number,Recipient Email\nada@example.com,4711,bob@example.com\n",
-    )
-    .unwrap();
+    std::fs::write(&path, "email,number,Recipient Email\nada@example.com,4711,bob@example.com\n")
+        .unwrap();
     assert!(family.run("root", &line).await.2.contains("gift"));
     let gift = "email,number,ShippingPhone\nada@example.com,4711,+12025550166\n";
     std::fs::write(&path, gift).unwrap();
     assert_eq!(family.run("root", &line).await.0, 65);
-    family
-        .cli(&format!("{line} --column ignore=ShippingPhone"))
-        .await;
+    family.cli(&format!("{line} --column ignore=ShippingPhone")).await;
 
     std::fs::write(&path, good).unwrap();
     assert_eq!(family.json("root", &line).await["linked"], 1);
@@ -236,20 +193,11 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
 async fn erasure_hints_describe_remaining_data() {
     let family = Family::start().await;
     family
-        .cli(&format!(
-            "identifiers link {BOTH} --id email:bob@example.com --namespace brand"
-        ))
+        .cli(&format!("identifiers link {BOTH} --id email:bob@example.com --namespace brand"))
         .await;
-    let text = family
-        .cli(&format!("erase {EMAIL} --linked --dry-run"))
-        .await;
-    assert!(
-        text.contains("2 addresses may belong") && !text.contains("spelling"),
-        "{text}"
-    );
-    let text = family
-        .cli(&format!("erase {EMAIL} --namespace brand --yes"))
-        .await;
+    let text = family.cli(&format!("erase {EMAIL} --linked --dry-run")).await;
+    assert!(text.contains("2 addresses may belong") && !text.contains("spelling"), "{text}");
+    let text = family.cli(&format!("erase {EMAIL} --namespace brand --yes")).await;
     assert!(
         text.contains("another customer's") && text.contains("name every identifier"),
         "{text}"
@@ -273,11 +221,6 @@ async fn approver_of_an_undo_is_warned_about_links() {
     std::fs::write(&path, "email\nada@example.com\n").unwrap();
     let line = format!("import {} --purpose sale", path.display());
     let imported = family.json("root", &line).await;
-    family
-        .cli(&format!(
-            "import undo {}",
-            imported["import_id"].as_str().unwrap()
-        ))
-        .await;
+    family.cli(&format!("import undo {}", imported["import_id"].as_str().unwrap())).await;
     assert!(family.cli("changes list").await.contains("would end too"));
 }

@@ -48,17 +48,13 @@ fn assert_page(response: &Response, code: u16, expected: &str) {
     response.assert_status(code);
     response.assert_header("content-type", "text/html; charset=utf-8");
     assert!(
-        response
-            .head
-            .contains("content-security-policy: default-src 'none'"),
+        response.head.contains("content-security-policy: default-src 'none'"),
         "{}",
         response.head
     );
     assert_security_headers(response);
     response.assert_contains(expected);
-    for forbidden in [
-        "<script", "http:", "https:", "src=", "@", "example", "token",
-    ] {
+    for forbidden in ["<script", "http:", "https:", "src=", "@", "example", "token"] {
         let body = response.body.replace("@media", "");
         assert!(!body.contains(forbidden), "{forbidden}: {}", response.body);
     }
@@ -70,11 +66,7 @@ async fn link(node: &Node, request: CreateLinkRequest) -> String {
 }
 
 async fn revision(node: &Node) -> u64 {
-    let status = node
-        .cluster()
-        .status(StatusRequest {})
-        .await
-        .expect("status");
+    let status = node.cluster().status(StatusRequest {}).await.expect("status");
     status.into_inner().members[0].revision
 }
 
@@ -92,27 +84,15 @@ async fn one_click_opt_out_is_idempotent() {
     for purpose in ["marketing.email", "sale"] {
         assert_eq!(node.check(ADA, purpose).await.decision(), Decision::Deny);
     }
-    assert_eq!(
-        node.check(ADA, "marketing.sms").await.decision(),
-        Decision::Allow
-    );
-    assert_eq!(
-        node.check("bo@example.com", "sale").await.decision(),
-        Decision::Allow
-    );
+    assert_eq!(node.check(ADA, "marketing.sms").await.decision(), Decision::Allow);
+    assert_eq!(node.check("bo@example.com", "sale").await.decision(), Decision::Allow);
 
     let again = send_raw(&node, "POST", &path, FORM, ONE_CLICK).await;
     assert_eq!((again.status, again.body.as_str()), (200, ""));
     assert_eq!(revision(&node).await, before + 1);
-    let request = ListEventsRequest {
-        identifiers: vec![email(ADA)],
-        ..ListEventsRequest::default()
-    };
-    let events = node
-        .preferences()
-        .list_events(request)
-        .await
-        .expect("events");
+    let request =
+        ListEventsRequest { identifiers: vec![email(ADA)], ..ListEventsRequest::default() };
+    let events = node.preferences().list_events(request).await.expect("events");
     let events = events.into_inner().events;
     assert_eq!(events.len(), 1);
     assert_eq!(events[0].kind(), EventKind::OptOut);
@@ -130,34 +110,19 @@ async fn get_request_does_not_opt_out() {
     assert_page(&page, 200, "Newsletters and offers by email.");
     page.assert_contains("<strong>Marketing email</strong>");
     page.assert_contains(r#"<form method="post">"#);
-    assert!(
-        page.body
-            .contains(r#"name="List-Unsubscribe" value="One-Click""#),
-        "{}",
-        page.body
-    );
+    assert!(page.body.contains(r#"name="List-Unsubscribe" value="One-Click""#), "{}", page.body);
     // A GET never opts out, regardless of its headers and body.
-    assert_page(
-        &send_raw(&node, "GET", &path, FORM, ONE_CLICK).await,
-        200,
-        "Unsubscribe",
-    );
+    assert_page(&send_raw(&node, "GET", &path, FORM, ONE_CLICK).await, 200, "Unsubscribe");
     let head = send_raw(&node, "HEAD", &path, "", b"").await;
     assert_eq!((head.status, head.body.as_str()), (200, ""));
     assert_eq!(revision(&node).await, before);
-    assert_eq!(
-        node.check(ADA, "marketing.email").await.decision(),
-        Decision::Allow
-    );
+    assert_eq!(node.check(ADA, "marketing.email").await.decision(), Decision::Allow);
 
     // The person then clicks the unsubscribe button.
     let done = send_raw(&node, "POST", &path, &format!("{FORM}{PAGE}"), ONE_CLICK).await;
     assert_page(&done, 200, "You are unsubscribed");
     done.assert_contains("If this was a mistake");
-    assert_eq!(
-        node.check(ADA, "marketing.email").await.decision(),
-        Decision::Deny
-    );
+    assert_eq!(node.check(ADA, "marketing.email").await.decision(), Decision::Deny);
 }
 
 #[tokio::test]
@@ -167,14 +132,8 @@ async fn link_to_removed_purpose_confirms_only_remaining_purposes() {
     node.registry().put_purpose(put).await.expect("put");
     let gone = link(&node, link_request(ADA, &["fair"])).await;
     let mixed = link(&node, link_request(ADA, &["fair", "sale"])).await;
-    let remove = RemovePurposeRequest {
-        request_id: request_id(),
-        purpose: "fair".to_owned(),
-    };
-    node.registry()
-        .remove_purpose(remove)
-        .await
-        .expect("remove");
+    let remove = RemovePurposeRequest { request_id: request_id(), purpose: "fair".to_owned() };
+    node.registry().remove_purpose(remove).await.expect("remove");
     for (method, headers) in [("GET", PAGE), ("POST", PAGE), ("POST", FORM)] {
         let page = send_raw(&node, method, &gone, headers, b"").await;
         assert_page(&page, 410, "This list is closed");
@@ -197,15 +156,8 @@ async fn multipart_form_is_accepted() {
     let kind = "Content-Type: multipart/form-data; boundary=x\r\n";
     let response = send_raw(&node, "POST", &path, kind, body.as_bytes()).await;
     response.assert_status(200);
-    assert_eq!(
-        node.check(ADA, "analytics").await.decision(),
-        Decision::Deny
-    );
-    assert_page(
-        &send_raw(&node, "GET", &path, "", b"").await,
-        200,
-        "All non-essential purposes",
-    );
+    assert_eq!(node.check(ADA, "analytics").await.decision(), Decision::Deny);
+    assert_page(&send_raw(&node, "GET", &path, "", b"").await, 200, "All non-essential purposes");
 }
 
 #[tokio::test]
@@ -226,16 +178,8 @@ async fn invalid_link_changes_nothing() {
         "/u/%ff%fe",
         &long,
     ] {
-        assert_problem(
-            &send_raw(&node, "POST", wrong, FORM, ONE_CLICK).await,
-            404,
-            "LINK_UNKNOWN",
-        );
-        assert_problem(
-            &send_raw(&node, "GET", wrong, "", b"").await,
-            404,
-            "LINK_UNKNOWN",
-        );
+        assert_problem(&send_raw(&node, "POST", wrong, FORM, ONE_CLICK).await, 404, "LINK_UNKNOWN");
+        assert_problem(&send_raw(&node, "GET", wrong, "", b"").await, 404, "LINK_UNKNOWN");
         let page = send_raw(&node, "GET", wrong, PAGE, b"").await;
         assert_page(&page, 404, "This link does not work");
         let page = send_raw(&node, "POST", wrong, &format!("{FORM}{PAGE}"), ONE_CLICK).await;
@@ -248,11 +192,7 @@ async fn invalid_link_changes_nothing() {
     })
     .await;
     let foreign = link(&other, link_request(ADA, &["marketing.email"])).await;
-    assert_problem(
-        &send_raw(&node, "POST", &foreign, FORM, ONE_CLICK).await,
-        404,
-        "LINK_UNKNOWN",
-    );
+    assert_problem(&send_raw(&node, "POST", &foreign, FORM, ONE_CLICK).await, 404, "LINK_UNKNOWN");
     assert_eq!(revision(&node).await, before);
 }
 
@@ -268,10 +208,7 @@ async fn post_opts_out_regardless_of_body() {
         (FORM, b"\xff\xfe%%%"),
         ("", ONE_CLICK),
         ("Content-Type: text/plain;charset=UTF-8\r\n", ONE_CLICK),
-        (
-            "Content-Type: multipart/form-data; boundary=x\r\n",
-            b"--x\r\n",
-        ),
+        ("Content-Type: multipart/form-data; boundary=x\r\n", b"--x\r\n"),
         (FORM, &large),
     ];
     for (n, (headers, body)) in cases.into_iter().enumerate() {
@@ -289,18 +226,11 @@ async fn post_opts_out_regardless_of_body() {
 #[tokio::test]
 async fn trailing_characters_in_link_are_ignored() {
     let node = Node::start().await;
-    for (n, end) in ["/", ".", "%3E", "/%3E", ")", "?utm_source=mail", "/a/b"]
-        .iter()
-        .enumerate()
-    {
+    for (n, end) in ["/", ".", "%3E", "/%3E", ")", "?utm_source=mail", "/a/b"].iter().enumerate() {
         let address = format!("{n}@example.com");
         let path = link(&node, link_request(&address, &["marketing.email"])).await;
         let path = format!("{path}{end}");
-        assert_page(
-            &send_raw(&node, "GET", &path, PAGE, b"").await,
-            200,
-            "Unsubscribe",
-        );
+        assert_page(&send_raw(&node, "GET", &path, PAGE, b"").await, 200, "Unsubscribe");
         let response = send_raw(&node, "POST", &path, FORM, ONE_CLICK).await;
         assert_eq!(response.status, 200, "{path}: {}", response.body);
         let decision = node.check(&address, "marketing.email").await.decision();
@@ -329,55 +259,27 @@ async fn unusable_link_is_not_created() {
         let response = node.preferences().create_link(request).await;
         assert_rejected(response, code, reason);
     };
-    assert_fails(
-        link_request(ADA, &["nothing"]),
-        Code::NotFound,
-        "PURPOSE_UNKNOWN",
-    )
-    .await;
+    assert_fails(link_request(ADA, &["nothing"]), Code::NotFound, "PURPOSE_UNKNOWN").await;
     assert_fails(
         link_request(ADA, &["sale", "service.legal"]),
         Code::FailedPrecondition,
         "PURPOSE_ESSENTIAL",
     )
     .await;
-    assert_fails(
-        link_request(ADA, &[]),
-        Code::InvalidArgument,
-        "PURPOSES_REQUIRED",
-    )
-    .await;
-    assert_fails(
-        link_request(ADA, &["sale", "sale"]),
-        Code::InvalidArgument,
-        "DUPLICATE_PURPOSE",
-    )
-    .await;
-    assert_fails(
-        link_request(ADA, &["a"; 9]),
-        Code::InvalidArgument,
-        "LINK_TOO_LARGE",
-    )
-    .await;
-    let no_identifiers = CreateLinkRequest {
-        identifiers: Vec::new(),
-        ..link_request(ADA, &["sale"])
-    };
-    assert_fails(
-        no_identifiers,
-        Code::InvalidArgument,
-        "IDENTIFIERS_REQUIRED",
-    )
-    .await;
+    assert_fails(link_request(ADA, &[]), Code::InvalidArgument, "PURPOSES_REQUIRED").await;
+    assert_fails(link_request(ADA, &["sale", "sale"]), Code::InvalidArgument, "DUPLICATE_PURPOSE")
+        .await;
+    assert_fails(link_request(ADA, &["a"; 9]), Code::InvalidArgument, "LINK_TOO_LARGE").await;
+    let no_identifiers =
+        CreateLinkRequest { identifiers: Vec::new(), ..link_request(ADA, &["sale"]) };
+    assert_fails(no_identifiers, Code::InvalidArgument, "IDENTIFIERS_REQUIRED").await;
     let too_many = CreateLinkRequest {
         identifiers: (0..5).map(|n| value("account", &n.to_string())).collect(),
         ..link_request(ADA, &["sale"])
     };
     assert_fails(too_many, Code::InvalidArgument, "LINK_TOO_LARGE").await;
-    let elsewhere = CreateLinkRequest {
-        namespace: "elsewhere".to_owned(),
-        ..link_request(ADA, &["sale"])
-    };
+    let elsewhere =
+        CreateLinkRequest { namespace: "elsewhere".to_owned(), ..link_request(ADA, &["sale"]) };
     assert_fails(elsewhere, Code::NotFound, "NAMESPACE_UNKNOWN").await;
 
     // The purpose names alone exceed the size limit.
@@ -389,25 +291,16 @@ async fn unusable_link_is_not_created() {
         node.registry().put_purpose(put).await.expect("put");
         names.push(name);
     }
-    let long = CreateLinkRequest {
-        purposes: names,
-        ..link_request(ADA, &[])
-    };
+    let long = CreateLinkRequest { purposes: names, ..link_request(ADA, &[]) };
     assert_fails(long, Code::InvalidArgument, "LINK_TOO_LARGE").await;
 
     // Passing a subject token instead of the email address produces the same unsubscribe link, so
     // the caller does not need to know the address.
     let tokenless = link(&node, link_request(ADA, &["sale"])).await;
-    let request = ListEventsRequest {
-        identifiers: vec![email(ADA)],
-        ..ListEventsRequest::default()
-    };
+    let request =
+        ListEventsRequest { identifiers: vec![email(ADA)], ..ListEventsRequest::default() };
     node.opt_out(ADA, "analytics").await;
-    let events = node
-        .preferences()
-        .list_events(request)
-        .await
-        .expect("events");
+    let events = node.preferences().list_events(request).await.expect("events");
     let token = events.into_inner().events[0].tokens[0].token.clone();
     let by_token = CreateLinkRequest {
         identifiers: vec![Identifier {
@@ -451,10 +344,7 @@ async fn identifiers_linked_in_child_namespace_inherit_parent_opt_outs() {
             paths.reverse();
         }
         for path in paths {
-            assert_eq!(
-                send_raw(&node, "POST", &path, FORM, ONE_CLICK).await.status,
-                200
-            );
+            assert_eq!(send_raw(&node, "POST", &path, FORM, ONE_CLICK).await.status, 200);
         }
         let check = CheckRequest {
             namespace: "brand".to_owned(),

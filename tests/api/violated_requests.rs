@@ -74,17 +74,13 @@ async fn violated_request_counts_once_and_is_not_complied_with() {
 
     let browser = Browser::new(&shop.node);
     let page = browser.get("/console/reports/compliance").await.body;
-    let row = page
-        .split("<tr>")
-        .find(|row| row.contains("Sale or sharing"));
+    let row = page.split("<tr>").find(|row| row.contains("Sale or sharing"));
     for (column, count) in [("Received", 2), ("Complied with", 1), ("Violated", 1)] {
         let cell = format!("\"{column}\"><span class=\"number\">{count}<");
         assert!(row.unwrap().contains(&cell), "{row:?}");
     }
     let csv = browser.get("/console/reports/compliance.csv").await.body;
-    let total = csv
-        .lines()
-        .find(|line| line.starts_with("requests,Total,2,"));
+    let total = csv.lines().find(|line| line.starts_with("requests,Total,2,"));
     assert!(total.unwrap().ends_with(",1"), "{csv}");
 }
 

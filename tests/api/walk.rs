@@ -55,10 +55,7 @@ const CALLS: [(&[Permission], &[&str]); 21] = [
         ],
     ),
     (&[Permission::OptIn], &["PreferenceService/SetOptIn"]),
-    (
-        &[Permission::OptOut, Permission::OptIn],
-        &["PreferenceService/SetPreferences"],
-    ),
+    (&[Permission::OptOut, Permission::OptIn], &["PreferenceService/SetPreferences"]),
     (
         &[Permission::Import],
         &[
@@ -68,47 +65,21 @@ const CALLS: [(&[Permission], &[&str]); 21] = [
             "SyncService/AppendOptOuts",
         ],
     ),
-    (
-        &[Permission::Watch],
-        &["WatchService/Watch", "SyncService/ReportConnector"],
-    ),
-    (
-        &[Permission::Watch, Permission::Cluster],
-        &["SyncService/RemoveConnector"],
-    ),
-    (
-        &[Permission::Watch, Permission::Cluster, Permission::Audit],
-        &["SyncService/ListConnectors"],
-    ),
-    (
-        &[Permission::Check, Permission::Import],
-        &["RegistryService/GetPhoneCountry"],
-    ),
-    (
-        &[Permission::Registry, Permission::Audit],
-        &["RegistryService/CountUnsharedLinks"],
-    ),
+    (&[Permission::Watch], &["WatchService/Watch", "SyncService/ReportConnector"]),
+    (&[Permission::Watch, Permission::Cluster], &["SyncService/RemoveConnector"]),
+    (&[Permission::Watch, Permission::Cluster, Permission::Audit], &["SyncService/ListConnectors"]),
+    (&[Permission::Check, Permission::Import], &["RegistryService/GetPhoneCountry"]),
+    (&[Permission::Registry, Permission::Audit], &["RegistryService/CountUnsharedLinks"]),
     (&[Permission::Erase], &["PreferenceService/EraseEvidence"]),
-    (
-        &[Permission::ErasePerson],
-        &["PreferenceService/ErasePerson"],
-    ),
+    (&[Permission::ErasePerson], &["PreferenceService/ErasePerson"]),
     (
         &[Permission::Gate],
-        &[
-            "GateService/RegisterGate",
-            "GateService/GetGateSnapshot",
-            "GateService/RenewLease",
-        ],
+        &["GateService/RegisterGate", "GateService/GetGateSnapshot", "GateService/RenewLease"],
     ),
     (&[Permission::Evidence], &["PreferenceService/ReadEvidence"]),
     (
         &[Permission::Backup],
-        &[
-            "BackupService/GetState",
-            "BackupService/GetEvents",
-            "BackupService/ReportBackup",
-        ],
+        &["BackupService/GetState", "BackupService/GetEvents", "BackupService/ReportBackup"],
     ),
     (
         &[Permission::Audit],
@@ -188,10 +159,7 @@ const ROUTES: [(&str, &str, bool); 11] = [
 /// Returns every method of every service in the compiled descriptors.
 fn calls() -> Vec<String> {
     let all: FileDescriptorSet = prost::Message::decode(DESCRIPTORS).expect("descriptors");
-    let files = all
-        .file
-        .iter()
-        .filter(|file| file.package() == "refrain.v1");
+    let files = all.file.iter().filter(|file| file.package() == "refrain.v1");
     let services = files.flat_map(|file| &file.service);
     services
         .flat_map(|service| {
@@ -243,10 +211,7 @@ async fn every_method_requires_token_and_permission() {
     assert!(calls.len() > 30, "the descriptors were not read");
     let walked: BTreeSet<&str> = calls.iter().map(String::as_str).collect();
     let expected: BTreeSet<&str> = table.keys().copied().collect();
-    assert_eq!(
-        walked, expected,
-        "CALLS does not match the service descriptors"
-    );
+    assert_eq!(walked, expected, "CALLS does not match the service descriptors");
 
     for method in &calls {
         let permissions = table[method.as_str()];
@@ -266,19 +231,11 @@ async fn every_method_requires_token_and_permission() {
         for permission in Permission::ALL {
             let allowed = permissions.contains(&permission);
             let response = call(&node, method, Some(&format!("only-{permission}"))).await;
-            assert_eq!(
-                denied(&response),
-                !allowed,
-                "{method} with {permission}: {response:?}"
-            );
+            assert_eq!(denied(&response), !allowed, "{method} with {permission}: {response:?}");
             let without = format!("all-but-{permission}");
             let response = call(&node, method, Some(&without)).await;
             let needed = permissions == [permission];
-            assert_eq!(
-                denied(&response),
-                needed,
-                "{method} {without}: {response:?}"
-            );
+            assert_eq!(denied(&response), needed, "{method} {without}: {response:?}");
         }
     }
 }
@@ -290,11 +247,9 @@ async fn http(node: &Node, method: &str, path: &str, header: &str) -> (u16, Stri
 
 #[tokio::test]
 async fn non_public_routes_require_token() {
-    let node = with_principals([(
-        "mailer".to_owned(),
-        vec![grant(&[Permission::Check], None, None)],
-    )])
-    .await;
+    let node =
+        with_principals([("mailer".to_owned(), vec![grant(&[Permission::Check], None, None)])])
+            .await;
     for (method, path, open) in ROUTES {
         let (status, response) = http(&node, method, path, "").await;
         assert_eq!(status != 401, open, "{method} {path}: {response}");
@@ -309,12 +264,7 @@ async fn non_public_routes_require_token() {
         ] {
             assert!(lower.contains(part), "{part}: {response}");
         }
-        for bad in [
-            "Basic mailer",
-            "Bearer nobody's",
-            "mailer",
-            "Bearer mailer x",
-        ] {
+        for bad in ["Basic mailer", "Bearer nobody's", "mailer", "Bearer mailer x"] {
             let header = format!("Authorization: {bad}\r\n");
             let (status, response) = http(&node, method, path, &header).await;
             assert_eq!(status, 401, "{bad}: {response}");

@@ -12,11 +12,7 @@ use tonic::{Code, Streaming, transport::Endpoint};
 use super::support::{Node, assert_rejected, assert_status};
 
 async fn watch(node: &Node, request: WatchRequest) -> Streaming<WatchResponse> {
-    node.watches()
-        .watch(request)
-        .await
-        .expect("watch")
-        .into_inner()
+    node.watches().watch(request).await.expect("watch").into_inner()
 }
 
 async fn next(items: &mut Streaming<WatchResponse>) -> Item {
@@ -52,8 +48,7 @@ async fn watch_delivers_history_then_live_events_in_order() {
         assert_eq!(next_revision(&mut items).await, revision);
     }
     for revision in 602..=610 {
-        node.opt_out(&format!("new{revision}@example.com"), "sale")
-            .await;
+        node.opt_out(&format!("new{revision}@example.com"), "sale").await;
         assert_eq!(next_revision(&mut items).await, revision);
     }
     let mut middle = watch(&node, from(300)).await;
@@ -77,19 +72,13 @@ async fn snapshot_is_followed_by_live_events() {
     for n in 0..50 {
         node.opt_out(&format!("{n}@example.com"), "sale").await;
     }
-    let request = WatchRequest {
-        snapshot: true,
-        ..WatchRequest::default()
-    };
+    let request = WatchRequest { snapshot: true, ..WatchRequest::default() };
     let mut items = watch(&node, request).await;
     for _ in 0..50 {
         let Item::Standing(record) = next(&mut items).await else {
             panic!("the snapshot has too few records");
         };
-        assert_eq!(
-            (record.change(), record.purpose.as_str()),
-            (Change::OptOut, "sale")
-        );
+        assert_eq!((record.change(), record.purpose.as_str()), (Change::OptOut, "sale"));
         assert_eq!(record.namespace, "default");
     }
     let Item::Synced(synced) = next(&mut items).await else {
@@ -104,10 +93,7 @@ async fn snapshot_is_followed_by_live_events() {
 async fn filters_pass_only_matching_events() {
     let node = Node::start().await;
     let namespace = new_namespace("brand-2");
-    node.registry()
-        .add_namespace(namespace)
-        .await
-        .expect("namespace");
+    node.registry().add_namespace(namespace).await.expect("namespace");
     let mut items = watch(
         &node,
         WatchRequest {
@@ -126,10 +112,7 @@ async fn filters_pass_only_matching_events() {
     ] {
         let mut request = opt_out("ada@example.com", purpose);
         request.namespace = namespace.to_owned();
-        node.preferences()
-            .set_opt_out(request)
-            .await
-            .expect("opt out");
+        node.preferences().set_opt_out(request).await.expect("opt out");
     }
     let event = loop {
         match next(&mut items).await {
@@ -149,10 +132,7 @@ async fn filters_pass_only_matching_events() {
     } else {
         event
     };
-    assert_eq!(
-        (event.revision, event.purposes),
-        (6, vec!["marketing".to_owned()])
-    );
+    assert_eq!((event.revision, event.purposes), (6, vec!["marketing".to_owned()]));
 }
 
 #[tokio::test]
@@ -208,54 +188,18 @@ async fn invalid_watches_are_rejected() {
     let invalid = Code::InvalidArgument;
     for (request, code, reason) in [
         (from(3), Code::FailedPrecondition, "REVISION_AHEAD"),
-        (
-            WatchRequest {
-                snapshot: true,
-                ..from(1)
-            },
-            invalid,
-            "SNAPSHOT_FROM_REVISION",
-        ),
-        (
-            WatchRequest {
-                heartbeat_interval_ms: 99,
-                ..from(0)
-            },
-            invalid,
-            "HEARTBEAT_INVALID",
-        ),
-        (
-            WatchRequest {
-                heartbeat_interval_ms: 60_001,
-                ..from(0)
-            },
-            invalid,
-            "HEARTBEAT_INVALID",
-        ),
-        (
-            filters("default", "nothing"),
-            Code::NotFound,
-            "PURPOSE_UNKNOWN",
-        ),
-        (
-            filters("nobody", "sale"),
-            Code::NotFound,
-            "NAMESPACE_UNKNOWN",
-        ),
+        (WatchRequest { snapshot: true, ..from(1) }, invalid, "SNAPSHOT_FROM_REVISION"),
+        (WatchRequest { heartbeat_interval_ms: 99, ..from(0) }, invalid, "HEARTBEAT_INVALID"),
+        (WatchRequest { heartbeat_interval_ms: 60_001, ..from(0) }, invalid, "HEARTBEAT_INVALID"),
+        (filters("default", "nothing"), Code::NotFound, "PURPOSE_UNKNOWN"),
+        (filters("nobody", "sale"), Code::NotFound, "NAMESPACE_UNKNOWN"),
         (filters("", "sale"), invalid, "NAMESPACE_INVALID"),
         (
-            WatchRequest {
-                purposes: vec!["sale".to_owned(); 65],
-                ..from(0)
-            },
+            WatchRequest { purposes: vec!["sale".to_owned(); 65], ..from(0) },
             invalid,
             "TOO_MANY_FILTERS",
         ),
-        (
-            for_tokens(&["ada@example.com"]),
-            invalid,
-            "IDENTIFIER_INVALID",
-        ),
+        (for_tokens(&["ada@example.com"]), invalid, "IDENTIFIER_INVALID"),
         // There is no token key with version 2, so this filter could never match.
         (
             for_tokens(&[
@@ -276,10 +220,7 @@ async fn invalid_watches_are_rejected() {
 #[tokio::test]
 async fn snapshot_slots_are_limited_and_released() {
     let node = Node::start().await;
-    let snapshot = || WatchRequest {
-        snapshot: true,
-        ..WatchRequest::default()
-    };
+    let snapshot = || WatchRequest { snapshot: true, ..WatchRequest::default() };
     node.opt_out_many(2_000).await;
     // Give each watch its own connection with a small flow-control window. An unread snapshot then
     // stays pending without blocking the other watches.
@@ -311,10 +252,7 @@ async fn snapshot_slots_are_limited_and_released() {
     for items in &mut held {
         assert_eq!(next_revision(items).await, last.revision);
     }
-    let mut again = open()
-        .await
-        .expect("a snapshot slot is free again")
-        .into_inner();
+    let mut again = open().await.expect("a snapshot slot is free again").into_inner();
     assert!(matches!(next(&mut again).await, Item::Standing(_)));
 }
 
@@ -322,23 +260,15 @@ async fn snapshot_slots_are_limited_and_released() {
 async fn watch_and_history_enforce_floor_and_count_calls() {
     let node = Node::start_with(|config| config.usage_report = Duration::from_millis(100)).await;
     let raise = async |purpose: &str| {
-        let floor = SchemaFloor {
-            purpose: purpose.to_owned(),
-            version: 1,
-        };
-        let request = SetSchemaFloorRequest {
-            floor: Some(floor),
-            ..SetSchemaFloorRequest::default()
-        };
+        let floor = SchemaFloor { purpose: purpose.to_owned(), version: 1 };
+        let request =
+            SetSchemaFloorRequest { floor: Some(floor), ..SetSchemaFloorRequest::default() };
         let raised = node.registry().set_schema_floor(request).await;
         raised.expect("set schema floor");
     };
     let follow = async |purposes: &[&str], schema_version| {
         let request = WatchRequest {
-            purposes: purposes
-                .iter()
-                .map(|purpose| (*purpose).to_owned())
-                .collect(),
+            purposes: purposes.iter().map(|purpose| (*purpose).to_owned()).collect(),
             schema_version,
             service: "feed".to_owned(),
             ..from(1)
@@ -370,42 +300,20 @@ async fn watch_and_history_enforce_floor_and_count_calls() {
     raise("").await;
     old(follow(&[], 0).await);
     old(history(0).await);
-    follow(&[], 1)
-        .await
-        .expect("the schema version meets the floor");
-    history(1)
-        .await
-        .expect("the schema version meets the floor");
-    assert_rejected(
-        follow(&[], 99).await,
-        Code::FailedPrecondition,
-        "SCHEMA_UNKNOWN",
-    );
+    follow(&[], 1).await.expect("the schema version meets the floor");
+    history(1).await.expect("the schema version meets the floor");
+    assert_rejected(follow(&[], 99).await, Code::FailedPrecondition, "SCHEMA_UNKNOWN");
 
-    let expected = [
-        ("desk", 0, 2, 1),
-        ("desk", 1, 1, 0),
-        ("feed", 0, 4, 2),
-        ("feed", 1, 2, 0),
-    ];
+    let expected = [("desk", 0, 2, 1), ("desk", 1, 1, 0), ("feed", 0, 4, 2), ("feed", 1, 2, 0)];
     let expected =
         expected.map(|(name, version, calls, below)| (name.to_owned(), version, calls, below));
     let counted = tokio::time::timeout(Duration::from_secs(20), async {
         loop {
             let listed = node.registry().list_services(ListServicesRequest {}).await;
             let services = listed.expect("services").into_inner().services;
-            let seen = services
-                .into_iter()
-                .filter(|usage| usage.schema_version < 99);
+            let seen = services.into_iter().filter(|usage| usage.schema_version < 99);
             let seen: Vec<_> = seen
-                .map(|usage| {
-                    (
-                        usage.service,
-                        usage.schema_version,
-                        usage.calls,
-                        usage.below_floor,
-                    )
-                })
+                .map(|usage| (usage.service, usage.schema_version, usage.calls, usage.below_floor))
                 .filter(|row| !row.0.is_empty())
                 .collect();
             if seen == expected {
@@ -413,7 +321,5 @@ async fn watch_and_history_enforce_floor_and_count_calls() {
             }
         }
     });
-    counted
-        .await
-        .expect("each call is counted, by service and version");
+    counted.await.expect("each call is counted, by service and version");
 }

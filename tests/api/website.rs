@@ -71,21 +71,9 @@ async fn defaults_disclose_only_published_purposes() {
         ("", "default", None),
         ("sites = ['https://a.example']", "default", Some(18)),
         ("sites = ['https://a.example']", "brand", None),
-        (
-            "sites = ['https://a.example']\npublished.default = []",
-            "default",
-            None,
-        ),
-        (
-            "published.brand = ['sale', 'unregistered']",
-            "default",
-            None,
-        ),
-        (
-            "published.brand = ['sale', 'unregistered']",
-            "brand",
-            Some(4),
-        ),
+        ("sites = ['https://a.example']\npublished.default = []", "default", None),
+        ("published.brand = ['sale', 'unregistered']", "default", None),
+        ("published.brand = ['sale', 'unregistered']", "brand", Some(4)),
     ] {
         let node = start(pages).await;
         node.add_namespace("brand").await;
@@ -131,9 +119,7 @@ async fn upload_keeps_newer_opt_in_and_reports_unknown_purposes() {
         "preferences": { "sale": "in" },
         "evidence": { "statement": "a banner" },
     });
-    call(&node, "PATCH", "/v1/default/preferences", &opt_in)
-        .await
-        .ok();
+    call(&node, "PATCH", "/v1/default/preferences", &opt_in).await.ok();
     let (link, now) = (site_link(&node).await, SystemClock.now().0);
     let upload =
         |at| format!("opted_out=*-{at}&opted_out=typo-{at}&opted_out=service-{at}&now={now}");
@@ -143,11 +129,7 @@ async fn upload_keeps_newer_opt_in_and_reports_unknown_purposes() {
     assert_eq!(node.check(ADA, "sharing").await.reason(), Reason::OptedOut);
     post_form(&node, &link, upload(u64::MAX)).await.ok();
     assert_eq!(node.check(ADA, "sale").await.reason(), Reason::OptedOut);
-    for form in [
-        "opted_out=sale&now=1",
-        "opted_out=sale-1",
-        "opted_out=sale-x&now=1",
-    ] {
+    for form in ["opted_out=sale&now=1", "opted_out=sale-1", "opted_out=sale-x&now=1"] {
         let response = post_form(&node, &link, form.to_owned()).await;
         response.assert_rejected(400, "NUMBER_INVALID");
     }
@@ -183,16 +165,9 @@ async fn proxy_and_client_agree_with_cookie_vectors() {
 #[tokio::test]
 async fn proxy_follows_renames_and_related_purposes() {
     let node = start("").await;
-    put_purpose(
-        &node,
-        "marketing.sms",
-        json!({ "also_denied_by": ["sale"] }),
-    )
-    .await;
+    put_purpose(&node, "marketing.sms", json!({ "also_denied_by": ["sale"] })).await;
     let rename = json!({ "new_name": "data_sale" });
-    call(&node, "POST", "/admin/v1/purposes/sale/rename", &rename)
-        .await
-        .ok();
+    call(&node, "POST", "/admin/v1/purposes/sale/rename", &rename).await.ok();
     for (entries, purpose, expected) in [
         ("sale-b-5", "data_sale", true),
         ("data_sale-b-5", "sale", true),
@@ -212,16 +187,9 @@ async fn proxy_follows_renames_and_related_purposes() {
 async fn proxy_honors_gpc_unless_cookie_has_later_opt_in() {
     let node = start("").await;
     put_purpose(&node, "sale.brokers", json!({})).await;
-    put_purpose(
-        &node,
-        "marketing.sms",
-        json!({ "also_denied_by": ["sale"] }),
-    )
-    .await;
+    put_purpose(&node, "marketing.sms", json!({ "also_denied_by": ["sale"] })).await;
     let rename = json!({ "new_name": "data_sale" });
-    call(&node, "POST", "/admin/v1/purposes/sale/rename", &rename)
-        .await
-        .ok();
+    call(&node, "POST", "/admin/v1/purposes/sale/rename", &rename).await.ok();
     for (signal, entries, purpose, status) in [
         ("1", "", "sale", 403),
         ("0, 1", "", "data_sale.brokers", 403),
@@ -238,11 +206,7 @@ async fn proxy_honors_gpc_unless_cookie_has_later_opt_in() {
     ] {
         let cookie = format!("refrain_choices=1{entries}");
         for person in [None, Some(("x-email", ADA))] {
-            let mut headers = vec![
-                ("sec-gpc", signal),
-                ("cookie", &*cookie),
-                ("x-for", purpose),
-            ];
+            let mut headers = vec![("sec-gpc", signal), ("cookie", &*cookie), ("x-for", purpose)];
             headers.extend(person);
             let response = send(&node, "GET", "/authorize/shop", &headers, "").await;
             assert_eq!(response.status, status, "{headers:?}");

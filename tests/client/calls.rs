@@ -48,15 +48,10 @@ async fn unknown_decisions_and_errors_deny() {
     // An unspecified decision and unknown enum values must be treated as DENY.
     for decision in [0, 3, 77, -1] {
         node.model().decision = Some(decision);
-        let denied = client
-            .check(check_request(ADDRESS, PURPOSE))
-            .await
-            .unwrap_err();
+        let denied = client.check(check_request(ADDRESS, PURPOSE)).await.unwrap_err();
         let error = denied.error().unwrap();
         assert_eq!(error.reason(), reason::ANSWER_INVALID);
-        let denied = client
-            .batch_check(vec![check_request(ADDRESS, PURPOSE)])
-            .await;
+        let denied = client.batch_check(vec![check_request(ADDRESS, PURPOSE)]).await;
         assert!(denied[0].is_err());
     }
     // Each of these status codes results in a denial and is not retried.
@@ -76,10 +71,7 @@ async fn unknown_decisions_and_errors_deny() {
     for code in final_codes {
         let before = node.calls();
         node.fail([Fault::Reject(error_status(code, "MADE_UP", "not_applied"))]);
-        let denied = client
-            .check(check_request(ADDRESS, PURPOSE))
-            .await
-            .unwrap_err();
+        let denied = client.check(check_request(ADDRESS, PURPOSE)).await.unwrap_err();
         let error = denied.error().unwrap();
         assert_eq!((error.code(), error.reason()), (code, "MADE_UP"));
         assert_eq!(node.calls(), before + 1, "{code:?} was retried");
@@ -105,11 +97,8 @@ async fn batch_check_returns_one_result_per_item() {
     client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     let mut bad = check_request("grace@example.com", PURPOSE);
     bad.purpose = "unknown.purpose".to_owned();
-    let requests = vec![
-        check_request(ADDRESS, PURPOSE),
-        bad,
-        check_request("grace@example.com", PURPOSE),
-    ];
+    let requests =
+        vec![check_request(ADDRESS, PURPOSE), bad, check_request("grace@example.com", PURPOSE)];
     let results = client.batch_check(requests.clone()).await;
     assert!(matches!(&results[0], Err(denied) if denied.answer().is_some()));
     assert!(
@@ -127,31 +116,18 @@ async fn batch_check_returns_one_result_per_item() {
 
 #[tokio::test]
 async fn invalid_endpoint_error_includes_example() {
-    for bad in [
-        "",
-        "http://",
-        "https://a:1/path",
-        "ftp://a:1",
-        "http://a:1/path",
-        "http://a",
-        "a b",
-    ] {
+    for bad in
+        ["", "http://", "https://a:1/path", "ftp://a:1", "http://a:1/path", "http://a", "a b"]
+    {
         let Err(error) = Client::builder().endpoint(bad).build() else {
             panic!("`{bad}` was accepted");
         };
         assert_eq!(error.reason(), reason::SETTING_INVALID);
-        assert!(
-            error.to_string().contains("http://127.0.0.1:7400"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("http://127.0.0.1:7400"), "{error}");
     }
     assert!(Client::builder().build().is_err());
     let client = Client::builder()
-        .endpoints([
-            "127.0.0.1:7400",
-            "http://127.0.0.1:7400/",
-            "http://[::1]:7400",
-        ])
+        .endpoints(["127.0.0.1:7400", "http://127.0.0.1:7400/", "http://[::1]:7400"])
         .build()
         .unwrap();
     let known: Vec<&str> = client.endpoints().collect();

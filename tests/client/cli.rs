@@ -51,13 +51,7 @@ fn check_exit_code_reflects_decision() {
     assert!(text.starts_with("ALLOW  marketing.email: "), "{text}");
     assert_contains(
         &text,
-        &[
-            "DEFAULT_ALLOW",
-            "event",
-            "revision",
-            "node time",
-            "decision   made-up",
-        ],
+        &["DEFAULT_ALLOW", "event", "revision", "node time", "decision   made-up"],
     );
     assert!(!text.contains('\x1b') && !text.contains("ada@example.com"));
 
@@ -67,10 +61,7 @@ fn check_exit_code_reflects_decision() {
     let output = run(&node, &format!("--output json check {ADA} --id account:1"));
     assert_eq!(status(&output), 3);
     let response = json(&output.stdout);
-    assert_eq!(
-        (&response["decision"], &response["revision"]),
-        (&"DENY".into(), &1.into())
-    );
+    assert_eq!((&response["decision"], &response["revision"]), (&"DENY".into(), &1.into()));
 }
 
 #[test]
@@ -86,21 +77,12 @@ fn opt_in_requires_evidence_flag_or_file() {
     let file = dir.path().join("evidence.txt");
     let opt_in = |bytes: &[u8]| {
         std::fs::write(&file, bytes).unwrap();
-        status(&run(
-            &node,
-            &format!("opt-in {ADA} --evidence-file {}", file.display()),
-        ))
+        status(&run(&node, &format!("opt-in {ADA} --evidence-file {}", file.display())))
     };
     assert_eq!(opt_in(b"ticked the box\n"), 0);
     assert_eq!(opt_in(b"\xff"), 65);
     assert_eq!(opt_in(&[b'x'; 5_000]), 65);
-    assert_eq!(
-        status(&run(
-            &node,
-            &format!("opt-in {ADA} --evidence-file /nowhere/at/all")
-        )),
-        65
-    );
+    assert_eq!(status(&run(&node, &format!("opt-in {ADA} --evidence-file /nowhere/at/all"))), 65);
 }
 
 #[test]
@@ -115,12 +97,7 @@ fn watch_exits_cleanly_on_broken_pipe() {
         .spawn()
         .unwrap();
     let mut buffer = [0; 100];
-    watching
-        .stdout
-        .take()
-        .unwrap()
-        .read_exact(&mut buffer)
-        .unwrap();
+    watching.stdout.take().unwrap().read_exact(&mut buffer).unwrap();
     let output = watching.wait_with_output().unwrap();
     assert_eq!((status(&output), stderr(&output)), (0, String::new()));
 }
@@ -129,10 +106,7 @@ fn watch_exits_cleanly_on_broken_pipe() {
 fn watch_prints_one_line_per_event_up_to_limit() {
     let node = Fake::start();
     for number in 0..3 {
-        run(
-            &node,
-            &format!("opt-out --email p{number}@example.com --purpose marketing.email"),
-        );
+        run(&node, &format!("opt-out --email p{number}@example.com --purpose marketing.email"));
     }
     let output = run(&node, "watch --from 1 --limit 3 --output json");
     assert_eq!(status(&output), 0);
@@ -153,10 +127,7 @@ fn cluster_status_reports_members_and_alarms() {
         role: "voter".to_owned(),
         peer_address: format!("127.0.0.1:74{}1", number - 1),
         reachable: true,
-        health: Some(Health {
-            ready: true,
-            reason: "ok".to_owned(),
-        }),
+        health: Some(Health { ready: true, reason: "ok".to_owned() }),
         log_bytes: 4096,
         state_hash: "ab".repeat(32),
         disk_free_bytes: 1 << 40,
@@ -168,20 +139,11 @@ fn cluster_status_reports_members_and_alarms() {
     let text = stdout(&output);
     assert_contains(
         &text,
-        &[
-            "term 3",
-            "leader",
-            "voter",
-            "4.00 KiB",
-            "127.0.0.1:7421",
-            "abababababab @0",
-        ],
+        &["term 3", "leader", "voter", "4.00 KiB", "127.0.0.1:7421", "abababababab @0"],
     );
     {
         let mut model = node.model();
-        model
-            .alarms
-            .push("state hashes differ at revision 12".to_owned());
+        model.alarms.push("state hashes differ at revision 12".to_owned());
         model.members[2].reachable = false;
         model.members[2].error = "connection refused".to_owned();
     }
@@ -206,10 +168,7 @@ fn health_reflects_node_readiness() {
     node.model().unready = true;
     std::thread::sleep(std::time::Duration::from_millis(200));
     let output = run(&node, "health");
-    assert_eq!(
-        (status(&output), stdout(&output).as_str()),
-        (1, "not serving\n")
-    );
+    assert_eq!((status(&output), stdout(&output).as_str()), (1, "not serving\n"));
 }
 
 #[test]
@@ -217,10 +176,7 @@ fn completions_and_man_pages_include_subcommands() {
     let node = Fake::start();
     for shell in ["bash", "zsh", "fish"] {
         let script = stdout(&run(&node, &format!("completions {shell}")));
-        assert!(
-            script.contains("opt-out") && script.contains("evidence"),
-            "{shell}"
-        );
+        assert!(script.contains("opt-out") && script.contains("evidence"), "{shell}");
     }
     assert!(stdout(&run(&node, "man")).contains(".TH"));
     let dir = tempfile::tempdir().unwrap();

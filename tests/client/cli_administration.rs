@@ -53,10 +53,7 @@ fn schema_floor_and_services_list_callers() {
 #[test]
 fn override_list_shows_counts_and_removes_control_characters() {
     let node = Fake::start();
-    let count = |service: &str, count| ServiceCount {
-        service: service.to_owned(),
-        count,
-    };
+    let count = |service: &str, count| ServiceCount { service: service.to_owned(), count };
     node.model().overrides.push(Override {
         state: OverrideState::Active.into(),
         lifted: vec![count("recall", 1_200), count("", 34)],

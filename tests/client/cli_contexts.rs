@@ -26,11 +26,8 @@ fn saved_context_supplies_endpoint_token_and_namespace() {
     fs::set_permissions(&token, fs::Permissions::from_mode(0o600)).unwrap();
     let run = |line: &str| run(home.path(), &node, line);
 
-    let flags = format!(
-        "--endpoint {} --namespace acme --token-file {}",
-        node.uri(),
-        token.display()
-    );
+    let flags =
+        format!("--endpoint {} --namespace acme --token-file {}", node.uri(), token.display());
     let saved = run(&format!("context set prod {flags}"));
     assert_eq!(status(&saved), 0, "{}", stderr(&saved));
     assert!(stdout(&saved).contains("prod") && !stdout(&saved).contains("s3cret"));
@@ -41,15 +38,10 @@ fn saved_context_supplies_endpoint_token_and_namespace() {
 
     // An empty environment variable is treated as unset.
     let mut command = refrain_command(&node);
-    command
-        .env_remove("REFRAIN_ENDPOINT")
-        .env("REFRAIN_NAMESPACE", "");
+    command.env_remove("REFRAIN_ENDPOINT").env("REFRAIN_NAMESPACE", "");
     command.env("XDG_CONFIG_HOME", home.path());
     let check_line = format!("check {ADA}");
-    command
-        .args(check_line.split_whitespace())
-        .output()
-        .unwrap();
+    command.args(check_line.split_whitespace()).output().unwrap();
     assert_eq!(node.model().last_caller.0, "acme");
 
     assert_eq!(status(&run("context set prod --namespace other")), 0);
@@ -60,19 +52,11 @@ fn saved_context_supplies_endpoint_token_and_namespace() {
     assert_eq!(node.model().authorizations, ["s3cret"]);
 
     let replaced = run(&format!("context set prod --endpoint {}", node.uri()));
-    assert_contains(
-        &stderr(&replaced),
-        &["dropped --token-file /", "--namespace other"],
-    );
+    assert_contains(&stderr(&replaced), &["dropped --token-file /", "--namespace other"]);
 
     let mut command = refrain_command(&node);
-    command
-        .env("XDG_CONFIG_HOME", home.path())
-        .env("REFRAIN_ENDPOINT", "other.example:7400");
-    let updated = command
-        .args(["context", "set", "prod", "--namespace=acme"])
-        .output()
-        .unwrap();
+    command.env("XDG_CONFIG_HOME", home.path()).env("REFRAIN_ENDPOINT", "other.example:7400");
+    let updated = command.args(["context", "set", "prod", "--namespace=acme"]).output().unwrap();
     assert_contains(&stdout(&updated), &[&node.uri(), "acme"]);
     assert_contains(&stderr(&updated), &["REFRAIN_ENDPOINT overrides"]);
 
@@ -118,11 +102,7 @@ fn explicit_endpoint_does_not_receive_context_token() {
     let token = home.path().join("token");
     fs::write(&token, "s3cret").unwrap();
     fs::set_permissions(&token, fs::Permissions::from_mode(0o600)).unwrap();
-    let set = format!(
-        "context set prod --endpoint {} --token-file {}",
-        one.uri(),
-        token.display()
-    );
+    let set = format!("context set prod --endpoint {} --token-file {}", one.uri(), token.display());
     assert_eq!(status(&run(home.path(), &one, &set)), 0);
 
     let typed = format!("check {ADA} --endpoint {}", other.uri());
@@ -130,9 +110,7 @@ fn explicit_endpoint_does_not_receive_context_token() {
     assert_eq!(other.model().authorizations, [""]);
     // `--endpoint` also takes precedence over `REFRAIN_CONTEXT`, but conflicts with `--context`.
     let mut command = refrain_command(&one);
-    command
-        .env("XDG_CONFIG_HOME", home.path())
-        .env("REFRAIN_CONTEXT", "prod");
+    command.env("XDG_CONFIG_HOME", home.path()).env("REFRAIN_CONTEXT", "prod");
     let output = command.args(typed.split_whitespace()).output().unwrap();
     assert_eq!(status(&output), 0, "{}", stderr(&output));
     assert_eq!(other.model().authorizations, ["", ""]);
@@ -142,15 +120,10 @@ fn explicit_endpoint_does_not_receive_context_token() {
 
     // The context's token takes precedence over `REFRAIN_TOKEN`.
     let mut command = refrain_command(&one);
-    command
-        .env_remove("REFRAIN_ENDPOINT")
-        .env("XDG_CONFIG_HOME", home.path());
+    command.env_remove("REFRAIN_ENDPOINT").env("XDG_CONFIG_HOME", home.path());
     command.env("REFRAIN_TOKEN", "another");
     let check_line = format!("check {ADA} --context prod");
-    command
-        .args(check_line.split_whitespace())
-        .output()
-        .unwrap();
+    command.args(check_line.split_whitespace()).output().unwrap();
     assert_eq!(one.model().authorizations, ["s3cret"]);
 }
 
@@ -175,10 +148,7 @@ fn connection_failure_names_the_context() {
     assert_contains(&rejected, &["`prod` is ignored because --endpoint"]);
 
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    run(&format!(
-        "context set prod --endpoint {}",
-        silent.local_addr().unwrap()
-    ));
+    run(&format!("context set prod --endpoint {}", silent.local_addr().unwrap()));
     let late = run(&format!("check {ADA} --timeout 500ms"));
     assert_contains(&late, &["using context `prod`"]);
 }
@@ -190,10 +160,7 @@ fn ignored_settings_cause_warnings() {
     fs::write(&token, "s3cret").unwrap();
     fs::set_permissions(&token, fs::Permissions::from_mode(0o600)).unwrap();
     let (uri, check) = (node.uri(), format!("check {ADA}"));
-    let set = format!(
-        "context set outlet --namespace outlet --token-file {}",
-        token.display()
-    );
+    let set = format!("context set outlet --namespace outlet --token-file {}", token.display());
     // Correcting the scheme drops no node.
     for uri in [&uri.replace("http://", ""), &uri] {
         let output = run(home.path(), &node, &format!("{set} --endpoint {uri}"));
@@ -202,31 +169,16 @@ fn ignored_settings_cause_warnings() {
     let explicit = format!("{check} --namespace outlet");
     let renew = format!("context set outlet --token-file {}", token.display());
     for (variable, value, line, warning) in [
-        (
-            "REFRAIN_ENDPOINT",
-            &*uri,
-            "context list",
-            "REFRAIN_ENDPOINT overrides",
-        ),
+        ("REFRAIN_ENDPOINT", &*uri, "context list", "REFRAIN_ENDPOINT overrides"),
         ("REFRAIN_ENDPOINT", &uri, &check, "pass --namespace outlet"),
         ("REFRAIN_ENDPOINT", &uri, &explicit, ""),
-        (
-            "REFRAIN_CONTEXT",
-            "prod",
-            "context use outlet",
-            "REFRAIN_CONTEXT=prod overrides",
-        ),
+        ("REFRAIN_CONTEXT", "prod", "context use outlet", "REFRAIN_CONTEXT=prod overrides"),
         ("REFRAIN_CONTEXT", "outlet", "context use outlet", ""),
         ("REFRAIN_TOKEN", "other", &check, "REFRAIN_TOKEN is ignored"),
         ("REFRAIN_TOKEN", "", &check, ""),
         ("REFRAIN_CA_FILE", "", &renew, ""),
         ("REFRAIN_NAMESPACE", "shop", &check, "=shop overrides"),
-        (
-            "REFRAIN_NAMESPACE",
-            "shop",
-            "context list",
-            "=shop overrides",
-        ),
+        ("REFRAIN_NAMESPACE", "shop", "context list", "=shop overrides"),
         ("REFRAIN_NAMESPACE", "shop", &renew, "=shop overrides"),
         ("REFRAIN_NAMESPACE", "shop", &explicit, ""),
         ("REFRAIN_NAMESPACE", "outlet", &check, ""),
@@ -245,12 +197,9 @@ fn ignored_settings_cause_warnings() {
 #[test]
 fn unknown_context_and_malformed_file_are_usage_errors() {
     let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
-    for line in [
-        "context use none",
-        "context remove none",
-        "context set none",
-        "--context none services",
-    ] {
+    for line in
+        ["context use none", "context remove none", "context set none", "--context none services"]
+    {
         let output = run(home.path(), &node, line);
         assert_eq!(status(&output), 64, "{line}: {}", stderr(&output));
     }
@@ -265,13 +214,7 @@ fn unknown_context_and_malformed_file_are_usage_errors() {
 #[test]
 fn cluster_commands_do_not_warn_about_the_namespace() {
     let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
-    let run = |line| {
-        run(
-            home.path(),
-            &node,
-            &format!("{line} --endpoint {}", node.uri()),
-        )
-    };
+    let run = |line| run(home.path(), &node, &format!("{line} --endpoint {}", node.uri()));
     assert_eq!(status(&run("context set outlet --namespace outlet")), 0);
     for line in ["cluster status", "health", "namespace list", "sync status"] {
         let printed = stderr(&run(line));
@@ -286,18 +229,10 @@ fn ca_file_with_plaintext_endpoint_causes_warning() {
     let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     fs::write(&ca, signed.cert.pem()).unwrap();
     for (scheme, warns) in [("", true), ("http://", true), ("https://", false)] {
-        let flags = format!(
-            "--ca-file {} --endpoint {scheme}{}",
-            ca.display(),
-            node.address
-        );
+        let flags = format!("--ca-file {} --endpoint {scheme}{}", ca.display(), node.address);
         let output = run(home.path(), &node, &format!("context set prod {flags}"));
         assert_eq!(status(&output), 0, "{}", stderr(&output));
-        assert_eq!(
-            stderr(&output).contains("does not use TLS"),
-            warns,
-            "{scheme}"
-        );
+        assert_eq!(stderr(&output).contains("does not use TLS"), warns, "{scheme}");
     }
 }
 
@@ -305,10 +240,7 @@ fn ca_file_with_plaintext_endpoint_causes_warning() {
 fn connector_needs_a_namespace_if_the_context_has_one() {
     let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
     let run = |line: &str| run(home.path(), &node, line);
-    run(&format!(
-        "context set outlet --namespace outlet --endpoint {}",
-        node.uri()
-    ));
+    run(&format!("context set outlet --namespace outlet --endpoint {}", node.uri()));
     let config = home.path().join("sync.toml");
     let section = "listen = '127.0.0.1:0'\npurpose = 'marketing'";
     let (outlet, default) = ("namespace = 'outlet'", "namespace = 'default'");
@@ -325,9 +257,6 @@ fn connector_needs_a_namespace_if_the_context_has_one() {
         let text = format!("[postfix.a]\n{section}\n{first}\n[postfix.b]\n{section}\n{second}");
         fs::write(&config, text).unwrap();
         let printed = stderr(&run(&format!("sync --once --config {}", config.display())));
-        assert!(
-            printed.starts_with(expected),
-            "{first}, {second}: {printed}"
-        );
+        assert!(printed.starts_with(expected), "{first}, {second}: {printed}");
     }
 }

@@ -24,11 +24,7 @@ pub struct Broker {
 
 impl Broker {
     pub fn new() -> Self {
-        Self {
-            dir: tempfile::tempdir().unwrap(),
-            agency: Agency::start(),
-            node: Fake::start(),
-        }
+        Self { dir: tempfile::tempdir().unwrap(), agency: Agency::start(), node: Fake::start() }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -63,9 +59,7 @@ pub fn hash(text: &str) -> String {
 pub fn list(rows: &[(&str, &str)]) -> String {
     let rows = rows.iter();
     let rows = rows.map(|(id, value)| format!("{id},{}\n", hash(value)));
-    std::iter::once("ID,Hash\n".to_owned())
-        .chain(rows)
-        .collect()
+    std::iter::once("ID,Hash\n".to_owned()).chain(rows).collect()
 }
 
 const EMAIL: &str = "20260312_4821_Email.csv";
@@ -84,38 +78,20 @@ fn imported_download_denies_sale_and_sharing() {
     let output = broker.run_with_agency("download");
     assert!(assert_success(&output).starts_with("downloaded 3 files into drop/0001"));
     assert_contains(&stderr(&output), &["being created. (retrying in 1 s)"]);
-    assert_eq!(
-        std::fs::read_to_string(broker.path("drop/0001").join(EMAIL)).unwrap(),
-        emails
-    );
+    assert_eq!(std::fs::read_to_string(broker.path("drop/0001").join(EMAIL)).unwrap(), emails);
     assert!(!broker.path("drop/download.zip").exists());
 
     let text = assert_success(&broker.run("import"));
-    assert_contains(
-        &text,
-        &["imported 0001/20260312_4821_Email.csv: 1 row, 1 new"],
-    );
+    assert_contains(&text, &["imported 0001/20260312_4821_Email.csv: 1 row, 1 new"]);
     let is_denied = |subject, purpose| broker.node.model().denies(&[subject], purpose).unwrap();
     for purpose in ["sale", "sharing"] {
         let digest = |value: &str| Sha256::digest(value).into();
-        assert!(is_denied(
-            identifier::sha256("email", digest("ada@example.com")),
-            purpose
-        ));
-        assert!(is_denied(
-            identifier::sha256("phone", digest("4155559317")),
-            purpose
-        ));
-        assert!(!is_denied(
-            identifier::sha256("phone", digest("ada@example.com")),
-            purpose
-        ));
+        assert!(is_denied(identifier::sha256("email", digest("ada@example.com")), purpose));
+        assert!(is_denied(identifier::sha256("phone", digest("4155559317")), purpose));
+        assert!(!is_denied(identifier::sha256("phone", digest("ada@example.com")), purpose));
     }
     let events = broker.node.model().events.len();
-    assert_eq!(
-        assert_success(&broker.run("import")),
-        "all lists are already imported\n"
-    );
+    assert_eq!(assert_success(&broker.run("import")), "all lists are already imported\n");
     assert_eq!(broker.node.model().events.len(), events);
     assert_success(&broker.run("import --again --purpose marketing"));
     assert!(is_denied(
@@ -152,10 +128,7 @@ fn empty_download_resets_deadline() {
     assert_eq!(due - last, 45 * 86_400);
     assert_eq!(value("refrain_drop_answers_owed "), 0);
     // The file must be world-readable because the node exporter runs as another user.
-    assert_eq!(
-        metrics.metadata().unwrap().permissions().mode() & 0o444,
-        0o444
-    );
+    assert_eq!(metrics.metadata().unwrap().permissions().mode() & 0o444, 0o444);
 }
 
 #[test]
@@ -174,10 +147,7 @@ fn agency_errors_include_hint_and_omit_api_key() {
         let output = broker.run_with_agency("download --wait 1ms");
         let text = stderr(&output);
         assert_eq!(status(&output), exit, "{fault}: {text}");
-        assert!(
-            text.contains(part) && !text.contains(KEY),
-            "{fault}: {text}"
-        );
+        assert!(text.contains(part) && !text.contains(KEY), "{fault}: {text}");
     }
     assert_eq!(broker.agency.state().calls, 7);
     // Transient errors are retried.
@@ -187,10 +157,7 @@ fn agency_errors_include_hint_and_omit_api_key() {
     let key = broker.path("key");
     std::fs::write(&key, "wrong\n").unwrap();
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
-    assert_eq!(
-        status(&broker.run_with_agency("download --key-file key")),
-        77
-    );
+    assert_eq!(status(&broker.run_with_agency("download --key-file key")), 77);
     std::fs::write(&key, format!("{KEY}\n")).unwrap();
     assert_success(&broker.run_with_agency("download --key-file key"));
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
@@ -218,10 +185,7 @@ fn directory_rejects_other_server_and_concurrent_command() {
 fn leftover_archive_is_unpacked_without_new_download() {
     let broker = Broker::new();
     std::fs::create_dir(broker.path("drop")).unwrap();
-    let files = [(
-        EMAIL.to_owned(),
-        list(&[("Email0000001", "ada@example.com")]),
-    )];
+    let files = [(EMAIL.to_owned(), list(&[("Email0000001", "ada@example.com")]))];
     let archive = broker.path("drop/download.zip");
     std::fs::write(&archive, zipped(&files)).unwrap();
     let fetched = archive.metadata().unwrap().modified().unwrap();

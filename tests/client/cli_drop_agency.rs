@@ -28,9 +28,7 @@ fn plain_http_bypasses_proxy_and_huge_retry_after_fails() {
     };
     // Test for overflow: the second `Retry-After` delay plus the time already elapsed exceeds
     // `u64::MAX` seconds.
-    broker
-        .agency
-        .fail([Fault::RetryAfter(1), Fault::RetryAfter(u64::MAX)]);
+    broker.agency.fail([Fault::RetryAfter(1), Fault::RetryAfter(u64::MAX)]);
     let output = download(&broker.agency, "1m");
     assert_eq!(status(&output), 69, "{}", stderr(&output));
     assert_success(&download(&broker.agency, "1m"));

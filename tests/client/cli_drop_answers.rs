@@ -117,50 +117,32 @@ fn rejected_answers_remain_pending() {
 fn unusable_records_fail_instead_of_answering_not_found() {
     let broker = broker_with_list(FOUR);
     for (text, flags, part) in [
-        (
-            "name,phone\nAda,1\n",
-            "",
-            "needed for matching against the Email list",
-        ),
+        ("name,phone\nAda,1\n", "", "needed for matching against the Email list"),
         ("email\n", "", "customers.csv has no records"),
         (
             "email\n\"ada@example.com\n",
             "",
             "line 2: the row is too long or has an unclosed quotation mark",
         ),
-        (
-            "email,name\nada@example.com\n",
-            "",
-            "line 2: the row has a different number of fields",
-        ),
+        ("email,name\nada@example.com\n", "", "line 2: the row has a different number of fields"),
         (
             "email\nada@example.com\n",
             "--status-column x",
             "none of the --records files has a column named `x`",
         ),
-        (
-            "email\nada@example.com\nada@example.com\n",
-            "",
-            "--consumer-column NAME",
-        ),
+        ("email\nada@example.com\nada@example.com\n", "", "--consumer-column NAME"),
     ] {
         write_records(&broker, text);
         let output = broker.run(&format!("{ANSWER} --matched deleted {flags}"));
         assert!(![0, 1].contains(&status(&output)), "{text}");
-        assert!(
-            stderr(&output).contains(part),
-            "{text}: {}",
-            stderr(&output)
-        );
+        assert!(stderr(&output).contains(part), "{text}: {}", stderr(&output));
         assert_eq!(answers(&broker, EMAIL), "");
     }
     write_records(&broker, "name,phone\nAda,1\n");
     assert_success(&broker.run(&format!("{ANSWER} --not-held email")));
     assert!(answers(&broker, EMAIL).contains("Email0000001,5"));
     write_records(&broker, "name,Kontakt\nAda,ada@example.com\n");
-    assert_success(&broker.run(&format!(
-        "{ANSWER} --column email=Kontakt --matched deleted"
-    )));
+    assert_success(&broker.run(&format!("{ANSWER} --column email=Kontakt --matched deleted")));
     assert!(answers(&broker, EMAIL).contains("Email0000001,3"));
 }
 
@@ -176,23 +158,14 @@ fn shared_name_match_requires_import_before_opt_out() {
     assert_contains(&stderr(&output), &["--birth-dates"]);
     let flags = "--matched deleted --birth-dates month-first --consumer-column id";
     assert_success(&broker.run(&format!("{ANSWER} {flags}")));
-    assert_eq!(
-        answers(&broker, "20260312_4821_NDZ.csv"),
-        "Id,Status\nNames0000001,3\n"
-    );
+    assert_eq!(answers(&broker, "20260312_4821_NDZ.csv"), "Id,Status\nNames0000001,3\n");
 
-    write_records(
-        &broker,
-        &format!("{one}2,DANIELLE,johnson,7/4/1985,91790\n"),
-    );
+    write_records(&broker, &format!("{one}2,DANIELLE,johnson,7/4/1985,91790\n"));
     let output = broker.run(&format!("{ANSWER} {flags}"));
     assert_contains(&stderr(&output), &["run `refrain drop import` first"]);
     assert_success(&broker.run("import"));
     assert_success(&broker.run(&format!("{ANSWER} {flags}")));
-    assert_eq!(
-        answers(&broker, "20260312_4821_NDZ.csv"),
-        "Id,Status\nNames0000001,4\n"
-    );
+    assert_eq!(answers(&broker, "20260312_4821_NDZ.csv"), "Id,Status\nNames0000001,4\n");
 }
 
 #[test]
@@ -204,10 +177,8 @@ fn later_match_is_amended_once() {
     // Update the data broker's records: remove Ada, and add Eve and a second consumer. The second
     // consumer's deletion request is canceled below.
     write_records(&broker, "email\neve@example.com\nnobody@example.com\n");
-    let cancelled = format!(
-        "ID,Hash,ListType\nEmail0000004,{},Email\n",
-        hash("nobody@example.com")
-    );
+    let cancelled =
+        format!("ID,Hash,ListType\nEmail0000004,{},Email\n", hash("nobody@example.com"));
     std::fs::write(broker.path("20260401_4821_Removed.csv"), cancelled).unwrap();
     broker.run("import 20260401_4821_Removed.csv");
     let amend = format!("{ANSWER} --matched deleted --amend");
@@ -218,10 +189,7 @@ fn later_match_is_amended_once() {
             .starts_with("accepted 20260312_4821_Email_a1.csv")
     );
     let sent = broker.agency.state().uploads.pop().unwrap();
-    assert_eq!(
-        (&*sent.0, &*sent.2),
-        ("amend", "Id,Status\nEmail0000002,3\n")
-    );
+    assert_eq!((&*sent.0, &*sent.2), ("amend", "Id,Status\nEmail0000002,3\n"));
     assert!(assert_success(&broker.run(&amend)).starts_with("no answers have changed"));
     assert!(
         assert_success(&broker.run_with_agency("amend")).starts_with("no answer files to upload")

@@ -25,18 +25,11 @@ fn write(dir: &Path, name: &str, text: &str) {
 fn manual_list_is_stored_and_invalid_rows_are_reported() {
     let broker = Broker::new();
     let good = list(&[("Email0000001", "ada@example.com")]);
-    write(
-        broker.dir.path(),
-        EMAIL,
-        &format!("{good}Email0000002,c2hvcnQ=\n"),
-    );
+    write(broker.dir.path(), EMAIL, &format!("{good}Email0000002,c2hvcnQ=\n"));
     let output = broker.run(&format!("import {EMAIL} --report refused.csv"));
     let text = stdout(&output);
     assert_eq!(status(&output), 65, "{text}{}", stderr(&output));
-    assert_contains(
-        &text,
-        &["line 3: 0001/20260312_4821_Email.csv: Hash must be"],
-    );
+    assert_contains(&text, &["line 3: 0001/20260312_4821_Email.csv: Hash must be"]);
     assert_eq!(broker.node.model().events.len(), 1);
     let report = std::fs::read_to_string(broker.path("refused.csv")).unwrap();
     assert!(report.contains("3,ROW_INVALID"), "{report}");
@@ -47,10 +40,7 @@ fn manual_list_is_stored_and_invalid_rows_are_reported() {
     );
     assert!(!broker.path("drop/0002").join(EMAIL).exists());
 
-    for (name, text) in [
-        ("list.csv", good.as_str()),
-        ("20260313_4821_Email.csv", "Id,Status\n"),
-    ] {
+    for (name, text) in [("list.csv", good.as_str()), ("20260313_4821_Email.csv", "Id,Status\n")] {
         write(broker.dir.path(), name, text);
         let output = broker.run(&format!("import {name}"));
         assert_eq!(status(&output), 65, "{}", stderr(&output));
@@ -63,12 +53,7 @@ fn manual_list_is_stored_and_invalid_rows_are_reported() {
 fn failed_import_completes_on_rerun() {
     let broker = Broker::new();
     let rows: Vec<(String, String)> = (0..2_500)
-        .map(|number| {
-            (
-                format!("Email{number:07}"),
-                format!("p{number}@example.com"),
-            )
-        })
+        .map(|number| (format!("Email{number:07}"), format!("p{number}@example.com")))
         .collect();
     let rows: Vec<(&str, &str)> = rows.iter().map(|row| (&*row.0, &*row.1)).collect();
     write(broker.dir.path(), EMAIL, &list(&rows));
@@ -125,10 +110,7 @@ fn is_denied(broker: &Broker, email: &str, purpose: &str) -> bool {
 #[test]
 fn import_progress_is_tracked_per_namespace_and_purposes() {
     let broker = Broker::new();
-    let emails = list(&[
-        ("Email0000001", "ada@example.com"),
-        ("Email0000002", "eve@example.com"),
-    ]);
+    let emails = list(&[("Email0000001", "ada@example.com"), ("Email0000002", "eve@example.com")]);
     write(broker.dir.path(), EMAIL, &emails);
     assert_success(&broker.run(&format!("import {EMAIL} --purpose marketing")));
     assert!(!is_denied(&broker, "ada@example.com", "sale"));
@@ -141,10 +123,7 @@ fn import_progress_is_tracked_per_namespace_and_purposes() {
     assert_success(&broker.run("import"));
     assert!(is_denied(&broker, "ada@example.com", "sale"));
     assert!(is_denied(&broker, "eve@example.com", "sale"));
-    assert_eq!(
-        assert_success(&broker.run("import")),
-        "all lists are already imported\n"
-    );
+    assert_eq!(assert_success(&broker.run("import")), "all lists are already imported\n");
     let text = assert_success(&broker.run("import --namespace other"));
     assert!(text.contains("2 rows"), "{text}");
 }
@@ -153,16 +132,8 @@ fn import_progress_is_tracked_per_namespace_and_purposes() {
 fn interrupted_reimport_resumes() {
     let broker = Broker::new();
     let phone = "20260312_4821_Phone.csv";
-    write(
-        broker.dir.path(),
-        EMAIL,
-        &list(&[("Email0000001", "ada@example.com")]),
-    );
-    write(
-        broker.dir.path(),
-        phone,
-        &list(&[("Phone0000001", "4155559317")]),
-    );
+    write(broker.dir.path(), EMAIL, &list(&[("Email0000001", "ada@example.com")]));
+    write(broker.dir.path(), phone, &list(&[("Phone0000001", "4155559317")]));
     assert_success(&broker.run(&format!("import {EMAIL} {phone}")));
     for again in ["import --again", "import"] {
         let rejection = error_status(Code::PermissionDenied, "MADE_UP", "not_applied");
@@ -170,14 +141,8 @@ fn interrupted_reimport_resumes() {
         assert_eq!(status(&broker.run("import --again")), 77);
         assert!(stdout(&broker.run("status")).contains("not imported: 0001/20260312_4821_Phone"));
         let text = assert_success(&broker.run(again));
-        assert!(
-            text.contains("Phone.csv: 1 row") && !text.contains("Email"),
-            "{text}"
-        );
-        assert_eq!(
-            assert_success(&broker.run("import")),
-            "all lists are already imported\n"
-        );
+        assert!(text.contains("Phone.csv: 1 row") && !text.contains("Email"), "{text}");
+        assert_eq!(assert_success(&broker.run("import")), "all lists are already imported\n");
     }
     // The previous `--again` run has finished, so there is nothing to resume. This run must import
     // both the old lists and the newly downloaded list.
@@ -191,10 +156,7 @@ fn interrupted_reimport_resumes() {
 #[test]
 fn invalid_cancellation_is_reported_without_blocking_others() {
     let broker = Broker::new();
-    let emails = list(&[
-        ("Email0000001", "ada@example.com"),
-        ("Email0000002", "eve@example.com"),
-    ]);
+    let emails = list(&[("Email0000001", "ada@example.com"), ("Email0000002", "eve@example.com")]);
     write(broker.dir.path(), EMAIL, &emails);
     assert_success(&broker.run(&format!("import {EMAIL}")));
     let removed = "20260401_4821_Removed.csv";
@@ -205,26 +167,12 @@ fn invalid_cancellation_is_reported_without_blocking_others() {
     write(broker.dir.path(), removed, &text);
     let output = broker.run(&format!("import {removed}"));
     assert_eq!(status(&output), 65, "{}", stderr(&output));
-    assert_contains(
-        &stdout(&output),
-        &["line 2: 0002/20260401_4821_Removed.csv: Hash must be"],
-    );
+    assert_contains(&stdout(&output), &["line 2: 0002/20260401_4821_Removed.csv: Hash must be"]);
     assert_eq!(broker.node.model().opt_in_lists, ["drop-Email"]);
-    assert_eq!(
-        assert_success(&broker.run("import")),
-        "all lists are already imported\n"
-    );
-    write(
-        broker.dir.path(),
-        "customers.csv",
-        "email\nzoe@example.com\n",
-    );
+    assert_eq!(assert_success(&broker.run("import")), "all lists are already imported\n");
+    write(broker.dir.path(), "customers.csv", "email\nzoe@example.com\n");
     let output = broker.run("answer --records customers.csv");
-    assert!(
-        assert_success(&output).contains("wrote 1 answer"),
-        "{}",
-        stdout(&output)
-    );
+    assert!(assert_success(&output).contains("wrote 1 answer"), "{}", stdout(&output));
     assert!(stderr(&output).contains("line 2"), "{}", stderr(&output));
 }
 
@@ -256,8 +204,5 @@ fn list_dated_today_is_imported_with_timestamp() {
     write(broker.dir.path(), &today, &emails);
     assert_success(&broker.run(&format!("import {today}")));
     let expressed_at = broker.node.model().events[0].expressed_at.unwrap();
-    assert!(
-        expressed_at.seconds >= now.seconds,
-        "{expressed_at} is before {now}"
-    );
+    assert!(expressed_at.seconds >= now.seconds, "{expressed_at} is before {now}");
 }

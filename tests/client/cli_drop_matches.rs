@@ -18,10 +18,9 @@ fn broker_with_records(records: &str) -> Broker {
         ("Email0000003", "c@x.org"),
     ]);
     let phones = list(&[("Phone0000001", "4155559317")]);
-    broker.agency.lists(&[
-        ("20260312_4821_Email.csv", &emails),
-        ("20260312_4821_Phone.csv", &phones),
-    ]);
+    broker
+        .agency
+        .lists(&[("20260312_4821_Email.csv", &emails), ("20260312_4821_Phone.csv", &phones)]);
     assert_success(&broker.run_with_agency("download"));
     fs::write(broker.path("customers.csv"), records).unwrap();
     broker
@@ -62,10 +61,7 @@ fn matches_file_is_replaced_atomically_only_with_force() {
     assert_eq!(read("matches.csv"), "mine");
     // Even `--force` does not overwrite the records file.
     let overwrite_args = MATCHES.replace("matches.csv", "./customers.csv");
-    assert_eq!(
-        status(&broker.run(&format!("{overwrite_args} --force"))),
-        64
-    );
+    assert_eq!(status(&broker.run(&format!("{overwrite_args} --force"))), 64);
     assert_eq!(read("customers.csv"), "id,email,phone\n1,a,\n");
 
     fs::write(broker.path("customers.csv"), "id,email,phone\n1,z@x.org,\n").unwrap();

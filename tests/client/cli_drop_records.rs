@@ -69,13 +69,7 @@ fn additional_identifier_columns_are_detected_and_reported() {
     let output = broker.run("answer --records customers.csv --matched deleted");
     assert_success(&output);
     let text = stderr(&output);
-    assert_contains(
-        &text,
-        &[
-            "reading Email, Work Email, Phone, Phone 2",
-            "ignoring Contact",
-        ],
-    );
+    assert_contains(&text, &["reading Email, Work Email, Phone, Phone 2", "ignoring Contact"]);
     assert!(answers(&broker, EMAIL).ends_with(",3\n"));
     assert!(answers(&broker, PHONE).ends_with(",3\n"));
     // Columns can be excluded explicitly.
@@ -97,9 +91,7 @@ fn duplicate_phone_in_row_counts_as_one_consumer() {
 fn names_resembling_null_values_still_match() {
     let broker = Broker::new();
     let subject = identifier::name_birth_zip("Na", "Null", "1985-07-04", "91790").unwrap();
-    let Some(Form::Sha256(hash)) = subject.form else {
-        panic!("expected a SHA-256 identifier")
-    };
+    let Some(Form::Sha256(hash)) = subject.form else { panic!("expected a SHA-256 identifier") };
     let name = "20260312_4821_NDZ.csv";
     let text = format!("ID,Hash\nNames0000001,{}\n", BASE64_STANDARD.encode(hash));
     broker.agency.lists(&[(name, &text)]);
@@ -163,9 +155,7 @@ fn invalid_birth_date_zip_or_vin_blocks_answers() {
     let header = "first name,last name,dob,zip,vin";
     let answer = |row: &str, flags: &str| {
         fs::write(broker.path("customers.csv"), format!("{header}\n{row}\n")).unwrap();
-        broker.run(&format!(
-            "answer --records customers.csv --matched deleted {flags}"
-        ))
+        broker.run(&format!("answer --records customers.csv --matched deleted {flags}"))
     };
     for (row, message) in [
         ("Danielle,Johnson,07041985,91790,", "birth date"),
@@ -177,21 +167,12 @@ fn invalid_birth_date_zip_or_vin_blocks_answers() {
         let output = answer(row, "");
         let text = stderr(&output);
         assert_eq!(status(&output), 65, "{row}: {text}");
-        assert!(
-            text.contains("customers.csv, line 2: ") && text.contains(message),
-            "{text}"
-        );
+        assert!(text.contains("customers.csv, line 2: ") && text.contains(message), "{text}");
     }
     // Unambiguous values are accepted.
     for (row, flags) in [
-        (
-            "Danielle,Johnson,07041985,CA 91790,",
-            "--birth-dates month-first",
-        ),
-        (
-            "Danielle,Johnson,19850704,91790-3771,",
-            "--birth-dates day-first",
-        ),
+        ("Danielle,Johnson,07041985,CA 91790,", "--birth-dates month-first"),
+        ("Danielle,Johnson,19850704,91790-3771,", "--birth-dates day-first"),
     ] {
         assert_success(&answer(row, flags));
         assert!(answers(&broker, names[0]).ends_with(",3\n"), "{row}");
@@ -245,9 +226,7 @@ fn zero_advertising_id_matches_only_alone() {
     let name = "20260312_4821_MAID.csv";
     for (email, expected) in [("a@x.org", "Maid00000001,5"), ("", "Maid00000001,3")] {
         let (broker, zeros) = (Broker::new(), "0".repeat(32));
-        broker
-            .agency
-            .lists(&[(name, &list(&[("Maid00000001", &zeros)]))]);
+        broker.agency.lists(&[(name, &list(&[("Maid00000001", &zeros)]))]);
         assert_success(&broker.run_with_agency("download"));
         let records = format!("email,idfa\n{email},{zeros}\nb@x.org,{}\n", "1".repeat(32));
         fs::write(broker.path("records.csv"), records).unwrap();

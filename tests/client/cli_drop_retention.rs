@@ -41,10 +41,7 @@ fn batch_directory_is_never_removed() {
     assert!(broker.path("drop/0001").join(EMAIL).exists());
     assert!(broker.path("drop/0002").join(PHONE).exists());
     let text = stdout(&broker.run("status"));
-    assert_contains(
-        &text,
-        &["not recorded in journal.jsonl: 0001/20260312_4821_Email.csv"],
-    );
+    assert_contains(&text, &["not recorded in journal.jsonl: 0001/20260312_4821_Email.csv"]);
 
     // An editor removed the journal's trailing newline.
     let text = fs::read_to_string(&journal).unwrap();
@@ -52,10 +49,7 @@ fn batch_directory_is_never_removed() {
     assert_success(&broker.run(&format!("import drop/0001/{EMAIL}")));
     assert!(broker.path("drop/0002").join(PHONE).exists());
     assert!(broker.path("drop/0003").join(EMAIL).exists());
-    assert_eq!(
-        assert_success(&broker.run("import")),
-        "all lists are already imported\n"
-    );
+    assert_eq!(assert_success(&broker.run("import")), "all lists are already imported\n");
     assert!(!stdout(&broker.run("status")).contains("not recorded in journal.jsonl"));
 
     // The directory already contains unrelated files.
@@ -83,11 +77,7 @@ fn leftover_temporary_files_are_removed() {
     assert_success(&broker.run("import"));
     assert!(!broker.path("drop/.refrain-unfinished-1").exists());
     assert!(!broker.path("drop/.refrain-unfinished-2").exists());
-    assert!(
-        !broker
-            .path("drop/0001/answers/.refrain-unfinished-3")
-            .exists()
-    );
+    assert!(!broker.path("drop/0001/answers/.refrain-unfinished-3").exists());
     assert!(broker.path("drop/.mine").exists());
 }
 

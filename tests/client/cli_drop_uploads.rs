@@ -102,19 +102,12 @@ fn answers_for_multipart_list_get_unique_file_names() {
     broker.agency.state().expect_answer("Email0000001");
     broker.agency.state().expect_answer("Email0000002");
     assert_success(&broker.run_with_agency("upload"));
-    fs::write(
-        broker.path("customers.csv"),
-        "email\nada@example.com\neve@example.com\n",
-    )
-    .unwrap();
+    fs::write(broker.path("customers.csv"), "email\nada@example.com\neve@example.com\n").unwrap();
     assert_success(&broker.run(&format!("{ANSWER} --amend --matched deleted")));
     assert_success(&broker.run_with_agency("amend"));
     let state = broker.agency.state();
     let uploads: Vec<_> = state.uploads.iter().skip(2).collect();
-    let found: Vec<(&str, &str)> = uploads
-        .iter()
-        .map(|upload| (&*upload.1, &*upload.2))
-        .collect();
+    let found: Vec<(&str, &str)> = uploads.iter().map(|upload| (&*upload.1, &*upload.2)).collect();
     assert_eq!(
         found,
         [
@@ -131,15 +124,9 @@ fn rejected_file_does_not_block_other_uploads() {
     let broker = Broker::new();
     let emails = list(&[("Email0000001", "ada@example.com")]);
     let phones = list(&[("Phone0000001", "4155559317")]);
-    broker
-        .agency
-        .lists(&[(EMAIL, &emails), ("20260312_4821_Phone.csv", &phones)]);
+    broker.agency.lists(&[(EMAIL, &emails), ("20260312_4821_Phone.csv", &phones)]);
     assert_success(&broker.run_with_agency("download"));
-    fs::write(
-        broker.path("customers.csv"),
-        "email,phone\nzoe@example.com,\n",
-    )
-    .unwrap();
+    fs::write(broker.path("customers.csv"), "email,phone\nzoe@example.com,\n").unwrap();
     assert_success(&broker.run(ANSWER));
     broker.agency.fail([Fault::Reject(413)]);
     let output = broker.run_with_agency("upload");

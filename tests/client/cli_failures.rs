@@ -14,25 +14,10 @@ use super::{
 fn errors_map_to_exit_codes_and_json() {
     let node = Fake::start();
     let cases = [
-        (
-            Code::InvalidArgument,
-            "IDENTIFIER_INVALID",
-            "not_applied",
-            65,
-        ),
+        (Code::InvalidArgument, "IDENTIFIER_INVALID", "not_applied", 65),
         (Code::NotFound, "NAMESPACE_UNKNOWN", "not_applied", 65),
-        (
-            Code::FailedPrecondition,
-            "PURPOSE_ESSENTIAL",
-            "not_applied",
-            77,
-        ),
-        (
-            Code::PermissionDenied,
-            "PERMISSION_DENIED",
-            "not_applied",
-            77,
-        ),
+        (Code::FailedPrecondition, "PURPOSE_ESSENTIAL", "not_applied", 77),
+        (Code::PermissionDenied, "PERMISSION_DENIED", "not_applied", 77),
         (Code::AlreadyExists, "REQUEST_ID_REUSED", "not_applied", 77),
         (Code::Internal, "STORAGE_FAILED", "unknown", 1),
     ];
@@ -50,10 +35,7 @@ fn errors_map_to_exit_codes_and_json() {
         (0..1_000)
             .map(|_| Fault::Reject(error_status(Code::Unavailable, "NO_QUORUM", "not_applied"))),
     );
-    assert_eq!(
-        status(&run(&node, &format!("opt-out {ADA} --timeout 200ms"))),
-        69
-    );
+    assert_eq!(status(&run(&node, &format!("opt-out {ADA} --timeout 200ms"))), 69);
     let denied = run(&node, &format!("check {ADA} --timeout 200ms --output json"));
     assert_eq!(status(&denied), 69);
     assert_eq!(json(&denied.stderr)["decision"], "DENY");
@@ -83,30 +65,14 @@ fn failed_check_prints_deny_to_stdout_and_stderr() {
 #[test]
 fn timed_out_read_has_known_outcome() {
     let node = Fake::start();
-    let metadata = [
-        ("outcome", "not_applied"),
-        ("what_to_do", "wait for a minute"),
-    ];
-    let late = || {
-        Fault::Reject(error_status_with(
-            Code::DeadlineExceeded,
-            "DEADLINE",
-            &metadata,
-        ))
-    };
-    for line in [
-        format!("check {ADA}"),
-        "preferences --email a@b.c".to_owned(),
-        "watch".to_owned(),
-    ] {
+    let metadata = [("outcome", "not_applied"), ("what_to_do", "wait for a minute")];
+    let late = || Fault::Reject(error_status_with(Code::DeadlineExceeded, "DEADLINE", &metadata));
+    for line in [format!("check {ADA}"), "preferences --email a@b.c".to_owned(), "watch".to_owned()]
+    {
         node.fail((0..1_000).map(|_| late()));
         let output = run(&node, &format!("{line} --timeout 200ms"));
         assert_eq!(status(&output), 69, "{line}: {}", stderr(&output));
-        assert!(
-            !stderr(&output).contains("the outcome is unknown"),
-            "{}",
-            stderr(&output)
-        );
+        assert!(!stderr(&output).contains("the outcome is unknown"), "{}", stderr(&output));
         assert_contains(&stderr(&output), &["\n  wait for a minute"]);
     }
 }
@@ -114,22 +80,13 @@ fn timed_out_read_has_known_outcome() {
 #[test]
 fn unknown_outcome_prints_request_id_for_retry() {
     let node = Fake::start();
-    let lost = || {
-        Fault::ApplyThenFail(error_status(
-            Code::DeadlineExceeded,
-            "OUTCOME_UNKNOWN",
-            "unknown",
-        ))
-    };
+    let lost =
+        || Fault::ApplyThenFail(error_status(Code::DeadlineExceeded, "OUTCOME_UNKNOWN", "unknown"));
     node.fail((0..1_000).map(|_| lost()));
     let output = run(&node, &format!("opt-out {ADA} --timeout 200ms"));
     assert_eq!(status(&output), 75);
     let id = node.model().request_ids[0].clone();
-    assert!(
-        stderr(&output).contains(&format!("--request-id {id}")),
-        "{}",
-        stderr(&output)
-    );
+    assert!(stderr(&output).contains(&format!("--request-id {id}")), "{}", stderr(&output));
 }
 
 #[test]
@@ -139,10 +96,7 @@ fn unreachable_server_error_names_endpoint_and_suggests_serve() {
     let output = run(&node, &format!("check {ADA}"));
     assert_eq!(status(&output), 69);
     let text = stderr(&output);
-    assert!(
-        text.contains(&node.uri()) && text.contains("refrain serve"),
-        "{text}"
-    );
+    assert!(text.contains(&node.uri()) && text.contains("refrain serve"), "{text}");
     assert!(text.contains("DENY"), "{text}");
     for (line, expected) in [("health", 1), ("watch", 69), ("cluster status", 69)] {
         let started = Instant::now();
@@ -151,10 +105,7 @@ fn unreachable_server_error_names_endpoint_and_suggests_serve() {
         assert!(started.elapsed() < Duration::from_secs(3), "{line}");
         assert_eq!(status(&output), expected, "{line}");
         let text = stderr(&output);
-        assert!(
-            text.contains(&node.uri()) && text.contains("refrain serve"),
-            "{line}: {text}"
-        );
+        assert!(text.contains(&node.uri()) && text.contains("refrain serve"), "{line}: {text}");
     }
 }
 
@@ -164,15 +115,9 @@ fn unresponsive_server_error_names_endpoint() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap().to_string();
     for line in ["health", "watch", "cluster status"] {
-        let output = run(
-            &node,
-            &format!("{line} --timeout 300ms --endpoint {address}"),
-        );
+        let output = run(&node, &format!("{line} --timeout 300ms --endpoint {address}"));
         let text = stderr(&output);
-        assert!(
-            text.contains(&address) && text.contains("--timeout"),
-            "{line}: {text}"
-        );
+        assert!(text.contains(&address) && text.contains("--timeout"), "{line}: {text}");
     }
 }
 
@@ -186,15 +131,9 @@ fn non_grpc_listener_error_suggests_wrong_port() {
             let _ = std::io::Write::write_all(&mut connection, b"220 mail.example.org ESMTP\r\n");
         }
     });
-    let output = run(
-        &node,
-        &format!("check {ADA} --timeout 500ms --endpoint {address}"),
-    );
+    let output = run(&node, &format!("check {ADA} --timeout 500ms --endpoint {address}"));
     let text = stderr(&output);
-    assert!(
-        text.contains("something other than a node") && text.contains(&address),
-        "{text}"
-    );
+    assert!(text.contains("something other than a node") && text.contains(&address), "{text}");
 }
 
 #[test]
@@ -233,20 +172,11 @@ fn invalid_arguments_exit_64_and_help_exits_0() {
     }
     for (line, parts) in [
         ("opt-out --email ada@example.com", ["--purpose", "--all"]),
-        (
-            "opt-in --email ada@example.com --all",
-            ["--evidence ", "--evidence-file"],
-        ),
-        (
-            "--endpoint 127.0.0.1:99999 health",
-            ["99999", "between 1 and 65535"],
-        ),
+        ("opt-in --email ada@example.com --all", ["--evidence ", "--evidence-file"]),
+        ("--endpoint 127.0.0.1:99999 health", ["99999", "between 1 and 65535"]),
     ] {
         let text = stderr(&run(&node, line));
-        assert!(
-            parts.iter().all(|part| text.contains(part)),
-            "{line}: {text}"
-        );
+        assert!(parts.iter().all(|part| text.contains(part)), "{line}: {text}");
     }
     let output = refrain_command(&node)
         .args(["--endpoint", "", "namespace", "list"])

@@ -37,9 +37,7 @@ impl Csv {
 
 fn csv_with_rows(count: u32) -> String {
     let rows = (0..count).map(|number| format!("p{number}@example.com,marketing.email\n"));
-    std::iter::once("email,purposes\n".to_owned())
-        .chain(rows)
-        .collect()
+    std::iter::once("email,purposes\n".to_owned()).chain(rows).collect()
 }
 
 #[test]
@@ -54,14 +52,7 @@ fn invalid_rows_are_reported_and_valid_rows_imported() {
     assert_eq!(status(&output), 65);
     let text = stdout(&output);
     assert!(text.starts_with("imported 2 of 5 rows: 2 new"), "{text}");
-    assert_contains(
-        &text,
-        &[
-            "line 4: no such purpose (PURPOSE_UNKNOWN)",
-            "line 5: ",
-            "line 6: ",
-        ],
-    );
+    assert_contains(&text, &["line 4: no such purpose (PURPOSE_UNKNOWN)", "line 5: ", "line 6: "]);
     assert!(stderr(&output).contains("ignored columns: when"));
     let report = std::fs::read_to_string(report).unwrap();
     let lines = report.lines().skip(1).map(|row| row.split(',').next());
@@ -72,10 +63,7 @@ fn invalid_rows_are_reported_and_valid_rows_imported() {
 
     let output = csv.import(&node, "--output json");
     let result = json(&output.stdout);
-    assert_eq!(
-        (&result["rows"], &result["refused"]),
-        (&5.into(), &3.into())
-    );
+    assert_eq!((&result["rows"], &result["refused"]), (&5.into(), &3.into()));
     assert_eq!(result["refusals"][0]["line"], 4);
 }
 
@@ -122,15 +110,8 @@ fn ambiguous_row_is_held_back_until_a_flag_resolves_it() {
     let csv = Csv::new("email,status\na@example.com,cleaned\nb@example.com,paused\n");
     let output = csv.import(&node, "--purpose marketing.email");
     let text = stderr(&output);
-    assert_eq!(
-        (status(&output), node.model().events.len()),
-        (65, 1),
-        "{text}"
-    );
-    assert_contains(
-        &text,
-        &["`paused` (1 row)", "--opted-out-if status=cleaned "],
-    );
+    assert_eq!((status(&output), node.model().events.len()), (65, 1), "{text}");
+    assert_contains(&text, &["`paused` (1 row)", "--opted-out-if status=cleaned "]);
     assert!(!text.contains('@') && !csv.sidecar().exists(), "{text}");
 
     let saved = csv.dir.path().join("mapping.toml").display().to_string();
@@ -139,11 +120,7 @@ fn ambiguous_row_is_held_back_until_a_flag_resolves_it() {
     let mapping = std::fs::read_to_string(&saved).unwrap();
     assert!(preview.ends_with(&mapping), "{preview}");
     let output = csv.import(&node, &format!("--mapping {saved}"));
-    assert!(
-        stdout(&output).starts_with("imported 1 of 2 rows"),
-        "{}",
-        stderr(&output)
-    );
+    assert!(stdout(&output).starts_with("imported 1 of 2 rows"), "{}", stderr(&output));
 
     let list = csv.path().display().to_string();
     for misuse in [
@@ -164,16 +141,10 @@ fn undo_without_principals_explains_the_steps() {
     let csv = Csv::new(csv_with_rows(1));
     let text = stdout(&csv.import(&node, ""));
     assert!(text.contains("refrain principal new"), "{text}");
-    let rejection = error_status(
-        Code::FailedPrecondition,
-        "SECOND_PRINCIPAL_REQUIRED",
-        "not_applied",
-    );
+    let rejection =
+        error_status(Code::FailedPrecondition, "SECOND_PRINCIPAL_REQUIRED", "not_applied");
     node.fail([Fault::Reject(rejection)]);
-    let text = stderr(&run(
-        &node,
-        "import undo 0198c0de-0000-7000-8000-000000000000",
-    ));
+    let text = stderr(&run(&node, "import undo 0198c0de-0000-7000-8000-000000000000"));
     assert_contains(&text, &["the node has none", "refrain changes approve"]);
 }
 
@@ -186,14 +157,8 @@ fn dry_run_previews_rows_without_sending() {
     assert_eq!(status(&output), 65, "{text}{notes}");
     assert_contains(&notes, &["reading email from `E-Mail`, phone from `Tel`"]);
     assert!(text.contains("would send 1 of 2 rows"), "{text}");
-    assert_contains(
-        &text,
-        &["line 2: email a**@*******.*** would be opted out of sale"],
-    );
-    assert!(
-        text.contains("line 3: ") && !text.contains("ada@"),
-        "{text}"
-    );
+    assert_contains(&text, &["line 2: email a**@*******.*** would be opted out of sale"]);
+    assert!(text.contains("line 3: ") && !text.contains("ada@"), "{text}");
     assert!(node.model().events.is_empty() && !csv.sidecar().exists());
 }
 
@@ -201,10 +166,7 @@ fn dry_run_previews_rows_without_sending() {
 fn interrupted_import_resumes_with_same_command() {
     let (first, node) = Fake::pair();
     let mut text = csv_with_rows(2_500);
-    text.insert_str(
-        "email,purposes\n".len(),
-        "bad line\nq@example.com,unknown.thing\n",
-    );
+    text.insert_str("email,purposes\n".len(), "bad line\nq@example.com,unknown.thing\n");
     let csv = Csv::new(text);
     // The progress query and the first batch succeed. The second batch is applied, but its response
     // is lost. The third is in flight at that time and is not applied.
@@ -232,10 +194,7 @@ fn interrupted_import_resumes_with_same_command() {
     // The report lists two bad rows: one that the node rejected in the first run, and one that
     // fails to parse in both runs.
     assert_contains(&text, &["line 2: ", "line 3: "]);
-    assert_contains(
-        &text,
-        &["1,000 imported by an earlier run", "are not counted"],
-    );
+    assert_contains(&text, &["1,000 imported by an earlier run", "are not counted"]);
     assert!(!csv.sidecar().exists());
     assert_eq!(node.model().events.len(), 2_500);
 }
@@ -246,9 +205,7 @@ fn output_file_cannot_replace_list_on_standard_input() {
     let csv = Csv::new(&text);
     for flag in ["--report", "--save-mapping"] {
         let mut command = refrain_command(&node);
-        command
-            .args(["import", "-", "--list", "a", flag])
-            .arg(csv.path());
+        command.args(["import", "-", "--list", "a", flag]).arg(csv.path());
         command.stdin(std::fs::File::open(csv.path()).unwrap());
         assert_eq!(status(&command.output().unwrap()), 64);
         assert_eq!(std::fs::read_to_string(csv.path()).unwrap(), text);
@@ -264,11 +221,7 @@ fn invalid_import_id_is_usage_error() {
     let output = csv.import(&node, "--import-id x");
     assert_eq!(status(&output), 64);
     assert_contains(&stderr(&output), &["--import-id must be a version 7 UUID"]);
-    assert!(
-        !stderr(&output).contains("rows imported so far are saved"),
-        "{}",
-        stderr(&output)
-    );
+    assert!(!stderr(&output).contains("rows imported so far are saved"), "{}", stderr(&output));
 }
 
 #[test]
@@ -290,10 +243,7 @@ fn resume_fails_if_imported_rows_changed() {
     let node = Fake::start();
     let text = csv_with_rows(6_000);
     let offset = text.find("p4000@").unwrap();
-    assert!(
-        offset > 64 << 10,
-        "the edit must be beyond the first 64 KiB"
-    );
+    assert!(offset > 64 << 10, "the edit must be beyond the first 64 KiB");
     let csv = Csv::new(&text);
     node.fail((0..6).map(|_| Fault::None).chain([permission_denied()]));
     assert_eq!(status(&csv.import(&node, "")), 77);
@@ -303,11 +253,7 @@ fn resume_fails_if_imported_rows_changed() {
     changed.replace_range(offset..=offset, "q");
     // Build a file with the same size as the original, but with fewer rows than have already been
     // imported.
-    let shorter = format!(
-        "{}#{}",
-        &text[..offset],
-        "x".repeat(text.len() - offset - 1)
-    );
+    let shorter = format!("{}#{}", &text[..offset], "x".repeat(text.len() - offset - 1));
     for other in [changed, shorter] {
         std::fs::write(csv.path(), other).unwrap();
         let output = csv.import(&node, "");
@@ -337,10 +283,7 @@ fn import_resumes_after_failure_with_batches_pending_at_gates() {
     let output = csv.import(&node, "");
     let (text, notes) = (stdout(&output), stderr(&output));
     assert!(notes.contains("after row 3,000"), "{notes}");
-    assert!(
-        text.starts_with("imported 4,499 of 4,500 rows: 4,499 new"),
-        "{text}"
-    );
+    assert!(text.starts_with("imported 4,499 of 4,500 rows: 4,499 new"), "{text}");
     assert!(text.contains("line 2: no such purpose"), "{text}");
 }
 
@@ -391,12 +334,7 @@ fn stdin_import_resumes_with_import_id() {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        child
-            .stdin
-            .take()
-            .unwrap()
-            .write_all(csv_with_rows(1_500).as_bytes())
-            .unwrap();
+        child.stdin.take().unwrap().write_all(csv_with_rows(1_500).as_bytes()).unwrap();
         child.wait_with_output().unwrap()
     };
     node.fail([Fault::None, Fault::None, permission_denied()]);
@@ -421,18 +359,11 @@ fn unusable_files_are_rejected() {
         let csv = Csv::new(text);
         let output = csv.import(&node, "");
         assert_eq!(status(&output), 65, "{text:?}");
-        assert!(
-            !stderr(&output).contains("ada@example.com"),
-            "{}",
-            stderr(&output)
-        );
+        assert!(!stderr(&output).contains("ada@example.com"), "{}", stderr(&output));
     }
     let csv = Csv::new("email\nada@example.com\n");
     assert_eq!(status(&csv.import(&node, "--purpose sale")), 0);
-    assert_eq!(
-        status(&csv.import(&node, "--purpose sale --report /nowhere/at/all.csv")),
-        64
-    );
+    assert_eq!(status(&csv.import(&node, "--purpose sale --report /nowhere/at/all.csv")), 64);
 }
 
 #[test]
@@ -442,15 +373,9 @@ fn example_suppression_list_imports_completely() {
     let mut command = refrain_command(&node);
     // Read from standard input to avoid creating a progress file in the source tree.
     command.args(["import", "-", "--output", "json"]);
-    let output = command
-        .stdin(std::fs::File::open(list).unwrap())
-        .output()
-        .unwrap();
+    let output = command.stdin(std::fs::File::open(list).unwrap()).output().unwrap();
     assert_eq!(status(&output), 0, "{}", stderr(&output));
     assert_eq!(json(&output.stdout)["rows"], 12_000);
-    let check = run(
-        &node,
-        "check --email grace@example.com --purpose marketing.email",
-    );
+    let check = run(&node, "check --email grace@example.com --purpose marketing.email");
     assert_eq!(status(&check), 3);
 }

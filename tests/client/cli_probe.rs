@@ -11,10 +11,7 @@ use super::fake::{Fake, Fault, Model};
 /// Runs one probe pass against `nodes` and returns the JSON report.
 fn pass(nodes: &[&Fake]) -> Value {
     for node in nodes {
-        let sale = Purpose {
-            name: "sale".to_owned(),
-            ..Purpose::default()
-        };
+        let sale = Purpose { name: "sale".to_owned(), ..Purpose::default() };
         let mut model = node.model();
         model.purposes.insert(sale.name.clone(), sale);
         model.namespaces.push("refrain-probe".to_owned());
@@ -25,10 +22,7 @@ fn pass(nodes: &[&Fake]) -> Value {
     let mut command = refrain_command(nodes[0]);
     let endpoints: Vec<String> = nodes.iter().map(|node| node.uri()).collect();
     command.env("REFRAIN_ENDPOINT", endpoints.join(","));
-    let output = command
-        .args(["--output", "json", "--timeout", "2s", "probe"])
-        .output()
-        .unwrap();
+    let output = command.args(["--output", "json", "--timeout", "2s", "probe"]).output().unwrap();
     // The probe always fails, because the fake nodes accept requests that a real node rejects.
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     json(&output.stdout)
@@ -67,10 +61,7 @@ fn uncompared_journals_fail_probe() {
     let (one, other) = Fake::pair();
     other.set_checkpoints(|_| None);
     let found = faults(&pass(&[&one, &other]), "journals");
-    assert!(
-        found.contains(&format!("{} returned no checkpoint", other.uri())),
-        "{found}"
-    );
+    assert!(found.contains(&format!("{} returned no checkpoint", other.uri())), "{found}");
     assert!(found.contains("JOURNAL_KEY_MISSING"), "{found}");
     assert!(!found.contains(&one.uri()), "{found}");
 
@@ -79,10 +70,7 @@ fn uncompared_journals_fail_probe() {
     other.set_checkpoints(|_| Some((1, 7)));
     let found = faults(&pass(&[&one, &other]), "journals");
     assert!(
-        found.contains(&format!(
-            "the latest checkpoint from {} covers only 1 events",
-            other.uri()
-        )),
+        found.contains(&format!("the latest checkpoint from {} covers only 1 events", other.uri())),
         "{found}"
     );
 
@@ -136,20 +124,14 @@ fn uncompared_or_differing_states_fail_probe() {
     assert!(found.contains("did not report a state hash"), "{found}");
 
     let (one, other) = nodes();
-    one.model().members[2] = Member {
-        state_hash: "cd".repeat(32),
-        ..member(3, 7)
-    };
+    one.model().members[2] = Member { state_hash: "cd".repeat(32), ..member(3, 7) };
     let found = faults(&pass(&[&one, &other]), "states");
     assert!(found.contains("STATE DIFFERS"), "{found}");
 
     // Unreachable nodes and nodes that have not joined yet are skipped.
     let (one, other) = nodes();
     one.model().members[2].reachable = false;
-    let waiting = Member {
-        role: "none".to_owned(),
-        ..member(4, 1)
-    };
+    let waiting = Member { role: "none".to_owned(), ..member(4, 1) };
     one.model().members.push(waiting);
     let all = pass(&[&one, &other]);
     assert_eq!(faults(&all, "states"), "[]", "{all}");
@@ -163,14 +145,8 @@ fn stale_node_is_detected() {
     for step in ["opt out", "read"] {
         let found = faults(&pass, step);
         assert!(found.contains("DECISION_ALLOW"), "{step}: {found}");
-        assert!(
-            found.contains(&stale.address.to_string()),
-            "{step}: {found}"
-        );
-        assert!(
-            !found.contains(&honest.address.to_string()),
-            "{step}: {found}"
-        );
+        assert!(found.contains(&stale.address.to_string()), "{step}: {found}");
+        assert!(!found.contains(&honest.address.to_string()), "{step}: {found}");
     }
     // The two fake nodes assign revisions independently of each other, so the probe's watch step
     // must also report a fault.

@@ -129,10 +129,7 @@ fn rows_are_split_by_decision() {
             "line 4: ",
         ],
     );
-    assert_contains(
-        &notes,
-        &["reading email from `E-Mail`; also scanning the other columns"],
-    );
+    assert_contains(&notes, &["reading email from `E-Mail`; also scanning the other columns"]);
     assert!(!text.contains("example.com"), "{text}");
 }
 
@@ -144,14 +141,8 @@ fn valid_list_exits_0_and_reports_revision() {
     let output = list.scrub(&node, "-o json --service mailer --schema-version 3");
     assert_eq!(status(&output), 0, "{}", stderr(&output));
     let result = json(&output.stdout);
-    let counts = [
-        "rows", "allowed", "denied", "refused", "comments", "revision",
-    ];
-    assert_eq!(
-        counts.map(|key| &result[key]),
-        [2, 1, 1, 0, 0, 2],
-        "{result}"
-    );
+    let counts = ["rows", "allowed", "denied", "refused", "comments", "revision"];
+    assert_eq!(counts.map(|key| &result[key]), [2, 1, 1, 0, 0, 2], "{result}");
     assert_eq!(result["time"], "2026-05-28T20:26:40Z");
     let expected = (String::new(), "mailer".to_owned(), 3);
     assert_eq!(node.model().last_caller, expected);
@@ -221,10 +212,7 @@ fn transient_error_is_retried_and_failure_leaves_no_files() {
     assert_contains(&stderr(&output), &["was not written"]);
     assert_eq!(list.other_files(), [""; 0]);
 
-    let line = format!(
-        "scrub {} --purpose unknown",
-        list.path("list.csv").display()
-    );
+    let line = format!("scrub {} --purpose unknown", list.path("list.csv").display());
     let output = run(&node, &line);
     assert_eq!(status(&output), 65);
     assert_contains(&stderr(&output), &["PURPOSE_UNKNOWN"]);
@@ -336,9 +324,7 @@ fn xlsx_input_produces_csv_with_bom() {
     let mut book = rust_xlsxwriter::Workbook::new();
     let sheet = book.add_worksheet();
     sheet.write_row(0, 0, ["Name", "E-Mail"]).unwrap();
-    sheet
-        .write_row(1, 0, ["J\u{f6}rg", "ada@example.com"])
-        .unwrap();
+    sheet.write_row(1, 0, ["J\u{f6}rg", "ada@example.com"]).unwrap();
     let list = List::named("list.xlsx", book.save_to_buffer().unwrap());
     let output = list.scrub(&node, "");
     assert_eq!(status(&output), 0, "{}", stderr(&output));
@@ -365,10 +351,7 @@ fn added_cells_cannot_inject_formulas() {
     let cells = [names, added, &report].map(|text| text.split([',', '\n']));
     for cell in cells.into_iter().flatten() {
         let first = cell.trim_start_matches('"').chars().next();
-        assert!(
-            !matches!(first, Some('=' | '+' | '-' | '@' | '\t' | '\r')),
-            "{cell}"
-        );
+        assert!(!matches!(first, Some('=' | '+' | '-' | '@' | '\t' | '\r')), "{cell}");
     }
 }
 
@@ -379,11 +362,7 @@ fn every_row_is_counted_once_and_copied_verbatim() {
     let name = "[a-z]{0,9}|#[0-9]{1,3}|\"[a-z,;\t\r\n]{1,5}\"|=1\\+1";
     let email = "[a-e]@example\\.com|strange@example\\.com|n/a|0171|";
     let case = (vec((name, email), 0..30), "[,;\t|]", "\n|\r|\r\n");
-    let config = Config {
-        cases: 48,
-        failure_persistence: None,
-        ..Config::default()
-    };
+    let config = Config { cases: 48, failure_persistence: None, ..Config::default() };
     let random = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let mut runner = TestRunner::new_with_rng(config, random);
     let outcome = runner.run(&case, |(rows, delimiter, end)| {
@@ -418,12 +397,7 @@ fn every_row_is_counted_once_and_copied_verbatim() {
         let output = list.scrub(&node, "-o json");
         let result = json(&output.stdout);
         let found = ["allowed", "denied", "refused", "comments"];
-        prop_assert_eq!(
-            found.map(|key| result[key].as_u64().unwrap()),
-            counts,
-            "{:?}",
-            text
-        );
+        prop_assert_eq!(found.map(|key| result[key].as_u64().unwrap()), counts, "{:?}", text);
         prop_assert_eq!(list.read("list.allowed.csv"), allowed.concat());
         prop_assert_eq!(list.read("list.denied.csv"), denied.concat());
         prop_assert_eq!(status(&output), if counts[2] == 0 { 0 } else { 65 });

@@ -34,10 +34,7 @@ fn stamp_signed_by(key: &SigningKey) -> String {
 }
 
 fn verify(node: &Fake, stamp: &str, flags: &str) -> Output {
-    run(
-        node,
-        &format!("stamp verify {stamp} --purpose marketing.email {flags}"),
-    )
+    run(node, &format!("stamp verify {stamp} --purpose marketing.email {flags}"))
 }
 
 fn piped(node: &Fake, input: &[u8]) -> Output {
@@ -55,10 +52,7 @@ fn stamp_from_argument_or_stdin_reports_current_decision() {
     let node = Fake::start();
     node.model().stamp_keys.push(key().public());
     let stamp = stamp_signed_by(&key());
-    for output in [
-        verify(&node, &stamp, ""),
-        piped(&node, format!(" {stamp}\n").as_bytes()),
-    ] {
+    for output in [verify(&node, &stamp, ""), piped(&node, format!(" {stamp}\n").as_bytes())] {
         assert_eq!(status(&output), 0, "{}", stderr(&output));
         let text = stdout(&output);
         assert!(text.starts_with("ALLOW  marketing.email: "), "{text}");
@@ -87,10 +81,7 @@ fn invalid_stamp_is_denied() {
         assert_eq!(status(&output), 3, "{}", stderr(&output));
         let text = stdout(&output);
         assert!(text.starts_with("DENY  marketing.email: "), "{text}");
-        assert!(
-            text.contains("STAMP_INVALID") && !text.contains("mailer"),
-            "{text}"
-        );
+        assert!(text.contains("STAMP_INVALID") && !text.contains("mailer"), "{text}");
     }
     let reasons = [
         (Code::FailedPrecondition, "STAMP_EXPIRED"),
@@ -102,10 +93,7 @@ fn invalid_stamp_is_denied() {
         let output = verify(&node, &stamp_signed_by(&key()), "--output json");
         assert_eq!(status(&output), 3, "{}", stderr(&output));
         let result = json(&output.stdout);
-        assert_eq!(
-            (&result["decision"], &result["reason"]),
-            (&"DENY".into(), &reason.into())
-        );
+        assert_eq!((&result["decision"], &result["reason"]), (&"DENY".into(), &reason.into()));
     }
 }
 

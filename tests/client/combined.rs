@@ -81,15 +81,9 @@ async fn each_check_gets_its_own_result() {
         request(),
         check_request(ADDRESS, "unknown"),
         check_request(bob, PURPOSE),
-        CheckRequest {
-            min_revision: 99,
-            ..request()
-        },
+        CheckRequest { min_revision: 99, ..request() },
         // These two are not combined.
-        CheckRequest {
-            want_stamp: true,
-            ..request()
-        },
+        CheckRequest { want_stamp: true, ..request() },
         check_request(&"a".repeat(5_000), PURPOSE),
     ];
     let results = join_all(requests.clone().map(|request| start(&client, request))).await;
@@ -122,13 +116,7 @@ async fn canceled_checks_affect_no_other() {
     let client = builder(&[&node]).build().unwrap();
     let first = hang(&node, &client).await;
     let [opener, sent, kept] = start_many(&client);
-    let unsent = start(
-        &client,
-        CheckRequest {
-            service: "canceled".into(),
-            ..request()
-        },
-    );
+    let unsent = start(&client, CheckRequest { service: "canceled".into(), ..request() });
     drop((first, opener, unsent));
     until_calls(&node, 2).await;
     drop(sent);
@@ -161,12 +149,7 @@ async fn miscounted_response_decides_nothing() {
     let node = Fake::start();
     node.model().decision = Some(99);
     let client = builder(&[&node]).build().unwrap();
-    assert!(
-        join_all(start_many::<4>(&client))
-            .await
-            .iter()
-            .all(Result::is_err)
-    );
+    assert!(join_all(start_many::<4>(&client)).await.iter().all(Result::is_err));
     assert_eq!(client.combined_checks(), 0);
 }
 
@@ -186,10 +169,7 @@ async fn hung_batch_fails_over() {
 }
 
 fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap()
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
 #[test]

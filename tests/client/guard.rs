@@ -41,20 +41,14 @@ struct CountingService {
 impl CountingService {
     fn new() -> (Self, Arc<AtomicU32>) {
         let calls = Arc::default();
-        let inner = Self {
-            calls: Arc::clone(&calls),
-            ready: false,
-        };
+        let inner = Self { calls: Arc::clone(&calls), ready: false };
         (inner, calls)
     }
 }
 
 impl Clone for CountingService {
     fn clone(&self) -> Self {
-        Self {
-            calls: Arc::clone(&self.calls),
-            ready: false,
-        }
+        Self { calls: Arc::clone(&self.calls), ready: false }
     }
 }
 
@@ -69,15 +63,11 @@ impl Service<Request<String>> for CountingService {
     }
 
     fn call(&mut self, request: Request<String>) -> Self::Future {
-        assert!(
-            std::mem::take(&mut self.ready),
-            "called before it was ready"
-        );
+        assert!(std::mem::take(&mut self.ready), "called before it was ready");
         self.calls.fetch_add(1, Ordering::SeqCst);
         let allowed = request.extensions().get::<Allowed>();
-        let decision_id = allowed.map_or("nothing".to_owned(), |allowed| {
-            allowed.answer().decision_id.clone()
-        });
+        let decision_id =
+            allowed.map_or("nothing".to_owned(), |allowed| allowed.answer().decision_id.clone());
         ready(Ok(Response::new(decision_id)))
     }
 }
@@ -107,10 +97,7 @@ async fn allowed_request_reaches_service_with_decision() {
     for times in 1..=3 {
         let service = guarded.ready().await.unwrap();
         let response = service.call(request_for("ada@example.com")).await.unwrap();
-        assert_eq!(
-            (response.status(), response.body().as_str()),
-            (StatusCode::OK, "made-up")
-        );
+        assert_eq!((response.status(), response.body().as_str()), (StatusCode::OK, "made-up"));
         assert_eq!(calls.load(Ordering::SeqCst), times);
     }
     assert_eq!(node.calls(), 3, "each request must trigger a new check");
@@ -120,21 +107,12 @@ async fn allowed_request_reaches_service_with_decision() {
 async fn denial_or_error_skips_inner_service() {
     let node = Fake::start();
     let (inner, calls) = CountingService::new();
-    let client = Fake::client_builder(&[&node])
-        .deadline(Duration::from_millis(100))
-        .build()
-        .unwrap();
+    let client =
+        Fake::client_builder(&[&node]).deadline(Duration::from_millis(100)).build().unwrap();
     let guard = layer(client).layer(inner);
 
-    node.client()
-        .opt_out(opt_out(ADDRESS, PURPOSE))
-        .await
-        .unwrap();
-    let denied = guard
-        .clone()
-        .oneshot(request_for("ada@example.com"))
-        .await
-        .unwrap();
+    node.client().opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
+    let denied = guard.clone().oneshot(request_for("ada@example.com")).await.unwrap();
     assert_eq!(denied.status(), StatusCode::FORBIDDEN);
 
     for code in [
@@ -147,41 +125,22 @@ async fn denial_or_error_skips_inner_service() {
         Code::Unimplemented,
     ] {
         node.fail([Fault::Reject(error_status(code, "MADE_UP", "not_applied"))]);
-        let denied = guard
-            .clone()
-            .oneshot(request_for("grace@example.com"))
-            .await
-            .unwrap();
+        let denied = guard.clone().oneshot(request_for("grace@example.com")).await.unwrap();
         assert_eq!(denied.status(), StatusCode::SERVICE_UNAVAILABLE, "{code:?}");
     }
     for decision in [0, 3, -1] {
         node.model().decision = Some(decision);
-        let denied = guard
-            .clone()
-            .oneshot(request_for("grace@example.com"))
-            .await
-            .unwrap();
-        assert_eq!(
-            denied.status(),
-            StatusCode::SERVICE_UNAVAILABLE,
-            "{decision}"
-        );
+        let denied = guard.clone().oneshot(request_for("grace@example.com")).await.unwrap();
+        assert_eq!(denied.status(), StatusCode::SERVICE_UNAVAILABLE, "{decision}");
     }
     node.model().decision = None;
 
     node.fail([Fault::Hang]);
-    let denied = guard
-        .clone()
-        .oneshot(request_for("grace@example.com"))
-        .await
-        .unwrap();
+    let denied = guard.clone().oneshot(request_for("grace@example.com")).await.unwrap();
     assert_eq!(denied.status(), StatusCode::SERVICE_UNAVAILABLE);
 
     node.kill();
-    let denied = guard
-        .oneshot(request_for("grace@example.com"))
-        .await
-        .unwrap();
+    let denied = guard.oneshot(request_for("grace@example.com")).await.unwrap();
     assert_eq!(denied.status(), StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(calls.load(Ordering::SeqCst), 0);
 }
@@ -191,11 +150,7 @@ async fn request_without_identifier_passes_only_if_configured() {
     let node = Fake::start();
     let (inner, calls) = CountingService::new();
     let guard = layer(node.client());
-    let denied = guard
-        .layer(inner.clone())
-        .oneshot(request_for(""))
-        .await
-        .unwrap();
+    let denied = guard.layer(inner.clone()).oneshot(request_for("")).await.unwrap();
     assert_eq!(denied.status(), StatusCode::FORBIDDEN);
     assert_eq!((calls.load(Ordering::SeqCst), node.calls()), (0, 0));
 
@@ -203,10 +158,7 @@ async fn request_without_identifier_passes_only_if_configured() {
     let response = open.clone().oneshot(request_for("")).await.unwrap();
     assert_eq!(response.body(), "nothing");
     // Requests that do identify a person are still checked.
-    node.client()
-        .opt_out(opt_out(ADDRESS, PURPOSE))
-        .await
-        .unwrap();
+    node.client().opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     let denied = open.oneshot(request_for("ada@example.com")).await.unwrap();
     assert_eq!(denied.status(), StatusCode::FORBIDDEN);
     assert_eq!(calls.load(Ordering::SeqCst), 1);
@@ -217,11 +169,7 @@ async fn request_without_identifier_passes_only_if_configured() {
         *response.status_mut() = status(&denied);
         response
     });
-    let rejection = with_reason
-        .layer(inner)
-        .oneshot(request_for(""))
-        .await
-        .unwrap();
+    let rejection = with_reason.layer(inner).oneshot(request_for("")).await.unwrap();
     assert_eq!(rejection.body(), reason::NOBODY_NAMED);
 }
 
@@ -230,9 +178,7 @@ async fn canceled_request_skips_inner_service() {
     let node = Fake::start();
     let (inner, calls) = CountingService::new();
     node.fail([Fault::Hang]);
-    let mut in_flight = layer(node.client())
-        .layer(inner)
-        .oneshot(request_for("ada@example.com"));
+    let mut in_flight = layer(node.client()).layer(inner).oneshot(request_for("ada@example.com"));
     while node.calls() == 0 {
         assert!(poll!(Pin::new(&mut in_flight)).is_pending());
         tokio::task::yield_now().await;
@@ -246,16 +192,9 @@ async fn backpressure_propagates_and_denial_releases_permit() {
     let node = Fake::start();
     let (inner, calls) = CountingService::new();
     let mut guarded = layer(node.client()).layer(ConcurrencyLimit::new(inner, 1));
-    node.client()
-        .opt_out(opt_out(ADDRESS, PURPOSE))
-        .await
-        .unwrap();
+    node.client().opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
 
-    let first = guarded
-        .ready()
-        .await
-        .unwrap()
-        .call(request_for("ada@example.com"));
+    let first = guarded.ready().await.unwrap().call(request_for("ada@example.com"));
     // The first request holds the only concurrency permit while its check is in flight.
     let mut second = Box::pin(guarded.ready());
     assert!(poll!(&mut second).is_pending());
@@ -268,10 +207,7 @@ async fn backpressure_propagates_and_denial_releases_permit() {
     let service = second.await.unwrap();
     waiting.await.unwrap();
     assert_eq!(other.await.unwrap().status(), StatusCode::FORBIDDEN);
-    let response = service
-        .call(request_for("grace@example.com"))
-        .await
-        .unwrap();
+    let response = service.call(request_for("grace@example.com")).await.unwrap();
     assert_eq!(response.status(), StatusCode::OK);
     assert_eq!(calls.load(Ordering::SeqCst), 1);
 }
@@ -288,10 +224,7 @@ async fn guard_supports_non_http_requests() {
     let echo = tower::service_fn(async |address: String| Ok::<_, Infallible>(Ok(address)));
     let mut echo = guard.layer(echo);
     let service = echo.ready().await.unwrap();
-    assert_eq!(
-        service.call("ada ".to_owned()).await,
-        Ok(Ok("ada made-up".to_owned()))
-    );
+    assert_eq!(service.call("ada ".to_owned()).await, Ok(Ok("ada made-up".to_owned())));
     node.model().decision = Some(1);
     let service = echo.ready().await.unwrap();
     assert_eq!(service.call("ada".to_owned()).await, Ok(Err(true)));

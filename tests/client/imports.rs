@@ -11,15 +11,8 @@ use super::fake::{Fake, Fault, error_status};
 
 fn rows(count: u64) -> Vec<TaggedRow> {
     let row = |number: u64| {
-        let purpose = if number % 700 == 3 {
-            "unknown.thing"
-        } else {
-            "marketing.email"
-        };
-        TaggedRow {
-            tag: number + 10,
-            row: import_row(&format!("p{number}@example.com"), purpose),
-        }
+        let purpose = if number % 700 == 3 { "unknown.thing" } else { "marketing.email" };
+        TaggedRow { tag: number + 10, row: import_row(&format!("p{number}@example.com"), purpose) }
     };
     (0..count).map(row).collect()
 }
@@ -30,20 +23,13 @@ async fn import_batches_rows_and_reports_rejections() {
     let mut steps: Vec<ImportStep> = Vec::new();
     let summary = node
         .client()
-        .import(
-            ImportHeader::default(),
-            futures::stream::iter(rows(2_500)),
-            |step| steps.push(step.clone()),
-        )
+        .import(ImportHeader::default(), futures::stream::iter(rows(2_500)), |step| {
+            steps.push(step.clone())
+        })
         .await
         .unwrap();
     assert_eq!(
-        (
-            summary.rows,
-            summary.changed,
-            summary.refused,
-            summary.skipped
-        ),
+        (summary.rows, summary.changed, summary.refused, summary.skipped),
         (2_500, 2_496, 4, 0)
     );
     assert_eq!(summary.next_row, 2_500);
@@ -55,10 +41,7 @@ async fn import_batches_rows_and_reports_rejections() {
         .flat_map(|step| &step.refused)
         .map(|rejection| (rejection.row, rejection.tag))
         .collect();
-    assert_eq!(
-        rejected,
-        [(3, 13), (703, 713), (1_403, 1_413), (2_103, 2_113)]
-    );
+    assert_eq!(rejected, [(3, 13), (703, 713), (1_403, 1_413), (2_103, 2_113)]);
 }
 
 #[tokio::test]
@@ -67,11 +50,7 @@ async fn batch_with_lost_response_is_applied_once() {
     one.fail([Fault::ApplyThenCrash]);
     let client = Fake::client_builder(&[&one, &two]).build().unwrap();
     let summary = client
-        .import(
-            ImportHeader::default(),
-            futures::stream::iter(rows(1_500)),
-            |_| {},
-        )
+        .import(ImportHeader::default(), futures::stream::iter(rows(1_500)), |_| {})
         .await
         .unwrap();
     assert_eq!((summary.skipped, summary.changed), (1_000, 499));
@@ -82,18 +61,11 @@ async fn batch_with_lost_response_is_applied_once() {
 async fn import_resumes_after_last_durable_batch() {
     let node = Fake::start();
     let client = node.client();
-    let header = ImportHeader {
-        import_id: client.new_request_id(),
-        ..Default::default()
-    };
+    let header = ImportHeader { import_id: client.new_request_id(), ..Default::default() };
     node.fail([
         Fault::None, // `GetImport` succeeds.
         Fault::None, // The first batch succeeds.
-        Fault::Reject(error_status(
-            Code::PermissionDenied,
-            "MADE_UP",
-            "not_applied",
-        )),
+        Fault::Reject(error_status(Code::PermissionDenied, "MADE_UP", "not_applied")),
     ]);
     let mut durable = 0;
     let failed = client
@@ -103,14 +75,8 @@ async fn import_resumes_after_last_durable_batch() {
         .await;
     assert_eq!(failed.unwrap_err().reason(), "MADE_UP");
     assert_eq!(durable, 1_000);
-    let summary = client
-        .import(header, futures::stream::iter(rows(1_500)), |_| {})
-        .await
-        .unwrap();
-    assert_eq!(
-        (summary.rows, summary.skipped, summary.changed),
-        (1_500, 1_000, 499)
-    );
+    let summary = client.import(header, futures::stream::iter(rows(1_500)), |_| {}).await.unwrap();
+    assert_eq!((summary.rows, summary.skipped, summary.changed), (1_500, 1_000, 499));
     assert_eq!(node.model().events.len(), 1_497);
 }
 
@@ -151,10 +117,7 @@ async fn pipelined_import_resends_steps_that_arrive_early() {
         let client = node.client();
         let summary = client.import_pipelined(header, rows, on_commit, |_| {});
         let summary = summary.await.unwrap();
-        assert_eq!(
-            (summary.rows, summary.changed, summary.refused),
-            (9_500, 9_486, 14)
-        );
+        assert_eq!((summary.rows, summary.changed, summary.refused), (9_500, 9_486, 14));
         let expected: Vec<u64> = (1..=10).map(|step| 9_500.min(step * 1_000)).collect();
         assert_eq!(steps, expected);
         gaps += node.model().import_gaps;

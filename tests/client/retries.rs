@@ -35,23 +35,11 @@ fn no_quorum() -> Status {
 async fn retries_reuse_request_id() {
     let node = Fake::start();
     let lost = error_status(Code::Unavailable, "OUTCOME_UNKNOWN", "unknown");
-    node.fail([
-        Fault::ApplyThenFail(lost.clone()),
-        Fault::ApplyThenFail(lost),
-    ]);
-    let response = node
-        .client()
-        .opt_out(opt_out(ADDRESS, PURPOSE))
-        .await
-        .unwrap();
+    node.fail([Fault::ApplyThenFail(lost.clone()), Fault::ApplyThenFail(lost)]);
+    let response = node.client().opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     let model = node.model();
     assert_eq!(model.request_ids.len(), 3);
-    assert!(
-        model
-            .request_ids
-            .iter()
-            .all(|id| *id == response.request_id)
-    );
+    assert!(model.request_ids.iter().all(|id| *id == response.request_id));
     assert_eq!(model.events.len(), 1);
     let id = uuid::Uuid::parse_str(&response.request_id).unwrap();
     assert_eq!(id.get_version_num(), 7);
@@ -60,10 +48,7 @@ async fn retries_reuse_request_id() {
 #[tokio::test]
 async fn new_request_id_is_later_than_observed_writes() {
     let node = Fake::start();
-    let client = Fake::client_builder(&[&node])
-        .clock(Arc::new(FrozenClock))
-        .build()
-        .unwrap();
+    let client = Fake::client_builder(&[&node]).clock(Arc::new(FrozenClock)).build().unwrap();
     let made_at = |id: &str| {
         let id = uuid::Uuid::parse_str(id).unwrap();
         id.get_timestamp().unwrap().to_unix().0
@@ -112,10 +97,7 @@ async fn call_fails_over_after_node_crash() {
     assert_eq!((one.calls(), two.calls()), (1, 1));
     assert_eq!(two.model().events.len(), 1);
     // Later calls go directly to the surviving node.
-    client
-        .check(check_request(ADDRESS, PURPOSE))
-        .await
-        .unwrap_err();
+    client.check(check_request(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(two.calls(), 2);
 }
 
@@ -135,29 +117,16 @@ async fn hung_node_costs_one_attempt() {
 #[tokio::test]
 async fn leader_hint_is_followed_only_to_configured_endpoints() {
     let model = std::sync::Arc::default();
-    let nodes = [
-        Fake::with_model(&model),
-        Fake::with_model(&model),
-        Fake::with_model(&model),
-    ];
+    let nodes = [Fake::with_model(&model), Fake::with_model(&model), Fake::with_model(&model)];
     let unlisted = Fake::with_model(&model);
     let hint = |to: &Fake| {
         let address = to.address.to_string();
-        let metadata = [
-            ("outcome", "not_applied"),
-            ("leader_client_address", &address),
-        ];
-        Fault::Reject(error_status_with(
-            Code::Unavailable,
-            "NOT_LEADER",
-            &metadata,
-        ))
+        let metadata = [("outcome", "not_applied"), ("leader_client_address", &address)];
+        Fault::Reject(error_status_with(Code::Unavailable, "NOT_LEADER", &metadata))
     };
     nodes[0].fail([hint(&nodes[2])]);
     nodes[2].fail([hint(&unlisted)]);
-    let client = Fake::client_builder(&[&nodes[0], &nodes[1], &nodes[2]])
-        .build()
-        .unwrap();
+    let client = Fake::client_builder(&[&nodes[0], &nodes[1], &nodes[2]]).build().unwrap();
     client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     let calls = nodes.each_ref().map(Fake::calls);
     assert_eq!((calls, unlisted.calls()), ([2, 0, 1], 0));
@@ -167,20 +136,14 @@ async fn leader_hint_is_followed_only_to_configured_endpoints() {
 async fn persistent_rejections_end_at_deadline_as_not_applied() {
     let node = Fake::start();
     node.fail((0..1000).map(|_| Fault::Reject(no_quorum())));
-    let client = Fake::client_builder(&[&node])
-        .deadline(Duration::from_millis(300))
-        .build()
-        .unwrap();
+    let client =
+        Fake::client_builder(&[&node]).deadline(Duration::from_millis(300)).build().unwrap();
     let started = Instant::now();
     let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(2));
     assert_eq!(error.reason(), "NO_QUORUM");
     assert_eq!(error.outcome(), Outcome::NotApplied);
-    assert!(
-        error.attempts() > 3 && error.attempts() < 100,
-        "{}",
-        error.attempts()
-    );
+    assert!(error.attempts() > 3 && error.attempts() < 100, "{}", error.attempts());
     assert_eq!(error.tried(), [node.uri()]);
     assert!(!error.is_unreachable());
 }
@@ -222,14 +185,9 @@ async fn client_honors_retry_delay() {
 async fn earlier_error_is_reported_if_last_attempt_times_out() {
     let node = Fake::start();
     node.fail([Fault::Reject(no_quorum()), Fault::Hang]);
-    let client = Fake::client_builder(&[&node])
-        .deadline(Duration::from_millis(200))
-        .build()
-        .unwrap();
-    let denied = client
-        .check(check_request(ADDRESS, PURPOSE))
-        .await
-        .unwrap_err();
+    let client =
+        Fake::client_builder(&[&node]).deadline(Duration::from_millis(200)).build().unwrap();
+    let denied = client.check(check_request(ADDRESS, PURPOSE)).await.unwrap_err();
     let error = denied.error().unwrap();
     assert_eq!((error.reason(), error.attempts()), ("NO_QUORUM", 2));
 
@@ -245,10 +203,7 @@ async fn earlier_error_is_reported_if_last_attempt_times_out() {
 async fn attempts_are_limited() {
     let node = Fake::start();
     node.fail((0..10).map(|_| Fault::Reject(no_quorum())));
-    let client = Fake::client_builder(&[&node])
-        .attempts_max(3)
-        .build()
-        .unwrap();
+    let client = Fake::client_builder(&[&node]).attempts_max(3).build().unwrap();
     let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!((error.attempts(), node.calls()), (3, 3));
 }
@@ -259,11 +214,8 @@ async fn last_attempt_is_not_followed_by_backoff() {
     let hour = Duration::from_secs(60 * 60);
     node.fail([retry_after(hour)]);
     // If the client honored the retry delay, the test would take an hour.
-    let client = Fake::client_builder(&[&node])
-        .deadline(24 * hour)
-        .attempts_max(1)
-        .build()
-        .unwrap();
+    let client =
+        Fake::client_builder(&[&node]).deadline(24 * hour).attempts_max(1).build().unwrap();
     let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!((error.attempts(), node.calls()), (1, 1));
 }
@@ -272,22 +224,10 @@ async fn last_attempt_is_not_followed_by_backoff() {
 async fn later_rejection_keeps_outcome_unknown() {
     let node = Fake::start();
     node.fail([
-        Fault::ApplyThenFail(error_status(
-            Code::DeadlineExceeded,
-            "OUTCOME_UNKNOWN",
-            "unknown",
-        )),
-        Fault::Reject(error_status(
-            Code::NotFound,
-            "NAMESPACE_UNKNOWN",
-            "not_applied",
-        )),
+        Fault::ApplyThenFail(error_status(Code::DeadlineExceeded, "OUTCOME_UNKNOWN", "unknown")),
+        Fault::Reject(error_status(Code::NotFound, "NAMESPACE_UNKNOWN", "not_applied")),
     ]);
-    let error = node
-        .client()
-        .opt_out(opt_out(ADDRESS, PURPOSE))
-        .await
-        .unwrap_err();
+    let error = node.client().opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(error.reason(), "NAMESPACE_UNKNOWN");
     assert_eq!(error.outcome(), Outcome::Unknown);
 }
@@ -297,46 +237,30 @@ async fn write_error_without_error_info_has_unknown_outcome() {
     let node = Fake::start();
     // Simulate an error from a proxy, which has no `ErrorInfo`.
     node.fail([Fault::Reject(Status::failed_precondition("a proxy"))]);
-    let error = node
-        .client()
-        .opt_out(opt_out(ADDRESS, PURPOSE))
-        .await
-        .unwrap_err();
+    let error = node.client().opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!((error.outcome(), error.reason()), (Outcome::Unknown, ""));
     // A check is read-only, so its outcome is `NotApplied` regardless of the error's source.
     node.fail([Fault::Reject(Status::failed_precondition("a proxy"))]);
-    let denied = node
-        .client()
-        .check(check_request(ADDRESS, PURPOSE))
-        .await
-        .unwrap_err();
+    let denied = node.client().check(check_request(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(denied.error().unwrap().outcome(), Outcome::NotApplied);
 }
 
 #[tokio::test]
 async fn outcome_is_unknown_after_disconnect_but_not_connect_failure() {
     let node = Fake::start();
-    let client = Fake::client_builder(&[&node])
-        .deadline(Duration::from_millis(400))
-        .build()
-        .unwrap();
+    let client =
+        Fake::client_builder(&[&node]).deadline(Duration::from_millis(400)).build().unwrap();
     node.fail([Fault::ApplyThenCrash]);
     let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::Unknown);
-    assert!(
-        !error.is_unreachable(),
-        "the first attempt reached the node: {error}"
-    );
+    assert!(!error.is_unreachable(), "the first attempt reached the node: {error}");
 
     let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::NotApplied);
     assert_eq!(error.reason(), reason::CONNECTION_FAILED);
     assert!(error.is_unreachable());
     assert!(error.to_string().contains(&node.uri()), "{error}");
-    let denied = client
-        .check(check_request(ADDRESS, PURPOSE))
-        .await
-        .unwrap_err();
+    let denied = client.check(check_request(ADDRESS, PURPOSE)).await.unwrap_err();
     assert!(denied.error().unwrap().is_unreachable());
 }
 
@@ -362,15 +286,9 @@ async fn maximum_durations_do_not_overflow() {
         .unwrap();
     node.fail([Fault::Reject(no_quorum())]);
     client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
-    let client = Fake::client_builder(&[&node])
-        .backoff(forever, forever)
-        .build()
-        .unwrap();
+    let client = Fake::client_builder(&[&node]).backoff(forever, forever).build().unwrap();
     node.fail([Fault::Reject(no_quorum())]);
-    let denied = client
-        .check(check_request(ADDRESS, PURPOSE))
-        .await
-        .unwrap_err();
+    let denied = client.check(check_request(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(denied.error().unwrap().reason(), "NO_QUORUM");
 }
 

@@ -40,10 +40,7 @@ fn revisions(seen: &[Seen]) -> Vec<u64> {
 pub async fn opt_out_many(node: &Fake, count: u32) {
     for number in 0..count {
         let address = format!("p{number}@example.com");
-        node.client()
-            .opt_out(opt_out(&address, PURPOSE))
-            .await
-            .unwrap();
+        node.client().opt_out(opt_out(&address, PURPOSE)).await.unwrap();
     }
 }
 
@@ -57,10 +54,7 @@ async fn watch_resumes_after_stream_ends() {
     let mut feed = client.watch(watch_from(1));
     let seen = until(&mut feed, 5).await;
     assert_eq!(revisions(&seen), [1, 2, 3, 4, 5]);
-    let interruptions = seen
-        .iter()
-        .filter(|item| matches!(item, Seen::Interrupted { .. }))
-        .count();
+    let interruptions = seen.iter().filter(|item| matches!(item, Seen::Interrupted { .. })).count();
     assert_eq!(interruptions, 2);
 }
 
@@ -82,35 +76,23 @@ async fn interrupted_snapshot_restarts() {
     let node = Fake::start();
     opt_out_many(&node, 3).await;
     node.fail([Fault::EndFeedAfter(2)]);
-    let mut feed = node.client().watch(WatchRequest {
-        snapshot: true,
-        ..Default::default()
-    });
+    let mut feed = node.client().watch(WatchRequest { snapshot: true, ..Default::default() });
     let watcher = tokio::spawn(async move { until(&mut feed, 4).await });
     tokio::time::sleep(Duration::from_millis(200)).await;
-    node.client()
-        .opt_out(opt_out("late@example.com", PURPOSE))
-        .await
-        .unwrap();
+    node.client().opt_out(opt_out("late@example.com", PURPOSE)).await.unwrap();
     let seen = watcher.await.unwrap();
     let shape: Vec<&str> = seen
         .iter()
         .map(|item| match item {
             Seen::Standing(_) => "standing",
             Seen::Synced(3) => "synced",
-            Seen::Interrupted {
-                from_the_start: true,
-                ..
-            } => "restart",
+            Seen::Interrupted { from_the_start: true, .. } => "restart",
             Seen::Event(_) => "event",
             _ => "other",
         })
         .collect();
     let whole = ["standing", "standing", "standing", "synced", "event"];
-    assert_eq!(
-        shape,
-        [&["standing", "standing", "restart"][..], &whole[..]].concat()
-    );
+    assert_eq!(shape, [&["standing", "standing", "restart"][..], &whole[..]].concat());
 }
 
 #[tokio::test]
@@ -118,11 +100,7 @@ async fn compacted_revision_fails_only_if_all_endpoints_agree() {
     let (one, two) = Fake::pair();
     let compacted = || {
         let metadata = [("earliest_revision", "77"), ("outcome", "not_applied")];
-        Fault::Reject(error_status_with(
-            Code::OutOfRange,
-            "REVISION_COMPACTED",
-            &metadata,
-        ))
+        Fault::Reject(error_status_with(Code::OutOfRange, "REVISION_COMPACTED", &metadata))
     };
     let client = Fake::client_builder(&[&one, &two]).build().unwrap();
     opt_out_many(&one, 1).await;
@@ -139,16 +117,8 @@ async fn compacted_revision_fails_only_if_all_endpoints_agree() {
     assert_eq!(error.metadata()["earliest_revision"], "77");
     assert!(feed.next().await.is_none());
 
-    one.fail([Fault::Reject(error_status(
-        Code::PermissionDenied,
-        "MADE_UP",
-        "not_applied",
-    ))]);
-    two.fail([Fault::Reject(error_status(
-        Code::PermissionDenied,
-        "MADE_UP",
-        "not_applied",
-    ))]);
+    one.fail([Fault::Reject(error_status(Code::PermissionDenied, "MADE_UP", "not_applied"))]);
+    two.fail([Fault::Reject(error_status(Code::PermissionDenied, "MADE_UP", "not_applied"))]);
     let mut feed = client.watch(from_one);
     assert_eq!(feed.next().await.unwrap().unwrap_err().reason(), "MADE_UP");
 }
@@ -157,10 +127,8 @@ async fn compacted_revision_fails_only_if_all_endpoints_agree() {
 async fn watch_that_never_connects_fails_at_deadline() {
     let node = Fake::start();
     node.kill();
-    let client = Fake::client_builder(&[&node])
-        .deadline(Duration::from_millis(200))
-        .build()
-        .unwrap();
+    let client =
+        Fake::client_builder(&[&node]).deadline(Duration::from_millis(200)).build().unwrap();
     let mut feed = client.watch(WatchRequest::default());
     let error = feed.next().await.unwrap().unwrap_err();
     assert!(error.is_unreachable());

@@ -16,14 +16,8 @@ async fn restored_node_makes_same_decisions() {
     let mut node = Node::start_single(&dir).await;
     // The first opt-out is in the full backup, and the second one in an incremental backup.
     for address in ["ada@example.com", "grace@example.com"] {
-        expect(
-            &node.run(&["opt-out", "--email", address, "--purpose=analytics"]),
-            0,
-        );
-        expect(
-            &node.run(&["backup", &backup, "--recipient", recipient.trim()]),
-            0,
-        );
+        expect(&node.run(&["opt-out", "--email", address, "--purpose=analytics"]), 0);
+        expect(&node.run(&["backup", &backup, "--recipient", recipient.trim()]), 0);
     }
     node.kill();
     std::fs::remove_dir_all(&node.data).unwrap();
@@ -41,11 +35,7 @@ async fn restored_node_makes_same_decisions() {
         ("grace@example.com", Decision::Deny),
         ("mary@example.com", Decision::Allow),
     ] {
-        assert_eq!(
-            check(&node.client, address).await.unwrap(),
-            decision,
-            "{address}"
-        );
+        assert_eq!(check(&node.client, address).await.unwrap(), decision, "{address}");
     }
 }
 
@@ -58,23 +48,16 @@ async fn unknown_signing_key_is_not_reported_as_damage() {
     let node = Node::start_single(&dir).await;
     let opt_out = ["opt-out", "--id=account:1", "--all", "--receipt", &receipt];
     expect(&node.run(&opt_out), 0);
-    expect(
-        &node.run(&["backup", &backup, "--recipient", recipient.trim()]),
-        0,
-    );
+    expect(&node.run(&["backup", &backup, "--recipient", recipient.trim()]), 0);
     let other = JournalSigner::new("refrain/ab", &[1; 32]).verifier_key();
     std::fs::write(&keys, other.to_string()).unwrap();
-    for (command, status) in [
-        (&["backup", "verify", &backup, "--key", &key][..], 65),
-        (&["verify", &receipt], 1),
-    ] {
+    for (command, status) in
+        [(&["backup", "verify", &backup, "--key", &key][..], 65), (&["verify", &receipt], 1)]
+    {
         let output = refrain("", &[command, &["--keys", &keys]].concat());
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(status), "{error}");
-        assert!(
-            error.contains("outdated") && !error.contains("damaged"),
-            "{error}"
-        );
+        assert!(error.contains("outdated") && !error.contains("damaged"), "{error}");
     }
 }
 

@@ -26,9 +26,7 @@ fn demo_links_open_console_and_preference_center() {
     let mut demo = Demo(command.arg("demo").stdout(Stdio::piped()).spawn().unwrap());
     let lines = BufReader::new(demo.0.stdout.as_mut().unwrap()).lines();
     let lines = lines.map(Result::unwrap);
-    let output: Vec<_> = lines
-        .take_while(|line| !line.starts_with("Ctrl-C"))
-        .collect();
+    let output: Vec<_> = lines.take_while(|line| !line.starts_with("Ctrl-C")).collect();
     let output = output.join("\n");
     let open_link = |path: &str| {
         let mut words = output.split_whitespace();
@@ -46,9 +44,7 @@ fn demo_links_open_console_and_preference_center() {
 #[test]
 #[ignore = "slow: .ci/run full cluster"]
 fn provider_demo_suppresses_the_linked_address() {
-    let output = Command::new(binary())
-        .args(["demo", "--providers"])
-        .output();
+    let output = Command::new(binary()).args(["demo", "--providers"]).output();
     let output = output.unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{output:?}");

@@ -34,20 +34,13 @@ async fn write(addresses: Vec<String>, first: usize, state: Arc<WriterState>) {
         .collect();
     let mut at = first;
     while !state.stop.load(Ordering::Relaxed) {
-        let subject = format!(
-            "s{}@example.com",
-            state.next.fetch_add(1, Ordering::Relaxed)
-        );
+        let subject = format!("s{}@example.com", state.next.fetch_add(1, Ordering::Relaxed));
         let request = retryable_opt_out(&subject);
         let started = loop {
             let started = Instant::now();
             let mut request = tonic::Request::new(request.clone());
             request.set_timeout(Duration::from_secs(1));
-            match clients[at % clients.len()]
-                .clone()
-                .set_opt_out(request)
-                .await
-            {
+            match clients[at % clients.len()].clone().set_opt_out(request).await {
                 Ok(_) => break started,
                 Err(_) if state.stop.load(Ordering::Relaxed) => return,
                 Err(_) => {
@@ -56,11 +49,7 @@ async fn write(addresses: Vec<String>, first: usize, state: Arc<WriterState>) {
                 }
             }
         };
-        state.acknowledged.lock().await.push(Acknowledged {
-            started,
-            at: Instant::now(),
-            subject,
-        });
+        state.acknowledged.lock().await.push(Acknowledged { started, at: Instant::now(), subject });
     }
 }
 
@@ -88,14 +77,9 @@ async fn acknowledged_opt_out_survives_five_silent_leaders() {
 async fn kill_leaders_under_load(count: usize, silent: bool) {
     let mut cluster = Cluster::start(3, &[]).await;
     let state = Arc::new(WriterState::default());
-    let addresses: Vec<String> = cluster
-        .nodes
-        .iter()
-        .map(|node| node.client.clone())
-        .collect();
-    let writers: Vec<_> = (0..WRITERS)
-        .map(|i| tokio::spawn(write(addresses.clone(), i, state.clone())))
-        .collect();
+    let addresses: Vec<String> = cluster.nodes.iter().map(|node| node.client.clone()).collect();
+    let writers: Vec<_> =
+        (0..WRITERS).map(|i| tokio::spawn(write(addresses.clone(), i, state.clone()))).collect();
 
     let mut kills = Vec::new();
     for _ in 0..count {
@@ -138,10 +122,7 @@ async fn kill_leaders_under_load(count: usize, silent: bool) {
         let next = acknowledged.iter().filter(|ack| ack.started > *kill);
         let gap = next.map(|ack| ack.at - *kill).min().unwrap();
         println!("kill {}: writes were unavailable for {gap:?}", n + 1);
-        assert!(
-            gap < Duration::from_secs(15),
-            "the cluster hung for {gap:?}"
-        );
+        assert!(gap < Duration::from_secs(15), "the cluster hung for {gap:?}");
     }
     let subjects: Vec<String> = acknowledged.iter().map(|ack| ack.subject.clone()).collect();
     println!("{} acknowledged opt-outs", subjects.len());
@@ -172,16 +153,11 @@ async fn leader_transfers_leadership_on_graceful_shutdown() {
     let status = cluster.nodes[leader].terminate().await;
     assert!(status.success(), "{status}");
     assert!(
-        cluster.nodes[leader]
-            .log()
-            .contains("transferred leadership"),
+        cluster.nodes[leader].log().contains("transferred leadership"),
         "{}",
         cluster.nodes[leader].log()
     );
     let other = (leader + 1) % 3;
     let now = cluster.nodes[other].status().await.unwrap().leader_id;
-    assert!(
-        !now.is_empty() && now != old,
-        "expected a leader other than {old}, got `{now}`"
-    );
+    assert!(!now.is_empty() && now != old, "expected a leader other than {old}, got `{now}`");
 }

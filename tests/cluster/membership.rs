@@ -29,11 +29,7 @@ fn assert_membership_events(cluster: &Cluster, through: usize, left: &[usize]) {
         match text(&event["kind"]).as_str() {
             "CREATED" => {
                 assert_eq!(membership["act"], "FOUNDED", "{line}");
-                assert_eq!(
-                    membership["node_id"],
-                    cluster.nodes[0].id.as_str(),
-                    "{line}"
-                );
+                assert_eq!(membership["node_id"], cluster.nodes[0].id.as_str(), "{line}");
                 founders += 1;
             }
             "MEMBERSHIP" => {
@@ -61,22 +57,12 @@ async fn cluster_grows_and_shrinks_without_data_loss() {
     for _ in 0..2 {
         let index = cluster.spawn().await;
         // Node 1 may be a follower, in which case it forwards the request to the leader.
-        expect(
-            &cluster.nodes[1].run(&["cluster", "add", &cluster.nodes[index].peer]),
-            0,
-        );
+        expect(&cluster.nodes[1].run(&["cluster", "add", &cluster.nodes[index].peer]), 0);
         cluster.nodes[index].until_ready().await;
         write_some(&cluster, index, &mut subjects, 50).await;
     }
     let status = cluster.nodes[4].status().await.unwrap();
-    assert_eq!(
-        status
-            .members
-            .iter()
-            .filter(|member| member.role == "voter")
-            .count(),
-        5
-    );
+    assert_eq!(status.members.iter().filter(|member| member.role == "voter").count(), 5);
 
     // Remove two nodes, including the leader.
     let leader = cluster.leader().await;
@@ -93,9 +79,7 @@ async fn cluster_grows_and_shrinks_without_data_loss() {
     }
     assert_membership_events(&cluster, stay[0], &leave);
     eventually("the removed node stops serving", || async {
-        test_support::check(&cluster.nodes[leave[0]].client, &subjects[0])
-            .await
-            .err()
+        test_support::check(&cluster.nodes[leave[0]].client, &subjects[0]).await.err()
     })
     .await;
 }
@@ -112,10 +96,7 @@ async fn wiped_node_rejoins_with_new_id() {
     assert_ne!(cluster.nodes[2].id, old, "a wiped node must get a new ID");
     let peer = cluster.nodes[2].peer.clone();
     let output = expect(&cluster.nodes[0].run(&["cluster", "add", &peer]), 77);
-    assert!(
-        output.contains(&format!("refrain cluster remove {old}")),
-        "{output}"
-    );
+    assert!(output.contains(&format!("refrain cluster remove {old}")), "{output}");
     expect(&cluster.nodes[0].run(&["cluster", "remove", &old]), 0);
     expect(&cluster.nodes[0].run(&["cluster", "add", &peer]), 0);
     cluster.nodes[2].until_ready().await;
@@ -133,24 +114,13 @@ async fn init_never_forms_a_second_cluster() {
         let other = format!("--endpoint=http://{}", cluster.nodes[other].client);
         let flags = ["--if-needed", "--timeout=2s", &other];
         let mut command = std::process::Command::new(test_support::binary());
-        command.args([
-            "cluster",
-            "init",
-            "--endpoint",
-            &cluster.nodes[first].client,
-        ]);
+        command.args(["cluster", "init", "--endpoint", &cluster.nodes[first].client]);
         command.args(flags).output().unwrap()
     };
     expect(&init(&cluster, 0, 1), 0);
     expect(&init(&cluster, 0, 1), 0);
     expect(&init(&cluster, 2, 0), 77);
-    let with_member = [
-        "cluster",
-        "init",
-        "--check-endpoints",
-        "--with",
-        &cluster.nodes[0].peer,
-    ];
+    let with_member = ["cluster", "init", "--check-endpoints", "--with", &cluster.nodes[0].peer];
     expect(&cluster.nodes[2].run(&with_member), 77);
     cluster.nodes[0].kill();
     expect(&init(&cluster, 2, 0), 69);

@@ -53,10 +53,7 @@ fn rest(node: &Node, method: &str, route: &str, header: &str, body: &Value) -> (
     let text = response.text();
     for needle in sensitive_values() {
         let needle = String::from_utf8_lossy(&needle).into_owned();
-        assert!(
-            !text.contains(&needle),
-            "the response from {route} leaks {needle}: {text}"
-        );
+        assert!(!text.contains(&needle), "the response from {route} leaks {needle}: {text}");
     }
     (response.status, response.json())
 }
@@ -105,22 +102,13 @@ fn assert_rest_does_not_leak(node: &Node) {
     }
     // Put identifiers in fields that do not expect them.
     send("check", "POST", "", json!({ "purpose": ADDRESS }), 400);
-    send(
-        "check",
-        "POST",
-        "",
-        json!({ ADDRESS: NUMBER, "purpose": "sale" }),
-        400,
-    );
+    send("check", "POST", "", json!({ ADDRESS: NUMBER, "purpose": "sale" }), 400);
 }
 
 /// Verifies valid and invalid stamps, and asserts that no response contains personal data.
 async fn assert_stamp_verification_does_not_leak(node: &Node) {
     let mut decisions = DecisionServiceClient::new(channel(&node.client).unwrap());
-    let check = CheckRequest {
-        want_stamp: true,
-        ..check_request(ADDRESS, "marketing.email")
-    };
+    let check = CheckRequest { want_stamp: true, ..check_request(ADDRESS, "marketing.email") };
     // Retry, because a node has no signing key right after startup.
     let stamp = loop {
         let response = decisions.check(check.clone()).await.unwrap();
@@ -143,10 +131,7 @@ async fn assert_stamp_verification_does_not_leak(node: &Node) {
         let output = format!("{result:?}");
         for needle in sensitive_values() {
             let needle = String::from_utf8_lossy(&needle).into_owned();
-            assert!(
-                !output.contains(&needle),
-                "the response leaks {needle}: {output}"
-            );
+            assert!(!output.contains(&needle), "the response leaks {needle}: {output}");
         }
     }
 }
@@ -169,30 +154,21 @@ async fn raw_identifiers_are_never_stored_or_logged() {
         let output = expect(&node.run(&[args, &subject].concat()), code);
         for needle in sensitive_values() {
             let needle = String::from_utf8_lossy(&needle).into_owned();
-            assert!(
-                !output.contains(&needle),
-                "the output of {args:?} leaks {needle}: {output}"
-            );
+            assert!(!output.contains(&needle), "the output of {args:?} leaks {needle}: {output}");
         }
     };
     run(&["opt-out", "--all"], 0);
     run(&["check", "--purpose", "marketing.email"], 3);
     let evidence = ["--evidence", STATEMENT, "--ip-address", "203.0.113.47"];
-    run(
-        &[&["opt-in", "--purpose", "marketing.email"], &evidence[..]].concat(),
-        0,
-    );
+    run(&[&["opt-in", "--purpose", "marketing.email"], &evidence[..]].concat(), 0);
     run(&["history"], 0);
     run(&["preferences"], 0);
     // Error messages for rejected requests must not echo the identifiers either.
     run(&["check", "--purpose", "no.such_purpose"], 65);
     run(&["opt-out", "--purpose", "service.security"], 77);
     let list = dir.path().join("list.csv");
-    std::fs::write(
-        &list,
-        format!("email,phone\n{ADDRESS},{NUMBER}\nnot {ADDRESS},no number\n"),
-    )
-    .unwrap();
+    std::fs::write(&list, format!("email,phone\n{ADDRESS},{NUMBER}\nnot {ADDRESS},no number\n"))
+        .unwrap();
     let list = list.to_str().unwrap();
     expect(&node.run(&["import", list, "--purpose", "sale"]), 65);
 
@@ -216,11 +192,7 @@ async fn raw_identifiers_are_never_stored_or_logged() {
         |bytes: &[u8], needle: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
     let log_dir = data.join("log");
     let found = |path: &PathBuf| contains(&std::fs::read(path).unwrap(), b"marketing.email");
-    assert!(
-        paths
-            .iter()
-            .any(|path| path.starts_with(&log_dir) && found(path))
-    );
+    assert!(paths.iter().any(|path| path.starts_with(&log_dir) && found(path)));
     for path in paths {
         let bytes = std::fs::read(&path).unwrap();
         for needle in sensitive_values() {
@@ -273,16 +245,11 @@ async fn access_tokens_are_never_stored_or_logged() {
 
     let opt_out = ["opt-out", "--email", ADDRESS, "--purpose", "sale"];
     for (file, code) in [(&good, 0), (&bad, 77)] {
-        expect(
-            &node.run(&[&opt_out[..], &["--token-file", file]].concat()),
-            code,
-        );
+        expect(&node.run(&[&opt_out[..], &["--token-file", file]].concat()), code);
     }
     for token in [known, unknown] {
         let header = format!("Authorization: Bearer {token}\r\n");
-        let response = send_raw(&node, "GET", "/v1/none", &header, b"")
-            .await
-            .text();
+        let response = send_raw(&node, "GET", "/v1/none", &header, b"").await.text();
         assert!(!response.contains(token), "{response}");
     }
     assert!(node.terminate().await.success());
@@ -299,11 +266,7 @@ async fn access_tokens_are_never_stored_or_logged() {
         for needle in [known, unknown, &hash] {
             let needle = needle.as_bytes();
             let contains = bytes.windows(needle.len()).any(|window| window == needle);
-            assert!(
-                !contains,
-                "{} leaks an access token or its hash",
-                path.display()
-            );
+            assert!(!contains, "{} leaks an access token or its hash", path.display());
         }
     }
 }
@@ -316,10 +279,7 @@ fn panic_logs_location_without_personal_data() {
     use refrain::node::config::{LogFormat, LogSettings};
 
     if let Some(traced) = std::env::var_os(CHILD) {
-        let settings = LogSettings {
-            filter: "trace".to_owned(),
-            format: LogFormat::Json,
-        };
+        let settings = LogSettings { filter: "trace".to_owned(), format: LogFormat::Json };
         let log = refrain::node::server::install_logging(&settings, traced == "traced").unwrap();
         let panics = std::thread::spawn(|| panic!("cannot reach {ADDRESS} or {NUMBER}"));
         assert!(panics.join().is_err());
@@ -339,10 +299,7 @@ fn panic_logs_location_without_personal_data() {
         assert_contains(&printed, &["the process panicked", "privacy.rs"]);
         for needle in sensitive_values() {
             let needle = String::from_utf8_lossy(&needle).into_owned();
-            assert!(
-                !printed.contains(&needle),
-                "the panic output leaks {needle}: {printed}"
-            );
+            assert!(!printed.contains(&needle), "the panic output leaks {needle}: {printed}");
         }
     }
 }

@@ -58,10 +58,7 @@ async fn lagging_follower_catches_up_from_snapshot() {
             break;
         }
         longest = longest.max(bytes);
-        assert!(
-            started.elapsed() < TEST_TIMEOUT,
-            "the log was never purged: {own:?}"
-        );
+        assert!(started.elapsed() < TEST_TIMEOUT, "the log was never purged: {own:?}");
     }
 
     cluster.nodes[lagging].restart().await;
@@ -77,11 +74,7 @@ async fn lagging_follower_catches_up_from_snapshot() {
     let id = cluster.nodes[lagging].id.clone();
     eventually("the journal is complete", || async {
         let status = cluster.nodes[lagging].status().await?;
-        let member = status
-            .members
-            .iter()
-            .find(|member| member.node_id == id)?
-            .clone();
+        let member = status.members.iter().find(|member| member.node_id == id)?.clone();
         (status.alarms.is_empty()
             && member.journal_events == member.revision
             && member.revision > 3_000)
@@ -89,9 +82,7 @@ async fn lagging_follower_catches_up_from_snapshot() {
     })
     .await;
     assert!(
-        cluster.nodes[lagging]
-            .log()
-            .contains("installed a snapshot"),
+        cluster.nodes[lagging].log().contains("installed a snapshot"),
         "{}",
         cluster.nodes[lagging].log()
     );

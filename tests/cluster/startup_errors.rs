@@ -5,11 +5,7 @@ use std::process::{Command, Stdio};
 use test_support::{Node, assert_contains, binary, expect, serve_args, token_key, write_key};
 
 fn serve(args: &[String]) -> std::process::Output {
-    Command::new(binary())
-        .args(args)
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
+    Command::new(binary()).args(args).stdin(Stdio::null()).output().unwrap()
 }
 
 #[tokio::test]
@@ -36,10 +32,7 @@ async fn port_conflict_error_names_address() {
     args.extend(["--listen", &node.client, "--peer-listen", "127.0.0.1:0"].map(str::to_owned));
     let output = serve(&args);
     let message = expect(&output, 1);
-    assert!(
-        message.contains(&node.client) && message.contains("in use"),
-        "{message}"
-    );
+    assert!(message.contains(&node.client) && message.contains("in use"), "{message}");
 }
 
 #[tokio::test]
@@ -48,10 +41,7 @@ async fn damaged_log_error_includes_recovery_steps() {
     let mut node = Node::start_single(&dir).await;
     for n in 0..20 {
         let id = format!("account:{n}");
-        expect(
-            &node.run(&["opt-out", "--id", &id, "--purpose", "analytics"]),
-            0,
-        );
+        expect(&node.run(&["opt-out", "--id", &id, "--purpose", "analytics"]), 0);
     }
     node.kill();
     let db = node.data.join("log").join("db");
@@ -68,11 +58,7 @@ async fn invalid_settings_exit_64_and_name_setting() {
     let dir = tempfile::tempdir().unwrap();
     let config = dir.path().join("node.toml");
     std::fs::write(&config, "lissten = \"127.0.0.1:1\"\n").unwrap();
-    let output = serve(&[
-        "serve".to_owned(),
-        "--config".to_owned(),
-        config.display().to_string(),
-    ]);
+    let output = serve(&["serve".to_owned(), "--config".to_owned(), config.display().to_string()]);
     let message = expect(&output, 64);
     assert_contains(&message, &["lissten", "node.toml", "listen"]);
 
@@ -85,16 +71,7 @@ async fn invalid_settings_exit_64_and_name_setting() {
 async fn node_with_wrong_token_key_does_not_serve() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::start_single(&dir).await;
-    expect(
-        &node.run(&[
-            "opt-out",
-            "--email",
-            "ada@example.com",
-            "--purpose",
-            "analytics",
-        ]),
-        0,
-    );
+    expect(&node.run(&["opt-out", "--email", "ada@example.com", "--purpose", "analytics"]), 0);
     write_key(&dir.path().join("token.key"), "77");
     node.restart().await;
     test_support::eventually("the node reports the token key mismatch", || async {
@@ -103,9 +80,5 @@ async fn node_with_wrong_token_key_does_not_serve() {
         (!health.ready && health.reason == "token_key_mismatch").then_some(())
     })
     .await;
-    assert!(
-        test_support::check(&node.client, "ada@example.com")
-            .await
-            .is_err()
-    );
+    assert!(test_support::check(&node.client, "ada@example.com").await.is_err());
 }

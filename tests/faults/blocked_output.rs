@@ -104,14 +104,8 @@ async fn failed_sync_exits_with_blocked_output() {
     let change = retryable_opt_out("ada@example.com");
     let mut client = PreferenceServiceClient::new(channel(&node.client).unwrap());
     let changed = timeout(HANG_TIMEOUT, client.set_opt_out(change)).await;
-    assert!(
-        !matches!(changed, Ok(Ok(_))),
-        "the write was acknowledged although its fsync failed"
-    );
+    assert!(!matches!(changed, Ok(Ok(_))), "the write was acknowledged although its fsync failed");
     let ended = wait_for_exit(|| node.ended()).await;
-    assert!(
-        !trigger.exists(),
-        "the node exited before the fsync failure was injected"
-    );
+    assert!(!trigger.exists(), "the node exited before the fsync failure was injected");
     assert_eq!(ended.code(), Some(1));
 }

@@ -168,12 +168,7 @@ impl Client {
             Role::Burst => burst_subject(self.random.random_range(0..BURST_SUBJECTS)),
             Role::Random | Role::Probe => self.subject(),
         };
-        WriteRequest {
-            id: request_id(),
-            change,
-            subject,
-            purposes,
-        }
+        WriteRequest { id: request_id(), change, subject, purposes }
     }
 
     /// Sends a write to random nodes with the same request ID until it is acknowledged, for at most
@@ -190,12 +185,7 @@ impl Client {
     }
 
     async fn set(&mut self, node: Node, deadline: Duration, request: &WriteRequest) -> bool {
-        let WriteRequest {
-            id,
-            change,
-            subject,
-            purposes,
-        } = request;
+        let WriteRequest { id, change, subject, purposes } = request;
         let call = requests::set(id, *change, subject, purposes);
         let Some(channel) = self.channel(node).await else {
             return false;
@@ -286,10 +276,7 @@ impl Client {
             self.sleep_random(5..20).await;
             return None;
         };
-        if self.channels[node]
-            .as_ref()
-            .is_none_or(|cached| cached.0 != address)
-        {
+        if self.channels[node].as_ref().is_none_or(|cached| cached.0 != address) {
             let channel = test_support::channel(&address)?;
             self.channels[node] = Some((address, channel));
         }

@@ -38,11 +38,7 @@ pub async fn run(id: usize, record: SharedRecord, seed: u64) -> u64 {
         let Some(address) = address else { continue };
         let client = &*clients.entry(address).or_insert_with_key(|address| {
             let builder = Client::builder().endpoint(address).deadline(DEADLINE);
-            builder
-                .attempts_max(2)
-                .combine_checks(true)
-                .build()
-                .unwrap()
+            builder.attempts_max(2).combine_checks(true).build().unwrap()
         });
         let record = &record;
         let checks = START_MS.map(|start| {
@@ -60,9 +56,7 @@ pub async fn run(id: usize, record: SharedRecord, seed: u64) -> u64 {
 async fn check(id: usize, node: Node, client: &Client, record: &SharedRecord, query: CheckQuery) {
     let begun = record.lock().begin(id, node, requests::check(&query));
     let start = Instant::now();
-    let result = client
-        .check(calls::subjects_check(&query.0, &query.1))
-        .await;
+    let result = client.check(calls::subjects_check(&query.0, &query.1)).await;
     let decided = |allow, revision| (Outcome::Decided { allow, revision }, true);
     let (outcome, by_node) = match result.map_err(|denied| denied.cause) {
         Ok(allowed) => decided(true, allowed.answer().revision),
@@ -72,10 +66,6 @@ async fn check(id: usize, node: Node, client: &Client, record: &SharedRecord, qu
             (Outcome::Failed, error.metadata().contains_key("outcome"))
         }
     };
-    let timing = CallTiming {
-        elapsed: start.elapsed(),
-        deadline: DEADLINE,
-        by_node,
-    };
+    let timing = CallTiming { elapsed: start.elapsed(), deadline: DEADLINE, by_node };
     record.lock().end(begun, outcome, timing);
 }

@@ -19,13 +19,8 @@ impl Disk {
     /// Fails if the tmpfs cannot be mounted. Mounting requires root on Linux.
     pub fn mount(path: &Path) -> Result<Self, String> {
         std::fs::create_dir_all(path).map_err(|error| error.to_string())?;
-        mount(
-            &["-t", "tmpfs", "-o", &format!("size={DEFAULT_SIZE}"), "none"],
-            path,
-        )?;
-        Ok(Self {
-            path: path.to_owned(),
-        })
+        mount(&["-t", "tmpfs", "-o", &format!("size={DEFAULT_SIZE}"), "none"], path)?;
+        Ok(Self { path: path.to_owned() })
     }
 
     /// Resizes the disk so that only `bytes` are free.
@@ -59,10 +54,7 @@ impl Drop for Disk {
         if std::thread::panicking() {
             // Unmounting a tmpfs discards its contents, so keep a copy for debugging.
             let copy = self.path.with_extension("kept");
-            let _ = Command::new("cp")
-                .args(["-a", "-T"])
-                .args([&self.path, &copy])
-                .status();
+            let _ = Command::new("cp").args(["-a", "-T"]).args([&self.path, &copy]).status();
         }
         // Unmount lazily, because an exiting node may still have files open.
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
@@ -70,11 +62,7 @@ impl Drop for Disk {
 }
 
 fn mount(args: &[&str], path: &Path) -> Result<(), String> {
-    let mount = Command::new("mount")
-        .args(args)
-        .arg(path)
-        .stdin(Stdio::null())
-        .output();
+    let mount = Command::new("mount").args(args).arg(path).stdin(Stdio::null()).output();
     let output = mount.map_err(|error| format!("mount: {error}"))?;
     if output.status.success() {
         return Ok(());

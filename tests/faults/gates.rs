@@ -46,10 +46,8 @@ async fn write(
     stats: Arc<GateStats>,
 ) {
     for (number, (gate, semaphore)) in gates.iter().cycle().skip(writer).enumerate() {
-        let (identifiers, began) = (
-            vec![email(&format!("w{writer}-{number}@example.com"))],
-            Instant::now(),
-        );
+        let (identifiers, began) =
+            (vec![email(&format!("w{writer}-{number}@example.com"))], Instant::now());
         cluster
             .opt_out(SetOptOutRequest {
                 identifiers: identifiers.clone(),
@@ -58,15 +56,11 @@ async fn write(
             })
             .await
             .unwrap();
-        stats
-            .longest_ms
-            .fetch_max(began.elapsed().as_millis().try_into().unwrap(), Relaxed);
+        stats.longest_ms.fetch_max(began.elapsed().as_millis().try_into().unwrap(), Relaxed);
         stats.acknowledged.lock().unwrap()[writer] += 1;
-        let (gate, stats, Ok(permit)) = (
-            gate.clone(),
-            Arc::clone(&stats),
-            Arc::clone(semaphore).try_acquire_owned(),
-        ) else {
+        let (gate, stats, Ok(permit)) =
+            (gate.clone(), Arc::clone(&stats), Arc::clone(semaphore).try_acquire_owned())
+        else {
             continue;
         };
         tokio::spawn(async move {
@@ -78,10 +72,9 @@ async fn write(
                 })
                 .await;
             stats.allowed.fetch_add(response.is_ok().into(), Relaxed);
-            stats.denied.fetch_add(
-                response.is_err_and(|error| error.answer().is_some()).into(),
-                Relaxed,
-            );
+            stats
+                .denied
+                .fetch_add(response.is_err_and(|error| error.answer().is_some()).into(), Relaxed);
             drop(permit);
         });
     }
@@ -90,48 +83,26 @@ async fn write(
 /// Injects each fault once, or repeatedly for `GATES_SECONDS` if that is set.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gates_never_allow_after_acknowledged_opt_out() {
-    let (_one, mut random) = (
-        crate::SERIAL.lock().await,
-        StdRng::seed_from_u64(crate::seed()),
-    );
+    let (_one, mut random) = (crate::SERIAL.lock().await, StdRng::seed_from_u64(crate::seed()));
     let mut rig = Gated::start(3).await;
-    let sockets: Vec<String> = (0..10)
-        .map(|index| format!("{}/{index}.sock", rig.cluster.dir.path().display()))
-        .collect();
-    let mut gates: Vec<_> = sockets
-        .iter()
-        .map(|socket| rig.sidecar(&["--socket", socket]))
-        .collect();
+    let sockets: Vec<String> =
+        (0..10).map(|index| format!("{}/{index}.sock", rig.cluster.dir.path().display())).collect();
+    let mut gates: Vec<_> =
+        sockets.iter().map(|socket| rig.sidecar(&["--socket", socket])).collect();
     let gate_clients: Vec<_> = sockets
         .iter()
         .map(|socket| {
             (
-                Client::builder()
-                    .endpoint(format!("unix:{socket}"))
-                    .build()
-                    .unwrap(),
+                Client::builder().endpoint(format!("unix:{socket}")).build().unwrap(),
                 Arc::new(Semaphore::new(100)),
             )
         })
         .collect();
-    let stats = Arc::new(GateStats {
-        acknowledged: Mutex::new(vec![0; WRITERS]),
-        ..GateStats::default()
-    });
-    let cluster = rig
-        .client()
-        .attempt_timeout(Duration::from_millis(2_500))
-        .build()
-        .unwrap();
+    let stats =
+        Arc::new(GateStats { acknowledged: Mutex::new(vec![0; WRITERS]), ..GateStats::default() });
+    let cluster = rig.client().attempt_timeout(Duration::from_millis(2_500)).build().unwrap();
     let writers: JoinSet<()> = (0..WRITERS)
-        .map(|writer| {
-            write(
-                writer,
-                cluster.clone(),
-                gate_clients.clone(),
-                Arc::clone(&stats),
-            )
-        })
+        .map(|writer| write(writer, cluster.clone(), gate_clients.clone(), Arc::clone(&stats)))
         .collect();
     let (ends, mut waits) = (
         Instant::now() + Duration::from_secs(crate::number("GATES_SECONDS").unwrap_or(0)),
@@ -143,10 +114,7 @@ async fn gates_never_allow_after_acknowledged_opt_out() {
         .enumerate()
         .take_while(|(round, _)| *round < FAULTS.len() || Instant::now() < ends)
     {
-        let (leader, gate) = (
-            rig.cluster.leader().await,
-            random.random_range(0..gates.len()),
-        );
+        let (leader, gate) = (rig.cluster.leader().await, random.random_range(0..gates.len()));
         let node = (leader + usize::from(fault.contains("follower"))) % 3;
         let signal = |signal| {
             if fault.contains("gate") {
@@ -155,11 +123,7 @@ async fn gates_never_allow_after_acknowledged_opt_out() {
                 kill_process(rig.cluster.nodes[node].pid().unwrap(), signal).unwrap();
             }
         };
-        signal(if fault.contains("killed") {
-            Signal::KILL
-        } else {
-            Signal::STOP
-        });
+        signal(if fault.contains("killed") { Signal::KILL } else { Signal::STOP });
         sleep(FAULT_DURATION).await;
         match fault {
             "a gate is killed" => gates[gate] = rig.sidecar(&["--socket", &sockets[gate]]),
@@ -168,35 +132,23 @@ async fn gates_never_allow_after_acknowledged_opt_out() {
         }
         rig.cluster.nodes[node].until_ready().await;
         let (decided, written): (Vec<u64>, _) = (
-            gates
-                .iter()
-                .map(test_support::gated::Sidecar::decided)
-                .collect(),
+            gates.iter().map(test_support::gated::Sidecar::decided).collect(),
             stats.acknowledged.lock().unwrap().clone(),
         );
-        eventually(
-            "all writers make progress and every gate decides locally again",
-            || async {
-                let write = stats
-                    .acknowledged
-                    .lock()
-                    .unwrap()
-                    .iter()
-                    .zip(&written)
-                    .all(|(now, before)| now > before);
-                (write
-                    && gates
-                        .iter()
-                        .zip(&decided)
-                        .all(|(sidecar, before)| sidecar.decided() > *before))
-                .then_some(())
-            },
-        )
+        eventually("all writers make progress and every gate decides locally again", || async {
+            let write = stats
+                .acknowledged
+                .lock()
+                .unwrap()
+                .iter()
+                .zip(&written)
+                .all(|(now, before)| now > before);
+            (write
+                && gates.iter().zip(&decided).all(|(sidecar, before)| sidecar.decided() > *before))
+            .then_some(())
+        })
         .await;
-        waits
-            .entry(fault)
-            .or_default()
-            .push(stats.longest_ms.swap(0, Relaxed));
+        waits.entry(fault).or_default().push(stats.longest_ms.swap(0, Relaxed));
     }
     drop(writers);
     let acknowledged: u64 = stats.acknowledged.lock().unwrap().iter().sum();

@@ -55,10 +55,7 @@ impl Harness {
         let disk = Disk::mount(&dir.join(format!("node{ON_DISK}")));
         let disk = disk
             .inspect_err(|error| {
-                skip(
-                    "disk",
-                    &format!("cannot mount a tmpfs for disk-full faults: {error}"),
-                );
+                skip("disk", &format!("cannot mount a tmpfs for disk-full faults: {error}"));
             })
             .ok();
         let shim = Shim::compile(&dir);
@@ -81,10 +78,7 @@ impl Harness {
         }
         expect(&harness.run(0, &["cluster", "init"]), 0);
         for slot in 1..members {
-            expect(
-                &harness.run(0, &["cluster", "add", &harness.peers[slot]]),
-                0,
-            );
+            expect(&harness.run(0, &["cluster", "add", &harness.peers[slot]]), 0);
         }
         harness.record.lock().members = (0..members).collect();
         for slot in 0..members {
@@ -96,15 +90,11 @@ impl Harness {
 
     /// Returns the node in `slot`. Panics if the slot is empty.
     pub fn node(&self, slot: Node) -> &test_support::Node {
-        self.nodes[slot]
-            .as_ref()
-            .expect("the slot should contain a node")
+        self.nodes[slot].as_ref().expect("the slot should contain a node")
     }
 
     pub fn node_mut(&mut self, slot: Node) -> &mut test_support::Node {
-        self.nodes[slot]
-            .as_mut()
-            .expect("the slot should contain a node")
+        self.nodes[slot].as_mut().expect("the slot should contain a node")
     }
 
     /// Returns the path of the trigger file that makes the node's next fsync fail.
@@ -198,9 +188,7 @@ impl Harness {
     }
 
     fn pid(&self, slot: Node) -> Pid {
-        self.node(slot)
-            .pid()
-            .expect("the process should be running")
+        self.node(slot).pid().expect("the process should be running")
     }
 
     fn mark_up(&mut self, slot: Node) {
@@ -269,9 +257,7 @@ impl Harness {
 
     /// Returns the cluster status reported by a node, or `None` if the request fails or times out.
     pub async fn status(&self, slot: Node) -> Option<StatusResponse> {
-        let status = timeout(REQUEST_TIMEOUT, self.node(slot).status())
-            .await
-            .ok()??;
+        let status = timeout(REQUEST_TIMEOUT, self.node(slot).status()).await.ok()??;
         self.record_status(&status);
         Some(status)
     }
@@ -302,11 +288,9 @@ impl Harness {
         for member in self.members() {
             let address = self.node(member).client.clone();
             loop {
-                let result = timeout(
-                    REQUEST_TIMEOUT,
-                    test_support::check(&address, "nobody@example.com"),
-                )
-                .await;
+                let result =
+                    timeout(REQUEST_TIMEOUT, test_support::check(&address, "nobody@example.com"))
+                        .await;
                 if matches!(result, Ok(Ok(_))) {
                     break;
                 }

@@ -42,9 +42,8 @@ impl Harness {
 
     /// Switches the clients to a fresh set of subjects, identified by `generation`.
     pub async fn generation(&self, generation: usize) {
-        let subjects: Vec<String> = (0..SUBJECTS)
-            .map(|number| subject(generation, number))
-            .collect();
+        let subjects: Vec<String> =
+            (0..SUBJECTS).map(|number| subject(generation, number)).collect();
         self.load_tokens(&subjects).await;
         self.record.lock().generation = generation;
     }
@@ -83,11 +82,7 @@ impl Harness {
         }
         let mut record = self.record.lock();
         for member in status.members.iter().filter(|member| member.reachable) {
-            let Some(node) = self
-                .peers
-                .iter()
-                .position(|peer| *peer == member.peer_address)
-            else {
+            let Some(node) = self.peers.iter().position(|peer| *peer == member.peer_address) else {
                 panic!("unknown peer address {}", member.peer_address);
             };
             record.observe_revision(Some(member.revision));

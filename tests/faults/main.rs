@@ -106,10 +106,7 @@ async fn three_nodes_hold_invariants_under_kernel_partitions() {
     let links = match Links::with_namespaces(3) {
         Ok(links) => links,
         Err(error) => {
-            return skip(
-                "namespaces",
-                &format!("cannot create network namespaces: {error}"),
-            );
+            return skip("namespaces", &format!("cannot create network namespaces: {error}"));
         }
     };
     let config = RunConfig {

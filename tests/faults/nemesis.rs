@@ -161,18 +161,13 @@ impl Nemesis {
             FaultKind::StartsAlone => self.starts_alone().await,
             FaultKind::Pause => self.pause(since).await,
             FaultKind::Isolated => {
-                self.cut_off([LinkState::Blackholed, LinkState::Blackholed])
-                    .await
+                self.cut_off([LinkState::Blackholed, LinkState::Blackholed]).await
             }
             FaultKind::Deaf => self.cut_off([LinkState::Blackholed, LinkState::Open]).await,
             FaultKind::Mute => self.cut_off([LinkState::Open, LinkState::Blackholed]).await,
-            FaultKind::Broken => {
-                self.between([LinkState::Broken, LinkState::Broken], since)
-                    .await
-            }
+            FaultKind::Broken => self.between([LinkState::Broken, LinkState::Broken], since).await,
             FaultKind::OneWay => {
-                self.between([LinkState::Blackholed, LinkState::Open], since)
-                    .await
+                self.between([LinkState::Blackholed, LinkState::Open], since).await
             }
             FaultKind::SlowLinks => self.slow_links(since).await,
             FaultKind::NearlyFull => self.nearly_full(since).await,
@@ -187,10 +182,7 @@ impl Nemesis {
         self.harness.record.lock().history.healed(recorded);
         self.harness.wait_until_serving().await;
         for member in self.harness.members() {
-            assert!(
-                self.harness.is_running(member),
-                "node {member} exited unexpectedly"
-            );
+            assert!(self.harness.is_running(member), "node {member} exited unexpectedly");
         }
         description
     }
@@ -322,9 +314,7 @@ impl Nemesis {
         outward: LinkState,
     ) -> Vec<(Node, Node, LinkState)> {
         let others = (0..self.harness.slots()).filter(|peer| *peer != node);
-        others
-            .flat_map(|peer| [(peer, node, inward), (node, peer, outward)])
-            .collect()
+        others.flat_map(|peer| [(peer, node, inward), (node, peer, outward)]).collect()
     }
 
     /// Sets the state of both directions of the link between two members.
@@ -335,11 +325,7 @@ impl Nemesis {
         let far = *others.choose(&mut self.random).unwrap();
         let duration = self.random_duration(1_000..3_000);
         // Pick the direction at random.
-        let (from, to) = if self.random.random_bool(0.5) {
-            (node, far)
-        } else {
-            (far, node)
-        };
+        let (from, to) = if self.random.random_bool(0.5) { (node, far) } else { (far, node) };
         self.harness.links.set([(from, to, one), (to, from, other)]);
         self.hold_fault(duration, since).await;
         self.harness.links.open();
@@ -350,9 +336,7 @@ impl Nemesis {
         let by = self.random_duration(5..120);
         let slots = self.harness.slots();
         let all = (0..slots).flat_map(|from| (0..slots).map(move |to| (from, to)));
-        self.harness
-            .links
-            .set(all.map(|(from, to)| (from, to, LinkState::Slow(by))));
+        self.harness.links.set(all.map(|(from, to)| (from, to, LinkState::Slow(by))));
         let duration = self.random_duration(500..1_500);
         self.hold_fault(duration, since).await;
         let description = self.kill(since).await;

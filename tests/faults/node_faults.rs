@@ -25,28 +25,16 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Nemesis {
     pub(crate) async fn nearly_full(&mut self, since: u64) -> String {
-        let disk = self
-            .harness
-            .disk
-            .as_ref()
-            .expect("this fault requires the tmpfs");
+        let disk = self.harness.disk.as_ref().expect("this fault requires the tmpfs");
         disk.set_free_space(LOW_SPACE_BYTES);
         let duration = self.random_duration(1_500..3_000);
         self.hold_fault(duration, since).await;
-        self.harness
-            .disk
-            .as_ref()
-            .expect("this fault requires the tmpfs")
-            .restore_size();
+        self.harness.disk.as_ref().expect("this fault requires the tmpfs").restore_size();
         format!("{LOW_SPACE_BYTES} bytes free on node {ON_DISK} for {duration:?}")
     }
 
     pub(crate) async fn full(&mut self, since: u64) -> String {
-        let disk = self
-            .harness
-            .disk
-            .as_ref()
-            .expect("this fault requires the tmpfs");
+        let disk = self.harness.disk.as_ref().expect("this fault requires the tmpfs");
         disk.set_free_space(0);
         self.harness.record.lock().burst = true;
         let began = Instant::now();
@@ -55,11 +43,7 @@ impl Nemesis {
         }
         self.hold_fault(Duration::ZERO, since).await;
         self.harness.record.lock().burst = false;
-        self.harness
-            .disk
-            .as_ref()
-            .expect("this fault requires the tmpfs")
-            .restore_size();
+        self.harness.disk.as_ref().expect("this fault requires the tmpfs").restore_size();
         if self.harness.is_running(ON_DISK) {
             return format!("node {ON_DISK} kept running");
         }
@@ -76,10 +60,7 @@ impl Nemesis {
         // fails that call and deletes the trigger file.
         let began = Instant::now();
         while trigger.exists() {
-            assert!(
-                began.elapsed() < TEST_TIMEOUT,
-                "node {node} never called fsync"
-            );
+            assert!(began.elapsed() < TEST_TIMEOUT, "node {node} never called fsync");
             sleep(Duration::from_millis(5)).await;
         }
         sleep(DETECTION_DELAY).await;
@@ -115,10 +96,7 @@ impl Nemesis {
         let chatty = ("REFRAIN_LOG".to_owned(), "debug".to_owned());
         self.harness.node_mut(node).env.push(chatty);
         self.harness.restart(node).await;
-        eventually("the pipe is full", || async {
-            pipe.full().await.then_some(())
-        })
-        .await;
+        eventually("the pipe is full", || async { pipe.full().await.then_some(()) }).await;
         // The node must keep serving while its log output is blocked.
         self.harness.wait_until_serving().await;
         let duration = self.random_duration(500..1_500);
@@ -188,10 +166,7 @@ impl Nemesis {
             if written >= min_writes && own.is_some_and(&done) {
                 break;
             }
-            assert!(
-                began.elapsed() < TEST_TIMEOUT,
-                "timed out waiting for {description}: {own:?}"
-            );
+            assert!(began.elapsed() < TEST_TIMEOUT, "timed out waiting for {description}: {own:?}");
         }
         self.harness.record.lock().burst = false;
     }
@@ -201,12 +176,8 @@ impl Nemesis {
             let leader = self.harness.leader().await;
             let status = self.harness.status(leader).await;
             let id = self.harness.node(leader).id.clone();
-            let own = status.and_then(|status| {
-                status
-                    .members
-                    .into_iter()
-                    .find(|member| member.node_id == id)
-            });
+            let own = status
+                .and_then(|status| status.members.into_iter().find(|member| member.node_id == id));
             let before = own.map_or(0, |member| member.snapshot_bytes);
             let newer = |member: &Member| member.snapshot_bytes != before;
             self.burst_until("a newer snapshot", newer, 0).await;
@@ -224,8 +195,7 @@ impl Nemesis {
         self.harness.kill(lagging);
         // The log retains a limited number of entries after a snapshot. Write more than that, so
         // that the next purge removes entries that the killed node still needs.
-        self.burst_until("more writes than the log retains", |_| true, 700)
-            .await;
+        self.burst_until("more writes than the log retains", |_| true, 700).await;
         let longest = std::cell::Cell::new(0);
         let shrank = |member: &Member| {
             let before = longest.replace(member.log_bytes);

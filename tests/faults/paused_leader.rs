@@ -60,10 +60,7 @@ impl LeaderStreams {
         let (submit, receiver) = mpsc::channel(BATCH_SIZE * 4);
         let mut client = DecisionServiceClient::new(channel.clone());
         let opened = client.check_stream(ReceiverStream::new(receiver));
-        let watch = WatchRequest {
-            heartbeat_interval_ms: 100,
-            ..WatchRequest::default()
-        };
+        let watch = WatchRequest { heartbeat_interval_ms: 100, ..WatchRequest::default() };
         let feed = WatchServiceClient::new(channel).watch(watch).await;
         let mut streams = Self {
             responses: opened.await.unwrap().into_inner(),
@@ -73,10 +70,7 @@ impl LeaderStreams {
         };
         streams.submit(person, "first", 1).await;
         let first = streams.responses.message().await.unwrap().unwrap();
-        assert!(
-            allows(first.result.as_ref()),
-            "expected ALLOW before the opt-out: {first:?}"
-        );
+        assert!(allows(first.result.as_ref()), "expected ALLOW before the opt-out: {first:?}");
         streams
     }
 
@@ -113,10 +107,7 @@ impl LeaderStreams {
     async fn expect_event(&mut self, revision: u64) {
         loop {
             let item = timeout(TEST_TIMEOUT, self.feed.message()).await;
-            let item = item
-                .expect("the watch should deliver an item in time")
-                .unwrap()
-                .unwrap();
+            let item = item.expect("the watch should deliver an item in time").unwrap().unwrap();
             match item.item {
                 Some(Item::Event(event)) if event.revision == revision => return,
                 Some(Item::Event(event)) => assert!(event.revision < revision, "{event:?}"),
@@ -145,10 +136,7 @@ async fn opt_out_with_retries(addresses: Vec<String>, person: String) -> u64 {
         if let Ok(Ok(done)) = timeout(ATTEMPT_TIMEOUT, client.set_opt_out(change.clone())).await {
             return done.into_inner().revision;
         }
-        assert!(
-            began.elapsed() < TEST_TIMEOUT,
-            "no node accepted the opt-out"
-        );
+        assert!(began.elapsed() < TEST_TIMEOUT, "no node accepted the opt-out");
         sleep(Duration::from_millis(20)).await;
     }
     unreachable!("the address list is not empty")
@@ -167,17 +155,13 @@ async fn paused_leader_never_allows_on_open_stream() {
         let node = harness.node(leader);
         let mut others = harness.members();
         others.retain(|member| *member != leader);
-        let addresses = others
-            .iter()
-            .map(|member| harness.node(*member).client.clone());
+        let addresses = others.iter().map(|member| harness.node(*member).client.clone());
         let addresses = addresses.collect();
         let mut streams = LeaderStreams::open(node, &person).await;
 
         let paused_for = ELECTION_TIMEOUT.mul_f64(*pause);
         if round % 2 == 1 {
-            let inward = others
-                .iter()
-                .map(|member| (*member, leader, LinkState::Blackholed));
+            let inward = others.iter().map(|member| (*member, leader, LinkState::Blackholed));
             harness.links.set(inward);
         }
         harness.signal(leader, Signal::STOP);
@@ -186,11 +170,7 @@ async fn paused_leader_never_allows_on_open_stream() {
         streams.submit(&person, "early", BATCH_SIZE).await;
         let change = opt_out_with_retries(addresses, person.clone());
         tokio::pin!(change);
-        let waits = if *pause < FAILOVER_THRESHOLD {
-            paused_for
-        } else {
-            TEST_TIMEOUT
-        };
+        let waits = if *pause < FAILOVER_THRESHOLD { paused_for } else { TEST_TIMEOUT };
         let mut revision = timeout(waits, &mut change).await.ok();
         let mut unary = JoinSet::new();
         let overtook = revision.is_some();
@@ -225,14 +205,8 @@ async fn paused_leader_never_allows_on_open_stream() {
         });
         assert_eq!(now.await, Decision::Deny);
     }
-    let sure = PAUSES
-        .iter()
-        .filter(|pause| **pause >= FAILOVER_THRESHOLD)
-        .count();
-    assert!(
-        overtaken >= sure,
-        "the leader was replaced during only {overtaken} pauses"
-    );
+    let sure = PAUSES.iter().filter(|pause| **pause >= FAILOVER_THRESHOLD).count();
+    assert!(overtaken >= sure, "the leader was replaced during only {overtaken} pauses");
     assert!(
         late >= BATCH_SIZE * sure,
         "deposed leaders sent only {late} responses on their existing streams"

@@ -155,18 +155,12 @@ impl Record {
     pub fn acknowledged(&self) -> usize {
         let done = |outcome: &Outcome| matches!(outcome, Outcome::Done { .. });
         let operations = self.history.operations.iter();
-        operations
-            .filter(|operation| done(&operation.outcome))
-            .count()
+        operations.filter(|operation| done(&operation.outcome)).count()
     }
 
     /// Registers a watcher and returns its index.
     pub fn watch(&mut self, filter: Filter) -> usize {
-        self.history.watches.push(Watch {
-            filter,
-            seen: Vec::new(),
-            reaches: 0,
-        });
+        self.history.watches.push(Watch { filter, seen: Vec::new(), reaches: 0 });
         self.history.watches.len() - 1
     }
 

@@ -75,10 +75,7 @@ pub struct Summary {
 /// # Panics
 /// Panics if the run fails, after printing the seed and the location of the data, logs and history.
 pub async fn run(config: RunConfig, links: Links) -> Summary {
-    let dir = tempfile::Builder::new()
-        .prefix("faults-")
-        .tempdir()
-        .unwrap();
+    let dir = tempfile::Builder::new().prefix("faults-").tempdir().unwrap();
     eprintln!("faults: seed {}, {} members", config.seed, config.members);
     let record = SharedRecord::new(links.nodes());
     let run = perform(&config, links, dir.path(), &record);
@@ -86,10 +83,8 @@ pub async fn run(config: RunConfig, links: Links) -> Summary {
         Ok(summary) => summary,
         Err(panic) => {
             let kept = dir.keep();
-            let _ = std::fs::write(
-                kept.join("history.txt"),
-                format_history(&record.lock().history),
-            );
+            let _ =
+                std::fs::write(kept.join("history.txt"), format_history(&record.lock().history));
             eprintln!(
                 "seed {} failed with {} members; the data directories, logs and history are in {}",
                 config.seed,
@@ -106,9 +101,7 @@ async fn perform(config: &RunConfig, links: Links, dir: &Path, record: &SharedRe
     let harness = Harness::start(dir.to_owned(), links, config.members, record.clone()).await;
     record.lock().history.grace = GRACE;
     let roles = [Role::Random; CLIENTS].into_iter();
-    let roles = roles
-        .chain([Role::Probe])
-        .chain([Role::Burst; BURST_WRITERS]);
+    let roles = roles.chain([Role::Probe]).chain([Role::Burst; BURST_WRITERS]);
     let clients = roles.enumerate().map(|(id, role)| {
         let client = Client::new(id, role, record.clone(), seed);
         tokio::spawn(client.run())
@@ -132,10 +125,7 @@ async fn perform(config: &RunConfig, links: Links, dir: &Path, record: &SharedRe
     let report = check_invariants(&record.history);
     report.assert_holds();
     let needs = RequiredCoverage {
-        faults: done
-            .iter()
-            .map(|(kind, times)| (kind.name(), *times, MIN_RESPONSES))
-            .collect(),
+        faults: done.iter().map(|(kind, times)| (kind.name(), *times, MIN_RESPONSES)).collect(),
         acknowledged: ACKNOWLEDGED * done.values().sum::<usize>(),
         compared: 1,
         gave_up: record.subjects.len() / 20,
@@ -199,9 +189,7 @@ async fn inject_faults(nemesis: &mut Nemesis, config: &RunConfig) -> BTreeMap<Fa
 async fn join_all(tasks: Vec<JoinHandle<()>>, name: &str) {
     for task in tasks {
         let ended = timeout(TEST_TIMEOUT, task).await;
-        ended
-            .unwrap_or_else(|_| panic!("{name} did not finish in time"))
-            .unwrap();
+        ended.unwrap_or_else(|_| panic!("{name} did not finish in time")).unwrap();
     }
 }
 

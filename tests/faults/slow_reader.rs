@@ -36,10 +36,7 @@ fn one_by_one<T>(messages: impl Iterator<Item = T>) -> impl Stream<Item = T> {
 
 fn check_requests() -> impl Iterator<Item = CheckStreamRequest> {
     (0..COUNT).map(|n| {
-        stream_request(
-            n.to_string(),
-            check_request(&format!("{n}@example.com"), "analytics"),
-        )
+        stream_request(n.to_string(), check_request(&format!("{n}@example.com"), "analytics"))
     })
 }
 

@@ -48,9 +48,7 @@ pub async fn watch(filter: Filter, record: SharedRecord, seed: u64) {
             }
         };
         if let Ok(stream) = open(node, from, &filter, &record).await {
-            record
-                .lock()
-                .seen(watch, WatchItem::Subscribed { node, from });
+            record.lock().seen(watch, WatchItem::Subscribed { node, from });
             let max_items = random.random_range(20..400);
             follow(watch, &mut from, stream, &record, max_items).await;
         }

@@ -55,9 +55,8 @@ pub fn check_no_server_crates(names: &[String]) -> Vec<String> {
                 .into(),
         );
     }
-    let forbidden = SERVER_CRATES
-        .iter()
-        .filter(|dependency| names.iter().any(|name| name == *dependency));
+    let forbidden =
+        SERVER_CRATES.iter().filter(|dependency| names.iter().any(|name| name == *dependency));
     violations.extend(
         forbidden.map(|dependency| format!("the client-only build depends on `{dependency}`")),
     );
@@ -70,20 +69,10 @@ mod tests {
 
     #[test]
     fn server_dependency_is_reported() {
-        let names = |names: &[&str]| {
-            names
-                .iter()
-                .map(|name| (*name).to_owned())
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(
-            check_no_server_crates(&names(&["tonic", "sled", "axum"])).len(),
-            2
-        );
-        assert_eq!(
-            check_no_server_crates(&names(&["tonic", "axum-core"])),
-            [""; 0]
-        );
+        let names =
+            |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+        assert_eq!(check_no_server_crates(&names(&["tonic", "sled", "axum"])).len(), 2);
+        assert_eq!(check_no_server_crates(&names(&["tonic", "axum-core"])), [""; 0]);
         assert_eq!(check_no_server_crates(&[]).len(), 1);
     }
 }

@@ -6,9 +6,7 @@ use std::path::Path;
 use crate::source::{File, has_extension};
 
 /// Extensions that mark a code span as a file reference.
-const FILE_EXTENSIONS: [&str; 9] = [
-    "c", "csv", "json", "md", "proto", "py", "rs", "toml", "yaml",
-];
+const FILE_EXTENSIONS: [&str; 9] = ["c", "csv", "json", "md", "proto", "py", "rs", "toml", "yaml"];
 
 /// Returns a violation for each broken relative link in `file`.
 ///
@@ -24,11 +22,7 @@ pub fn dead_links(
             continue;
         }
         let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
-        let path = if path.is_empty() {
-            file.path.clone()
-        } else {
-            resolve_path(&file.path, path)
-        };
+        let path = if path.is_empty() { file.path.clone() } else { resolve_path(&file.path, path) };
         let problem = if !exists(&path) {
             "does not exist"
         } else if !anchor.is_empty() && !read(&path).is_some_and(|text| has_heading(&text, anchor))
@@ -79,11 +73,8 @@ pub fn missing_files(file: &File, exists: &dyn Fn(&str) -> bool) -> Vec<String> 
     let mut violations = Vec::new();
     for (line_index, line) in file.text.lines().enumerate() {
         for span in line.split('`').skip(1).step_by(2).filter(is_file_reference) {
-            let candidates = [
-                span.to_owned(),
-                format!("src/{span}"),
-                resolve_path(&file.path, span),
-            ];
+            let candidates =
+                [span.to_owned(), format!("src/{span}"), resolve_path(&file.path, span)];
             if !candidates.iter().any(|path| exists(path)) {
                 violations.push(format!(
                     "{}:{}: file `{span}` does not exist",
@@ -107,9 +98,7 @@ pub fn undocumented_settings(source: &str, table: &str, example: &str) -> Vec<St
         Some(&rest[..ends.into_iter().flatten().min()?])
     });
     let Some(keys) = keys else {
-        return vec![format!(
-            "cannot find the settings table `{table}` in the source"
-        )];
+        return vec![format!("cannot find the settings table `{table}` in the source")];
     };
     let keys: Vec<&str> = keys.split('"').skip(1).step_by(2).collect();
     let is_documented = |key: &str| {
@@ -181,9 +170,7 @@ fn has_heading(text: &str, anchor: &str) -> bool {
 
 /// Returns the anchor that common Markdown renderers generate for a heading.
 fn slug(heading: &str) -> String {
-    let chars = heading
-        .chars()
-        .filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+    let chars = heading.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
     chars.collect::<String>().to_lowercase().replace(' ', "-")
 }
 
@@ -192,24 +179,12 @@ mod tests {
     use super::*;
 
     fn document(text: &str) -> File {
-        File {
-            path: "deploy/README.md".to_owned(),
-            text: text.to_owned(),
-        }
+        File { path: "deploy/README.md".to_owned(), text: text.to_owned() }
     }
 
     fn dead(text: &str) -> Vec<String> {
-        let existing = [
-            "deploy/README.md",
-            "deploy/compose.yaml",
-            "README.md",
-            "src",
-        ];
-        let read = |path: &str| {
-            existing
-                .contains(&path)
-                .then(|| "# Two `words`\n".to_owned())
-        };
+        let existing = ["deploy/README.md", "deploy/compose.yaml", "README.md", "src"];
+        let read = |path: &str| existing.contains(&path).then(|| "# Two `words`\n".to_owned());
         dead_links(&document(text), &|path| existing.contains(&path), &read)
     }
 
@@ -257,24 +232,15 @@ mod tests {
             undocumented_settings(layers, "KEYS: [", "# data = \"x\"\nlisten = \"y\""),
             [""; 0]
         );
-        assert_eq!(
-            undocumented_settings(layers, "KEYS: [", "listen_not = 1\ndata = 2").len(),
-            1
-        );
+        assert_eq!(undocumented_settings(layers, "KEYS: [", "listen_not = 1\ndata = 2").len(), 1);
         assert_eq!(undocumented_settings("", "KEYS: [", "").len(), 1);
         let function =
             "fn table() {\n        vec![\n a(\"data\", x[1]),\n b(\"listen\")\n        ]\n \"b\"";
-        assert_eq!(
-            undocumented_settings(function, "fn table(", "data = 2").len(),
-            1
-        );
+        assert_eq!(undocumented_settings(function, "fn table(", "data = 2").len(), 1);
         let tables = "const TABLES: [&str; 2] = [\"principal\", \"grant\"];";
         let example = "# [[principal]]\n# [[principal.grant]]";
         assert_eq!(undocumented_settings(tables, "TABLES: [", example), [""; 0]);
         let near_misses = "[[principals]]\n# [grant]\n# a grant";
-        assert_eq!(
-            undocumented_settings(tables, "TABLES: [", near_misses).len(),
-            2
-        );
+        assert_eq!(undocumented_settings(tables, "TABLES: [", near_misses).len(), 2);
     }
 }

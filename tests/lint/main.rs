@@ -72,9 +72,7 @@ fn markdown() -> Vec<File> {
 fn doc_links_resolve() {
     let exists = |path: &str| root().join(path).exists();
     assert_no_violations(
-        markdown()
-            .iter()
-            .flat_map(|file| documents::dead_links(file, &exists, &read)),
+        markdown().iter().flat_map(|file| documents::dead_links(file, &exists, &read)),
     );
 }
 
@@ -82,19 +80,13 @@ fn doc_links_resolve() {
 fn files_referenced_in_docs_exist() {
     let exists = |path: &str| root().join(path).exists();
     assert_no_violations(
-        markdown()
-            .iter()
-            .flat_map(|file| documents::missing_files(file, &exists)),
+        markdown().iter().flat_map(|file| documents::missing_files(file, &exists)),
     );
 }
 
 #[test]
 fn tests_referenced_in_docs_exist() {
-    assert_no_violations(
-        markdown()
-            .iter()
-            .flat_map(|file| documents::missing_tests(file, &read)),
-    );
+    assert_no_violations(markdown().iter().flat_map(|file| documents::missing_tests(file, &read)));
 }
 
 #[test]
@@ -130,11 +122,7 @@ fn mutation_patches() -> Vec<File> {
 #[test]
 fn mutation_patches_have_valid_headers() {
     let patches = mutation_patches();
-    assert_no_violations(
-        patches
-            .iter()
-            .flat_map(|patch| mutations::malformed(patch, &read)),
-    );
+    assert_no_violations(patches.iter().flat_map(|patch| mutations::malformed(patch, &read)));
     assert_no_violations(mutations::uncovered_invariants(&patches));
 }
 

@@ -31,19 +31,16 @@ struct Header {
 impl Header {
     fn parse(patch: &File) -> Self {
         let mut lines = patch.text.lines();
-        let mut header = Self {
-            summary: lines.next().unwrap_or_default().to_owned(),
-            ..Self::default()
-        };
+        let mut header =
+            Self { summary: lines.next().unwrap_or_default().to_owned(), ..Self::default() };
         for line in lines.take_while(|line| !line.starts_with("diff --git ")) {
             if let Some(breaks) = line.strip_prefix("Breaks: ") {
                 let breaks = breaks.split(", ").map(str::to_owned);
                 header.breaks.extend(breaks);
             } else if let Some(command) = line.strip_prefix("Noticed by: ") {
-                header.detectors.push(Detector {
-                    command: command.to_owned(),
-                    expected_output: Vec::new(),
-                });
+                header
+                    .detectors
+                    .push(Detector { command: command.to_owned(), expected_output: Vec::new() });
             } else if let (Some(text), Some(last)) =
                 (line.strip_prefix("Says: "), header.detectors.last_mut())
             {
@@ -61,10 +58,8 @@ impl Header {
     /// - The checker for `invariant` reports the violation.
     fn covers(&self, invariant: &str) -> bool {
         let text = format!("{invariant} is violated");
-        let mut expected_output = self
-            .detectors
-            .iter()
-            .flat_map(|detector| &detector.expected_output);
+        let mut expected_output =
+            self.detectors.iter().flat_map(|detector| &detector.expected_output);
         self.breaks.iter().any(|broken| broken == invariant)
             && expected_output.any(|output| output.starts_with(&text))
     }
@@ -84,11 +79,7 @@ pub fn malformed(patch: &File, read: &dyn Fn(&str) -> Option<String>) -> Vec<Str
         violations.push("the header needs both a `Breaks:` and a `Noticed by:` line".to_owned());
     }
     for invariant in &header.breaks {
-        if !INVARIANTS
-            .iter()
-            .chain(&TESTED_INVARIANTS)
-            .any(|known| known == invariant)
-        {
+        if !INVARIANTS.iter().chain(&TESTED_INVARIANTS).any(|known| known == invariant) {
             violations.push(format!("unknown invariant {invariant}"));
         }
     }
@@ -97,14 +88,8 @@ pub fn malformed(patch: &File, read: &dyn Fn(&str) -> Option<String>) -> Vec<Str
         if detector.expected_output.is_empty() {
             violations.push(format!("`{command}` has no `Says:` line"));
         }
-        if detector
-            .expected_output
-            .iter()
-            .any(|text| text.contains('|'))
-        {
-            violations.push(format!(
-                "the expected output of `{command}` must not contain `|`"
-            ));
+        if detector.expected_output.iter().any(|text| text.contains('|')) {
+            violations.push(format!("the expected output of `{command}` must not contain `|`"));
         }
         if !test_exists(command, read) {
             violations.push(format!("`{command}` does not select an existing test"));
@@ -130,10 +115,7 @@ fn test_exists(command: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
     let module = module.replace("::", "/");
     let declared = format!("fn {name}(");
     let candidates = ["", "/mod"].map(|suffix| format!("{directory}/{module}{suffix}.rs"));
-    candidates
-        .iter()
-        .filter_map(|path| read(path))
-        .any(|text| text.contains(&declared))
+    candidates.iter().filter_map(|path| read(path)).any(|text| text.contains(&declared))
 }
 
 /// Returns a violation for each invariant that no patch covers. A patch covers an invariant if it
@@ -177,10 +159,7 @@ mod tests {
          diff --git a/src/x.rs b/src/x.rs\n";
 
     fn patch(text: &str) -> File {
-        File {
-            path: "tests/mutations/lie.patch".to_owned(),
-            text: text.to_owned(),
-        }
+        File { path: "tests/mutations/lie.patch".to_owned(), text: text.to_owned() }
     }
 
     fn violation_count(text: &str) -> usize {
@@ -194,18 +173,9 @@ mod tests {
         assert_eq!(violation_count(GOOD), 0);
         assert_eq!(violation_count(&GOOD.replace("lies.", "lies")), 1);
         assert_eq!(violation_count(&GOOD.replace("Breaks: I6\n", "")), 1);
-        assert_eq!(
-            violation_count(&GOOD.replace("Breaks: I6", "Breaks: I11")),
-            1
-        );
-        assert_eq!(
-            violation_count(&GOOD.replace("Says: I6 is violated\n", "")),
-            1
-        );
-        assert_eq!(
-            violation_count(&GOOD.replace("violated", "violated|lost")),
-            1
-        );
+        assert_eq!(violation_count(&GOOD.replace("Breaks: I6", "Breaks: I11")), 1);
+        assert_eq!(violation_count(&GOOD.replace("Says: I6 is violated\n", "")), 1);
+        assert_eq!(violation_count(&GOOD.replace("violated", "violated|lost")), 1);
         assert_eq!(violation_count(&GOOD.replace("Says:", "Said:")), 2);
         assert_eq!(violation_count(&GOOD.replace("::many", "::few")), 1);
         assert_eq!(violation_count(&GOOD.replace("--test simulation ", "")), 1);
@@ -222,10 +192,7 @@ mod tests {
             uncovered(&GOOD.replace("Says: I6", "Says: node 2 allows, and I6")),
             INVARIANTS.len()
         );
-        assert_eq!(
-            uncovered(&GOOD.replace("Breaks: I6", "Breaks: I5")),
-            INVARIANTS.len()
-        );
+        assert_eq!(uncovered(&GOOD.replace("Breaks: I6", "Breaks: I5")), INVARIANTS.len());
     }
 
     #[test]

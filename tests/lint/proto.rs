@@ -36,10 +36,7 @@ fn declared(line: &str) -> Option<String> {
     // A field or an enum value: `... name = number`.
     let (left, right) = line.split_once('=')?;
     let name = left.split_whitespace().last()?;
-    let number = right
-        .trim()
-        .split(|c: char| !c.is_ascii_digit() && c != '-')
-        .next()?;
+    let number = right.trim().split(|c: char| !c.is_ascii_digit() && c != '-').next()?;
     (!number.is_empty()).then(|| name.to_owned())
 }
 

@@ -4,9 +4,8 @@
 use crate::source::{File, Token, tokens};
 
 /// Words that are too generic for a file or directory name.
-const GENERIC_NAMES: [&str; 7] = [
-    "utils", "util", "common", "manager", "helpers", "helper", "misc",
-];
+const GENERIC_NAMES: [&str; 7] =
+    ["utils", "util", "common", "manager", "helpers", "helper", "misc"];
 
 /// Rejects file and directory names that contain a generic word or a version suffix.
 pub fn check_path(file: &File) -> Vec<String> {
@@ -36,14 +35,8 @@ pub fn check_comment_width(file: &File) -> Vec<String> {
         let is_prose = line.trim_start().starts_with("//") && line.split_whitespace().count() > 2;
         is_prose && !line.ends_with('|') && line.chars().count() > 100
     };
-    let lines = file
-        .text
-        .lines()
-        .zip(1..)
-        .filter(|(line, _)| too_wide(line));
-    lines
-        .map(|(_, number)| format!("{}:{number}: wider than 100 columns", file.path))
-        .collect()
+    let lines = file.text.lines().zip(1..).filter(|(line, _)| too_wide(line));
+    lines.map(|(_, number)| format!("{}:{number}: wider than 100 columns", file.path)).collect()
 }
 
 /// Rejects names that end in `Manager`, and wall clock reads outside `src/base/clock.rs`.
@@ -103,10 +96,7 @@ pub fn check_channels(file: &File) -> Vec<String> {
     (0..tokens.len())
         .filter(|at| is_unbounded(*at))
         .map(|at| {
-            format!(
-                "{}:{}: unbounded channel; use a bounded one",
-                file.path, tokens[at].line
-            )
+            format!("{}:{}: unbounded channel; use a bounded one", file.path, tokens[at].line)
         })
         .collect()
 }
@@ -116,10 +106,7 @@ fn find_sequence(tokens: &[Token], pattern: &[&str]) -> Vec<usize> {
     tokens
         .windows(pattern.len())
         .filter(|window| {
-            window
-                .iter()
-                .zip(pattern)
-                .all(|(token, expected)| token.text == *expected)
+            window.iter().zip(pattern).all(|(token, expected)| token.text == *expected)
         })
         .map(|window| window[0].line)
         .collect()
@@ -130,28 +117,15 @@ mod tests {
     use super::*;
 
     fn file(path: &str, text: &str) -> File {
-        File {
-            path: path.to_owned(),
-            text: text.to_owned(),
-        }
+        File { path: path.to_owned(), text: text.to_owned() }
     }
 
     #[test]
     fn generic_file_name_is_reported() {
-        for path in [
-            "src/utils.rs",
-            "src/common/mod.rs",
-            "src/log_manager.rs",
-            "src/codec_v2.rs",
-        ] {
+        for path in ["src/utils.rs", "src/common/mod.rs", "src/log_manager.rs", "src/codec_v2.rs"] {
             assert_eq!(check_path(&file(path, "")).len(), 1, "{path}");
         }
-        for path in [
-            "src/storage/log/mod.rs",
-            "src/uncommon.rs",
-            "src/view.rs",
-            "src/vote.rs",
-        ] {
+        for path in ["src/storage/log/mod.rs", "src/uncommon.rs", "src/view.rs", "src/vote.rs"] {
             assert!(check_path(&file(path, "")).is_empty(), "{path}");
         }
     }
@@ -160,10 +134,7 @@ mod tests {
     fn direct_wall_clock_read_is_reported() {
         let reads = "fn f() { std::time::SystemTime::now(); }";
         assert_eq!(check_tokens(&file("src/feed.rs", reads)).len(), 1);
-        assert_eq!(
-            check_tokens(&file("src/feed.rs", "let t = chrono::Utc::now();")).len(),
-            1
-        );
+        assert_eq!(check_tokens(&file("src/feed.rs", "let t = chrono::Utc::now();")).len(), 1);
         assert!(check_tokens(&file("src/base/clock.rs", reads)).is_empty());
         assert!(
             check_tokens(&file("src/feed.rs", "// SystemTime::now()\nInstant::now()")).is_empty()
@@ -172,10 +143,7 @@ mod tests {
 
     #[test]
     fn manager_type_name_is_reported() {
-        assert_eq!(
-            check_tokens(&file("src/feed.rs", "struct FeedManager;")).len(),
-            1
-        );
+        assert_eq!(check_tokens(&file("src/feed.rs", "struct FeedManager;")).len(), 1);
         assert!(check_tokens(&file("src/feed.rs", "struct Manage;")).is_empty());
     }
 

@@ -18,10 +18,7 @@ pub struct File {
 /// Returns the project root.
 pub fn root() -> &'static Path {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    package
-        .ancestors()
-        .nth(2)
-        .expect("tests/lint is two levels below the root")
+    package.ancestors().nth(2).expect("tests/lint is two levels below the root")
 }
 
 /// Returns all text files in the project, sorted by path.
@@ -34,9 +31,7 @@ pub fn files() -> Vec<File> {
         .filter_map(|path| {
             // Skip files that are not valid UTF-8.
             let text = fs::read_to_string(&path).ok()?;
-            let path = path
-                .strip_prefix(root())
-                .expect("path is under the project root");
+            let path = path.strip_prefix(root()).expect("path is under the project root");
             let path = path.to_str().expect("path is valid UTF-8").to_owned();
             Some(File { path, text })
         })
@@ -57,9 +52,7 @@ pub fn rust_files() -> Vec<File> {
 }
 
 pub fn has_extension(path: &str, extension: &str) -> bool {
-    Path::new(path)
-        .extension()
-        .is_some_and(|found| found == extension)
+    Path::new(path).extension().is_some_and(|found| found == extension)
 }
 
 fn walk(dir: &Path, found: &mut Vec<PathBuf>) {
@@ -90,8 +83,7 @@ pub struct Token {
 impl Token {
     /// Returns whether the token is an identifier or a keyword.
     pub fn is_word(&self) -> bool {
-        self.text
-            .starts_with(|c: char| c.is_alphabetic() || c == '_')
+        self.text.starts_with(|c: char| c.is_alphabetic() || c == '_')
     }
 }
 
@@ -119,10 +111,7 @@ pub fn tokens(text: &str) -> Vec<Token> {
             (first.len_utf8(), Some(&rest[..first.len_utf8()]))
         };
         if let Some(token) = token {
-            tokens.push(Token {
-                line,
-                text: token.to_owned(),
-            });
+            tokens.push(Token { line, text: token.to_owned() });
         }
         line += rest[..length].matches('\n').count();
         rest = &rest[length..];
@@ -165,10 +154,7 @@ fn literal_len(text: &str) -> Option<usize> {
         let closed = text[opened..].find(&end)?;
         return Some(opened + closed + end.len());
     }
-    let rest = text
-        .strip_prefix('b')
-        .filter(|rest| rest.starts_with(['"', '\'']))
-        .unwrap_or(text);
+    let rest = text.strip_prefix('b').filter(|rest| rest.starts_with(['"', '\''])).unwrap_or(text);
     let before = text.len() - rest.len();
     match rest.as_bytes().first()? {
         b'"' => Some(before + quoted_len(rest, b'"')?),
@@ -212,10 +198,7 @@ mod tests {
     #[test]
     fn tokenizer_skips_comments_and_literal_contents() {
         assert_eq!(token_texts("a // use x\n/* b /* c */ d */ e"), ["a", "e"]);
-        assert_eq!(
-            token_texts(r##"f("sled::x", r#"a " b"#, b"\"y", 'z', '\'', '"')"##).len(),
-            14
-        );
+        assert_eq!(token_texts(r##"f("sled::x", r#"a " b"#, b"\"y", 'z', '\'', '"')"##).len(), 14);
         assert_eq!(token_texts("&'a str"), ["&", "'", "a", "str"]);
         assert_eq!(token_texts("r#type::x"), ["r", "#", "type", "::", "x"]);
     }

@@ -27,9 +27,7 @@ fn cargo(args: &[&str]) -> String {
 pub fn tree(args: &[&str]) -> BTreeSet<String> {
     let output = cargo(&[&["tree", "--prefix=none", "--format={p} [{f}]"], args].concat());
     let lines = output.lines().filter(|line| !line.is_empty());
-    lines
-        .map(|line| line.trim_end_matches(" (*)").to_owned())
-        .collect()
+    lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 
 fn metadata() -> Value {
@@ -79,10 +77,7 @@ fn workspace_hack_enables_every_feature_of_the_test_build() {
     let run = tree(&["--edges=normal,no-proc-macro"]);
     let differing = shared.union(&run).filter(|line| !all.contains(*line));
     assert_no_violations(differing.map(|line| {
-        let name = line
-            .split_inclusive(' ')
-            .next()
-            .expect("line starts with a package name");
+        let name = line.split_inclusive(' ').next().expect("line starts with a package name");
         let tested: Vec<_> = all.iter().filter(|line| line.starts_with(name)).collect();
         format!(
             "{line} differs from {tested:?}: add the missing features to \
@@ -103,10 +98,7 @@ fn crate_tests_enable_workspace_hack_and_test_util() {
             continue;
         }
         let direct = list(package, "dependencies");
-        if !direct
-            .iter()
-            .any(|dependency| dependency["name"] == "workspace-hack")
-        {
+        if !direct.iter().any(|dependency| dependency["name"] == "workspace-hack") {
             violations.push(format!("{name} needs workspace-hack as a dev-dependency"));
         }
         // Collect the workspace members that this package depends on, directly or transitively.
@@ -115,9 +107,7 @@ fn crate_tests_enable_workspace_hack_and_test_util() {
         while let Some(from) = reached.get(next).copied() {
             next += 1;
             for dependency in list(from, "dependencies") {
-                let member = packages
-                    .iter()
-                    .find(|member| member["name"] == dependency["name"]);
+                let member = packages.iter().find(|member| member["name"] == dependency["name"]);
                 reached.extend(member.filter(|member| !reached.contains(member)));
             }
         }

@@ -47,11 +47,7 @@ async fn assert_forwards_only_allowed(program: &str, example: &str, outage_statu
         rules = rules.replace("\"local\"", &format!("{TOKEN:?}"));
         settings = principal(TOKEN, &[Permission::Check, Permission::OptOut]);
     }
-    for (name, text) in [
-        ("rules", &*rules),
-        ("settings", &settings),
-        ("token", TOKEN),
-    ] {
+    for (name, text) in [("rules", &*rules), ("settings", &settings), ("token", TOKEN)] {
         std::fs::write(file(name), text).unwrap();
     }
     let mut node = Node::start(
@@ -60,14 +56,9 @@ async fn assert_forwards_only_allowed(program: &str, example: &str, outage_statu
         &["--proxies", &file("rules"), "--config", &file("settings")],
     )
     .await;
-    let (listener, served) = (
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        Arc::new(AtomicUsize::new(0)),
-    );
-    let (service, count) = (
-        listener.local_addr().unwrap().to_string(),
-        Arc::clone(&served),
-    );
+    let (listener, served) =
+        (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(AtomicUsize::new(0)));
+    let (service, count) = (listener.local_addr().unwrap().to_string(), Arc::clone(&served));
     let page = Router::new().fallback(move |headers: HeaderMap| async move {
         count.fetch_add(1, SeqCst);
         format!("served under {:?}", headers["refrain-decision-id"])
@@ -79,58 +70,31 @@ async fn assert_forwards_only_allowed(program: &str, example: &str, outage_statu
     };
     let wait_for_response = async |path, headers, text: &str| {
         eventually(text, || async {
-            get(&proxy.address, path, headers)
-                .await
-                .filter(|response| response.contains(text))
+            get(&proxy.address, path, headers).await.filter(|response| response.contains(text))
         })
         .await
     };
     let ada = "X-Email: Ada@example.com\r\n\
          Authorization: Bearer her-own\r\n\
          Refrain-Decision-Id: forged\r\n";
-    assert!(
-        !wait_for_response("/", ada, "served under")
-            .await
-            .contains("forged")
-    );
+    assert!(!wait_for_response("/", ada, "served under").await.contains("forged"));
     std::fs::set_permissions(file("token"), Permissions::from_mode(0o600)).unwrap();
     let token = format!("--token-file={}", file("token"));
-    let mut opt_out = vec![
-        "opt-out",
-        "--email=ada@example.com",
-        "--id=account:7",
-        "--all",
-    ];
+    let mut opt_out = vec!["opt-out", "--email=ada@example.com", "--id=account:7", "--all"];
     opt_out.extend(has_token.then_some(&*token));
     expect(&node.run(&opt_out), 0);
     wait_for_response("/users/8", "", "served under").await;
     let before = served.load(SeqCst);
     for (path, headers, reason) in [
         ("/", ada, "OPTED_OUT"),
-        (
-            "/users/7/offers",
-            "X-Forwarded-Uri: /users/8\r\n",
-            "OPTED_OUT",
-        ),
+        ("/users/7/offers", "X-Forwarded-Uri: /users/8\r\n", "OPTED_OUT"),
         ("/users/7.json", "", "OPTED_OUT"),
         ("/users/8", "Sec-GPC: 1\r\n", "BROWSER_OPT_OUT"),
         ("/", "", "PERSON_MISSING"),
         ("/", "X-Email: ada\r\n", "IDENTIFIER_INVALID"),
-        (
-            "/",
-            "X-Email: bob@example.com\r\nX-Email: ada@example.com\r\n",
-            "REQUEST_UNCLEAR",
-        ),
+        ("/", "X-Email: bob@example.com\r\nX-Email: ada@example.com\r\n", "REQUEST_UNCLEAR"),
         // Traefik normalizes the path before it sends the authorization request.
-        (
-            "/users/8/../7",
-            "",
-            if program == "traefik" {
-                "OPTED_OUT"
-            } else {
-                "REQUEST_UNCLEAR"
-            },
-        ),
+        ("/users/8/../7", "", if program == "traefik" { "OPTED_OUT" } else { "REQUEST_UNCLEAR" }),
     ] {
         let response = wait_for_response(path, headers, reason).await;
         assert!(
@@ -139,9 +103,7 @@ async fn assert_forwards_only_allowed(program: &str, example: &str, outage_statu
         );
     }
     let forwarded = "X-Email: bob@example.com\r\nX-Forwarded-For: 192.0.2.1\r\n";
-    let response = get(&node.client, "/authorize/shop", forwarded)
-        .await
-        .unwrap();
+    let response = get(&node.client, "/authorize/shop", forwarded).await.unwrap();
     assert!(response.starts_with("HTTP/1.1 40"), "{response}");
     node.pause();
     wait_for_response("/users/8", "", outage_status).await;
@@ -209,11 +171,8 @@ impl Shop {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let service = listener.local_addr().unwrap().to_string();
         tokio::spawn(axum::serve(listener, Router::new().fallback("served")).into_future());
-        let mut upstreams = vec![
-            ("7400", &*ready.client),
-            ("7410", &unready.client),
-            ("8000", &service),
-        ];
+        let mut upstreams =
+            vec![("7400", &*ready.client), ("7410", &unready.client), ("8000", &service)];
         upstreams.retain(|(port, _)| config.contains(port));
         let proxy = Proxy::start(program, &example, "8080", &upstreams, directory.path())?;
         eventually("the proxy serves a request", || async {
@@ -221,12 +180,7 @@ impl Shop {
             response.filter(|response| response.contains("served"))
         })
         .await;
-        Some(Self {
-            proxy,
-            ready,
-            _unready: unready,
-            _directory: directory,
-        })
+        Some(Self { proxy, ready, _unready: unready, _directory: directory })
     }
 
     async fn assert_response(&self, method: &str, path: &str, headers: &str, expected: &str) {
@@ -275,8 +229,7 @@ async fn skips_unready_node(program: &str, example: &str) -> Option<Shop> {
     let shop = Shop::start(program, &with_two_nodes(example), ACCOUNT_AND_DEVICE).await?;
     for (path, expected) in [("/users/8", "served"), ("/users/7", "OPTED_OUT")] {
         for method in ["POST", "GET"].repeat(5) {
-            shop.assert_response(method, path, "Content-Length: 0\r\n", expected)
-                .await;
+            shop.assert_response(method, path, "Content-Length: 0\r\n", expected).await;
         }
     }
     Some(shop)
@@ -313,8 +266,7 @@ async fn nginx_reports_reason_of_unready_node() {
             return;
         };
         for _ in 0..3 {
-            shop.assert_response("GET", "/users/8", "", "WAITING_FOR_CLUSTER")
-                .await;
+            shop.assert_response("GET", "/users/8", "", "WAITING_FOR_CLUSTER").await;
         }
     }
 }
@@ -338,10 +290,8 @@ async fn envoy_jwt_filter_forwards_token_to_check() {
     let bearer = |token: &str| format!("Authorization: Bearer {token}\r\n");
     for (account, expected) in [("7", "OPTED_OUT"), ("8", "served")] {
         let token = issuer.token(account);
-        shop.assert_response("GET", "/", &bearer(&token), expected)
-            .await;
-        shop.assert_response("GET", &format!("/?access_token={token}"), "", expected)
-            .await;
+        shop.assert_response("GET", "/", &bearer(&token), expected).await;
+        shop.assert_response("GET", &format!("/?access_token={token}"), "", expected).await;
     }
     // Send a token with a forged signature. Only Envoy's JWT filter verifies signatures, so a 401
     // proves that the filter is active.

@@ -118,14 +118,7 @@ impl Drill {
     fn restore(&self, from: &str, to: &str, more: &[&str], status: i32) -> String {
         let [from, to, key, token] =
             [from, to, "backup.key", "token.key"].map(|name| self.path(name));
-        let args = [
-            "restore",
-            text(&from),
-            "--data",
-            text(&to),
-            "--key",
-            text(&key),
-        ];
+        let args = ["restore", text(&from), "--data", text(&to), "--key", text(&key)];
         let args = [&args[..], &["--token-key-file", text(&token)], more].concat();
         expect(&refrain("", &args), status)
     }
@@ -186,10 +179,7 @@ async fn restore_after_total_loss_keeps_every_opt_out() {
     })
     .await;
     let origin = format!("refrain/{}", restored["cluster_id"].as_str().unwrap());
-    assert!(
-        checkpoint.contains(&origin) && !listed.contains(&origin),
-        "{checkpoint}"
-    );
+    assert!(checkpoint.contains(&origin) && !listed.contains(&origin), "{checkpoint}");
 
     // A node can join the restored cluster and receives all of its data.
     let home = drill.path("another");
@@ -309,10 +299,7 @@ impl S3 {
         let mut command = Command::new(python);
         let (server, address) =
             KillOnDrop::spawn_and_read_line(command.arg(script).stdin(Stdio::piped()));
-        Self {
-            _server: server,
-            address,
-        }
+        Self { _server: server, address }
     }
 
     /// Runs the CLI against this server. As in the container image, no CA certificates are
@@ -350,31 +337,14 @@ async fn s3_backup_can_be_verified_and_restored() {
     expect(&s3.refrain(&node, &back_up), 0);
 
     let [data, key, token] = ["restored", "backup.key", "token.key"].map(|name| drill.path(name));
-    expect(
-        &s3.refrain("", &["backup", "verify", location, "--key", text(&key)]),
-        0,
-    );
-    let args = [
-        "restore",
-        location,
-        "--key",
-        text(&key),
-        "--data",
-        text(&data),
-    ];
+    expect(&s3.refrain("", &["backup", "verify", location, "--key", text(&key)]), 0);
+    let args = ["restore", location, "--key", text(&key), "--data", text(&data)];
     let args = [&args[..], &["--token-key-file", text(&token)]].concat();
     expect(&s3.refrain("", &args), 0);
     let restored = drill.serve("restored").await;
     let wrong = not_denied(&restored, &opted_out).await;
     assert!(wrong.is_empty(), "{wrong:?}");
-    let output = s3.refrain(
-        &node,
-        &[
-            "backup",
-            "s3://nowhere/refrain",
-            "--recipient",
-            &drill.recipient,
-        ],
-    );
+    let output =
+        s3.refrain(&node, &["backup", "s3://nowhere/refrain", "--recipient", &drill.recipient]);
     assert!(!output.status.success());
 }

@@ -15,20 +15,13 @@ fn parse_report(output: &std::process::Output) -> Value {
     expect(output, 0);
     let result: Value = serde_json::from_slice(&output.stdout).unwrap();
     for kind in result["calls"].as_array().unwrap() {
-        let number = |name: &str| {
-            kind[name]
-                .as_u64()
-                .unwrap_or_else(|| panic!("{name}: {kind}"))
-        };
+        let number = |name: &str| kind[name].as_u64().unwrap_or_else(|| panic!("{name}: {kind}"));
         let steps = kind["latencies"].as_array().unwrap();
         let calls = steps.iter().map(|bucket| bucket["calls"].as_u64().unwrap());
         assert_eq!(calls.sum::<u64>(), number("answered"), "{kind}");
         let parts = ["p50_us", "p90_us", "p99_us", "p99_9_us", "max_us"].map(number);
         assert!(parts.is_sorted(), "{kind}");
-        assert_eq!(
-            (number("failed"), &kind["errors"]),
-            (0, &Value::Array(vec![]))
-        );
+        assert_eq!((number("failed"), &kind["errors"]), (0, &Value::Array(vec![])));
     }
     result
 }
@@ -58,31 +51,16 @@ async fn bench_writes_only_with_explicit_flags() {
     let result =
         parse_report(&node.run(&[&CHECKS[..], &["--duration=500ms", "--callers=4"]].concat()));
     assert!(result["duration_ms"].as_u64() >= Some(500), "{result}");
-    assert_eq!(
-        (&result["interrupted"], &result["not_started"]),
-        (&false.into(), &0.into())
-    );
+    assert_eq!((&result["interrupted"], &result["not_started"]), (&false.into(), &0.into()));
     assert_eq!(result["calls"].as_array().unwrap().len(), 1);
     assert_eq!(result["calls"][0]["call"], "check");
     assert!(result["calls"][0]["answered"].as_u64().unwrap() > 0);
     assert_eq!(size(), before);
 
-    let mix = [
-        &CHECKS[..],
-        &["--mix=check=2,opt-out=1,batch-check=1", "--batch-size=10"],
-    ]
-    .concat();
+    let mix = [&CHECKS[..], &["--mix=check=2,opt-out=1,batch-check=1", "--batch-size=10"]].concat();
     assert!(expect(&node.run(&mix), 64).contains("--write-opt-outs"));
-    let mix = [
-        &mix[..],
-        &[
-            "--write-opt-outs",
-            "--people=20",
-            "--rate=200",
-            "--duration=1s",
-        ],
-    ]
-    .concat();
+    let mix =
+        [&mix[..], &["--write-opt-outs", "--people=20", "--rate=200", "--duration=1s"]].concat();
     assert!(expect(&node.run(&mix), 64).contains("--namespace"));
     let result = parse_report(&node.run(&[&mix[..], &["--namespace=default"]].concat()));
     let kinds = result["calls"].as_array().unwrap();
@@ -90,15 +68,9 @@ async fn bench_writes_only_with_explicit_flags() {
     assert_eq!(names, ["check", "opt-out", "batch-check"]);
     // Every scheduled call is counted as either answered or not started.
     let answered = kinds.iter().map(|kind| kind["answered"].as_u64().unwrap());
-    assert_eq!(
-        answered.sum::<u64>() + result["not_started"].as_u64().unwrap(),
-        200
-    );
+    assert_eq!(answered.sum::<u64>() + result["not_started"].as_u64().unwrap(), 200);
     let written = size() - before;
-    assert!(
-        (1..=20).contains(&written),
-        "{written} events for 20 people"
-    );
+    assert!((1..=20).contains(&written), "{written} events for 20 people");
 }
 
 #[tokio::test]
@@ -123,16 +95,11 @@ async fn interrupted_bench_prints_partial_results() {
         .spawn()
         .unwrap();
     // Roughly the first 100 checks are the warm-up, so wait for well over 100.
-    eventually("the warm-up is over", || async {
-        checks(&node).filter(|count| *count > 200)
-    })
-    .await;
+    eventually("the warm-up is over", || async { checks(&node).filter(|count| *count > 200) })
+        .await;
     let pid = rustix::process::Pid::from_child(&bench);
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
     let result = parse_report(&bench.wait_with_output().unwrap());
     assert_eq!(result["interrupted"], true);
-    assert!(
-        result["calls"][0]["answered"].as_u64().unwrap() > 0,
-        "{result}"
-    );
+    assert!(result["calls"][0]["answered"].as_u64().unwrap() > 0, "{result}");
 }

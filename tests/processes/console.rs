@@ -108,21 +108,11 @@ async fn demo_has_something_to_show_on_every_page() {
     let mut demo = Demo(command.arg("demo").stdout(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(demo.0.stdout.take().unwrap()).lines();
     let printed = lines.by_ref().map(Result::unwrap);
-    let printed: Vec<_> = printed
-        .take_while(|line| !line.starts_with("Ctrl-C"))
-        .collect();
+    let printed: Vec<_> = printed.take_while(|line| !line.starts_with("Ctrl-C")).collect();
     let log = printed.join("\n");
-    let url = log
-        .split_whitespace()
-        .find_map(|word| word.strip_suffix("/console"));
+    let url = log.split_whitespace().find_map(|word| word.strip_suffix("/console"));
     let dir = tempfile::tempdir().unwrap();
-    let mut browser = script_command(
-        &python,
-        "demo.py",
-        url.expect(&log),
-        demo.0.id(),
-        dir.path(),
-    );
+    let mut browser = script_command(&python, "demo.py", url.expect(&log), demo.0.id(), dir.path());
     let shop = printed.iter().skip_while(|line| !line.contains("tracker"));
     let shop = shop.map(|line| line.trim()).nth(1).expect(&log);
     assert_passes(browser.env("SHOP", shop), || log.clone());
@@ -144,11 +134,9 @@ fn pages(dir: &Path, company: &TcpListener) -> String {
     }
     let logo = "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 2 2'><circle cx='1' cy='1' \
          r='1' fill='teal'/></svg>";
-    for (name, text) in [
-        ("pages.toml", &*pages),
-        ("logo.svg", logo),
-        ("mailer.secret", &"abcd".repeat(8)),
-    ] {
+    for (name, text) in
+        [("pages.toml", &*pages), ("logo.svg", logo), ("mailer.secret", &"abcd".repeat(8))]
+    {
         std::fs::write(dir.join(name), text).unwrap();
     }
     dir.join("pages.toml").display().to_string()
@@ -171,12 +159,9 @@ async fn browse(scripts: &[&str]) {
     let settings = settings.to_str().unwrap();
     let company = TcpListener::bind("127.0.0.1:0").unwrap();
     let pages = pages(dir.path(), &company);
-    let mut node = Node::start(
-        &dir.path().join("node"),
-        &key,
-        &["--config", settings, "--pages", &pages],
-    )
-    .await;
+    let mut node =
+        Node::start(&dir.path().join("node"), &key, &["--config", settings, "--pages", &pages])
+            .await;
     let keys = dir.path().join("keys");
     for (index, script) in scripts.iter().enumerate() {
         if index > 0 {

@@ -27,10 +27,8 @@ fn run(command: &mut Command) -> Output {
 /// Runs a command, asserts that it succeeds and returns its stdout.
 fn run_ok(command: &mut Command) -> String {
     let output = run(command);
-    let (out, err) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
+    let (out, err) =
+        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{command:?}\n{out}\n{err}");
     out.into_owned()
 }
@@ -46,9 +44,7 @@ fn compose_command() -> Option<Vec<&'static str>> {
         return None;
     }
     let forms = [vec!["docker", "compose"], vec!["docker-compose"]];
-    forms
-        .into_iter()
-        .find(|form| works(&[form.as_slice(), &["version"]].concat()))
+    forms.into_iter().find(|form| works(&[form.as_slice(), &["version"]].concat()))
 }
 
 /// A container image that is removed on drop.
@@ -94,11 +90,8 @@ impl Cluster {
     /// Prepares a copy of the Compose file with its own token key and free ports.
     fn new(compose: Vec<&'static str>, image: Image) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::copy(
-            format!("{ROOT}/deploy/compose.yaml"),
-            dir.path().join("compose.yaml"),
-        )
-        .unwrap();
+        std::fs::copy(format!("{ROOT}/deploy/compose.yaml"), dir.path().join("compose.yaml"))
+            .unwrap();
         let key = dir.path().join("token.key");
         std::fs::write(&key, "5b".repeat(32)).unwrap();
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o640);
@@ -107,13 +100,7 @@ impl Cluster {
         let held = NODES.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
         let ports = held.map(|listener| listener.local_addr().unwrap().port());
         let project = format!("refrain-test-{}", std::process::id());
-        Self {
-            compose,
-            project,
-            dir,
-            ports,
-            image,
-        }
+        Self { compose, project, dir, ports, image }
     }
 
     fn compose(&self, args: &[&str]) -> Command {
@@ -128,10 +115,7 @@ impl Cluster {
             .current_dir(self.dir.path())
             .env("NODE_IMAGE", &self.image.0)
             .env("KEY_GROUP", group.to_string());
-        for (node, port) in ["NODE1_PORT", "NODE2_PORT", "NODE3_PORT"]
-            .iter()
-            .zip(self.ports)
-        {
+        for (node, port) in ["NODE1_PORT", "NODE2_PORT", "NODE3_PORT"].iter().zip(self.ports) {
             command.env(node, port.to_string());
         }
         command
@@ -146,9 +130,7 @@ impl Cluster {
     fn inspect(&self, index: usize, format: &str) -> String {
         let id = run_ok(&mut self.compose(&["ps", "--quiet", "--all", NODES[index]]));
         let mut inspect = Command::new("docker");
-        run_ok(inspect.args(["inspect", "--format", format, id.trim()]))
-            .trim()
-            .to_owned()
+        run_ok(inspect.args(["inspect", "--format", format, id.trim()])).trim().to_owned()
     }
 
     async fn until_healthy(&self, index: usize) {
@@ -161,11 +143,7 @@ impl Cluster {
 
     async fn status(&self, index: usize) -> Option<StatusResponse> {
         let mut client = ClusterServiceClient::new(channel(&self.address(index))?);
-        client
-            .status(StatusRequest {})
-            .await
-            .ok()
-            .map(tonic::Response::into_inner)
+        client.status(StatusRequest {}).await.ok().map(tonic::Response::into_inner)
     }
 }
 
@@ -193,10 +171,7 @@ async fn compose_cluster_denies_with_one_node_stopped() {
     run_ok(&mut cluster.compose(&["run", "--rm", "-T", "init"]));
     for index in 0..NODES.len() {
         cluster.until_healthy(index).await;
-        assert_eq!(
-            cluster.inspect(index, "{{.HostConfig.ReadonlyRootfs}}"),
-            "true"
-        );
+        assert_eq!(cluster.inspect(index, "{{.HostConfig.ReadonlyRootfs}}"), "true");
         assert_eq!(cluster.inspect(index, "{{.Config.User}}"), "65532:65532");
     }
 
@@ -204,22 +179,14 @@ async fn compose_cluster_denies_with_one_node_stopped() {
     let mut client = PreferenceServiceClient::new(channel(&cluster.address(0)).unwrap());
     opt_out_through(&mut client, ada).await;
     for index in 0..NODES.len() {
-        assert_eq!(
-            check(&cluster.address(index), ada).await.unwrap(),
-            Decision::Deny
-        );
+        assert_eq!(check(&cluster.address(index), ada).await.unwrap(), Decision::Deny);
     }
 
     // Stop the leader, which is the most disruptive case.
     let stopped = eventually("a leader is elected", || async {
         let status = cluster.status(0).await?;
-        let leader = status
-            .members
-            .iter()
-            .find(|member| member.node_id == status.leader_id)?;
-        NODES
-            .iter()
-            .position(|node| leader.peer_address.starts_with(node))
+        let leader = status.members.iter().find(|member| member.node_id == status.leader_id)?;
+        NODES.iter().position(|node| leader.peer_address.starts_with(node))
     })
     .await;
     run_ok(&mut cluster.compose(&["stop", NODES[stopped]]));
@@ -242,10 +209,7 @@ async fn compose_cluster_denies_with_one_node_stopped() {
     run_ok(&mut cluster.compose(&["start", NODES[stopped]]));
     cluster.until_healthy(stopped).await;
     for subject in [ada, bob] {
-        assert_eq!(
-            check(&cluster.address(stopped), subject).await.unwrap(),
-            Decision::Deny
-        );
+        assert_eq!(check(&cluster.address(stopped), subject).await.unwrap(), Decision::Deny);
     }
 }
 
@@ -265,10 +229,7 @@ fn compose_guides_work() {
         variables: &[
             ("COMPOSE", &compose.join(" ")),
             ("NODE_IMAGE", &image.0),
-            (
-                "COMPOSE_PROJECT_NAME",
-                &format!("refrain-guide-{}", std::process::id()),
-            ),
+            ("COMPOSE_PROJECT_NAME", &format!("refrain-guide-{}", std::process::id())),
         ],
         setup: &format!(
             r#"mkdir deploy

@@ -19,27 +19,16 @@ async fn doctor_reports_config_drift_and_unreachable_node() {
     let template = cluster.dir.path().join("template.toml");
     std::fs::write(&template, "max_calls = 4096\nlisten = \"127.0.0.9:7400\"\n").unwrap();
     let template = template.to_str().unwrap();
-    expect(
-        &cluster.nodes[0].run(&["doctor", "--template", template]),
-        0,
-    );
+    expect(&cluster.nodes[0].run(&["doctor", "--template", template]), 0);
     std::fs::write(template, "max_calls = 4096\nstamp_minutes = 5\n").unwrap();
-    let printed = expect(
-        &cluster.nodes[0].run(&["doctor", "--template", template]),
-        2,
-    );
+    let printed = expect(&cluster.nodes[0].run(&["doctor", "--template", template]), 2);
     assert_eq!(
-        printed
-            .matches("stamp_minutes is `15`, but the template specifies `5`")
-            .count(),
+        printed.matches("stamp_minutes is `15`, but the template specifies `5`").count(),
         3,
         "{printed}"
     );
     std::fs::write(template, "max_cals = 4096\n").unwrap();
-    let printed = expect(
-        &cluster.nodes[0].run(&["doctor", "--template", template]),
-        64,
-    );
+    let printed = expect(&cluster.nodes[0].run(&["doctor", "--template", template]), 64);
     assert!(printed.contains("max_calls"), "{printed}");
 
     let other = ("REFRAIN_MAX_CALLS".to_owned(), "64".to_owned());
@@ -56,10 +45,7 @@ async fn doctor_reports_config_drift_and_unreachable_node() {
     .await;
     cluster.nodes[2].kill();
     let printed = expect(&cluster.nodes[0].run(&["doctor"]), 2);
-    assert!(
-        printed.contains(&id) && printed.contains("compared 2 of 3 nodes"),
-        "{printed}"
-    );
+    assert!(printed.contains(&id) && printed.contains("compared 2 of 3 nodes"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -67,23 +53,13 @@ async fn doctor_and_log_raise_no_false_alarms() {
     let mut trio = Trio::start(&STEADY).await;
     let [leader, follower, _] = trio.roles().await;
     let template = tempfile::NamedTempFile::new().unwrap();
-    let printed = trio.output(
-        leader,
-        ADA,
-        &["doctor", "--template", template.path().to_str().unwrap()],
-    );
+    let printed =
+        trio.output(leader, ADA, &["doctor", "--template", template.path().to_str().unwrap()]);
     let printed = String::from_utf8(printed.stdout).unwrap();
-    assert!(
-        printed.contains("findings") && !printed.contains("principal is"),
-        "{printed}"
-    );
+    assert!(printed.contains("findings") && !printed.contains("principal is"), "{printed}");
 
     trio.nodes[follower].kill();
-    let done = trio.run(
-        leader,
-        ADA,
-        &["opt-out", "--email", "ada@example.com", "--all"],
-    );
+    let done = trio.run(leader, ADA, &["opt-out", "--email", "ada@example.com", "--all"]);
     let revision = format!("0,{:03}", done["revision"].as_u64().unwrap());
     trio.run(leader, ADA, &["receipt", &revision]);
     let log = eventually("the leader notices that the follower is down", || async {
@@ -114,13 +90,7 @@ async fn doctor_reports_two_clusters() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (one, other) = tokio::join!(Node::start_single(&dirs[0]), Node::start_single(&dirs[1]));
     let mut doctor = Command::new(binary());
-    doctor.args([
-        "doctor",
-        "--endpoint",
-        &one.client,
-        "--endpoint",
-        &other.client,
-    ]);
+    doctor.args(["doctor", "--endpoint", &one.client, "--endpoint", &other.client]);
     assert_contains(&expect(&doctor.output().unwrap(), 2), &["TWO CLUSTERS"]);
 }
 
@@ -131,15 +101,9 @@ async fn doctor_reports_a_nearly_full_table() {
     for number in 0..55 {
         let name = format!("brand{number}");
         expect(&node.run(&["namespace", "add", &name]), 0);
-        expect(
-            &node.run(&["namespace", "configure", &name, "--parent", "default"]),
-            0,
-        );
+        expect(&node.run(&["namespace", "configure", &name, "--parent", "default"]), 0);
     }
-    assert_contains(
-        &expect(&node.run(&["doctor"]), 2),
-        &["`child_namespaces` is 85% full"],
-    );
+    assert_contains(&expect(&node.run(&["doctor"]), 2), &["`child_namespaces` is 85% full"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,17 +120,12 @@ async fn doctor_reports_memory_near_the_limit() {
         r#"mount --bind "$0" /sys/fs/cgroup && exec "$@""#,
         cgroup.path().to_str().unwrap(),
     ];
-    let probe = Command::new(wrapper[0])
-        .args(&wrapper[1..])
-        .arg("true")
-        .output();
+    let probe = Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output();
     if !probe.as_ref().is_ok_and(|output| output.status.success()) {
         return skip("disk", &format!("cannot mount mock cgroups: {probe:?}"));
     }
-    let options = LaunchOptions {
-        wrapper: wrapper.map(str::to_owned).to_vec(),
-        ..LaunchOptions::default()
-    };
+    let options =
+        LaunchOptions { wrapper: wrapper.map(str::to_owned).to_vec(), ..LaunchOptions::default() };
     let (data, key) = (dir.path().join("node"), token_key(dir.path()));
     let node = Node::start_at(options, &data, &key, &[], Vec::new()).await;
     node.until_ready().await;
@@ -202,24 +161,11 @@ async fn loading_node_is_live_but_not_ready() {
     let dir = tempfile::tempdir().unwrap();
     // Reading a pipe blocks the startup, as a large snapshot does.
     let pages = dir.path().join("pages.toml");
-    assert!(
-        Command::new("mkfifo")
-            .arg(&pages)
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(Command::new("mkfifo").arg(&pages).status().unwrap().success());
     let address = format!("127.0.0.1:{}", free_port());
     let mut serve = tokio::process::Command::new(binary());
     serve
-        .args([
-            "serve",
-            "--listen",
-            &address,
-            "--peer-listen",
-            "127.0.0.1:0",
-            "--data",
-        ])
+        .args(["serve", "--listen", &address, "--peer-listen", "127.0.0.1:0", "--data"])
         .arg(dir.path().join("data"))
         .env("REFRAIN_PAGES", pages);
     let _node = serve.kill_on_drop(true).spawn().unwrap();
@@ -228,10 +174,7 @@ async fn loading_node_is_live_but_not_ready() {
         health.args(["health", "--endpoint", &address, "--service", service]);
         health.output().unwrap().status.success()
     };
-    eventually("the node is live", || async {
-        passes("live").then_some(())
-    })
-    .await;
+    eventually("the node is live", || async { passes("live").then_some(()) }).await;
     assert!(!passes("links"));
 }
 
@@ -240,23 +183,13 @@ async fn wiped_member_without_join_forms_no_cluster() {
     let mut cluster = Cluster::start(2, &[]).await;
     cluster.nodes[1].kill();
     let (dir, peer) = (cluster.dir.path(), &cluster.nodes[1].peer);
-    let options = LaunchOptions {
-        peer: peer.replace("127.0.0.1", "0.0.0.0"),
-        ..LaunchOptions::default()
-    };
+    let options =
+        LaunchOptions { peer: peer.replace("127.0.0.1", "0.0.0.0"), ..LaunchOptions::default() };
     let flags = ["--peer-advertise", peer, "--insecure"];
-    let node = Node::start_at(
-        options,
-        &dir.join("wiped"),
-        &token_key(dir),
-        &flags,
-        Vec::new(),
-    )
-    .await;
+    let node =
+        Node::start_at(options, &dir.join("wiped"), &token_key(dir), &flags, Vec::new()).await;
     eventually("the node exits", || async {
-        node.log()
-            .contains("a new cluster would allow everyone")
-            .then_some(())
+        node.log().contains("a new cluster would allow everyone").then_some(())
     })
     .await;
 }

@@ -65,12 +65,7 @@ fn receipt(cluster: &Cluster, to: &Path, revision: &str) {
 async fn erasure_reaches_all_nodes_and_keeps_proofs_valid() {
     let mut cluster = Cluster::start(3, &[]).await;
     for index in 0..3 {
-        opt_in(
-            &cluster,
-            index,
-            BEN,
-            ["sale", "analytics", "sharing"][index],
-        );
+        opt_in(&cluster, index, BEN, ["sale", "analytics", "sharing"][index]);
     }
     opt_in(&cluster, 1, ADA, "sale");
     let history = run_ok(&cluster, 0, &["history", ADA, "--output=json"]);
@@ -92,10 +87,7 @@ async fn erasure_reaches_all_nodes_and_keeps_proofs_valid() {
     let after = secrets(&cluster);
     for index in 0..3 {
         assert_eq!(after[index].len(), before[index].len());
-        assert_ne!(
-            after[index], before[index],
-            "node {index} still has its old wrapping key"
-        );
+        assert_ne!(after[index], before[index], "node {index} still has its old wrapping key");
     }
     let again = run_ok(&cluster, 2, &["evidence", "erase", ADA]);
     assert!(again.contains("no evidence to erase"), "{again}");
@@ -110,16 +102,11 @@ async fn erasure_reaches_all_nodes_and_keeps_proofs_valid() {
     let args = ["verify", "--log", &address, "--keys", keys, "--all"];
     run_ok(&cluster, 0, &args);
     let export = run_ok(&cluster, 0, &["audit", "export", ADA]);
-    let events: Vec<Value> = export
-        .lines()
-        .filter_map(|line| serde_json::from_str(line).ok())
-        .collect();
+    let events: Vec<Value> =
+        export.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
     let last = events.last().unwrap();
     assert_eq!(last["kind"], "EVIDENCE_ERASED", "{export}");
-    assert_eq!(
-        last["erased_evidence"]["revisions"][0].to_string(),
-        revision
-    );
+    assert_eq!(last["erased_evidence"]["revisions"][0].to_string(), revision);
     assert!(!events[0]["evidence_sha256"].as_str().unwrap().is_empty());
 }
 
@@ -144,47 +131,27 @@ impl Traces {
         ];
         let done: Value = serde_json::from_str(&expect(&node.run(&args), 0)).unwrap();
         let revision = done["revision"].as_u64().unwrap();
-        let request = GetReceiptRequest {
-            namespace: "default".to_owned(),
-            revision,
-        };
-        let receipt = JournalServiceClient::new(channel(&node.client).unwrap())
-            .get_receipt(request)
-            .await;
+        let request = GetReceiptRequest { namespace: "default".to_owned(), revision };
+        let receipt =
+            JournalServiceClient::new(channel(&node.client).unwrap()).get_receipt(request).await;
         let leaf = receipt.unwrap().into_inner().receipt.unwrap().leaf;
         // In a command, the namespace follows the request ID.
-        let command = [
-            &hex::decode(id.replace('-', "")).unwrap()[..],
-            b"\x12\x07default",
-        ]
-        .concat();
-        Self {
-            revision,
-            needles: [leaf, command],
-        }
+        let command = [&hex::decode(id.replace('-', "")).unwrap()[..], b"\x12\x07default"].concat();
+        Self { revision, needles: [leaf, command] }
     }
 
     /// Returns the files that contain each trace.
     fn find(&self, dir: &Path) -> [Vec<PathBuf>; 2] {
         let mut found = [Vec::new(), Vec::new()];
-        for path in std::fs::read_dir(dir)
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
-        {
+        for path in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
             // A temporary file may have been renamed.
             let bytes = std::fs::read(&path).unwrap_or_default();
-            let below = if path.is_dir() {
-                self.find(&path)
-            } else {
-                Default::default()
-            };
+            let below = if path.is_dir() { self.find(&path) } else { Default::default() };
             for ((found, needle), below) in found.iter_mut().zip(&self.needles).zip(below) {
                 found.extend(below);
                 let mut parts = bytes.windows(needle.len());
                 found.extend(
-                    parts
-                        .any(|part| part[0] == needle[0] && part == needle)
-                        .then(|| path.clone()),
+                    parts.any(|part| part[0] == needle[0] && part == needle).then(|| path.clone()),
                 );
             }
         }
@@ -201,10 +168,7 @@ impl Traces {
 pub async fn wait_for_removal(node: &Node) {
     eventually("the removal is finished", || async {
         let status = node.status().await?;
-        let mut steps = status
-            .members
-            .iter()
-            .filter_map(|member| member.pending_erasure);
+        let mut steps = status.members.iter().filter_map(|member| member.pending_erasure);
         (status.pending_erasures == 0 && !steps.any(|steps| steps.removal)).then_some(())
     })
     .await;
@@ -226,9 +190,7 @@ pub fn statistics(node: &Node) -> [Value; 4] {
 async fn erased_person_leaves_every_file_of_every_node() {
     let mut cluster = Cluster::start(3, &["--erasure-period-minutes=0"]).await;
     let traces = Traces::record(&cluster.nodes[0]).await;
-    let others: Vec<_> = (0..300)
-        .map(|number| format!("{number}@example.com"))
-        .collect();
+    let others: Vec<_> = (0..300).map(|number| format!("{number}@example.com")).collect();
     let mut client = PreferenceServiceClient::new(channel(&cluster.nodes[2].client).unwrap());
     for address in &others {
         opt_out_through(&mut client, address).await;
@@ -236,27 +198,14 @@ async fn erased_person_leaves_every_file_of_every_node() {
     let [receipt_file, keys, checkpoint, confirmation] =
         ["receipt.json", "keys", "checkpoint", "erasure.html"]
             .map(|name| cluster.dir.path().join(name).display().to_string());
-    receipt(
-        &cluster,
-        receipt_file.as_ref(),
-        &traces.revision.to_string(),
-    );
+    receipt(&cluster, receipt_file.as_ref(), &traces.revision.to_string());
     std::fs::write(&checkpoint, run_ok(&cluster, 0, &["journal", "checkpoint"])).unwrap();
     cluster.nodes[2].until_ready().await;
     cluster.nodes[2].kill();
-    assert!(
-        traces
-            .find(&cluster.nodes[2].data)
-            .iter()
-            .all(|files| !files.is_empty())
-    );
+    assert!(traces.find(&cluster.nodes[2].data).iter().all(|files| !files.is_empty()));
 
     expect(&cluster.nodes[0].run(&["erase", ADA]), 64);
-    let erased = run_ok(
-        &cluster,
-        0,
-        &["erase", ADA, "--yes", "--confirmation", &confirmation],
-    );
+    let erased = run_ok(&cluster, 0, &["erase", ADA, "--yes", "--confirmation", &confirmation]);
     assert!(erased.contains(&confirmation), "{erased}");
     wait_for_removal(&cluster.nodes[0]).await;
     cluster.nodes[2].restart().await;
@@ -270,10 +219,7 @@ async fn erased_person_leaves_every_file_of_every_node() {
         run_ok(&cluster, 0, &["verify", file, "--keys", &keys]);
     }
     let expected = statistics(&cluster.nodes[0]);
-    assert_eq!(
-        (&expected[0]["opt_ins"], &expected[3]),
-        (&1.into(), &1.into())
-    );
+    assert_eq!((&expected[0]["opt_ins"], &expected[3]), (&1.into(), &1.into()));
     for node in &mut cluster.nodes {
         traces.assert_absent(node);
         node.restart().await;
@@ -302,10 +248,7 @@ async fn erased_person_leaves_every_file_of_every_node() {
         let url = delay_checkpoint(&cluster.nodes[new], earlier, stale_responses).await;
         let args = ["verify", "--log", &url, "--keys", &keys, "--all"];
         let printed = expect(&cluster.nodes[new].run(&args), status);
-        assert_eq!(
-            printed.contains("removed without authorization"),
-            status == 1
-        );
+        assert_eq!(printed.contains("removed without authorization"), status == 1);
     }
 }
 
@@ -319,11 +262,7 @@ async fn delay_checkpoint(node: &Node, earlier: String, count: usize) -> String 
             return (StatusCode::OK, Bytes::from(earlier));
         }
         let client = test_support::http_client();
-        let response = client
-            .get(format!("http://{origin}{uri}"))
-            .send()
-            .await
-            .unwrap();
+        let response = client.get(format!("http://{origin}{uri}")).send().await.unwrap();
         (response.status(), response.bytes().await.unwrap())
     });
     tokio::spawn(axum::serve(listener, proxy).into_future());

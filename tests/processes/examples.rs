@@ -18,14 +18,7 @@ fn example(name: &str) -> PathBuf {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let built = Command::new(cargo)
         .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .args([
-            "build",
-            "--offline",
-            "--locked",
-            "--quiet",
-            "--example",
-            name,
-        ])
+        .args(["build", "--offline", "--locked", "--quiet", "--example", name])
         .stdin(Stdio::null())
         .output()
         .unwrap();
@@ -40,10 +33,7 @@ fn stdout_of(output: &Output, node: &Node) -> String {
     let errors = String::from_utf8_lossy(&output.stderr);
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let log = node.log();
-    assert!(
-        output.status.success(),
-        "{text}{errors}\nthe node's log:\n{log}"
-    );
+    assert!(output.status.success(), "{text}{errors}\nthe node's log:\n{log}");
     text
 }
 
@@ -125,10 +115,7 @@ impl Service {
     fn start(program: &mut Command) -> Self {
         let (child, line) = KillOnDrop::spawn_and_read_line(program.stdin(Stdio::null()));
         let address = line.strip_prefix("listening on ").unwrap();
-        Self {
-            _child: child,
-            address: address.to_owned(),
-        }
+        Self { _child: child, address: address.to_owned() }
     }
 
     /// Sends a GET request and returns the status code and the raw response.
@@ -172,13 +159,7 @@ fn assert_requires_fresh_allow(service: &Service, mut node: Node) {
     assert!(response.contains("as of revision"), "{response}");
     assert_eq!(service.get("/recommendations", "").0, 403);
 
-    let opted_out = node.run(&[
-        "opt-out",
-        "--id",
-        "account:4711",
-        "--purpose",
-        "personalization",
-    ]);
+    let opted_out = node.run(&["opt-out", "--id", "account:4711", "--purpose", "personalization"]);
     assert!(opted_out.status.success());
     assert_eq!(service.get("/recommendations", account).0, 403);
 

@@ -17,10 +17,7 @@ use test_support::{
 };
 
 fn run(address: &str, line: &str, status: i32) -> String {
-    expect(
-        &refrain(address, &line.split(' ').collect::<Vec<_>>()),
-        status,
-    )
+    expect(&refrain(address, &line.split(' ').collect::<Vec<_>>()), status)
 }
 
 /// Starts a single node with a long gate lease, so that leases do not expire on a busy machine.
@@ -39,26 +36,17 @@ fn check_locally(gate: &Gate, name: &str) -> Answer {
 async fn gate_applies_restrictions_before_write_is_acknowledged() {
     let (gated, node) = start().await;
     run(&node, "namespace add company", 0);
-    run(
-        &node,
-        "opt-out --namespace company --email eve@example.com --all",
-        0,
-    );
+    run(&node, "opt-out --namespace company --email eve@example.com --all", 0);
     let client = gated.client().service("mailer").build().unwrap();
     let part = GateOptions {
         purposes: vec!["marketing".to_owned()],
         exact_up_to: 0,
         ..Default::default()
     };
-    let (filter, gate) = (
-        client.gate_with(part).await.unwrap(),
-        client.gate().await.unwrap(),
-    );
+    let (filter, gate) = (client.gate_with(part).await.unwrap(), client.gate().await.unwrap());
     let account = [identifier::value("account", "7")];
-    let (person, permit) = (
-        gate.person(&account).unwrap(),
-        client.permit(account, "marketing.email").await.unwrap(),
-    );
+    let (person, permit) =
+        (gate.person(&account).unwrap(), client.permit(account, "marketing.email").await.unwrap());
     let token = permit.token();
     assert_eq!(
         [
@@ -77,22 +65,11 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
         [Answer::Ask; 3]
     );
 
-    run(
-        &node,
-        "identifiers link --email ada@example.com --id account:7",
-        0,
-    );
+    run(&node, "identifiers link --email ada@example.com --id account:7", 0);
     assert!(!token.is_cancelled());
-    run(
-        &node,
-        "opt-out --email Ada@example.com --purpose marketing",
-        0,
-    );
+    run(&node, "opt-out --email Ada@example.com --purpose marketing", 0);
     assert!(token.is_cancelled());
-    assert_eq!(
-        permit.check().unwrap_err().answer().unwrap().reason(),
-        Reason::OptedOut
-    );
+    assert_eq!(permit.check().unwrap_err().answer().unwrap().reason(), Reason::OptedOut);
     assert_eq!(
         [
             check_locally(&gate, "ada"),
@@ -108,10 +85,7 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
             check_request("bob@example.com", "sale"),
         ])
         .await;
-    assert_eq!(
-        responses.iter().map(Result::is_ok).collect::<Vec<_>>(),
-        [true, false, true]
-    );
+    assert_eq!(responses.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, false, true]);
 
     // The cluster accepts a decision ID that was issued by a gate.
     let report = v1::Processing {
@@ -121,22 +95,12 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
         processed_at: Some(refrain::node::lists::now()),
         ..Default::default()
     };
-    let judged = client
-        .report_processing(report_request("mailer", vec![report]))
-        .await
-        .unwrap();
-    assert!(
-        judged.violations.is_empty() && judged.refused.is_empty(),
-        "{judged:?}"
-    );
+    let judged = client.report_processing(report_request("mailer", vec![report])).await.unwrap();
+    assert!(judged.violations.is_empty() && judged.refused.is_empty(), "{judged:?}");
 
     let list = gated.cluster.dir.path().join("list.csv");
     std::fs::write(&list, "email\nbob@example.com\n").unwrap();
-    run(
-        &node,
-        &format!("import {} --purpose marketing", list.display()),
-        0,
-    );
+    run(&node, &format!("import {} --purpose marketing", list.display()), 0);
     assert_eq!(
         [check_locally(&gate, "bob"), check_locally(&gate, "eve")],
         [Answer::Deny, Answer::Allow]
@@ -147,9 +111,7 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
         0,
     );
     assert_eq!(check_locally(&gate, "kim"), Answer::Ask);
-    gate.ask(check_request("kim@example.com", "marketing"))
-        .await
-        .unwrap();
+    gate.ask(check_request("kim@example.com", "marketing")).await.unwrap();
 
     run(&node, "namespace configure default --phone-country DE", 0);
     assert_eq!(gate.check_person(&person, "sale"), Answer::Ask);
@@ -221,13 +183,7 @@ async fn sidecar_honors_gpc_until_later_opt_in() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sidecar_serves_same_api_as_node() {
     let (gated, node) = start().await;
-    let socket = gated
-        .cluster
-        .dir
-        .path()
-        .join("gate.sock")
-        .display()
-        .to_string();
+    let socket = gated.cluster.dir.path().join("gate.sock").display().to_string();
     let sidecar = gated.sidecar(&[
         "--socket",
         &socket,
@@ -237,42 +193,28 @@ async fn sidecar_serves_same_api_as_node() {
     let http = http_client();
     let url = |path: &str| format!("http://{}{path}", sidecar.address);
     let post = |path: &str, body: &str| {
-        let request = http
-            .post(url(path))
-            .header("content-type", "application/json");
+        let request = http.post(url(path)).header("content-type", "application/json");
         fetch(request.body(body.to_owned())).unwrap().1
     };
     let (by_socket, ada) = (
-        Client::builder()
-            .endpoint(format!("unix:{socket}"))
-            .build()
-            .unwrap(),
+        Client::builder().endpoint(format!("unix:{socket}")).build().unwrap(),
         r#""identifiers":[{"type":"email","value":"ada@example.com"}]"#,
     );
-    for (allows, decision) in [
-        (true, r#""decision":"allow""#),
-        (false, r#""decision":"deny""#),
-    ] {
+    for (allows, decision) in [(true, r#""decision":"allow""#), (false, r#""decision":"deny""#)] {
         run(
             &sidecar.address,
             "check --email ada@example.com --purpose sale",
             if allows { 0 } else { 3 },
         );
         assert_eq!(
-            by_socket
-                .batch_check(vec![check_request("ada@example.com", "sale")])
-                .await[0]
-                .is_ok(),
+            by_socket.batch_check(vec![check_request("ada@example.com", "sale")]).await[0].is_ok(),
             allows
         );
         let request = format!(r#"{{{ada},"purpose":"sale"}}"#);
         assert!(post("/v1/default/check", &request).contains(decision));
         assert!(
-            post(
-                "/v1/default/batch-check",
-                &format!(r#"{{"items":[{request}]}}"#)
-            )
-            .contains(decision)
+            post("/v1/default/batch-check", &format!(r#"{{"items":[{request}]}}"#))
+                .contains(decision)
         );
         assert_eq!(
             fetch(
@@ -284,10 +226,8 @@ async fn sidecar_serves_same_api_as_node() {
             .0,
             if allows { 200 } else { 403 }
         );
-        let request = tokio_stream::iter([stream_request(
-            "1",
-            check_request("ada@example.com", "sale"),
-        )]);
+        let request =
+            tokio_stream::iter([stream_request("1", check_request("ada@example.com", "sale"))]);
         let response = DecisionServiceClient::new(channel(&sidecar.address).unwrap())
             .check_stream(request)
             .await
@@ -295,43 +235,27 @@ async fn sidecar_serves_same_api_as_node() {
             .into_inner()
             .message()
             .await;
-        assert_eq!(
-            format!("{response:?}").contains("decision: Allow"),
-            allows,
-            "{response:?}"
-        );
+        assert_eq!(format!("{response:?}").contains("decision: Allow"), allows, "{response:?}");
         run(&sidecar.address, "opt-out --email ada@example.com --all", 0);
     }
     assert_eq!(sidecar.decided(), 12);
     assert!(post("/v1/default/preferences:query", &format!("{{{ada}}}")).contains("opt_out"));
     assert!(
-        run(
-            &sidecar.address,
-            "check --email ada@example.com --purpose sal",
-            65
-        )
-        .contains("did you mean `sale`")
+        run(&sidecar.address, "check --email ada@example.com --purpose sal", 65)
+            .contains("did you mean `sale`")
     );
     let stamped = by_socket
-        .check(CheckRequest {
-            want_stamp: true,
-            ..check_request("bob@example.com", "sale")
-        })
+        .check(CheckRequest { want_stamp: true, ..check_request("bob@example.com", "sale") })
         .await
         .unwrap();
-    assert_eq!(
-        (stamped.answer().reason(), sidecar.decided()),
-        (Reason::DefaultAllow, 12)
-    );
+    assert_eq!((stamped.answer().reason(), sidecar.decided()), (Reason::DefaultAllow, 12));
     assert_eq!(
         ["/readyz", "/console"].map(|path| fetch(http.get(url(path))).unwrap().0),
         [200, 404]
     );
     sidecar.signal(Signal::TERM);
     eventually("the sidecar is deregistered", || async {
-        run(&node, "gates", 0)
-            .contains("No gates are registered")
-            .then_some(())
+        run(&node, "gates", 0).contains("No gates are registered").then_some(())
     })
     .await;
 }
@@ -340,10 +264,7 @@ async fn sidecar_serves_same_api_as_node() {
 async fn gate_decides_under_former_purpose_names() {
     let (gated, node) = start().await;
     let client = gated.client().service("mailer").build().unwrap();
-    let former = GateOptions {
-        purposes: vec!["marketing".to_owned()],
-        ..Default::default()
-    };
+    let former = GateOptions { purposes: vec!["marketing".to_owned()], ..Default::default() };
     let gate = client.gate_with(former).await.unwrap();
     for line in [
         "opt-out --email ada@example.com --purpose marketing.email",
@@ -353,12 +274,7 @@ async fn gate_decides_under_former_purpose_names() {
         run(&node, line, 0);
     }
     let decide = |name, purpose| gate.check(&[email(&format!("{name}@example.com"))], purpose);
-    for purpose in [
-        "offers.mail",
-        "offers.email",
-        "marketing.mail",
-        "marketing.email",
-    ] {
+    for purpose in ["offers.mail", "offers.email", "marketing.mail", "marketing.email"] {
         let responses = ["ada", "bob"].map(|name| decide(name, purpose));
         assert_eq!(responses, [Answer::Deny, Answer::Allow], "{purpose}");
     }
@@ -367,10 +283,7 @@ async fn gate_decides_under_former_purpose_names() {
     }
 
     // The decision ID is bound to the purpose name used in the request.
-    let allowed = gate
-        .ask(check_request("bob@example.com", "marketing.email"))
-        .await
-        .unwrap();
+    let allowed = gate.ask(check_request("bob@example.com", "marketing.email")).await.unwrap();
     let report = v1::Processing {
         identifiers: vec![email("bob@example.com")],
         purpose: "marketing.email".to_owned(),
@@ -380,10 +293,7 @@ async fn gate_decides_under_former_purpose_names() {
     };
     let request = report_request("mailer", vec![report]);
     let result = client.report_processing(request).await.unwrap();
-    assert!(
-        result.violations.is_empty() && result.refused.is_empty(),
-        "{result:?}"
-    );
+    assert!(result.violations.is_empty() && result.refused.is_empty(), "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -434,12 +344,8 @@ async fn gate_is_rejected_if_token_key_authenticates_peers() {
     let rejected = gated.client().build().unwrap().gate().await.unwrap_err();
     assert!(rejected.message().contains("peer_key_file"), "{rejected}");
     assert!(
-        run(
-            &gated.cluster.nodes[0].client,
-            "gate --listen 0.0.0.0:0",
-            64
-        )
-        .contains("must be a loopback address")
+        run(&gated.cluster.nodes[0].client, "gate --listen 0.0.0.0:0", 64)
+            .contains("must be a loopback address")
     );
 }
 
@@ -452,10 +358,8 @@ async fn token_key_signs_only_unsubscribe_links() {
     let (gated, holder) = (Gated::start(1).await, Gated::with_peer_key(1, "5b").await);
     let identifiers = vec![email("ada@example.com")];
     let page = async |of: &Gated| {
-        let request = v1::CreatePageLinkRequest {
-            identifiers: identifiers.clone(),
-            ..Default::default()
-        };
+        let request =
+            v1::CreatePageLinkRequest { identifiers: identifiers.clone(), ..Default::default() };
         let client = of.client().build().unwrap();
         client.create_page_link(request).await.unwrap().path
     };

@@ -31,18 +31,14 @@ async fn check_instruction_count_is_stable() {
         "--instr-atstart=no",
         counted,
     ];
-    let options = LaunchOptions {
-        wrapper: wrapper.map(str::to_owned).to_vec(),
-        ..LaunchOptions::default()
-    };
+    let options =
+        LaunchOptions { wrapper: wrapper.map(str::to_owned).to_vec(), ..LaunchOptions::default() };
     let (data, key) = (dir.path().join("node"), token_key(dir.path()));
     let mut node = Node::start_at(options, &data, &key, &[], Vec::new()).await;
     node.until_ready().await;
     let pid = node.pid().unwrap().as_raw_nonzero().to_string();
-    let instrumented = Command::new("callgrind_control")
-        .args(["--instr=on", &pid])
-        .output()
-        .unwrap();
+    let instrumented =
+        Command::new("callgrind_control").args(["--instr=on", &pid]).output().unwrap();
     assert!(instrumented.status.success(), "{instrumented:?}");
     for person in 0..CHECKS {
         let address = format!("person{person}@example.com");
@@ -55,8 +51,5 @@ async fn check_instruction_count_is_stable() {
     let (_, collected) = collected.expect("valgrind should report an instruction count");
     let each = collected.trim().parse::<u64>().unwrap() / CHECKS;
     let range = INSTRUCTIONS * (100 - MARGIN) / 100..=INSTRUCTIONS * (100 + MARGIN) / 100;
-    assert!(
-        range.contains(&each),
-        "{each} instructions per check, expected about {INSTRUCTIONS}"
-    );
+    assert!(range.contains(&each), "{each} instructions per check, expected about {INSTRUCTIONS}");
 }

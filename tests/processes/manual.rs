@@ -23,9 +23,7 @@ fn pages() -> Vec<(PathBuf, String)> {
     let docs = docs.map(|page| page.unwrap().path());
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     let pages = docs.chain([root().join("README.md")]);
-    pages
-        .map(|path| (path.clone(), fs::read_to_string(path).unwrap()))
-        .collect()
+    pages.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 
 /// Returns whether `printed` matches `expected`, in which `...` matches any number of lines.
@@ -61,11 +59,7 @@ async fn quick_start_output_matches_readme() {
                 .unwrap();
             let printed = String::from_utf8(output.stdout).unwrap();
             let printed: Vec<&str> = printed.lines().collect();
-            assert!(
-                output_matches(expected, &printed),
-                "{command}\n{}",
-                printed.join("\n")
-            );
+            assert!(output_matches(expected, &printed), "{command}\n{}", printed.join("\n"));
             commands += 1;
         }
     }
@@ -78,19 +72,13 @@ fn readme_cluster_denies_over_grpc() {
         return skip("grpcurl", "grpcurl is not installed");
     }
     let script = DEFAULT_ADDRESSES.to_owned() + &shell_blocks("../README.md")[1];
-    assert_contains_in_order(
-        &run_script(&script, &[]),
-        &["DECISION_DENY", r#""SERVING""#],
-    );
+    assert_contains_in_order(&run_script(&script, &[]), &["DECISION_DENY", r#""SERVING""#]);
 }
 
 #[test]
 fn pages_with_unmarked_shell_blocks_have_tests() {
     for (path, text) in pages() {
-        if blocks(&text, "sh")
-            .iter()
-            .all(|block| block[0].starts_with(REQUIRES))
-        {
+        if blocks(&text, "sh").iter().all(|block| block[0].starts_with(REQUIRES)) {
             continue;
         }
         let name = format!(r#"["/]{}""#, path.file_name().unwrap().display());
@@ -160,10 +148,7 @@ fn phone_number_check_logs_no_library_warnings() {
          kill $!\nwait $!\ncat node.log\n"
     );
     let printed = run_script(&script, &[]);
-    assert!(
-        printed.contains("listening") && !printed.contains("region code"),
-        "{printed}"
-    );
+    assert!(printed.contains("listening") && !printed.contains("region code"), "{printed}");
 }
 
 /// Runs `refrain` with the given subcommands and `--help`.
@@ -197,8 +182,7 @@ fn documented_commands_and_flags_exist() {
             let call = call.split(['#', ';', '|', '>']).next().unwrap_or_default();
             let args: Vec<&str> = call.split_whitespace().collect();
             let commands = args.iter().copied().take_while(|word| {
-                word.bytes()
-                    .all(|byte| byte.is_ascii_lowercase() || byte == b'-')
+                word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
                     && !word.starts_with('-')
             });
             // The `help` subcommand does not accept `--help`.

@@ -20,10 +20,7 @@ const CALLERS: usize = 4;
 const BASELINE_DURATION: Duration = Duration::from_secs(20);
 
 fn shop_check() -> CheckRequest {
-    CheckRequest {
-        service: "shop".to_owned(),
-        ..check_request("ada@example.com", "analytics")
-    }
+    CheckRequest { service: "shop".to_owned(), ..check_request("ada@example.com", "analytics") }
 }
 
 /// The start time of a measurement and the check count at that time.
@@ -62,12 +59,7 @@ async fn check_throughput_during_million_reports() {
         })
         .collect();
     let mut client = DecisionServiceClient::new(channel(node).unwrap());
-    let decision_id = client
-        .check(shop_check())
-        .await
-        .unwrap()
-        .into_inner()
-        .decision_id;
+    let decision_id = client.check(shop_check()).await.unwrap().into_inner().decision_id;
     let report = Processing {
         identifiers: vec![email("ada@example.com")],
         purpose: "analytics".to_owned(),
@@ -84,11 +76,7 @@ async fn check_throughput_during_million_reports() {
     let during = Span::begin(&checks);
     let mut reporter = MonitorServiceClient::new(channel(node).unwrap());
     let batches = tokio_stream::iter((0..reports / BATCH).map(move |_| batch.clone()));
-    let mut responses = reporter
-        .report_processing(batches)
-        .await
-        .unwrap()
-        .into_inner();
+    let mut responses = reporter.report_processing(batches).await.unwrap().into_inner();
     let mut judged = 0;
     while let Some(response) = responses.message().await.unwrap() {
         assert!(response.violations.is_empty() && response.refused.is_empty());

@@ -109,17 +109,9 @@ async fn doubtful_consent_is_rejected() {
         let csv = format!("email,at,source,{column}\nada@example.com,{cells}\n");
         assert_contains(&test.read(LOAD, &csv, 65), &[expected]);
     }
-    for column in [
-        " updated_at",
-        " sms_consent_at",
-        " revoked_at",
-        " SystemModstamp",
-    ] {
+    for column in [" updated_at", " sms_consent_at", " revoked_at", " SystemModstamp"] {
         let csv = format!("email,{column},source\nada@example.com,2024-03-02,form\n");
-        assert_contains(
-            &test.read(&LOAD.replace(" at", column), &csv, 65),
-            &["time of consent"],
-        );
+        assert_contains(&test.read(&LOAD.replace(" at", column), &csv, 65), &["time of consent"]);
     }
     assert_eq!(test.check("ada", 0)["reason"], "DEFAULT_ALLOW");
 }
@@ -133,9 +125,7 @@ async fn corrected_report_can_be_loaded() {
         bob@example.com,+12025550101,soon,form,,subscribed";
     let load = format!("{LOAD} --report {}", path.display());
     assert_contains(&test.read(&load, csv, 65), &["1 recorded"]);
-    let corrected = fs::read_to_string(&path)
-        .unwrap()
-        .replace("soon", "2024-03-02");
+    let corrected = fs::read_to_string(&path).unwrap().replace("soon", "2024-03-02");
     assert_contains(&test.read(&load, &corrected, 0), &["1 recorded"]);
     assert_contains(&test.run("check --phone +12025550101", 0), &["OPTED_IN"]);
     test.run(&format!("{load} {}", path.display()), 64);
@@ -145,10 +135,7 @@ async fn corrected_report_can_be_loaded() {
 async fn comparison_explains_differences_in_both_directions() {
     let test = Fixture::start().await;
     test.read("import --list old", "email\nada@example.com\n", 0);
-    test.run(
-        "opt-in --email bob@example.com --phone +12025550101 --evidence form",
-        0,
-    );
+    test.run("opt-in --email bob@example.com --phone +12025550101 --evidence form", 0);
     test.run("opt-out --phone +12025550101", 0);
     let csv = "id,email,out
         1,ada@example.com,t
@@ -170,13 +157,9 @@ async fn comparison_explains_differences_in_both_directions() {
     assert_contains(&output, &["from the list old"]);
     let output = test.read(COMPARE, "email,out,do_not_email\nada@example.com,t,1\n", 65);
     assert_contains(&output, &["may also mark opt-outs"]);
-    for unclear in [
-        "",
-        "eve@example.com,true\n",
-        "eve,t\n",
-        "eve@example.com,U\n",
-        "eve@example.com\n",
-    ] {
+    for unclear in
+        ["", "eve@example.com,true\n", "eve,t\n", "eve@example.com,U\n", "eve@example.com\n"]
+    {
         test.read(COMPARE, &format!("email,out\n{unclear}"), 65);
     }
 }

@@ -9,10 +9,8 @@ use test_support::{
     retryable_opt_out,
 };
 
-const ONE_CLICK: (&str, &str) = (
-    "Content-Type: application/x-www-form-urlencoded\r\n",
-    "List-Unsubscribe=One-Click",
-);
+const ONE_CLICK: (&str, &str) =
+    ("Content-Type: application/x-www-form-urlencoded\r\n", "List-Unsubscribe=One-Click");
 
 /// Sends an HTTP request and returns the status code and the body.
 fn http_request(node: &Node, method: &str, path: &str, headers: &str, body: &str) -> (u16, String) {
@@ -28,25 +26,11 @@ pub fn click(node: &Node, link: &str, accept: &str) -> (u16, String) {
 pub fn signal(node: &Node, device: &str) -> (u16, String) {
     let body = json!({ "identifiers": [{ "type": "device", "value": device }] });
     let headers = "Content-Type: application/json\r\nSec-GPC: 1\r\n";
-    http_request(
-        node,
-        "POST",
-        "/v1/default/signals",
-        headers,
-        &body.to_string(),
-    )
+    http_request(node, "POST", "/v1/default/signals", headers, &body.to_string())
 }
 
 pub fn link(node: &Node, address: &str) -> String {
-    let args = [
-        "link",
-        "--email",
-        address,
-        "--purpose",
-        "sale",
-        "-o",
-        "json",
-    ];
+    let args = ["link", "--email", address, "--purpose", "sale", "-o", "json"];
     let created: Value = serde_json::from_str(&expect(&node.run(&args), 0)).unwrap();
     created["path"].as_str().unwrap().to_owned()
 }
@@ -87,11 +71,7 @@ async fn opt_outs_spooled_without_quorum_are_replayed() {
     assert_contains(&page, &["<h1>", "has not taken effect yet"]);
     let (code, output) = signal(last, "d-1");
     let output: Value = serde_json::from_str(&output).unwrap();
-    assert_eq!(
-        (code, &output["in_force"]),
-        (202, &json!(false)),
-        "{output}"
-    );
+    assert_eq!((code, &output["in_force"]), (202, &json!(false)), "{output}");
 
     // The node cannot confirm which country a number without a country code belongs to.
     let body = json!({ "identifiers": [{ "type": "phone", "value": "020 7946 0958" }] });
@@ -103,45 +83,28 @@ async fn opt_outs_spooled_without_quorum_are_replayed() {
     // Invalid links are still rejected. API writes are not spooled, because their callers can
     // retry.
     let (code, output) = click(last, &links[0][..30], "");
-    assert_eq!(
-        (code, output.contains("LINK_UNKNOWN")),
-        (404, true),
-        "{output}"
-    );
+    assert_eq!((code, output.contains("LINK_UNKNOWN")), (404, true), "{output}");
     let mut preferences = PreferenceServiceClient::new(channel(&last.client).unwrap());
     let mut request = tonic::Request::new(retryable_opt_out("cy@example.com"));
     request.set_timeout(std::time::Duration::from_millis(200));
     let rejected = preferences.set_opt_out(request).await.unwrap_err();
     assert!(
-        matches!(
-            rejected.code(),
-            tonic::Code::Unavailable | tonic::Code::DeadlineExceeded
-        ),
+        matches!(rejected.code(), tonic::Code::Unavailable | tonic::Code::DeadlineExceeded),
         "{rejected:?}"
     );
 
     // The spooled opt-outs are visible in the readiness response, the metrics and `cluster status`.
     assert!(
-        http_request(last, "GET", "/readyz", "", "")
-            .1
-            .contains(r#""opt_outs_not_in_force":3"#)
+        http_request(last, "GET", "/readyz", "", "").1.contains(r#""opt_outs_not_in_force":3"#)
     );
-    assert!(
-        http_request(last, "GET", "/metrics", "", "")
-            .1
-            .contains("\nrefrain_kept_opt_outs 3")
-    );
+    assert!(http_request(last, "GET", "/metrics", "", "").1.contains("\nrefrain_kept_opt_outs 3"));
     let status = expect(&last.run(&["cluster", "status"]), 2);
     assert!(status.contains("3 OPT-OUTS ARE NOT IN EFFECT"), "{status}");
     expect(&last.run(&["health", "--service", "links"]), 0);
     expect(&last.run(&["health"]), 1);
 
     cluster.nodes[0].restart().await;
-    for id in [
-        "email:ada@example.com",
-        "email:bo@example.com",
-        "device:d-1",
-    ] {
+    for id in ["email:ada@example.com", "email:bo@example.com", "device:d-1"] {
         until_denied(&cluster.nodes[0], id).await;
     }
     let last = &cluster.nodes[2];
@@ -190,10 +153,7 @@ async fn bring_in_replays_spool_of_failed_node() {
     let output = expect(&cluster.nodes[0].run(&bring_in), 0);
     assert!(output.contains("no opt-outs to replay"), "{output}");
     let mistyped = format!("{lost}x");
-    expect(
-        &cluster.nodes[0].run(&["cluster", "bring-in", &mistyped]),
-        64,
-    );
+    expect(&cluster.nodes[0].run(&["cluster", "bring-in", &mistyped]), 64);
     assert!(!std::path::Path::new(&mistyped).exists());
 }
 

@@ -29,18 +29,10 @@ async fn probe_passes_when_healthy_and_reports_down_node() {
     assert!(expect(&unprepared, 65).contains("--prepare"));
     let mut before = 0;
     for round in 0..3 {
-        let args: &[&str] = if round == 0 {
-            &["probe", "--prepare"]
-        } else {
-            &["probe"]
-        };
+        let args: &[&str] = if round == 0 { &["probe", "--prepare"] } else { &["probe"] };
         let pass = trio.run(leader, ADA, args);
         assert_eq!(pass["ok"], true, "{pass}");
-        assert_eq!(
-            (&pass["nodes"], &pass["events"]),
-            (&3.into(), &2.into()),
-            "{pass}"
-        );
+        assert_eq!((&pass["nodes"], &pass["events"]), (&3.into(), &2.into()), "{pass}");
         assert_eq!(step(&pass, "read")["times"], 3);
         // The probe sends each of its invalid requests to every node.
         assert!(step(&pass, "falsehoods")["times"].as_u64().unwrap() >= 3 * 6);
@@ -51,19 +43,10 @@ async fn probe_passes_when_healthy_and_reports_down_node() {
         before = size;
     }
     let mut unauthorized = Command::new(binary());
-    unauthorized
-        .env("REFRAIN_TOKEN", "revoked")
-        .args(["probe", "-o", "json"]);
-    unauthorized.args(
-        trio.nodes
-            .iter()
-            .flat_map(|node| ["--endpoint", &node.client]),
-    );
+    unauthorized.env("REFRAIN_TOKEN", "revoked").args(["probe", "-o", "json"]);
+    unauthorized.args(trio.nodes.iter().flat_map(|node| ["--endpoint", &node.client]));
     let unauthorized = unauthorized.output().unwrap().stdout;
-    assert_eq!(
-        step(&serde_json::from_slice(&unauthorized).unwrap(), "reach")["ok"],
-        false
-    );
+    assert_eq!(step(&serde_json::from_slice(&unauthorized).unwrap(), "reach")["ok"], false);
     // Set a schema floor (minimum schema version), which must not cause any of the probe's steps to
     // fail.
     trio.run(leader, ADA, &["schema", "floor", "1"]);
@@ -74,15 +57,7 @@ async fn probe_passes_when_healthy_and_reports_down_node() {
     let faults = step(&pass, "members")["faults"].to_string();
     assert!(faults.contains(&trio.nodes[follower].client), "{faults}");
     // The probe's other steps must still pass, using the two surviving nodes.
-    for name in [
-        "opt out",
-        "read",
-        "falsehoods",
-        "opt in",
-        "watch",
-        "states",
-        "journals",
-    ] {
+    for name in ["opt out", "read", "falsehoods", "opt in", "watch", "states", "journals"] {
         assert_eq!(step(&pass, name)["ok"], true, "{pass}");
     }
 }
@@ -91,14 +66,7 @@ async fn probe_passes_when_healthy_and_reports_down_node() {
 async fn repeated_passes_serve_metrics() {
     let trio = Trio::start(&STEADY).await;
     let mut probe = Command::new(binary())
-        .args([
-            "probe",
-            "--prepare",
-            "--every",
-            "200ms",
-            "--metrics-listen",
-            "127.0.0.1:0",
-        ])
+        .args(["probe", "--prepare", "--every", "200ms", "--metrics-listen", "127.0.0.1:0"])
         .env("REFRAIN_ENDPOINT", &trio.nodes[0].client)
         .env("REFRAIN_TOKEN", ADA)
         .stdin(Stdio::null())
@@ -123,10 +91,7 @@ async fn repeated_passes_serve_metrics() {
     })
     .await;
     assert!(page.contains("refrain_probe_ok 1.0"), "{page}");
-    assert!(
-        page.contains(r#"refrain_probe_step_seconds{step="opt_out"}"#),
-        "{page}"
-    );
+    assert!(page.contains(r#"refrain_probe_step_seconds{step="opt_out"}"#), "{page}");
     let pid = rustix::process::Pid::from_child(&probe);
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
     assert_eq!(probe.wait().unwrap().code(), Some(0));

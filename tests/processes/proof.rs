@@ -95,10 +95,7 @@ async fn verify_accepts_valid_proofs_and_detects_tampering() {
     let output = expect(&verify("receipt.json --keys keys"), 0);
     assert!(output.contains("opted out of sale"), "{output}");
     expect(&verify("receipt.json --keys keys --since keys"), 64);
-    expect(
-        &verify("--log http://127.0.0.1:1 --keys keys --save keys"),
-        64,
-    );
+    expect(&verify("--log http://127.0.0.1:1 --keys keys --save keys"), 64);
 
     // Tampering with the event, the proof or the checkpoint is detected.
     let original = std::fs::read_to_string(fixture.path("receipt.json")).unwrap();
@@ -139,11 +136,8 @@ async fn verify_accepts_valid_proofs_and_detects_tampering() {
         assert!(output.contains("was retired at revision"), "{output}");
     }
     assert!(!fixture.path("never").exists());
-    std::fs::write(
-        fixture.path("retired"),
-        retired.replace("retired at ", "retired at about "),
-    )
-    .unwrap();
+    std::fs::write(fixture.path("retired"), retired.replace("retired at ", "retired at about "))
+        .unwrap();
     expect(&verify("receipt.json --keys retired"), 64);
 
     // The journal is append-only on every node. Reading tiles requires the `audit` permission.
@@ -156,10 +150,7 @@ async fn verify_accepts_valid_proofs_and_detects_tampering() {
         let output = expect(&fixture.verify(&every, &args), 0);
         assert!(output.contains("is an append-only extension"), "{output}");
     }
-    let args = format!(
-        "verify --log {} --keys keys --since kept",
-        fixture.client(0)
-    );
+    let args = format!("verify --log {} --keys keys --since kept", fixture.client(0));
     let args: Vec<&str> = args.split(' ').collect();
     let output = expect(&fixture.run_cli(MAILER, 0, &args), 77);
     assert!(output.contains("audit"), "{output}");
@@ -183,10 +174,7 @@ async fn verify_accepts_valid_proofs_and_detects_tampering() {
                 || output.contains("cannot verify the checkpoint from"),
             "{resource}: {output}"
         );
-        assert!(
-            !fixture.path("never").exists(),
-            "{resource}: an unverified checkpoint was saved"
-        );
+        assert!(!fixture.path("never").exists(), "{resource}: an unverified checkpoint was saved");
     }
     expect(&verify("--log 127.0.0.1:1 --keys keys"), 69);
 }
@@ -216,23 +204,11 @@ async fn verify_sends_access_token_only_to_trusted_hosts() {
         assert!(captured.len() > 2, "{captured:?}");
         for request in captured {
             let has_token = request.contains(&format!("Authorization: Bearer {ADA}"));
-            assert_eq!(
-                has_token,
-                !request.starts_with("GET /checkpoint"),
-                "{request}"
-            );
+            assert_eq!(has_token, !request.starts_with("GET /checkpoint"), "{request}");
         }
     }
     // An access token that is stored in a CLI context is sent only to that context's endpoints.
-    let set = [
-        "context",
-        "set",
-        "ours",
-        "--endpoint",
-        node,
-        "--token-file",
-        "token",
-    ];
+    let set = ["context", "set", "ours", "--endpoint", node, "--token-file", "token"];
     expect(&run_cli("", "", fixture.dir.path(), &set), 0);
     for (log, status) in [(node, 0), (&*mirror.to_string(), 77)] {
         let args = format!("--context ours --log {log} --keys keys --all");
@@ -241,10 +217,7 @@ async fn verify_sends_access_token_only_to_trusted_hosts() {
     // Saving to `kept.txt` must not overwrite the unrelated file `kept.new`, whose name resembles
     // that of a temporary file.
     std::fs::copy(fixture.path("keys"), fixture.path("kept.new")).unwrap();
-    expect(
-        &fixture.verify(node, &format!("--log {node} --keys keys --save kept.txt")),
-        0,
-    );
+    expect(&fixture.verify(node, &format!("--log {node} --keys keys --save kept.txt")), 0);
     assert!(fixture.path("kept.new").exists() && fixture.path("kept.txt").exists());
 }
 

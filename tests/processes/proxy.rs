@@ -33,10 +33,7 @@ impl Proxy {
         let ports = [upstreams, &[(listen_port, &*address)]].concat();
         // Replace via placeholders, because one port may be a substring of another.
         let text = ports.iter().fold(text, |text, (port, _)| {
-            assert!(
-                text.contains(port),
-                "port {port} does not occur in {example}"
-            );
+            assert!(text.contains(port), "port {port} does not occur in {example}");
             text.replace(port, &format!("<{port}>"))
         });
         let text = ports.iter().fold(text, |text, (port, address)| {
@@ -46,10 +43,7 @@ impl Proxy {
         let (program, args) = match program {
             "envoy" => (&*envoy, "--disable-hot-restart|--log-level|warning|-c"),
             // Run nginx as a single process, so that killing it leaves no workers behind.
-            "nginx" => (
-                program,
-                "-g|daemon off; master_process off; pid nginx.pid;|-p|.|-c",
-            ),
+            "nginx" => (program, "-g|daemon off; master_process off; pid nginx.pid;|-p|.|-c"),
             "caddy" => (program, "run|--config"),
             "traefik" => (
                 program,
@@ -74,18 +68,10 @@ impl Proxy {
             .stderr(output)
             .spawn();
         let Ok(child) = started else {
-            let needed = if program == "traefik" {
-                program
-            } else {
-                "balancers"
-            };
+            let needed = if program == "traefik" { program } else { "balancers" };
             skip(needed, &format!("{program} is not installed"));
             return None;
         };
-        Some(Self {
-            _child: KillOnDrop(child),
-            address,
-            log,
-        })
+        Some(Self { _child: KillOnDrop(child), address, log })
     }
 }

@@ -12,16 +12,10 @@ use test_support::{Node, binary, eventually, expect, principal, root, skip, toke
 /// environment of `.ci/run`, and then the system interpreter.
 pub fn python(imports: &str) -> Option<PathBuf> {
     let named = std::env::var_os("TEST_PYTHON").map(PathBuf::from);
-    let target = binary()
-        .ancestors()
-        .nth(2)
-        .map(|path| path.join("python/bin/python"));
+    let target = binary().ancestors().nth(2).map(|path| path.join("python/bin/python"));
     let candidates = [named, target, Some("python3".into()), Some("python".into())];
     let found = candidates.into_iter().flatten().find(|python| {
-        let imports = Command::new(python)
-            .args(["-c", imports])
-            .stdin(Stdio::null())
-            .output();
+        let imports = Command::new(python).args(["-c", imports]).stdin(Stdio::null()).output();
         imports.is_ok_and(|output| output.status.success())
     });
     if found.is_none() {
@@ -41,11 +35,7 @@ fn run(client: &mut Command, node: &Node) {
     let output = client.stdin(Stdio::null()).output().unwrap();
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed);
-    assert!(
-        output.status.success(),
-        "{printed}\nthe node's log:\n{}",
-        node.log()
-    );
+    assert!(output.status.success(), "{printed}\nthe node's log:\n{}", node.log());
     println!("{printed}");
 }
 
@@ -60,12 +50,7 @@ async fn grpcio_client_works_through_reflection() {
     };
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start_single(&dir).await;
-    run(
-        Command::new(python)
-            .arg(live("grpcio_client.py"))
-            .arg(&node.client),
-        &node,
-    );
+    run(Command::new(python).arg(live("grpcio_client.py")).arg(&node.client), &node);
 }
 
 #[tokio::test]
@@ -96,11 +81,7 @@ async fn rest_api_conforms_to_openapi_document() {
     link_args.push(token.to_str().unwrap());
     let created: serde_json::Value =
         serde_json::from_str(&expect(&node.run(&link_args), 0)).unwrap();
-    let link = created["path"]
-        .as_str()
-        .unwrap()
-        .strip_prefix("/u/")
-        .unwrap();
+    let link = created["path"].as_str().unwrap().strip_prefix("/u/").unwrap();
     let plan = std::fs::read_to_string(live("schemathesis.toml")).unwrap();
     let parameters = format!("[parameters]\n\"path.link\" = \"{link}\"\n");
     assert!(plan.contains("[parameters]\n"));

@@ -32,13 +32,7 @@ async fn reload_updates_principals_and_ignores_invalid_file() {
         let by = ["--token-file", token.to_str().unwrap()];
         node.run(&[&by, args].concat())
     };
-    let check_args = [
-        "check",
-        "--email",
-        "ada@example.com",
-        "--purpose",
-        "marketing.email",
-    ];
+    let check_args = ["check", "--email", "ada@example.com", "--purpose", "marketing.email"];
 
     // The node polls the file for changes.
     fs::write(&file, principal("ann")).unwrap();

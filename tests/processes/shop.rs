@@ -96,10 +96,7 @@ impl Service<'_> {
             answered += 1;
             judged += response.judged;
         }
-        assert_eq!(
-            (answered, u64::from(judged)),
-            (count, self.done.len() as u64)
-        );
+        assert_eq!((answered, u64::from(judged)), (count, self.done.len() as u64));
         self.done.clear();
     }
 }
@@ -107,12 +104,7 @@ impl Service<'_> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn violations_identify_service_that_ignores_opt_outs() {
     let trio = Trio::start(&STEADY).await;
-    let service = |index, name| Service {
-        trio: &trio,
-        index,
-        name,
-        done: Vec::new(),
-    };
+    let service = |index, name| Service { trio: &trio, index, name, done: Vec::new() };
     let mut newsletter = service(0, "newsletter");
     let mut recommender = service(1, "recommender");
     let mut partner_feed = service(2, "partner-feed");
@@ -181,17 +173,12 @@ async fn violations_identify_service_that_ignores_opt_outs() {
         event["violations"]["event_id"].clone()
     });
     let exported: BTreeSet<String> = exported.map(|id| id.to_string()).collect();
-    let violations = response
-        .iter()
-        .map(|violation| violation["event_id"].to_string());
+    let violations = response.iter().map(|violation| violation["event_id"].to_string());
     assert_eq!(exported, violations.collect());
 
     // 20 of the partner feed's 120 reports were violations.
-    for (name, expected) in [
-        ("newsletter", 100.0),
-        ("recommender", 100.0),
-        ("partner-feed", 83.33),
-    ] {
+    for (name, expected) in [("newsletter", 100.0), ("recommender", 100.0), ("partner-feed", 83.33)]
+    {
         // A node acknowledges a batch without violations before it commits the batch's count.
         let score = eventually("the service has a score", || async {
             trio.run(2, ADA, &["score", name])["scores"][0]["score"].as_f64()

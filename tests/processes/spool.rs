@@ -51,9 +51,7 @@ fn opt_out(addresses: &str, purpose: &str) -> Proposal {
 }
 
 fn addresses(prefix: usize) -> Vec<String> {
-    (0..5)
-        .map(|n| format!("p{prefix}-{n}@example.com"))
-        .collect()
+    (0..5).map(|n| format!("p{prefix}-{n}@example.com")).collect()
 }
 
 fn spool(directory: &Path, addresses: &[String], purpose: &str) {
@@ -75,11 +73,7 @@ fn save_replaced(directory: &Path, proposals: impl IntoIterator<Item = Proposal>
         let id = EventId::new(LONG_AGO, [1; 10]).derive(index);
         let command = proposal.into_command(LONG_AGO, id);
         let kind = Some(Kind::Command(command.encode()));
-        LogEntry {
-            term: 1,
-            index,
-            payload: LogPayload { kind }.encode_to_vec().into(),
-        }
+        LogEntry { term: 1, index, payload: LogPayload { kind }.encode_to_vec().into() }
     });
     let files = ReplacedEntries::new(Arc::new(DataDir::open(directory).unwrap()));
     files.save(&entries.collect::<Vec<_>>()).unwrap();
@@ -173,11 +167,7 @@ async fn replay_covers_identifiers_linked_in_child_namespace() {
     let node = Node::start_single(&home).await;
     run(&node, "namespace add brand", 0);
     let person = "--namespace brand --id account:4711";
-    run(
-        &node,
-        &format!("identifiers link {person} --email ada@example.com"),
-        0,
-    );
+    run(&node, &format!("identifiers link {person} --email ada@example.com"), 0);
     run(&node, "namespace configure brand --parent default", 0);
     let brand = Namespace::parse("brand").unwrap();
     let mut proposal = opt_out("ada@example.com", "analytics");
@@ -230,11 +220,7 @@ async fn replay_salvages_replaced_entries_from_damaged_files() {
     // A second run replays only the opt-outs that were rejected in the first.
     let mixed = home.path().join("mixed");
     replace(&mixed, &addresses(2), "newsletter");
-    fs::rename(
-        mixed.join("replaced/00000000000000000010-1"),
-        mixed.join("replaced/0-1"),
-    )
-    .unwrap();
+    fs::rename(mixed.join("replaced/00000000000000000010-1"), mixed.join("replaced/0-1")).unwrap();
     replace(&mixed, &addresses(3), "analytics");
     assert!(bring_in(&node, &mixed, 65).contains("replayed 5 opt-outs"));
     run(&node, "purpose put newsletter --default-deny", 0);
@@ -326,11 +312,7 @@ fn opt_in(node: &Node, name: &str, purpose: &str) {
 }
 
 fn opt_out_of_marketing(node: &Node, name: &str) {
-    run(
-        node,
-        &format!("opt-out --email {name}@example.com --purpose marketing"),
-        0,
-    );
+    run(node, &format!("opt-out --email {name}@example.com --purpose marketing"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -339,14 +321,8 @@ async fn bring_in_recovers_lone_node_and_keeps_later_opt_ins() {
     let (node, mut lone) =
         tokio::join!(Node::start_single(&homes[0]), Node::start_single(&homes[1]));
     opt_in(&node, "earlier", "marketing");
-    run(
-        &lone,
-        "identifiers link --email plain@example.com --email linked@example.com",
-        0,
-    );
-    for name in [
-        "plain", "earlier", "later", "revoked", "partial", "repeated",
-    ] {
+    run(&lone, "identifiers link --email plain@example.com --email linked@example.com", 0);
+    for name in ["plain", "earlier", "later", "revoked", "partial", "repeated"] {
         opt_out_of_marketing(&lone, name);
     }
     opt_in(&lone, "revoked", "marketing");
@@ -365,10 +341,8 @@ async fn bring_in_recovers_lone_node_and_keeps_later_opt_ins() {
     let output = bring_in(&node, &lone.data, 0);
     assert!(output.contains("replayed 7 opt-outs"), "{output}");
     assert!(output.contains("despite 2 recovered opt-outs"), "{output}");
-    let (denied, allowed) = (
-        ["plain", "linked", "earlier", "repeated"],
-        ["later", "revoked", "partial", "spooled"],
-    );
+    let (denied, allowed) =
+        (["plain", "linked", "earlier", "repeated"], ["later", "revoked", "partial", "spooled"]);
     for (names, status) in [(denied, 3), (allowed, 0)] {
         for name in names {
             run(
@@ -378,11 +352,7 @@ async fn bring_in_recovers_lone_node_and_keeps_later_opt_ins() {
             );
         }
     }
-    run(
-        &node,
-        "check --email partial@example.com --purpose marketing.sms",
-        3,
-    );
+    run(&node, "check --email partial@example.com --purpose marketing.sms", 3);
     assert!(bring_in(&node, &lone.data, 0).contains("no opt-outs to replay"));
     // A second run does not reverse a removal from the list.
     opt_in(&node, "plain", "marketing --list recovered");
@@ -390,10 +360,7 @@ async fn bring_in_recovers_lone_node_and_keeps_later_opt_ins() {
 
     fs::remove_dir_all(lone.data.join("log")).unwrap();
     let output = bring_in(&node, &lone.data, 65);
-    assert!(
-        output.contains("cannot read") && output.contains("Keep the directory"),
-        "{output}"
-    );
+    assert!(output.contains("cannot read") && output.contains("Keep the directory"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -437,22 +404,14 @@ async fn bring_in_adapts_tokens_to_parent_in_other_slot() {
     let configure = "namespace configure brand --parent company";
     run(&lone, configure, 0);
     for name in ["company", "brand"] {
-        run(
-            &lone,
-            &format!("opt-out --namespace {name} --id account:{name} --all"),
-            0,
-        );
+        run(&lone, &format!("opt-out --namespace {name} --id account:{name} --all"), 0);
     }
     lone.kill();
     assert!(bring_in(&node, &lone.data, 65).contains(configure));
     run(&node, configure, 0);
     bring_in(&node, &lone.data, 0);
     for name in ["company", "brand"] {
-        run(
-            &node,
-            &format!("check --namespace brand --id account:{name} --purpose sale"),
-            3,
-        );
+        run(&node, &format!("check --namespace brand --id account:{name} --purpose sale"), 3);
     }
 }
 

@@ -64,17 +64,8 @@ impl Browser {
         // Make an API call first, to ensure that the node has loaded the provider's keys. API calls
         // wait for the keys, but the sign-in page does not.
         let request = http_client().get(format!("http://{}/metrics", node.client));
-        request
-            .bearer_auth(provider.token("x"))
-            .send()
-            .await
-            .unwrap();
-        Self {
-            provider,
-            node,
-            cookies: BTreeMap::new(),
-            _directory: directory,
-        }
+        request.bearer_auth(provider.token("x")).send().await.unwrap();
+        Self { provider, node, cookies: BTreeMap::new(), _directory: directory }
     }
 
     fn cookie_header(&self) -> String {
@@ -92,10 +83,7 @@ impl Browser {
         let response = request.send().await.unwrap();
         for cookie in response.headers().get_all(header::SET_COOKIE) {
             let cookie = cookie.to_str().unwrap();
-            assert!(
-                cookie.len() <= 4_096,
-                "browsers drop cookies larger than 4,096 bytes"
-            );
+            assert!(cookie.len() <= 4_096, "browsers drop cookies larger than 4,096 bytes");
             let (name, value) = cookie.split(';').next().unwrap().split_once('=').unwrap();
             if cookie.contains("Max-Age=0") {
                 self.cookies.remove(name);
@@ -140,12 +128,8 @@ impl Browser {
     }
 }
 
-const PUBLIC_CLIENT: Options = Options {
-    public_client: true,
-    query: "",
-    groups: 0,
-    groups_need_scope: false,
-};
+const PUBLIC_CLIENT: Options =
+    Options { public_client: true, query: "", groups: 0, groups_need_scope: false };
 
 fn secret_file(provider: &MockIssuer) -> String {
     let path = provider.secret.path().display();
@@ -153,10 +137,7 @@ fn secret_file(provider: &MockIssuer) -> String {
 }
 
 async fn member_of(groups: usize) -> Browser {
-    let options = Options {
-        groups,
-        ..PUBLIC_CLIENT
-    };
+    let options = Options { groups, ..PUBLIC_CLIENT };
     Browser::start(options, |_| String::new()).await
 }
 
@@ -168,10 +149,7 @@ async fn basic_auth_token_request_omits_client_id() {
 
 #[tokio::test]
 async fn endpoint_urls_keep_their_query() {
-    let options = Options {
-        query: "?appid=refrain&tenant=a@b",
-        ..PUBLIC_CLIENT
-    };
+    let options = Options { query: "?appid=refrain&tenant=a@b", ..PUBLIC_CLIENT };
     let mut discovered = Browser::start(options, |_| String::new()).await;
     discovered.assert_signs_in().await;
     let jwks_url =
@@ -182,11 +160,7 @@ async fn endpoint_urls_keep_their_query() {
 
 #[tokio::test]
 async fn configured_scopes_are_requested() {
-    let options = Options {
-        groups: 1,
-        groups_need_scope: true,
-        ..PUBLIC_CLIENT
-    };
+    let options = Options { groups: 1, groups_need_scope: true, ..PUBLIC_CLIENT };
     let mut browser = Browser::start(options, |_| "scopes = ['groups']".to_owned()).await;
     browser.assert_signs_in().await;
 }

@@ -16,10 +16,7 @@ fn nats_example_works() {
             }"#,
         only: &["nats-server -js", "send()"],
         replace: &[
-            (
-                "-a 127.0.0.1\n",
-                "-a 127.0.0.1 -p 4222 &\nretry nc -z 127.0.0.1 4222\n",
-            ),
+            ("-a 127.0.0.1\n", "-a 127.0.0.1 -p 4222 &\nretry nc -z 127.0.0.1 4222\n"),
             ("nats://127.0.0.1", "nats://127.0.0.1:4222"),
             ("json:email\n", "json:email &\n"),
             ("# relayed to", "; retry stored"),

@@ -48,9 +48,7 @@ impl Kafka {
     pub async fn read(&self, topic: &str, count: usize) -> Vec<OwnedMessage> {
         let reader: StreamConsumer = self.config().create().unwrap();
         let mut partitions = TopicPartitionList::new();
-        partitions
-            .add_partition_offset(topic, 0, Offset::Beginning)
-            .unwrap();
+        partitions.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
         reader.assign(&partitions).unwrap();
         let records = reader.stream().map(|record| record.unwrap().detach());
         timeout(TEST_TIMEOUT, records.take(count).collect())
@@ -65,10 +63,7 @@ impl TestBroker for Kafka {
         for topic in TOPICS {
             cluster.create_topic(topic, PARTITIONS, 1).unwrap();
         }
-        Some(Self {
-            readers: BTreeMap::new(),
-            cluster,
-        })
+        Some(Self { readers: BTreeMap::new(), cluster })
     }
 
     fn url(&self) -> String {
@@ -76,30 +71,18 @@ impl TestBroker for Kafka {
     }
 
     async fn distant_url(&self) -> String {
-        self.cluster
-            .broker_round_trip_time(1, speed::ROUND_TRIP)
-            .unwrap();
+        self.cluster.broker_round_trip_time(1, speed::ROUND_TRIP).unwrap();
         self.url()
     }
 
     async fn publish(&self, messages: Vec<(String, String)>) {
         let producer: FutureProducer = self.config().create().unwrap();
-        let headers = HEADERS
-            .iter()
-            .fold(OwnedHeaders::new(), |all, (key, value)| {
-                all.insert(Header {
-                    key,
-                    value: Some(*value),
-                })
-            });
+        let headers = HEADERS.iter().fold(OwnedHeaders::new(), |all, (key, value)| {
+            all.insert(Header { key, value: Some(*value) })
+        });
         let stored = messages.iter().map(|(key, body)| {
             producer
-                .send_result(
-                    FutureRecord::to("in")
-                        .key(key)
-                        .payload(body)
-                        .headers(headers.clone()),
-                )
+                .send_result(FutureRecord::to("in").key(key).payload(body).headers(headers.clone()))
                 .unwrap()
         });
         for stored in stored.collect::<Vec<_>>() {
@@ -110,10 +93,8 @@ impl TestBroker for Kafka {
     async fn receive(&mut self, topic: &str) -> Vec<ReceivedMessage> {
         let config = self.config();
         let reader = self.readers.entry(topic.into()).or_insert_with(|| {
-            let (reader, mut all) = (
-                config.create::<BaseConsumer>().unwrap(),
-                TopicPartitionList::new(),
-            );
+            let (reader, mut all) =
+                (config.create::<BaseConsumer>().unwrap(), TopicPartitionList::new());
             all.add_partition_range(topic, 0, PARTITIONS - 1);
             all.set_all_offsets(Offset::Beginning).unwrap();
             reader.assign(&all).unwrap();
@@ -123,10 +104,7 @@ impl TestBroker for Kafka {
         let read = std::iter::from_fn(|| reader.poll(Duration::from_millis(10))).flatten();
         read.map(|message| {
             let headers = message.headers().unwrap().iter().map(|header| {
-                (
-                    header.key.into(),
-                    String::from_utf8_lossy(header.value.unwrap()).into(),
-                )
+                (header.key.into(), String::from_utf8_lossy(header.value.unwrap()).into())
             });
             ReceivedMessage {
                 headers: headers.collect(),
@@ -139,23 +117,19 @@ impl TestBroker for Kafka {
     async fn inject_fault(&mut self, fault: BrokerFault) {
         match fault {
             BrokerFault::Killed => self.cluster.broker_down(1).unwrap(),
-            BrokerFault::Unresponsive => self
-                .cluster
-                .broker_round_trip_time(1, Duration::from_secs(8))
-                .unwrap(),
-            BrokerFault::Full => self
-                .cluster
-                .request_errors(Produce, &[STORAGE_ERROR; 1_000]),
+            BrokerFault::Unresponsive => {
+                self.cluster.broker_round_trip_time(1, Duration::from_secs(8)).unwrap()
+            }
+            BrokerFault::Full => self.cluster.request_errors(Produce, &[STORAGE_ERROR; 1_000]),
         }
     }
 
     async fn clear_fault(&mut self, fault: BrokerFault) {
         match fault {
             BrokerFault::Killed => self.cluster.broker_up(1).unwrap(),
-            BrokerFault::Unresponsive => self
-                .cluster
-                .broker_round_trip_time(1, Duration::ZERO)
-                .unwrap(),
+            BrokerFault::Unresponsive => {
+                self.cluster.broker_round_trip_time(1, Duration::ZERO).unwrap()
+            }
             BrokerFault::Full => self.cluster.clear_request_errors(Produce),
         }
     }
@@ -200,10 +174,7 @@ async fn each_message_takes_the_right_route() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rebalance_is_not_a_stall() {
-    let (_serial, dir) = (
-        scenarios::TEST_LOCK.lock().await,
-        tempfile::tempdir().unwrap(),
-    );
+    let (_serial, dir) = (scenarios::TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let kafka = Kafka::start(dir.path()).await.unwrap();
     let (node, mut relays) = (test_support::Node::start_single(&dir).await, Vec::new());
     for _ in 0..2 {

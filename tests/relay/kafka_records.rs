@@ -29,15 +29,8 @@ async fn start(dir: &TempDir, records: &[Record<'_>]) -> (Kafka, Node) {
     }
     let producer: FutureProducer = kafka.config().create().unwrap();
     for &(key, payload) in records {
-        let headers = OwnedHeaders::new().insert(Header {
-            key: "Name",
-            value: Some("Ada"),
-        });
-        let record = FutureRecord {
-            key,
-            payload,
-            ..FutureRecord::to("source").headers(headers)
-        };
+        let headers = OwnedHeaders::new().insert(Header { key: "Name", value: Some("Ada") });
+        let record = FutureRecord { key, payload, ..FutureRecord::to("source").headers(headers) };
         let stored = producer.send_result(record).unwrap();
         stored.await.unwrap().unwrap();
     }
@@ -61,12 +54,7 @@ async fn assert_routing(selectors: &str, rejected: &[(&[u8], &str)], allowed: &[
     let (kafka, node) = start(&dir, &records).await;
     let mut relay = start_relay(&kafka.url(), &node, &format!("{ROUTE} {selectors}"));
     relay.wait_for_log(0, "reading").await;
-    for (record, key) in kafka
-        .read("passed", allowed.len())
-        .await
-        .iter()
-        .zip(allowed)
-    {
+    for (record, key) in kafka.read("passed", allowed.len()).await.iter().zip(allowed) {
         assert_eq!(record.key(), Some(*key));
     }
     let dead_letters = kafka.read("rejected", rejected.len()).await;
@@ -127,11 +115,7 @@ async fn keyed_tombstone_is_forwarded_without_headers() {
     // and the second has a null payload but no key.
     let rejected: [Record; 2] = [(Some(b"4711"), Some(b"")), (None, None)];
     let (kafka, node) = start(&dir, &[&rejected[..], &passed].concat()).await;
-    let _relay = start_relay(
-        &kafka.url(),
-        &node,
-        &format!("{ROUTE} --person account=key"),
-    );
+    let _relay = start_relay(&kafka.url(), &node, &format!("{ROUTE} --person account=key"));
     for (record, expected) in kafka.read("passed", passed.len()).await.iter().zip(passed) {
         assert_eq!((record.key(), record.payload()), expected);
         let headers = record.headers().map_or(0, OwnedHeaders::count);
@@ -151,14 +135,9 @@ async fn oversized_record_is_dead_lettered() {
     let (kafka, node) = start(&dir, &records).await;
     let too_large = rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE;
     // The broker refuses the first record with and without the stamp.
-    kafka
-        .cluster
-        .request_errors(rdkafka::types::RDKafkaApiKey::Produce, &[too_large; 2]);
+    kafka.cluster.request_errors(rdkafka::types::RDKafkaApiKey::Produce, &[too_large; 2]);
     let flags = format!("{ROUTE} --person account=key --order-by header:Name");
     let _relay = start_relay(&kafka.url(), &node, &flags);
     assert_eq!(kafka.read("passed", 1).await[0].key(), records[1].0);
-    assert_eq!(
-        reason(&kafka.read("rejected", 1).await[0]),
-        "MESSAGE_TOO_LARGE"
-    );
+    assert_eq!(reason(&kafka.read("rejected", 1).await[0]), "MESSAGE_TOO_LARGE");
 }

@@ -64,22 +64,10 @@ async fn unusable_properties_are_rejected_at_startup() {
     let cases = [
         // In the first three cases, the file sets a timeout that is shorter than the linger time.
         // The resulting error proves that the relay applied both settings.
-        (
-            "delivery.timeout.ms=100 queue.buffering.max.ms=200",
-            TIMEOUT_TOO_SHORT,
-        ),
-        (
-            "topic.message.timeout.ms=100 linger.ms=200",
-            TIMEOUT_TOO_SHORT,
-        ),
-        (
-            "message.timeout.ms=900 topic.delivery.timeout.ms=100 linger.ms=200",
-            TIMEOUT_TOO_SHORT,
-        ),
-        (
-            "group.protocol=consumer session.timeout.ms=9000",
-            "is not supported",
-        ),
+        ("delivery.timeout.ms=100 queue.buffering.max.ms=200", TIMEOUT_TOO_SHORT),
+        ("topic.message.timeout.ms=100 linger.ms=200", TIMEOUT_TOO_SHORT),
+        ("message.timeout.ms=900 topic.delivery.timeout.ms=100 linger.ms=200", TIMEOUT_TOO_SHORT),
+        ("group.protocol=consumer session.timeout.ms=9000", "is not supported"),
         ("transactional.id=relay", "`transactional.id` requires"),
         ("topic.request.required.acks=1", "remove line 1"),
         ("linger.ms=1 message.send.max.retries=5", "remove line 2"),
@@ -101,9 +89,7 @@ async fn long_delivery_timeout_does_not_forward_on_stale_decision() {
     let relay = start(&kafka, &node, 0, "message.timeout.ms=300000");
     kafka.cluster.partition_leader("out-0", 0, None).unwrap();
     kafka.publish(vec![("4711".into(), "stale".into())]).await;
-    relay
-        .wait_for_log(0, "timed out waiting for the broker")
-        .await;
+    relay.wait_for_log(0, "timed out waiting for the broker").await;
     expect(&node.run(&["opt-out", "--id", "account:4711", "--all"]), 0);
     kafka.cluster.partition_leader("out-0", 0, Some(1)).unwrap();
     kafka.publish(vec![("4712".into(), "fresh".into())]).await;

@@ -6,10 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 #![cfg_attr(
     not(all(feature = "nats", feature = "rabbitmq", feature = "kafka")),
-    allow(
-        unused,
-        reason = "some helpers are only used with other broker features"
-    )
+    allow(unused, reason = "some helpers are only used with other broker features")
 )]
 
 #[cfg(all(feature = "nats", feature = "rabbitmq", feature = "kafka"))]
@@ -49,18 +46,8 @@ async fn invalid_flags_are_rejected_with_hint() {
         ("mqtt", "--from a --to b --drop", 64, "kafka://"),
     ];
     if cfg!(feature = "nats") {
-        cases.push((
-            "nats",
-            "--from a.> --to a.b --drop",
-            64,
-            "would consume its own output",
-        ));
-        cases.push((
-            "nats",
-            "--from a --to b --drop",
-            65,
-            "did you mean `analytics`",
-        ));
+        cases.push(("nats", "--from a.> --to a.b --drop", 64, "would consume its own output"));
+        cases.push(("nats", "--from a --to b --drop", 65, "did you mean `analytics`"));
     } else {
         test_support::skip(
             "features",
@@ -78,9 +65,6 @@ async fn invalid_flags_are_rejected_with_hint() {
             node.client
         );
         let output = expect(&node.run(&line.split(' ').collect::<Vec<_>>()), status);
-        assert!(
-            output.contains(expected) && !output.contains("secret"),
-            "{output}"
-        );
+        assert!(output.contains(expected) && !output.contains("secret"), "{output}");
     }
 }

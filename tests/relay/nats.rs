@@ -39,32 +39,21 @@ struct Nats {
 impl Nats {
     async fn run(&mut self) -> Option<()> {
         let mut command = Command::new("nats-server");
-        command
-            .args(["-js", "-a", "127.0.0.1", "-p", &self.port, "-sd"])
-            .arg(&self.dir);
+        command.args(["-js", "-a", "127.0.0.1", "-p", &self.port, "-sd"]).arg(&self.dir);
         let config = self.dir.join("nats.conf");
         let extra = std::fs::read_to_string(self.dir.join("extra.conf")).unwrap_or_default();
         std::fs::write(&config, extra + USERS).unwrap();
         command.arg("-c").arg(config);
         let started = Process::start(&mut command, self.dir.join("nats.log"));
-        let process = started
-            .inspect_err(|_| skip("brokers", "nats-server is not installed"))
-            .ok()?;
-        self.process
-            .insert(process)
-            .wait_for_log(0, "Server is ready")
-            .await;
+        let process =
+            started.inspect_err(|_| skip("brokers", "nats-server is not installed")).ok()?;
+        self.process.insert(process).wait_for_log(0, "Server is ready").await;
         Some(())
     }
 
     async fn connect(&self) -> jetstream::Context {
         let options = async_nats::ConnectOptions::with_user_and_password("me".into(), "a/b".into());
-        jetstream::new(
-            options
-                .connect(format!("127.0.0.1:{}", self.port))
-                .await
-                .unwrap(),
-        )
+        jetstream::new(options.connect(format!("127.0.0.1:{}", self.port)).await.unwrap())
     }
 
     async fn limit(&self, topic: &str, max_bytes: i64) {
@@ -74,11 +63,7 @@ impl Nats {
             discard: DiscardPolicy::New,
             ..Default::default()
         };
-        self.connect()
-            .await
-            .create_or_update_stream(config)
-            .await
-            .unwrap();
+        self.connect().await.create_or_update_stream(config).await.unwrap();
     }
 }
 
@@ -102,8 +87,7 @@ impl TestBroker for Nats {
     }
 
     async fn distant_url(&self) -> String {
-        self.url()
-            .replace(&self.port, &speed::delayed_port(&self.port).await)
+        self.url().replace(&self.port, &speed::delayed_port(&self.port).await)
     }
 
     async fn publish(&self, messages: Vec<(String, String)>) {
@@ -136,10 +120,7 @@ impl TestBroker for Nats {
                 .headers
                 .iter()
                 .map(|(name, values)| (name.to_string(), values[0].to_string()));
-            all.push(ReceivedMessage {
-                headers: headers.collect(),
-                body: message.payload.into(),
-            });
+            all.push(ReceivedMessage { headers: headers.collect(), body: message.payload.into() });
         }
         all
     }
@@ -158,8 +139,7 @@ impl TestBroker for Nats {
                     .cached_info()
                     .state
                     .bytes;
-                self.limit("allowed", i64::try_from(used).unwrap() + 10_000)
-                    .await;
+                self.limit("allowed", i64::try_from(used).unwrap() + 10_000).await;
             }
         }
     }
@@ -182,13 +162,7 @@ async fn shop_demo_opt_out_stops_proxy_queue_and_job() {
     {
         return skip("brokers", "nginx or nats-server is not installed");
     }
-    let output = expect(
-        &Command::new(binary())
-            .args(["demo", "--shop"])
-            .output()
-            .unwrap(),
-        0,
-    );
+    let output = expect(&Command::new(binary()).args(["demo", "--shop"]).output().unwrap(), 0);
     assert!(output.contains("Ada's running job stops"), "{output}");
 }
 
@@ -210,21 +184,13 @@ async fn gate_decides_while_cluster_is_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stamp_is_omitted_if_message_would_exceed_limit() {
-    let (_serial, dir) = (
-        scenarios::TEST_LOCK.lock().await,
-        tempfile::tempdir().unwrap(),
-    );
+    let (_serial, dir) = (scenarios::TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let Some(nats) = Nats::start(dir.path()).await else {
         return;
     };
-    let (node, client) = (
-        Node::start_single(&dir).await,
-        nats.connect().await.client(),
-    );
-    let (_relay, mut allowed) = (
-        scenarios::relay(&nats, &node, ""),
-        client.subscribe("allowed").await.unwrap(),
-    );
+    let (node, client) = (Node::start_single(&dir).await, nats.connect().await.client());
+    let (_relay, mut allowed) =
+        (scenarios::relay(&nats, &node, ""), client.subscribe("allowed").await.unwrap());
     let mut body = br#"{"to":{"email":"ada@example.com"}}"#.to_vec();
     body.resize(client.max_payload(), b' ');
     client.publish("in", body.clone().into()).await.unwrap();
@@ -257,10 +223,7 @@ async fn stale_decisions_are_rechecked() {
 /// never delivers a message that is larger than the byte limit of the consumer's pull request.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_message_backlog_drains_without_disconnect() {
-    let (_serial, dir) = (
-        scenarios::TEST_LOCK.lock().await,
-        tempfile::tempdir().unwrap(),
-    );
+    let (_serial, dir) = (scenarios::TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     std::fs::write(dir.path().join("extra.conf"), "max_payload: 64MB\n").unwrap();
     let Some(nats) = Nats::start(dir.path()).await else {
         return;
@@ -316,10 +279,7 @@ async fn each_message_takes_the_right_route() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_messages_do_not_stop_the_rest() {
-    let (_serial, dir) = (
-        scenarios::TEST_LOCK.lock().await,
-        tempfile::tempdir().unwrap(),
-    );
+    let (_serial, dir) = (scenarios::TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let Some(mut nats) = Nats::start(dir.path()).await else {
         return;
     };
@@ -335,19 +295,9 @@ async fn refused_messages_do_not_stop_the_rest() {
         };
         context.create_stream(config).await.unwrap();
     }
-    for (kind, size) in [
-        ("page", 10),
-        ("order", 2_000),
-        ("order", 990),
-        ("order", 10),
-    ] {
+    for (kind, size) in [("page", 10), ("order", 2_000), ("order", 990), ("order", 10)] {
         let body = format!("{:size$}", r#"{"id":1}"#);
-        context
-            .publish(format!("events.{kind}"), body.into())
-            .await
-            .unwrap()
-            .await
-            .unwrap();
+        context.publish(format!("events.{kind}"), body.into()).await.unwrap().await.unwrap();
     }
     let flags = "--from events.> --to out.> --aside aside --person account=json:id";
     let relay = scenarios::start_relay(&nats.url(), &node, flags);
@@ -362,10 +312,7 @@ async fn refused_messages_do_not_stop_the_rest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_consumer_is_a_stall() {
-    let (_serial, dir) = (
-        scenarios::TEST_LOCK.lock().await,
-        tempfile::tempdir().unwrap(),
-    );
+    let (_serial, dir) = (scenarios::TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let Some(nats) = Nats::start(dir.path()).await else {
         return;
     };
@@ -373,10 +320,8 @@ async fn paused_consumer_is_a_stall() {
     let relay = scenarios::relay(&nats, &node, "--name relay");
     relay.wait_for_log(0, "reading").await;
     let until = serde_json::json!({ "pause_until": "2200-01-01T00:00:00Z" });
-    let reply: serde_json::Value = context
-        .request("CONSUMER.PAUSE.in.relay", &until)
-        .await
-        .unwrap();
+    let reply: serde_json::Value =
+        context.request("CONSUMER.PAUSE.in.relay", &until).await.unwrap();
     assert_eq!(reply["paused"], true);
     nats.publish(vec![scenarios::message(0, 0)]).await;
     relay.wait_for_metric("held", 1..).await;
@@ -384,22 +329,14 @@ async fn paused_consumer_is_a_stall() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_permission_to_acknowledge_is_a_stall() {
-    let (_serial, dir) = (
-        scenarios::TEST_LOCK.lock().await,
-        tempfile::tempdir().unwrap(),
-    );
+    let (_serial, dir) = (scenarios::TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let Some(nats) = Nats::start(dir.path()).await else {
         return;
     };
     nats.publish(vec![scenarios::message(0, 0)]).await;
-    let (node, url) = (
-        Node::start_single(&dir).await,
-        nats.url().replace("me:", "noack:"),
-    );
+    let (node, url) = (Node::start_single(&dir).await, nats.url().replace("me:", "noack:"));
     let relay = scenarios::start_relay(&url, &node, scenarios::ROUTE);
-    relay
-        .wait_for_log(0, "is new, so it starts with the 1 ")
-        .await;
+    relay.wait_for_log(0, "is new, so it starts with the 1 ").await;
     let cause = relay.wait_for_log(0, "stalled: cannot acknowledge").await;
     assert!(cause.contains("Permissions Violation"), "{cause}");
     relay.wait_for_metric(scenarios::PASSED, 2..).await;

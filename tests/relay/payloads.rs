@@ -8,9 +8,7 @@ use crate::scenarios::{PASSED, TEST_LOCK, TestBroker, receive, relay};
 const OUT: &str = "out@example.com";
 
 async fn publish(broker: &impl TestBroker, bodies: impl IntoIterator<Item = Value>) {
-    let messages = bodies
-        .into_iter()
-        .map(|body| ("0".into(), body.to_string()));
+    let messages = bodies.into_iter().map(|body| ("0".into(), body.to_string()));
     broker.publish(messages.collect()).await;
 }
 
@@ -32,11 +30,7 @@ pub async fn each_message_takes_the_right_route<S: TestBroker>() {
         let many = (0..300).map(|number| format!("p{number}@example.com"));
         let many: Vec<_> = many.chain([last.into()]).collect();
         let lists = [json!(["nobody", last]), json!([{}, last]), json!(many)];
-        publish(
-            &broker,
-            lists.map(|list| json!({ "to": { "email": list }, "id": 1 })),
-        )
-        .await;
+        publish(&broker, lists.map(|list| json!({ "to": { "email": list }, "id": 1 }))).await;
         for message in receive(&mut broker, "aside", 3).await {
             assert_eq!(message.headers["Refrain-Reason"] == "OPTED_OUT", is_denied);
         }
@@ -51,23 +45,14 @@ pub async fn each_message_takes_the_right_route<S: TestBroker>() {
     for (message, body) in receive(&mut broker, "allowed", 22).await.iter().zip(sent) {
         assert_eq!(message.body, body.to_string().as_bytes());
         let expected = ["Refrain-Decision-Id", "Trace"];
-        assert!(
-            message
-                .headers
-                .keys()
-                .eq(&expected[usize::from(body["op"] == "d")..])
-        );
+        assert!(message.headers.keys().eq(&expected[usize::from(body["op"] == "d")..]));
     }
-    relay
-        .wait_for_metric(r#"pass_through_total{condition="json:op=d"}"#, 2..=2)
-        .await;
+    relay.wait_for_metric(r#"pass_through_total{condition="json:op=d"}"#, 2..=2).await;
 
     println!("phase: a field has disappeared");
     assert!(!relay.log().contains("matched none"));
     publish(&broker, (0..80).map(update)).await;
-    relay
-        .wait_for_log(0, "`account=json:id` matched none")
-        .await;
+    relay.wait_for_log(0, "`account=json:id` matched none").await;
     for (name, count) in [("matches", 6), ("misses", 100)] {
         let metric = format!(r#"selector_{name}_total{{selector="account=json:id"}}"#);
         relay.wait_for_metric(&metric, count..=count).await;

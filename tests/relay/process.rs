@@ -35,36 +35,23 @@ impl Process {
 
     /// Waits for the process to exit and returns its exit code.
     pub async fn exit_code(&mut self) -> Option<i32> {
-        eventually("the process exits", || {
-            std::future::ready(self.child.try_wait().unwrap())
-        })
-        .await
-        .code()
+        eventually("the process exits", || std::future::ready(self.child.try_wait().unwrap()))
+            .await
+            .code()
     }
 
     /// Fetches a page from a relay's metrics listener.
     pub async fn get(&self, path: &str) -> Result<String, String> {
-        get_page(
-            &self
-                .wait_for_log(0, "metrics at ")
-                .await
-                .replace("/metrics", path),
-        )
+        get_page(&self.wait_for_log(0, "metrics at ").await.replace("/metrics", path))
     }
 
     /// Waits until the metric `refrain_relay_{name}` is in `range`, and returns its value.
     pub async fn wait_for_metric(&self, name: &str, range: impl RangeBounds<u32>) -> u32 {
         eventually(name, || async {
             let page = self.get("/metrics").await.unwrap();
-            let line = page
-                .lines()
-                .find(|line| line.starts_with(&format!("refrain_relay_{name}")))?;
-            let value = line
-                .rsplit(' ')
-                .next()?
-                .trim_end_matches(".0")
-                .parse()
-                .unwrap();
+            let line =
+                page.lines().find(|line| line.starts_with(&format!("refrain_relay_{name}")))?;
+            let value = line.rsplit(' ').next()?.trim_end_matches(".0").parse().unwrap();
             range.contains(&value).then_some(value)
         })
         .await
@@ -78,14 +65,7 @@ impl Process {
     /// line.
     pub async fn wait_for_log(&self, offset: usize, text: &str) -> String {
         eventually(text, || async {
-            Some(
-                self.log()[offset..]
-                    .split_once(text)?
-                    .1
-                    .split_once('\n')?
-                    .0
-                    .to_owned(),
-            )
+            Some(self.log()[offset..].split_once(text)?.1.split_once('\n')?.0.to_owned())
         })
         .await
     }

@@ -49,31 +49,18 @@ impl Rabbit {
             ("RABBITMQ_NODE_PORT", &self.ports[0]),
             ("RABBITMQ_DIST_PORT", &self.ports[1]),
             ("ERL_EPMD_PORT", &self.ports[2]),
-            (
-                "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
-                "-kernel inet_dist_use_interface {127,0,0,1}",
-            ),
+            ("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "-kernel inet_dist_use_interface {127,0,0,1}"),
         ]);
-        for name in [
-            "MNESIA_BASE",
-            "LOG_BASE",
-            "ENABLED_PLUGINS_FILE",
-            "CONFIG_FILE",
-        ] {
+        for name in ["MNESIA_BASE", "LOG_BASE", "ENABLED_PLUGINS_FILE", "CONFIG_FILE"] {
             command.env(format!("RABBITMQ_{name}"), self.dir.join(name));
         }
         command
     }
 
     async fn run(&mut self) {
-        let process = Process::start(
-            &mut self.command("rabbitmq-server"),
-            self.dir.join("rabbitmq.log"),
-        );
-        self.process
-            .insert(process.unwrap())
-            .wait_for_log(0, "completed with")
-            .await;
+        let process =
+            Process::start(&mut self.command("rabbitmq-server"), self.dir.join("rabbitmq.log"));
+        self.process.insert(process.unwrap()).wait_for_log(0, "completed with").await;
     }
 
     pub fn address(&self) -> String {
@@ -83,9 +70,7 @@ impl Rabbit {
     pub async fn connect(&self) -> (Connection, Channel) {
         let url = format!("amqp://{}", self.address());
         let connection = eventually("RabbitMQ listens", || async {
-            Connection::connect(&url, ConnectionProperties::default())
-                .await
-                .ok()
+            Connection::connect(&url, ConnectionProperties::default()).await.ok()
         })
         .await;
         let channel = connection.create_channel().await.unwrap();
@@ -93,14 +78,7 @@ impl Rabbit {
     }
 
     pub fn control(&self, arguments: &[&str]) {
-        expect(
-            &self
-                .command("rabbitmqctl")
-                .args(arguments)
-                .output()
-                .unwrap(),
-            0,
-        );
+        expect(&self.command("rabbitmqctl").args(arguments).output().unwrap(), 0);
     }
 }
 
@@ -114,12 +92,7 @@ impl TestBroker for Rabbit {
             Command::new("epmd").args(["-address", "127.0.0.1", "-port", &ports[2]]),
             dir.join("epmd.log"),
         );
-        let mut rabbit = Self {
-            process: None,
-            _epmd: epmd.unwrap(),
-            dir: dir.into(),
-            ports,
-        };
+        let mut rabbit = Self { process: None, _epmd: epmd.unwrap(), dir: dir.into(), ports };
         rabbit.run().await;
         for topic in TOPICS {
             rabbit.receive(topic).await;
@@ -135,8 +108,7 @@ impl TestBroker for Rabbit {
     }
 
     async fn distant_url(&self) -> String {
-        self.url()
-            .replace(&self.ports[0], &speed::delayed_port(&self.ports[0]).await)
+        self.url().replace(&self.ports[0], &speed::delayed_port(&self.ports[0]).await)
     }
 
     async fn publish(&self, messages: Vec<(String, String)>) {
@@ -160,13 +132,8 @@ impl TestBroker for Rabbit {
             )
             .await
             .unwrap();
-        let properties = BasicProperties::default()
-            .with_headers(headers)
-            .with_delivery_mode(2);
-        channel
-            .confirm_select(ConfirmSelectOptions::default())
-            .await
-            .unwrap();
+        let properties = BasicProperties::default().with_headers(headers).with_delivery_mode(2);
+        channel.confirm_select(ConfirmSelectOptions::default()).await.unwrap();
         let mut stored = Vec::new();
         for (_, body) in messages {
             stored.push(
@@ -189,14 +156,9 @@ impl TestBroker for Rabbit {
 
     async fn receive(&mut self, topic: &str) -> Vec<ReceivedMessage> {
         let ((connection, channel), mut all) = (self.connect().await, Vec::new());
-        let durable = QueueDeclareOptions {
-            durable: true,
-            ..Default::default()
-        };
-        let queue = channel
-            .queue_declare(topic.into(), durable, FieldTable::default())
-            .await
-            .unwrap();
+        let durable = QueueDeclareOptions { durable: true, ..Default::default() };
+        let queue =
+            channel.queue_declare(topic.into(), durable, FieldTable::default()).await.unwrap();
         let mut deliveries = channel
             .basic_consume(
                 topic.into(),
@@ -211,15 +173,9 @@ impl TestBroker for Rabbit {
             message.ack(BasicAckOptions::default()).await.unwrap();
             let headers = message.properties.headers().iter().flatten();
             let headers = headers.map(|(name, value)| {
-                (
-                    name.to_string(),
-                    value.as_long_string().unwrap().to_string(),
-                )
+                (name.to_string(), value.as_long_string().unwrap().to_string())
             });
-            all.push(ReceivedMessage {
-                headers: headers.collect(),
-                body: message.data,
-            });
+            all.push(ReceivedMessage { headers: headers.collect(), body: message.data });
         }
         connection.close(200, "done".into()).await.unwrap();
         all
@@ -286,10 +242,7 @@ async fn each_message_takes_the_right_route() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn misrouting_loses_nothing_and_is_reported() {
-    let (_serial, dir) = (
-        scenarios::TEST_LOCK.lock().await,
-        tempfile::tempdir().unwrap(),
-    );
+    let (_serial, dir) = (scenarios::TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let Some(mut rabbit) = Rabbit::start(dir.path()).await else {
         return;
     };
@@ -306,11 +259,7 @@ async fn misrouting_loses_nothing_and_is_reported() {
             .await
             .unwrap();
     }
-    for (number, key) in ["page.viewed", "order.paid"]
-        .repeat(200)
-        .into_iter()
-        .enumerate()
-    {
+    for (number, key) in ["page.viewed", "order.paid"].repeat(200).into_iter().enumerate() {
         let body = format!(r#"{{"id":{number},"type":"{key}"}}"#);
         channel
             .basic_publish(
@@ -325,11 +274,7 @@ async fn misrouting_loses_nothing_and_is_reported() {
     }
     let url = rabbit.url();
     let start = |route: &str| {
-        scenarios::start_relay(
-            &url,
-            &node,
-            &format!("--from in --person account=json:id {route}"),
-        )
+        scenarios::start_relay(&url, &node, &format!("--from in --person account=json:id {route}"))
     };
     for (route, cause) in [
         ("--to amq.fanout/ --drop", "in a loop"),
@@ -364,7 +309,5 @@ async fn misrouting_loses_nothing_and_is_reported() {
         &node,
         "--from aside --to allowed --drop --person account=key",
     );
-    relay
-        .wait_for_log(0, "stalled: queue `aside` has another consumer")
-        .await;
+    relay.wait_for_log(0, "stalled: queue `aside` has another consumer").await;
 }

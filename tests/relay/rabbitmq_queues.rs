@@ -114,10 +114,7 @@ impl Harness {
             };
             table.insert(name.as_str().into(), value);
         }
-        let durable = QueueDeclareOptions {
-            durable: true,
-            ..Default::default()
-        };
+        let durable = QueueDeclareOptions { durable: true, ..Default::default() };
         let declared = self.channel.queue_declare(queue.into(), durable, table);
         declared.await.unwrap();
     }
@@ -145,9 +142,7 @@ impl Harness {
             );
             assert!(sent.await.unwrap().await.unwrap().is_ack());
         });
-        futures::stream::iter(stored)
-            .for_each(|stored| stored)
-            .await;
+        futures::stream::iter(stored).for_each(|stored| stored).await;
     }
 
     fn relay(&self, url: &str, name: &str) -> Process {
@@ -157,10 +152,7 @@ impl Harness {
 }
 
 async fn consume(channel: &Channel, queue: &str, no_ack: bool) -> Consumer {
-    let options = BasicConsumeOptions {
-        no_ack,
-        ..Default::default()
-    };
+    let options = BasicConsumeOptions { no_ack, ..Default::default() };
     let consumer = channel.basic_consume(queue.into(), "".into(), options, FieldTable::default());
     consumer.await.unwrap()
 }
@@ -195,10 +187,7 @@ async fn refused_second_connection_costs_no_delivery(harness: &Harness) {
     let elapsed = started.elapsed();
     proxy.connections.add_permits(10);
     expect_in_order(&mut out, 0..20).await;
-    assert!(
-        elapsed >= Duration::from_millis(500 + 1_000 + 2_000),
-        "no backoff"
-    );
+    assert!(elapsed >= Duration::from_millis(500 + 1_000 + 2_000), "no backoff");
 }
 
 async fn crash_loop_stays_within_the_delivery_limit(harness: &Harness) {
@@ -217,9 +206,7 @@ async fn crash_loop_stays_within_the_delivery_limit(harness: &Harness) {
     let mut arrived = Vec::new();
     for _ in 0..3 {
         let relay = harness.relay(&harness.rabbit.url(), "crashes");
-        relay
-            .wait_for_log(0, "the destination queue may be full")
-            .await;
+        relay.wait_for_log(0, "the destination queue may be full").await;
         drop(relay);
         let (connection, channel) = harness.rabbit.connect().await;
         let mut out = consume(&channel, "crashes.out", true).await;
@@ -241,23 +228,14 @@ async fn crash_loop_stays_within_the_delivery_limit(harness: &Harness) {
 
 async fn prefetch_grows_after_a_first_delivery(harness: &Harness) {
     let destination = json!({ "x-max-length": 1, "x-overflow": "reject-publish" });
-    harness
-        .declare("grows", json!({ "x-queue-type": "quorum" }))
-        .await;
+    harness.declare("grows", json!({ "x-queue-type": "quorum" })).await;
     harness.declare("grows.out", destination).await;
     harness.publish("grows", 0..20).await;
     let relay = harness.relay(&harness.rabbit.url(), "grows");
-    relay
-        .wait_for_log(0, "the destination queue may be full")
-        .await;
-    let passive = QueueDeclareOptions {
-        passive: true,
-        ..Default::default()
-    };
+    relay.wait_for_log(0, "the destination queue may be full").await;
+    let passive = QueueDeclareOptions { passive: true, ..Default::default() };
     eventually("the relay prefetches the whole queue", || async {
-        let queue = harness
-            .channel
-            .queue_declare("grows".into(), passive, FieldTable::default());
+        let queue = harness.channel.queue_declare("grows".into(), passive, FieldTable::default());
         (queue.await.unwrap().message_count() == 0).then_some(())
     })
     .await;
@@ -269,9 +247,7 @@ async fn prefetch_grows_after_a_first_delivery(harness: &Harness) {
 }
 
 async fn stream_is_rejected(harness: &Harness) {
-    harness
-        .route("stream", json!({ "x-queue-type": "stream" }))
-        .await;
+    harness.route("stream", json!({ "x-queue-type": "stream" })).await;
     let mut relay = harness.relay(&harness.rabbit.url(), "stream");
     assert_eq!(relay.exit_code().await, Some(64));
     assert!(relay.log().contains("`stream` is a RabbitMQ stream"));
@@ -297,9 +273,7 @@ async fn one_of_two_simultaneous_relays_reads(harness: &Harness, name: &str, arg
 }
 
 async fn later_consumer_is_reported(harness: &Harness) {
-    let _out = harness
-        .route("shared", json!({ "x-queue-type": "quorum" }))
-        .await;
+    let _out = harness.route("shared", json!({ "x-queue-type": "quorum" })).await;
     let relay = harness.relay(&harness.rabbit.url(), "shared");
     relay.wait_for_log(0, "reading").await;
     let _application = consume(&harness.channel, "shared", true).await;
@@ -311,29 +285,17 @@ async fn dead_letter_does_not_expire(harness: &Harness) {
     let properties = BasicProperties::default().with_expiration("600000".into());
     harness
         .channel
-        .basic_publish(
-            "".into(),
-            "ttl".into(),
-            BasicPublishOptions::default(),
-            b"{}",
-            properties,
-        )
+        .basic_publish("".into(), "ttl".into(), BasicPublishOptions::default(), b"{}", properties)
         .await
         .unwrap();
     let flags = "--from ttl --to allowed --aside ttl.out --person account=json:id";
     let _relay = start_relay(&harness.rabbit.url(), &harness.node, flags);
-    let letter = timeout(TEST_TIMEOUT, out.next())
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
+    let letter = timeout(TEST_TIMEOUT, out.next()).await.unwrap().unwrap().unwrap();
     assert!(letter.properties.expiration().is_none());
 }
 
 async fn missing_lock_permission_is_reported(harness: &Harness) {
-    let mut out = harness
-        .route("restricted", json!({ "x-queue-type": "quorum" }))
-        .await;
+    let mut out = harness.route("restricted", json!({ "x-queue-type": "quorum" })).await;
     harness.publish("restricted", 0..5).await;
     let relay = harness.relay(&harness.rabbit.url(), "restricted");
     expect_in_order(&mut out, 0..5).await;
@@ -351,36 +313,17 @@ async fn each_queue_type_is_relayed_in_order_or_rejected() {
     let (_connection, channel) = rabbit.connect().await;
     let confirms = channel.confirm_select(ConfirmSelectOptions::default());
     confirms.await.unwrap();
-    let harness = &Harness {
-        rabbit,
-        node: Node::start_single(&dir).await,
-        channel,
-    };
+    let harness = &Harness { rabbit, node: Node::start_single(&dir).await, channel };
     let two_relays = |name, kind: &str, single_active: bool| {
         let arguments = json!({ "x-queue-type": kind, "x-single-active-consumer": single_active });
-        (
-            name,
-            one_of_two_simultaneous_relays_reads(harness, name, arguments).boxed_local(),
-        )
+        (name, one_of_two_simultaneous_relays_reads(harness, name, arguments).boxed_local())
     };
     let scenarios = [
-        (
-            "refused",
-            refused_second_connection_costs_no_delivery(harness).boxed_local(),
-        ),
-        (
-            "crashes",
-            crash_loop_stays_within_the_delivery_limit(harness).boxed_local(),
-        ),
-        (
-            "grows",
-            prefetch_grows_after_a_first_delivery(harness).boxed_local(),
-        ),
+        ("refused", refused_second_connection_costs_no_delivery(harness).boxed_local()),
+        ("crashes", crash_loop_stays_within_the_delivery_limit(harness).boxed_local()),
+        ("grows", prefetch_grows_after_a_first_delivery(harness).boxed_local()),
         ("stream", stream_is_rejected(harness).boxed_local()),
-        (
-            "restricted",
-            missing_lock_permission_is_reported(harness).boxed_local(),
-        ),
+        ("restricted", missing_lock_permission_is_reported(harness).boxed_local()),
         ("shared", later_consumer_is_reported(harness).boxed_local()),
         ("ttl", dead_letter_does_not_expire(harness).boxed_local()),
         two_relays("quorum", "quorum", false),

@@ -128,12 +128,7 @@ struct Scenario<S, N = Node> {
 
 impl<S> Scenario<S> {
     fn opt_out(&mut self, person: u64, from: u64) {
-        expect(
-            &self
-                .node
-                .run(&["opt-out", "--email", &address(person), "--all"]),
-            0,
-        );
+        expect(&self.node.run(&["opt-out", "--email", &address(person), "--all"]), 0);
         self.opted_out.insert(person, from);
     }
 }
@@ -232,10 +227,7 @@ pub async fn faults_cause_no_loss_reordering_or_leak<S: TestBroker>() {
     println!("phase: invalid messages and a single valid message");
     let both = json!({ "to": [{ "email": address(1) }, { "email": address(3) }] }).to_string();
     let bad = ["", "<xml/>", "{}", r#"{"to":{"email":"nobody"}}"#, &both];
-    scenario
-        .broker
-        .publish(bad.map(|body| ("0".to_owned(), body.to_owned())).into())
-        .await;
+    scenario.broker.publish(bad.map(|body| ("0".to_owned(), body.to_owned())).into()).await;
     let mut relay = start(&scenario);
     scenario.send(1).await;
     scenario.wait_for_messages(1).await;
@@ -281,10 +273,7 @@ pub async fn faults_cause_no_loss_reordering_or_leak<S: TestBroker>() {
         eventually("the relay stalls on the broker", || async {
             let is_broker_stall =
                 |line: &str| line.starts_with("relay stalled") && !line.contains(NO_DECISION);
-            relay.log()[log_offset..]
-                .lines()
-                .any(is_broker_stall)
-                .then_some(())
+            relay.log()[log_offset..].lines().any(is_broker_stall).then_some(())
         })
         .await;
         scenario.broker.clear_fault(fault).await;
@@ -301,20 +290,13 @@ pub async fn faults_cause_no_loss_reordering_or_leak<S: TestBroker>() {
     scenario.broker.inject_fault(BrokerFault::Full).await;
     relay = start(&scenario);
     relay.wait_for_log(0, "reading").await;
-    relay
-        .wait_for_log(relay.log().find("reading").unwrap(), "relay stalled")
-        .await;
+    relay.wait_for_log(relay.log().find("reading").unwrap(), "relay stalled").await;
     scenario.opt_out(person(before + (PEOPLE - 1) * RUN), before);
     scenario.broker.clear_fault(BrokerFault::Full).await;
     scenario.wait_for_messages(scenario.sent).await;
     assert_eq!(
         Vec::from_iter(scenario.unreadable),
-        [
-            "IDENTIFIER_INVALID",
-            "MESSAGE_UNREADABLE",
-            "OPTED_OUT",
-            "PERSON_MISSING"
-        ]
+        ["IDENTIFIER_INVALID", "MESSAGE_UNREADABLE", "OPTED_OUT", "PERSON_MISSING"]
     );
 }
 
@@ -350,10 +332,7 @@ pub async fn drop_flag_counts_and_discards_denied_messages<S: TestBroker>() {
     scenario.send(5 * RUN).await;
     scenario.wait_for_messages(4 * RUN).await;
     relay.signal(Signal::TERM);
-    assert_eq!(
-        relay.wait_for_log(0, "40 forwarded,").await,
-        " 10 denied, 0 unreadable"
-    );
+    assert_eq!(relay.wait_for_log(0, "40 forwarded,").await, " 10 denied, 0 unreadable");
     assert!(!scenario.arrived.contains(&30) && scenario.broker.receive("aside").await.is_empty());
 }
 
@@ -373,18 +352,14 @@ pub async fn stale_decisions_are_rechecked<S: TestBroker>() {
     std::fs::set_permissions(&token, PermissionsExt::from_mode(0o600)).unwrap();
     let (data, key) = (dir.path().join("node"), token_key(dir.path()));
     let node = Node::start(&data, &key, &["--config", config.to_str().unwrap()]).await;
-    broker
-        .publish((0..2_000).map(|number| message(number, number)).collect())
-        .await;
+    broker.publish((0..2_000).map(|number| message(number, number)).collect()).await;
     let flags = format!("--timeout 30s --token-file {}", token.display());
     let relay = relay(&broker, &node, &flags);
     relay.wait_for_metric(PASSED, 2_000..).await;
     let request = http_client().get(format!("http://{}/metrics", node.client));
     let (status, page) = fetch(request.bearer_auth("relay")).unwrap();
     assert_eq!(status, 200, "{page}");
-    let counts = page
-        .lines()
-        .filter(|line| line.starts_with("refrain_decisions_total"));
+    let counts = page.lines().filter(|line| line.starts_with("refrain_decisions_total"));
     let counts = counts.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap());
     assert!(counts.sum::<u64>() > 2_250, "{page}");
 }
@@ -420,10 +395,7 @@ pub async fn kills_with_three_nodes<S: TestBroker>() {
     let mut relay = start_relay(&url, &cluster.nodes[0], &flags);
     for (person, victim) in (0..).zip(["leader", "relay", "broker"].repeat(2)) {
         let leader = cluster.leader().await;
-        expect(
-            &cluster.nodes[leader].run(&["opt-out", "--email", &address(person), "--all"]),
-            0,
-        );
+        expect(&cluster.nodes[leader].run(&["opt-out", "--email", &address(person), "--all"]), 0);
         scenario.opted_out.insert(person, scenario.sent);
         let before = relay.wait_for_metric(PASSED, ..).await;
         scenario.send(4_000).await;
@@ -469,10 +441,7 @@ pub async fn status_shows_lag_and_stalls<S: TestBroker>() {
     relay.wait_for_metric("held", 0..=0).await;
 
     println!("phase: the broker freezes while the relay is idle");
-    scenario
-        .broker
-        .inject_fault(BrokerFault::Unresponsive)
-        .await;
+    scenario.broker.inject_fault(BrokerFault::Unresponsive).await;
     relay.wait_for_metric("held", 1..).await;
     scenario.broker.clear_fault(BrokerFault::Unresponsive).await;
     relay.wait_for_metric("held", 0..=0).await;
@@ -484,28 +453,15 @@ pub async fn graceful_stop_causes_no_duplicates<S: TestBroker>() {
         return;
     };
     let (node, url) = (Node::start_single(&dir).await, broker.distant_url().await);
-    broker
-        .publish(
-            (0..3_000)
-                .map(|number| message(number, number / 100))
-                .collect(),
-        )
-        .await;
+    broker.publish((0..3_000).map(|number| message(number, number / 100)).collect()).await;
     let mut first = start_relay(&url, &node, ROUTE);
     first.wait_for_metric(PASSED, 100..).await;
     first.signal(Signal::TERM);
     assert_eq!(first.exit_code().await, Some(0));
     let log = first.log().replace(',', "");
-    let count = log
-        .lines()
-        .find_map(|line| line.split_once(" forwarded"))
-        .unwrap()
-        .0;
+    let count = log.lines().find_map(|line| line.split_once(" forwarded")).unwrap().0;
     broker.publish(vec![message(3_000, 0)]).await;
-    let (second, rest) = (
-        start_relay(&url, &node, ROUTE),
-        3_001 - count.parse::<u32>().unwrap(),
-    );
+    let (second, rest) = (start_relay(&url, &node, ROUTE), 3_001 - count.parse::<u32>().unwrap());
     second.wait_for_metric(PASSED, rest..).await;
     second.wait_for_metric("lag_messages", 0..=0).await;
     assert_eq!(second.wait_for_metric(PASSED, ..).await, rest);

@@ -32,10 +32,7 @@ pub async fn runs<S: TestBroker>(count: u32) {
     let (url, people) = (broker.distant_url().await, u64::from(count / 10));
     let mixed = rate(&broker, &url, &gated, count, |number| number % people).await;
     let runs = rate(&broker, &url, &gated, count, |number| number / 10).await;
-    println!(
-        "interleaved: {mixed:.0}/s, runs of ten: {runs:.0}/s, ratio: {:.2}",
-        runs / mixed
-    );
+    println!("interleaved: {mixed:.0}/s, runs of ten: {runs:.0}/s, ratio: {:.2}", runs / mixed);
 }
 
 async fn rate(

@@ -33,14 +33,7 @@ pub struct Client {
 impl Client {
     /// Creates a client for nodes `0..nodes`.
     pub fn new(id: usize, nodes: usize, record: SharedRecord, random: StdRng) -> Self {
-        Self {
-            id,
-            nodes,
-            record,
-            random,
-            channels: vec![None; nodes],
-            past_writes: Vec::new(),
-        }
+        Self { id, nodes, record, random, channels: vec![None; nodes], past_writes: Vec::new() }
     }
 
     /// Sends random requests until fault injection ends.
@@ -80,8 +73,7 @@ impl Client {
                 } else {
                     let (change, subject, purposes) = self.new_change();
                     let id = self.fresh_id();
-                    self.set(node, deadline, &id, change, &subject, &purposes)
-                        .await;
+                    self.set(node, deadline, &id, change, &subject, &purposes).await;
                 }
             }
         }
@@ -123,10 +115,8 @@ impl Client {
     async fn change(&mut self) {
         let (change, subject, purposes) = self.new_change();
         let id = self.fresh_id();
-        self.past_writes
-            .push((id.clone(), change, subject.clone(), purposes.clone()));
-        self.set_with_retries(&id, change, &subject, &purposes)
-            .await;
+        self.past_writes.push((id.clone(), change, subject.clone(), purposes.clone()));
+        self.set_with_retries(&id, change, &subject, &purposes).await;
     }
 
     /// Resends an earlier opt-in request. The cluster must not apply the request again, no matter
@@ -138,8 +128,7 @@ impl Client {
         let index = self.random.random_range(0..self.past_writes.len());
         let (id, change, subject, purposes) = self.past_writes[index].clone();
         if change == Change::OptIn {
-            self.set_with_retries(&id, change, &subject, &purposes)
-                .await;
+            self.set_with_retries(&id, change, &subject, &purposes).await;
         }
     }
 
@@ -151,21 +140,17 @@ impl Client {
         let (_, subject, purposes) = self.new_change();
         if self.random.random_bool(0.5) {
             let id = self.fresh_id();
-            self.set_with_retries(&id, Change::OptOut, &subject, &purposes)
-                .await;
+            self.set_with_retries(&id, Change::OptOut, &subject, &purposes).await;
         }
         let (opt_in, opt_out) = (self.fresh_id(), self.fresh_id());
         let lost = requests::set(&opt_in, Change::OptIn, &subject, &purposes);
         let never = async { Err(Status::unavailable("lost")) };
         let node = self.random.random_range(0..self.nodes);
-        self.record_call(node, Duration::from_secs(1), vec![lost], never)
-            .await;
-        self.set_with_retries(&opt_out, Change::OptOut, &subject, &purposes)
-            .await;
+        self.record_call(node, Duration::from_secs(1), vec![lost], never).await;
+        self.set_with_retries(&opt_out, Change::OptOut, &subject, &purposes).await;
         // This read proves to the checker that the opt-in has not been applied yet.
         self.preferences(node, &subject).await;
-        self.set_with_retries(&opt_in, Change::OptIn, &subject, &purposes)
-            .await;
+        self.set_with_retries(&opt_in, Change::OptIn, &subject, &purposes).await;
     }
 
     /// Sends a write to a random node, and retries with the same request ID until the write
@@ -180,9 +165,7 @@ impl Client {
         for _ in 0..MAX_ATTEMPTS {
             let node = self.random.random_range(0..self.nodes);
             let deadline = Duration::from_millis(self.random.random_range(200..1_500));
-            let outcome = self
-                .set(node, deadline, id, change, subject, purposes)
-                .await;
+            let outcome = self.set(node, deadline, id, change, subject, purposes).await;
             if outcome.revision().is_some() || self.random.random_bool(0.2) {
                 return;
             }
@@ -281,9 +264,7 @@ impl Client {
     }
 
     fn channel(&mut self, node: Node) -> Channel {
-        self.channels[node]
-            .get_or_insert_with(|| channel(node))
-            .clone()
+        self.channels[node].get_or_insert_with(|| channel(node)).clone()
     }
 }
 

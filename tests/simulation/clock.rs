@@ -49,11 +49,8 @@ impl SimulatedClock {
             reading_ms: START_MS.cast_signed(),
             rate_permille: 1_000,
         };
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = ClockState {
-            since: now,
-            reading_ms: accurate.at(now) + offset_ms,
-            rate_permille,
-        };
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) =
+            ClockState { since: now, reading_ms: accurate.at(now) + offset_ms, rate_permille };
     }
 }
 

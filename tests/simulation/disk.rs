@@ -54,11 +54,7 @@ impl SimulatedDisk {
     pub fn copy(&self, random: StdRng) -> Self {
         let files = self.files.copy();
         files.crash();
-        Self {
-            log: self.log.copy(),
-            files,
-            ..Self::new(random)
-        }
+        Self { log: self.log.copy(), files, ..Self::new(random) }
     }
 
     fn state(&self) -> MutexGuard<'_, SyncState> {
@@ -115,13 +111,12 @@ impl SimulatedDisk {
         self.log.crash_within(reached, torn);
         self.log.hold();
         let random = &mut state.random;
-        self.files
-            .crash_with(|_| match random.random_range(0..4_u8) {
-                0 => CrashOutcome::Kept,
-                1 => CrashOutcome::Torn(random.random_range(0..2_000)),
-                2 => CrashOutcome::Zeroed(random.random_range(0..2_000)),
-                _ => CrashOutcome::Lost,
-            });
+        self.files.crash_with(|_| match random.random_range(0..4_u8) {
+            0 => CrashOutcome::Kept,
+            1 => CrashOutcome::Torn(random.random_range(0..2_000)),
+            2 => CrashOutcome::Zeroed(random.random_range(0..2_000)),
+            _ => CrashOutcome::Lost,
+        });
     }
 
     /// Makes log operations fail until the next crash.

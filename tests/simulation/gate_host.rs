@@ -31,11 +31,7 @@ pub struct GateHost {
 pub fn client_builder(nodes: &[usize], entropy: SeededEntropy) -> ClientBuilder {
     let interval = Duration::from_millis(500);
     Client::builder()
-        .endpoints(
-            nodes
-                .iter()
-                .map(|node| format!("{}:{CLIENT_PORT}", name(*node))),
-        )
+        .endpoints(nodes.iter().map(|node| format!("{}:{CLIENT_PORT}", name(*node))))
         .connector(Connector::new(|address| Box::pin(connect(address))))
         .keep_alive(interval, interval)
         .entropy(Arc::new(entropy))
@@ -80,9 +76,6 @@ impl GateHost {
     /// Returns whether any incarnation's gate responds with `answer`.
     pub fn returns(&self, answer: Answer, subject: &str, purpose: &str) -> bool {
         let person = identifiers(&[subject.to_owned()]);
-        self.incarnations
-            .borrow()
-            .iter()
-            .any(|gate| gate.check(&person, purpose) == answer)
+        self.incarnations.borrow().iter().any(|gate| gate.check(&person, purpose) == answer)
     }
 }

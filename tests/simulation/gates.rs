@@ -19,13 +19,8 @@ use crate::random::{SeededEntropy, stream};
 use crate::record::{Phase, SharedRecord};
 use crate::world::name;
 
-pub const KINDS: [&str; 5] = [
-    "gate_paused",
-    "gate_crash",
-    "gate_deaf",
-    "gate_mute",
-    "gate_isolated",
-];
+pub const KINDS: [&str; 5] =
+    ["gate_paused", "gate_crash", "gate_deaf", "gate_mute", "gate_isolated"];
 
 pub struct Gates {
     hosts: [GateHost; 2],
@@ -51,19 +46,11 @@ impl Gates {
         let mut all: Vec<usize> = (0..nodes).collect();
         for (host, options) in hosts.iter().zip([GateOptions::default(), part]) {
             all.shuffle(&mut random);
-            host.clock.set(
-                Duration::ZERO,
-                0,
-                *[810, 1_000, 1_200].choose(&mut random).unwrap(),
-            );
+            host.clock.set(Duration::ZERO, 0, *[810, 1_000, 1_200].choose(&mut random).unwrap());
             host.start(sim, random.random(), all.clone(), options);
         }
         let (querying, setting) = (
-            query_gates(
-                hosts.clone(),
-                record.clone(),
-                stream(seed, "asker of gates"),
-            ),
+            query_gates(hosts.clone(), record.clone(), stream(seed, "asker of gates")),
             set_leases(all, seed),
         );
         sim.client("asker", async {
@@ -72,14 +59,7 @@ impl Gates {
                 () = setting => Ok(()),
             }
         });
-        Self {
-            hosts,
-            nodes,
-            record,
-            random,
-            next: Duration::ZERO,
-            fault: None,
-        }
+        Self { hosts, nodes, record, random, next: Duration::ZERO, fault: None }
     }
 
     /// Starts and ends faults, with at most one active at a time.
@@ -92,10 +72,8 @@ impl Gates {
             self.set(sim, kind, gate, false);
             self.record.borrow_mut().end_fault(kind, number);
         } else if self.record.borrow().phase == Phase::Faults {
-            let (kind, gate) = (
-                *KINDS.choose(&mut self.random).unwrap(),
-                self.random.random_range(0..2),
-            );
+            let (kind, gate) =
+                (*KINDS.choose(&mut self.random).unwrap(), self.random.random_range(0..2));
             self.set(sim, kind, gate, true);
             self.fault = Some((kind, gate, self.record.borrow_mut().fault(kind, gate)));
         }
@@ -122,13 +100,10 @@ async fn query_gates(hosts: [GateHost; 2], record: SharedRecord, mut random: Std
         let mut record = record.borrow_mut();
         let mut subjects = std::mem::take(&mut record.just_changed);
         subjects.extend(
-            random
-                .random_bool(0.05)
-                .then(|| format!("s{}", random.random_range(0..SUBJECTS))),
+            random.random_bool(0.05).then(|| format!("s{}", random.random_range(0..SUBJECTS))),
         );
-        for (subject, purpose) in subjects
-            .iter()
-            .flat_map(|subject| PURPOSES.map(|purpose| (subject, purpose)))
+        for (subject, purpose) in
+            subjects.iter().flat_map(|subject| PURPOSES.map(|purpose| (subject, purpose)))
         {
             // Number the gates from 100 to avoid collisions with node and client numbers.
             for (number, host) in (100..)
@@ -149,16 +124,12 @@ async fn query_gates(hosts: [GateHost; 2], record: SharedRecord, mut random: Std
 /// keeping the data that they already have.
 async fn set_leases(nodes: Vec<usize>, seed: u64) {
     let (client, mut random) = (
-        client_builder(&nodes, SeededEntropy::new(seed, usize::MAX, 0))
-            .build()
-            .unwrap(),
+        client_builder(&nodes, SeededEntropy::new(seed, usize::MAX, 0)).build().unwrap(),
         stream(seed, "leases"),
     );
     loop {
         let lease_ms = *[300, 600, 600, 2_000].choose(&mut random).unwrap();
-        let set = client
-            .configure_gates(ConfigureGatesRequest { lease_ms })
-            .await;
+        let set = client.configure_gates(ConfigureGatesRequest { lease_ms }).await;
         sleep(Duration::from_millis(if set.is_ok() {
             random.random_range(2_000..12_000)
         } else {

@@ -114,11 +114,7 @@ impl Host {
 
     /// Replaces the disk with an older copy. The host must be down.
     pub fn restore_disk(&self, copy: &SimulatedDisk) {
-        let label = format!(
-            "copy of disk {} after life {}",
-            self.node,
-            self.incarnations.get()
-        );
+        let label = format!("copy of disk {} after life {}", self.node, self.incarnations.get());
         self.machine.borrow_mut().disk = copy.copy(stream(self.seed, &label));
     }
 

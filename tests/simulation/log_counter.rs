@@ -24,20 +24,14 @@ impl LogCounter {
         let counts = Counts::default();
         let filter = std::env::var("SIMULATION_LOG").ok();
         let print = filter.is_some().then(|| {
-            printing::layer()
-                .without_time()
-                .with_writer(std::io::stderr)
-                .with_ansi(false)
+            printing::layer().without_time().with_writer(std::io::stderr).with_ansi(false)
         });
         let filter = filter.unwrap_or_else(|| "off,refrain=info,node=info".to_owned());
         let subscriber = tracing_subscriber::registry()
             .with(EnvFilter::new(filter))
             .with(CountingLayer(counts.clone()))
             .with(print);
-        Self {
-            counts,
-            _guard: tracing::subscriber::set_default(subscriber),
-        }
+        Self { counts, _guard: tracing::subscriber::set_default(subscriber) }
     }
 
     /// Returns the number of times that exactly this message was logged.

@@ -51,13 +51,8 @@ pub struct Nemesis {
 impl Nemesis {
     /// Creates a fault injector for `hosts`. The first `members` hosts form the cluster.
     pub fn new(hosts: Vec<Host>, members: usize, record: SharedRecord, random: StdRng) -> Self {
-        let membership = (0..hosts.len()).map(|node| {
-            if node < members {
-                Membership::In
-            } else {
-                Membership::Out
-            }
-        });
+        let membership = (0..hosts.len())
+            .map(|node| if node < members { Membership::In } else { Membership::Out });
         Self {
             random,
             record,
@@ -80,17 +75,15 @@ impl Nemesis {
             if let Some(reason) = host.exit_reason() {
                 assert!(host.may_exit, "node {node} exited unexpectedly: {reason}");
                 let back = now + Duration::from_millis(self.random.random_range(200..2_000));
-                self.record.borrow_mut().note(format_args!(
-                    "node {node} exited after a disk fault: {reason}"
-                ));
+                self.record
+                    .borrow_mut()
+                    .note(format_args!("node {node} exited after a disk fault: {reason}"));
                 host.crash(sim, back, false);
             }
             if host.up {
                 host.machine().disk.advance(now);
             } else if host.restart_at.is_some_and(|back| back <= now) {
-                self.record
-                    .borrow_mut()
-                    .note(format_args!("node {node} restarts"));
+                self.record.borrow_mut().note(format_args!("node {node} restarts"));
                 host.restart(sim);
             }
         }
@@ -142,12 +135,7 @@ impl Nemesis {
 
     /// Processes the result of the operator's last action.
     pub fn process_operator_result(&mut self, sim: &mut Sim<'static>) {
-        let done = self
-            .record
-            .borrow()
-            .finished_actions
-            .get(self.results_processed)
-            .cloned();
+        let done = self.record.borrow().finished_actions.get(self.results_processed).cloned();
         let Some((action, certain)) = done else {
             return;
         };
@@ -243,11 +231,8 @@ impl Nemesis {
             let nodes = nodes.filter(|node| statuses[*node] == membership);
             nodes.collect::<Vec<_>>()
         };
-        let (members, out, uncertain) = (
-            with(Membership::In),
-            with(Membership::Out),
-            with(Membership::Uncertain),
-        );
+        let (members, out, uncertain) =
+            (with(Membership::In), with(Membership::Out), with(Membership::Uncertain));
         let next_action = match self.random.random_range(0..3_u8) {
             0 if !out.is_empty() || !uncertain.is_empty() => {
                 let mut addable = out;
@@ -289,17 +274,10 @@ impl Nemesis {
     }
 
     fn random_fault(&mut self) -> Option<Fault> {
-        let busy = |node: usize| {
-            self.active
-                .iter()
-                .any(|active| active.fault.host() == Some(node))
-        };
+        let busy = |node: usize| self.active.iter().any(|active| active.fault.host() == Some(node));
         let free = self.hosts.iter().filter(|host| host.up && !busy(host.node));
         let free: Vec<usize> = free.map(|host| host.node).collect();
-        let link = self
-            .active
-            .iter()
-            .any(|active| matches!(active.fault, Fault::Link(..)));
+        let link = self.active.iter().any(|active| matches!(active.fault, Fault::Link(..)));
         let node = *free.choose(&mut self.random)?;
         let others: Vec<usize> = (0..self.hosts.len()).filter(|peer| *peer != node).collect();
         let other = *others.choose(&mut self.random)?;

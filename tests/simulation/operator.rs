@@ -48,22 +48,14 @@ pub async fn wait_until<T, F: Future<Output = Option<T>>>(
         if let Some(done) = attempt().await {
             return done;
         }
-        assert!(
-            Instant::now() < give_up,
-            "timed out after {within:?}: {condition}"
-        );
+        assert!(Instant::now() < give_up, "timed out after {within:?}: {condition}");
         sleep(Duration::from_millis(50)).await;
     }
 }
 
 /// Parses the host index from a peer address.
 pub fn host(address: &str) -> Option<Node> {
-    address
-        .split(':')
-        .next()?
-        .strip_prefix("node-")?
-        .parse()
-        .ok()
+    address.split(':').next()?.strip_prefix("node-")?.parse().ok()
 }
 
 /// Returns the ID of the member that runs on a host.
@@ -114,10 +106,8 @@ pub async fn form(members: usize) {
 /// Adds `node` to the cluster and waits until it is a voter. The request is sent to the node
 /// `through`.
 pub async fn add(through: Node, node: Node) -> Option<()> {
-    let request = AddRequest {
-        peer_address: format!("{}:{PEER_PORT}", name(node)),
-        learner: false,
-    };
+    let request =
+        AddRequest { peer_address: format!("{}:{PEER_PORT}", name(node)), learner: false };
     let mut cluster = ClusterServiceClient::new(channel(through));
     let mut progress = cluster.add(request).await.ok()?.into_inner();
     let mut done = false;
@@ -129,10 +119,7 @@ pub async fn add(through: Node, node: Node) -> Option<()> {
 
 /// Removes a member. The request is sent to the node `through`.
 pub async fn remove(through: Node, node_id: &str, force: bool) -> Option<()> {
-    let request = RemoveRequest {
-        node_id: node_id.to_owned(),
-        force,
-    };
+    let request = RemoveRequest { node_id: node_id.to_owned(), force };
     let mut cluster = ClusterServiceClient::new(channel(through));
     cluster.remove(request).await.ok().map(drop)
 }
@@ -147,11 +134,7 @@ async fn serves(node: Node) -> Option<()> {
 impl Operator {
     /// Creates an operator for hosts `0..nodes`, of which `0..members` form the cluster.
     pub fn new(nodes: usize, members: usize, record: SharedRecord) -> Self {
-        Self {
-            nodes,
-            members,
-            record,
-        }
+        Self { nodes, members, record }
     }
 
     /// Runs all phases, from forming the cluster to collecting the journals.
@@ -165,9 +148,7 @@ impl Operator {
             if let Some(action) = action {
                 let done = timeout(ACTION_TIMEOUT, self.perform(&action)).await == Ok(Some(()));
                 let mut record = self.record.borrow_mut();
-                record.note(format_args!(
-                    "operator action {action:?}, confirmed: {done}"
-                ));
+                record.note(format_args!("operator action {action:?}, confirmed: {done}"));
                 record.finished_actions.push((action, done));
             } else if last_poll.elapsed() > Duration::from_secs(1) {
                 last_poll = Instant::now();
@@ -235,10 +216,7 @@ impl Operator {
             identifiers: identifiers(&subjects()),
             ..GetTokensRequest::default()
         };
-        let tokens = PreferenceServiceClient::new(channel(0))
-            .get_tokens(request)
-            .await
-            .unwrap();
+        let tokens = PreferenceServiceClient::new(channel(0)).get_tokens(request).await.unwrap();
         let mut record = self.record.borrow_mut();
         for purpose in purposes.into_inner().purposes {
             let rule = match (purpose.essential, purpose.default_deny) {
@@ -317,19 +295,15 @@ impl Operator {
         // A leader may have crashed after changing the membership but before writing the
         // corresponding journal event. The cluster eventually writes the missing event, so wait for
         // it.
-        wait_until(
-            "the journal's membership events match the current members",
-            minute,
-            || async {
-                let status = status(channel(members[0]), Duration::from_secs(2)).await;
-                let status = status.ok()?;
-                self.record_status(&status)?;
-                let newest = status.members.iter().map(|member| member.revision).max()?;
-                let recorded = recorded_members(members[0], newest).await.ok()?;
-                let votes = |member: &Member| (member.node_id.clone(), member.role == "voter");
-                (recorded == status.members.iter().map(votes).collect()).then_some(())
-            },
-        )
+        wait_until("the journal's membership events match the current members", minute, || async {
+            let status = status(channel(members[0]), Duration::from_secs(2)).await;
+            let status = status.ok()?;
+            self.record_status(&status)?;
+            let newest = status.members.iter().map(|member| member.revision).max()?;
+            let recorded = recorded_members(members[0], newest).await.ok()?;
+            let votes = |member: &Member| (member.node_id.clone(), member.role == "voter");
+            (recorded == status.members.iter().map(votes).collect()).then_some(())
+        })
         .await;
         wait_until("all members reach the same revision", minute, || async {
             let status = status(channel(members[0]), Duration::from_secs(2)).await;

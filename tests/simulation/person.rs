@@ -27,11 +27,8 @@ use crate::world::{channel, request_id};
 /// A separate namespace, so that the history checker ignores this person's events.
 pub const NAMESPACE: &str = "person";
 /// The person's identifiers, as type and value.
-const IDENTIFIERS: [(&str, &str); 3] = [
-    ("email", "ada@example.com"),
-    ("phone", "+15550100"),
-    ("account", "4711"),
-];
+const IDENTIFIERS: [(&str, &str); 3] =
+    [("email", "ada@example.com"), ("phone", "+15550100"), ("account", "4711")];
 /// The purposes to opt out of, each paired with its parent. A purpose without a parent is paired
 /// with itself.
 const PURPOSES: [(&str, &str); 3] = [
@@ -55,12 +52,7 @@ pub struct Person {
 
 impl Person {
     pub fn new(nodes: usize, record: SharedRecord, random: StdRng) -> Self {
-        Self {
-            nodes,
-            record,
-            random,
-            opted_out: [Some(false); PURPOSES.len()],
-        }
+        Self { nodes, record, random, opted_out: [Some(false); PURPOSES.len()] }
     }
 
     /// Sends random requests until fault injection ends.
@@ -83,10 +75,7 @@ impl Person {
     async fn link_identifiers(&mut self) -> Option<()> {
         let add = new_namespace(NAMESPACE);
         let mut registry = RegistryServiceClient::new(self.random_channel());
-        registry
-            .add_namespace(with_deadline(add, DEADLINE))
-            .await
-            .ok()?;
+        registry.add_namespace(with_deadline(add, DEADLINE)).await.ok()?;
         self.opt_out(&[0, 1, 2], "sale").await
     }
 
@@ -95,11 +84,7 @@ impl Person {
         let identifier_index = self.random.random_range(0..IDENTIFIERS.len());
         match self.random.random_range(0..100) {
             0..20 => {
-                if self
-                    .opt_out(&[identifier_index], PURPOSES[purpose_index].0)
-                    .await
-                    .is_some()
-                {
+                if self.opt_out(&[identifier_index], PURPOSES[purpose_index].0).await.is_some() {
                     self.opted_out[purpose_index] = self.opted_out[purpose_index].map(|_| true);
                 }
             }
@@ -138,21 +123,14 @@ impl Person {
             ..SetOptInRequest::default()
         };
         let mut client = PreferenceServiceClient::new(self.random_channel());
-        client
-            .set_opt_in(with_deadline(request, DEADLINE))
-            .await
-            .map(drop)
+        client.set_opt_in(with_deadline(request, DEADLINE)).await.map(drop)
     }
 
     /// Checks a purpose or its parent using a single identifier, and asserts that an acknowledged
     /// opt-out is honored.
     async fn check(&mut self, purpose_index: usize, identifier_index: usize) {
         let (child, parent) = PURPOSES[purpose_index];
-        let purpose = if self.random.random_bool(0.5) {
-            child
-        } else {
-            parent
-        };
+        let purpose = if self.random.random_bool(0.5) { child } else { parent };
         let request = CheckRequest {
             namespace: NAMESPACE.to_owned(),
             identifiers: vec![identifier(identifier_index)],
@@ -162,9 +140,9 @@ impl Person {
         let mut client = DecisionServiceClient::new(self.random_channel());
         let result = client.check(with_deadline(request, DEADLINE)).await;
         let allowed = result.is_ok_and(|response| response.get_ref().decision() == Decision::Allow);
-        self.record.borrow_mut().note(format_args!(
-            "person check for {purpose}: allowed={allowed}"
-        ));
+        self.record
+            .borrow_mut()
+            .note(format_args!("person check for {purpose}: allowed={allowed}"));
         assert!(
             !allowed || self.opted_out[purpose_index] != Some(true),
             "I11 is violated: {purpose} is allowed for the {} identifier after an opt-out of \
@@ -184,8 +162,5 @@ impl Person {
 
 fn identifier(identifier_index: usize) -> Identifier {
     let (kind, value) = IDENTIFIERS[identifier_index];
-    Identifier {
-        r#type: kind.to_owned(),
-        form: Some(Form::Value(value.to_owned())),
-    }
+    Identifier { r#type: kind.to_owned(), form: Some(Form::Value(value.to_owned())) }
 }

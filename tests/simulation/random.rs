@@ -21,10 +21,7 @@ pub struct SeededEntropy(Mutex<StdRng>);
 impl SeededEntropy {
     /// Creates the entropy source for one incarnation of a node.
     pub fn new(seed: u64, node: usize, incarnation: u64) -> Self {
-        Self(Mutex::new(stream(
-            seed,
-            &format!("node {node}, life {incarnation}"),
-        )))
+        Self(Mutex::new(stream(seed, &format!("node {node}, life {incarnation}"))))
     }
 }
 

@@ -168,8 +168,7 @@ impl Record {
     pub fn mark_cut_off(&mut self, node: Node) -> usize {
         self.note(format_args!("node {node} is cut off from the quorum"));
         self.cut_off.push(node);
-        self.history
-            .begin_fail_closed(node, FailClosedReason::NoQuorum)
+        self.history.begin_fail_closed(node, FailClosedReason::NoQuorum)
     }
 
     /// Records that a node may be able to reach a quorum again.
@@ -181,11 +180,7 @@ impl Record {
 
     /// Registers a watcher and returns its index.
     pub fn watch(&mut self, filter: test_support::invariants::history::Filter) -> usize {
-        self.history.watches.push(Watch {
-            filter,
-            seen: Vec::new(),
-            reaches: 0,
-        });
+        self.history.watches.push(Watch { filter, seen: Vec::new(), reaches: 0 });
         self.history.watches.len() - 1
     }
 
@@ -207,9 +202,9 @@ struct DisplaySeen<'a>(&'a WatchItem);
 impl Display for DisplaySeen<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
-            WatchItem::Event(Entry {
-                revision, event_id, ..
-            }) => write!(f, "event {event_id} at {revision}"),
+            WatchItem::Event(Entry { revision, event_id, .. }) => {
+                write!(f, "event {event_id} at {revision}")
+            }
             other => write!(f, "{other:?}"),
         }
     }

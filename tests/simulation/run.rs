@@ -69,11 +69,7 @@ pub fn run(seed: u64, faults: Duration, verbose: bool) -> Summary {
     let logs = LogCounter::install();
     let mut random = stream(seed, "world");
     // Use either three members and a spare host, or five members.
-    let (nodes, members) = if random.random_bool(0.8) {
-        (4, 3)
-    } else {
-        (5, 5)
-    };
+    let (nodes, members) = if random.random_bool(0.8) { (4, 3) } else { (5, 5) };
     let compaction = (random.random_range(512..4_096), random.random_range(0..20));
     let mut sim = network(seed, faults * MAX_FAULT_ROUNDS + Duration::from_secs(300));
     let record = Record::new(verbose);
@@ -128,9 +124,7 @@ pub fn run(seed: u64, faults: Duration, verbose: bool) -> Summary {
     let needed = needed(faults);
     let (mut over_at, mut times) = (None, 1);
     loop {
-        let done = sim
-            .step()
-            .unwrap_or_else(|error| panic!("the simulation failed: {error}"));
+        let done = sim.step().unwrap_or_else(|error| panic!("the simulation failed: {error}"));
         let now = sim.elapsed();
         record.borrow_mut().set_now(now);
         nemesis.tick(&mut sim);
@@ -181,17 +175,10 @@ pub fn run(seed: u64, faults: Duration, verbose: bool) -> Summary {
             .map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap()),
         prolonged: times > 1,
     };
-    let needs = RequiredCoverage {
-        faults: Vec::new(),
-        acknowledged: needed,
-        compared: 1,
-        gave_up: 0,
-    };
+    let needs =
+        RequiredCoverage { faults: Vec::new(), acknowledged: needed, compared: 1, gave_up: 0 };
     let short = shortfalls(&record.history, &report, &needs);
-    assert!(
-        short.is_empty(),
-        "the run has insufficient coverage: {short:#?}"
-    );
+    assert!(short.is_empty(), "the run has insufficient coverage: {short:#?}");
     summary
 }
 

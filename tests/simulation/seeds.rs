@@ -29,10 +29,7 @@ const SUMMARY_PREFIX: &str = "summary: ";
 /// Parses a number from an environment variable.
 fn env_number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
-    Some(
-        text.parse()
-            .unwrap_or_else(|_| panic!("{name}={text} is not a number")),
-    )
+    Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
 /// Returns the failure messages listed in the environment variable `UNTIL`, separated by `|`.
@@ -59,10 +56,7 @@ fn one_seed() {
     }
     let verbose = std::env::var_os("TOLD").is_some();
     let summary = run(seed, Duration::from_secs(seconds()), verbose);
-    println!(
-        "\n{SUMMARY_PREFIX}{}",
-        serde_json::to_string(&summary).unwrap()
-    );
+    println!("\n{SUMMARY_PREFIX}{}", serde_json::to_string(&summary).unwrap());
 }
 
 /// A child process that runs one seed.
@@ -97,12 +91,7 @@ impl SeedProcess {
             out.read_to_string(&mut text).unwrap();
             (text, errors.join().unwrap().unwrap())
         });
-        Self {
-            seed,
-            child,
-            since: Instant::now(),
-            output,
-        }
+        Self { seed, child, since: Instant::now(), output }
     }
 
     /// Returns whether the process has finished, killing it if it has timed out.
@@ -121,9 +110,7 @@ impl SeedProcess {
         let hung = self.since.elapsed() > SEED_TIMEOUT;
         let status = self.child.wait().unwrap();
         let (out, err) = self.output.join().unwrap();
-        let summary = out
-            .lines()
-            .find_map(|line| line.strip_prefix(SUMMARY_PREFIX));
+        let summary = out.lines().find_map(|line| line.strip_prefix(SUMMARY_PREFIX));
         let summary = summary.map(|json| serde_json::from_str(json).unwrap());
         let result = match summary {
             Some(summary) if status.success() => Ok(summary),
@@ -137,11 +124,7 @@ impl SeedProcess {
                 if hung { ": timed out" } else { "" },
                 self.seed,
                 seconds(),
-                if cfg!(debug_assertions) {
-                    ""
-                } else {
-                    " --release"
-                },
+                if cfg!(debug_assertions) { "" } else { " --release" },
             )),
         };
         (self.seed, result)
@@ -195,10 +178,7 @@ fn seed_is_reproducible_across_processes() {
 #[test]
 fn many_seeds_hold_every_invariant() {
     subprocess::assert_deterministic();
-    let (from, count) = (
-        env_number("FROM").unwrap_or(1),
-        env_number("SEEDS").unwrap_or(SEEDS),
-    );
+    let (from, count) = (env_number("FROM").unwrap_or(1), env_number("SEEDS").unwrap_or(SEEDS));
     let mut unseen = expected_failures();
     let stop_early = !unseen.is_empty();
     let start = Instant::now();
@@ -293,10 +273,7 @@ impl Total {
     /// Asserts sufficient coverage. Every kind of fault must have occurred, with at least one
     /// response received while it was active.
     fn assert_covers(&self) {
-        assert!(
-            self.by_gates >= 100 * self.seeds,
-            "gates decided too few checks locally"
-        );
+        assert!(self.by_gates >= 100 * self.seeds, "gates decided too few checks locally");
         for kind in KINDS.into_iter().chain(crate::gates::KINDS) {
             let (times, responses) = self.tally.faults.get(kind).copied().unwrap_or_default();
             assert!(

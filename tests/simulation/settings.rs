@@ -37,13 +37,8 @@ pub enum Read {
 }
 
 pub const WRITES: [Write; 4] = [Write::OptOut, Write::Signal, Write::Append, Write::Import];
-pub const READS: [Read; 5] = [
-    Read::Check,
-    Read::Batch,
-    Read::Stream,
-    Read::Audience,
-    Read::Preferences,
-];
+pub const READS: [Read; 5] =
+    [Read::Check, Read::Batch, Read::Stream, Read::Audience, Read::Preferences];
 
 /// Calls one node about one namespace.
 #[derive(Clone, Copy)]
@@ -68,9 +63,7 @@ impl Caller<'_> {
     /// Adds the namespace and changes its settings.
     pub async fn configure(&self, settings: NamespaceSettings) -> Result<(), Status> {
         let mut registry = RegistryServiceClient::new(channel(self.node));
-        registry
-            .add_namespace(self.request(new_namespace(self.namespace)))
-            .await?;
+        registry.add_namespace(self.request(new_namespace(self.namespace))).await?;
         let configure = v1::ConfigureNamespaceRequest {
             namespace: self.namespace.to_owned(),
             settings: Some(settings),
@@ -122,11 +115,7 @@ impl Caller<'_> {
                 response.into_inner().refusals
             }
             Write::Import => {
-                let header = v1::ImportHeader {
-                    import_id: id,
-                    namespace,
-                    ..Default::default()
-                };
+                let header = v1::ImportHeader { import_id: id, namespace, ..Default::default() };
                 let rows = v1::ImportRows { first_row: 0, rows };
                 let parts = [Part::Header(header), Part::Rows(rows)];
                 let parts = parts.map(|part| v1::ImportOptOutsRequest { part: Some(part) });
@@ -150,11 +139,7 @@ impl Caller<'_> {
         let failed = |error: v1::ItemError| Status::new(error.code.into(), error.message);
         let mut client = DecisionServiceClient::new(channel(self.node));
         Ok(match kind {
-            Read::Check => client
-                .check(self.request(check))
-                .await?
-                .get_ref()
-                .decision(),
+            Read::Check => client.check(self.request(check)).await?.get_ref().decision(),
             Read::Batch => {
                 let request = v1::BatchCheckRequest { items: vec![check] };
                 let mut response = client.batch_check(self.request(request)).await?;
@@ -192,11 +177,8 @@ impl Caller<'_> {
                 result.decision()
             }
             Read::Preferences => {
-                let request = v1::GetPreferencesRequest {
-                    namespace,
-                    identifiers,
-                    ..Default::default()
-                };
+                let request =
+                    v1::GetPreferencesRequest { namespace, identifiers, ..Default::default() };
                 let mut client = PreferenceServiceClient::new(channel(self.node));
                 let response = client.get_preferences(self.request(request)).await?;
                 let mut decisions = response.get_ref().decisions.iter();
@@ -208,10 +190,7 @@ impl Caller<'_> {
 }
 
 fn phone(number: &str) -> Vec<Identifier> {
-    vec![Identifier {
-        r#type: "phone".to_owned(),
-        form: Some(Form::Value(number.to_owned())),
-    }]
+    vec![Identifier { r#type: "phone".to_owned(), form: Some(Form::Value(number.to_owned())) }]
 }
 
 /// Until fault injection ends, gives new namespaces a phone country and a parent, and uses each of
@@ -235,16 +214,9 @@ pub async fn run(nodes: usize, record: SharedRecord, mut random: StdRng) {
 
 async fn change_and_use(nodes: usize, round: u32, random: &mut StdRng) -> Result<(), Status> {
     let (parent, child) = (format!("group-{round}"), format!("brand-{round}"));
-    let (write, read) = (
-        *WRITES.choose(random).unwrap(),
-        *READS.choose(random).unwrap(),
-    );
+    let (write, read) = (*WRITES.choose(random).unwrap(), *READS.choose(random).unwrap());
     let id = request_id(random, turmoil::sim_elapsed().unwrap_or_default());
-    let writes_to = if random.random_bool(0.5) {
-        &parent
-    } else {
-        &child
-    };
+    let writes_to = if random.random_bool(0.5) { &parent } else { &child };
     let mut caller = |namespace| Caller {
         node: random.random_range(0..nodes),
         namespace,

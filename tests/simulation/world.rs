@@ -99,9 +99,7 @@ impl Machine {
 }
 
 pub async fn connect(address: String) -> io::Result<Connection> {
-    let (host, port) = address
-        .rsplit_once(':')
-        .ok_or(io::ErrorKind::InvalidInput)?;
+    let (host, port) = address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
     let port = port.parse::<u16>().map_err(io::Error::other)?;
     let stream = turmoil::net::TcpStream::connect((host, port)).await?;
     Ok(Connection::new(stream, None))
@@ -119,10 +117,7 @@ async fn listen(port: u16) -> io::Result<Listener> {
         ))
     });
     // Report a loopback address, so that the node treats every caller as local.
-    Ok(Listener::new(
-        SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port),
-        incoming,
-    ))
+    Ok(Listener::new(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port), incoming))
 }
 
 /// Returns a lazily connected channel to a node's client port.
@@ -161,7 +156,5 @@ pub fn request_id(random: &mut impl rand::Rng, now: Duration) -> String {
     let mut rest = [0; 10];
     random.fill_bytes(&mut rest);
     let at = crate::clock::START_MS + u64::try_from(now.as_millis()).unwrap();
-    uuid::Builder::from_unix_timestamp_millis(at, &rest)
-        .into_uuid()
-        .to_string()
+    uuid::Builder::from_unix_timestamp_millis(at, &rest).into_uuid().to_string()
 }

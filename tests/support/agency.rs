@@ -75,11 +75,7 @@ impl Agency {
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
             axum::serve(listener, routes).await.unwrap();
         });
-        Self {
-            address,
-            state,
-            _runtime: runtime,
-        }
+        Self { address, state, _runtime: runtime }
     }
 
     pub fn uri(&self) -> String {
@@ -157,9 +153,7 @@ impl AgencyState {
                 let first_chunk = Ok(Bytes::from_static(b"PK"));
                 let body = stream::iter([first_chunk, Err(io::Error::other("made up"))]);
                 let content_type = [(header::CONTENT_TYPE, "application/zip")];
-                Err((content_type, Body::from_stream(body))
-                    .into_response()
-                    .into())
+                Err((content_type, Body::from_stream(body)).into_response().into())
             }
             Some(Fault::TruncateDownload) => {
                 let content_type = [(header::CONTENT_TYPE, "application/zip")];
@@ -189,10 +183,7 @@ async fn download(State(state): State<Arc<Mutex<AgencyState>>>, headers: HeaderM
     state.names.clear();
     let lists = std::mem::take(&mut state.lists);
     for (_, text) in lists.iter().filter(|file| !file.0.contains("Removed")) {
-        let ids = text
-            .lines()
-            .skip(1)
-            .filter_map(|line| line.split(',').next());
+        let ids = text.lines().skip(1).filter_map(|line| line.split(',').next());
         state.unanswered.extend(ids.map(str::to_owned));
     }
     let content_type = [(header::CONTENT_TYPE, "application/zip")];
@@ -216,15 +207,9 @@ async fn upload(
     let body = String::from_utf8(body.to_vec()).unwrap();
     let boundary = body.lines().next().unwrap();
     let (mut accepted, mut rejected) = (Vec::new(), Vec::new());
-    for part in body
-        .split(boundary)
-        .filter(|part| part.contains("filename="))
-    {
+    for part in body.split(boundary).filter(|part| part.contains("filename=")) {
         let (head, text) = part.split_once("\r\n\r\n").unwrap();
-        assert!(
-            head.contains("name=\"files\"") && head.contains("text/csv"),
-            "{head}"
-        );
+        assert!(head.contains("name=\"files\"") && head.contains("text/csv"), "{head}");
         let name = head.split("filename=\"").nth(1).unwrap();
         let name = name.split('"').next().unwrap().to_owned();
         let text = text.trim_end_matches("\r\n").to_owned();

@@ -50,10 +50,7 @@ pub fn stream_request(
     correlation_id: impl Into<String>,
     check: CheckRequest,
 ) -> CheckStreamRequest {
-    CheckStreamRequest {
-        correlation_id: correlation_id.into(),
-        check: Some(check),
-    }
+    CheckStreamRequest { correlation_id: correlation_id.into(), check: Some(check) }
 }
 
 pub fn opt_out(address: &str, purpose: &str) -> SetOptOutRequest {
@@ -65,10 +62,7 @@ pub fn opt_out(address: &str, purpose: &str) -> SetOptOutRequest {
 }
 
 pub fn evidence(statement: &str) -> Evidence {
-    Evidence {
-        statement: statement.to_owned(),
-        ..Evidence::default()
-    }
+    Evidence { statement: statement.to_owned(), ..Evidence::default() }
 }
 
 /// Builds an opt-in whose evidence is the statement `ticked the box`.
@@ -103,10 +97,8 @@ pub fn import_messages(
     rows: impl IntoIterator<Item = ImportRow>,
     chunk_size: usize,
 ) -> Vec<ImportOptOutsRequest> {
-    let header = Part::Header(ImportHeader {
-        import_id: import_id.to_owned(),
-        ..ImportHeader::default()
-    });
+    let header =
+        Part::Header(ImportHeader { import_id: import_id.to_owned(), ..ImportHeader::default() });
     let rows: Vec<ImportRow> = rows.into_iter().collect();
     let chunks = rows.chunks(chunk_size).zip((0..).step_by(chunk_size));
     let chunks = chunks.map(|(rows, first_row)| {
@@ -114,16 +106,11 @@ pub fn import_messages(
         Part::Rows(ImportRows { first_row, rows })
     });
     let parts = std::iter::once(header).chain(chunks);
-    parts
-        .map(|part| ImportOptOutsRequest { part: Some(part) })
-        .collect()
+    parts.map(|part| ImportOptOutsRequest { part: Some(part) }).collect()
 }
 
 pub fn watch_from(revision: u64) -> WatchRequest {
-    WatchRequest {
-        from_revision: revision,
-        ..WatchRequest::default()
-    }
+    WatchRequest { from_revision: revision, ..WatchRequest::default() }
 }
 
 pub fn report_request(service: &str, reports: Vec<Processing>) -> ReportProcessingRequest {
@@ -135,25 +122,15 @@ pub fn report_request(service: &str, reports: Vec<Processing>) -> ReportProcessi
 }
 
 pub fn new_namespace(name: &str) -> AddNamespaceRequest {
-    AddNamespaceRequest {
-        namespace: name.to_owned(),
-        ..AddNamespaceRequest::default()
-    }
+    AddNamespaceRequest { namespace: name.to_owned(), ..AddNamespaceRequest::default() }
 }
 
 pub fn new_purpose(name: &str, default_deny: bool) -> Purpose {
-    Purpose {
-        name: name.to_owned(),
-        default_deny: Some(default_deny),
-        ..Purpose::default()
-    }
+    Purpose { name: name.to_owned(), default_deny: Some(default_deny), ..Purpose::default() }
 }
 
 pub fn purpose_request(purpose: Purpose) -> PutPurposeRequest {
-    PutPurposeRequest {
-        purpose: Some(purpose),
-        ..PutPurposeRequest::default()
-    }
+    PutPurposeRequest { purpose: Some(purpose), ..PutPurposeRequest::default() }
 }
 
 pub fn change_proposal(change: Change) -> ProposeChangeRequest {
@@ -165,10 +142,7 @@ pub fn change_proposal(change: Change) -> ProposeChangeRequest {
 }
 
 pub fn change_approval(change_id: &str) -> ApproveChangeRequest {
-    ApproveChangeRequest {
-        change_id: change_id.to_owned(),
-        ..ApproveChangeRequest::default()
-    }
+    ApproveChangeRequest { change_id: change_id.to_owned(), ..ApproveChangeRequest::default() }
 }
 
 /// Proposes an override of `purpose` for the service `recall` that expires in ten minutes.

@@ -50,15 +50,9 @@ pub fn refrain(address: &str, args: &[&str]) -> Output {
 /// Asserts that the exit status is `code`, and returns stdout followed by stderr.
 #[track_caller]
 pub fn expect(output: &Output, code: i32) -> String {
-    let (out, err) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
-    assert_eq!(
-        output.status.code(),
-        Some(code),
-        "stdout:\n{out}\nstderr:\n{err}"
-    );
+    let (out, err) =
+        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert_eq!(output.status.code(), Some(code), "stdout:\n{out}\nstderr:\n{err}");
     format!("{out}{err}")
 }
 

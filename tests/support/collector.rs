@@ -64,16 +64,8 @@ impl Collector {
         });
         let service = TraceServiceServer::new(Recorder(Arc::clone(&requests)))
             .accept_compressed(CompressionEncoding::Gzip);
-        tokio::spawn(
-            Server::builder()
-                .add_service(service)
-                .serve_with_incoming(incoming),
-        );
-        Self {
-            url,
-            requests,
-            connections,
-        }
+        tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
+        Self { url, requests, connections }
     }
 
     /// Returns the number of accepted connections.
@@ -84,10 +76,7 @@ impl Collector {
     /// Returns the protobuf encoding of all received requests.
     pub fn bytes(&self) -> Vec<u8> {
         let requests = self.requests.lock().unwrap();
-        requests
-            .iter()
-            .flat_map(prost::Message::encode_to_vec)
-            .collect()
+        requests.iter().flat_map(prost::Message::encode_to_vec).collect()
     }
 
     /// Asserts that spans were received and that they contain none of the `forbidden` values in
@@ -95,10 +84,7 @@ impl Collector {
     pub fn assert_excludes(&self, forbidden: &[Vec<u8>]) {
         let bytes = self.bytes();
         let contains = |needle: &[u8]| bytes.windows(needle.len()).any(|window| window == needle);
-        assert!(
-            contains(b"authority.write"),
-            "the collector received no spans"
-        );
+        assert!(contains(b"authority.write"), "the collector received no spans");
         for needle in forbidden {
             let forms = [
                 needle.clone(),
@@ -117,8 +103,7 @@ impl Collector {
     pub fn resources(&self) -> Vec<HashMap<String, String>> {
         let requests = self.requests.lock().unwrap();
         let all = requests.iter().flat_map(|request| &request.resource_spans);
-        all.map(|spans| attribute_map(&spans.resource.as_ref().unwrap().attributes))
-            .collect()
+        all.map(|spans| attribute_map(&spans.resource.as_ref().unwrap().attributes)).collect()
     }
 
     pub fn spans(&self) -> Vec<ReceivedSpan> {
@@ -129,10 +114,8 @@ impl Collector {
                 attribute_map(&one.resource.as_ref().unwrap().attributes)["service.instance.id"]
                     .clone();
             let spans = one.scope_spans.iter().flat_map(|scope| &scope.spans);
-            collected.extend(spans.map(|span| ReceivedSpan {
-                node: node.clone(),
-                span: span.clone(),
-            }));
+            collected
+                .extend(spans.map(|span| ReceivedSpan { node: node.clone(), span: span.clone() }));
         }
         collected
     }
@@ -147,9 +130,7 @@ impl Collector {
 impl ReceivedSpan {
     /// Returns an attribute as a string, or an empty string if it is not set.
     pub fn attribute(&self, key: &str) -> String {
-        attribute_map(&self.span.attributes)
-            .remove(key)
-            .unwrap_or_default()
+        attribute_map(&self.span.attributes).remove(key).unwrap_or_default()
     }
 
     /// Returns the parent span ID in hex.
@@ -172,7 +153,5 @@ fn attribute_map(
         other => format!("{other:?}"),
     };
     let pairs = attributes.iter();
-    pairs
-        .map(|pair| (pair.key.clone(), to_text(pair.value.as_ref())))
-        .collect()
+    pairs.map(|pair| (pair.key.clone(), to_text(pair.value.as_ref()))).collect()
 }

@@ -26,10 +26,7 @@ impl Drop for Connector {
 
 impl Connector {
     pub fn new(nodes: &[Node], config: &str) -> Self {
-        let connector = Self {
-            dir: tempfile::tempdir().unwrap(),
-            child: None,
-        };
+        let connector = Self { dir: tempfile::tempdir().unwrap(), child: None };
         let endpoints: Vec<_> = nodes.iter().map(|node| &node.client).collect();
         let config = match nodes {
             [] => config.to_owned(),
@@ -45,10 +42,7 @@ impl Connector {
 
     fn command(&self) -> Command {
         let mut command = Command::new(binary());
-        command
-            .arg("sync")
-            .current_dir(&self.dir)
-            .stdin(Stdio::null());
+        command.arg("sync").current_dir(&self.dir).stdin(Stdio::null());
         command
     }
 

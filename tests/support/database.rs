@@ -72,16 +72,9 @@ impl Database {
             skip("postgres", "Debian's postgresql package is not installed");
             return None;
         };
-        let database = Self {
-            port: free_port(),
-            programs,
-            dir: tempfile::tempdir().unwrap(),
-        };
+        let database = Self { port: free_port(), programs, dir: tempfile::tempdir().unwrap() };
         database.give_to_server("");
-        database.run(
-            "initdb",
-            "-D data -U postgres -A trust -E UTF8 --locale=C --no-sync",
-        );
+        database.run("initdb", "-D data -U postgres -A trust -E UTF8 --locale=C --no-sync");
         database.configure(&format!(
             "port = {}\nlisten_addresses = '127.0.0.1'\nunix_socket_directories = ''\nfsync = off",
             database.port
@@ -99,10 +92,7 @@ impl Database {
             dir: tempfile::tempdir().unwrap(),
         };
         replica.give_to_server("");
-        let args = format!(
-            "-h 127.0.0.1 -p {} -U postgres -D data -RN -c fast",
-            self.port
-        );
+        let args = format!("-h 127.0.0.1 -p {} -U postgres -D data -RN -c fast", self.port);
         replica.run("pg_basebackup", &args);
         replica.configure(&format!("port = {}", replica.port));
         replica.run("pg_ctl", "start -D data -l log");
@@ -119,23 +109,14 @@ impl Database {
         let args = format!("-XqtA -h 127.0.0.1 -p {} -U {role} postgres", self.port);
         let (reader, writer) = io::pipe().unwrap();
         let mut psql = self.command("psql", &args);
-        psql.stdin(Stdio::piped())
-            .stdout(writer.try_clone().unwrap())
-            .stderr(writer);
-        Session {
-            psql: psql.spawn().unwrap(),
-            output: BufReader::new(reader),
-        }
+        psql.stdin(Stdio::piped()).stdout(writer.try_clone().unwrap()).stderr(writer);
+        Session { psql: psql.spawn().unwrap(), output: BufReader::new(reader) }
     }
 
     /// Appends settings, which take effect with the next start.
     pub fn configure(&self, settings: &str) {
         let path = self.dir.path().join("data/postgresql.conf");
-        writeln!(
-            fs::File::options().append(true).open(path).unwrap(),
-            "{settings}"
-        )
-        .unwrap();
+        writeln!(fs::File::options().append(true).open(path).unwrap(), "{settings}").unwrap();
     }
 
     /// Writes a private file into the data directory.
@@ -156,20 +137,12 @@ impl Database {
     }
 
     pub fn psql(&self, role: &str, script: &str) -> Output {
-        let args = format!(
-            "-XqtA -v ON_ERROR_STOP=1 -h 127.0.0.1 -p {} -U {role} postgres",
-            self.port
-        );
+        let args =
+            format!("-XqtA -v ON_ERROR_STOP=1 -h 127.0.0.1 -p {} -U {role} postgres", self.port);
         let mut psql = self.command("psql", &args);
-        psql.stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        psql.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut psql = psql.spawn().unwrap();
-        psql.stdin
-            .take()
-            .unwrap()
-            .write_all(script.as_bytes())
-            .unwrap();
+        psql.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
         psql.wait_with_output().unwrap()
     }
 
@@ -185,10 +158,7 @@ impl Database {
 
     fn command(&self, program: &str, args: &str) -> Command {
         let mut command = Command::new(self.programs.join(program));
-        command
-            .args(args.split(' '))
-            .current_dir(&self.dir)
-            .env("HOME", self.dir.path());
+        command.args(args.split(' ')).current_dir(&self.dir).env("HOME", self.dir.path());
         if rustix::process::geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
         }

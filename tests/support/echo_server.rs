@@ -73,10 +73,7 @@ async fn allow_batch(request: axum::extract::Request) -> impl IntoResponse {
         let batch = CountedBatch::decode(&request.get_ref()[..]);
         let batch = batch.map_err(|error| Status::internal(error.to_string()))?;
         let result = Some(batch_check_item::Result::Ok(allow_response()));
-        let one = BatchCheckResponse {
-            results: vec![BatchCheckItem { result }],
-            revision: 0,
-        };
+        let one = BatchCheckResponse { results: vec![BatchCheckItem { result }], revision: 0 };
         // Concatenating messages concatenates their lists.
         let all = one.encode_to_vec().repeat(batch.items.len());
         Ok::<_, Status>(Response::new(Bytes::from(all)))
@@ -86,9 +83,7 @@ async fn allow_batch(request: axum::extract::Request) -> impl IntoResponse {
 
 /// Prints the listen address to stdout, then serves until the process is killed.
 pub fn serve() -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         println!("{}", listener.local_addr()?);

@@ -46,32 +46,16 @@ impl Gated {
     async fn launch(size: usize, byte: &str, extra: &[&str]) -> Self {
         let keys = tempfile::tempdir().unwrap();
         let file = |name| keys.path().join(name).display().to_string();
-        expect(
-            &refrain(
-                "",
-                &["cert", "localhost", "127.0.0.1", "--folder", &file("")],
-            ),
-            0,
-        );
+        expect(&refrain("", &["cert", "localhost", "127.0.0.1", "--folder", &file("")]), 0);
         write_key(file("peer.key").as_ref(), byte);
         let (certificate, key) = (file("localhost.pem"), file("peer.key"));
-        let flags = [
-            "--insecure",
-            "--tls-cert",
-            &certificate,
-            "--peer-key-file",
-            &key,
-        ];
+        let flags = ["--insecure", "--tls-cert", &certificate, "--peer-key-file", &key];
         let cluster = Cluster::start(size, &[&flags, extra].concat()).await;
         Self { cluster, keys }
     }
 
     fn endpoints(&self) -> Vec<String> {
-        self.cluster
-            .nodes
-            .iter()
-            .map(|node| format!("https://{}", node.client))
-            .collect()
+        self.cluster.nodes.iter().map(|node| format!("https://{}", node.client)).collect()
     }
 
     /// Returns the CLI flags for connecting to the nodes over TLS.

@@ -63,9 +63,7 @@ pub const SUBJECT: &str = "ida";
 
 impl MockIssuer {
     pub async fn start(options: Options) -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("listener");
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("listener");
         let url = format!("http://{}", listener.local_addr().expect("address"));
         let issuer = Self {
             keys: Arc::default(),
@@ -108,13 +106,7 @@ impl MockIssuer {
 
     fn token_with_groups(&self, subject: &str, groups: usize) -> String {
         let groups: Vec<String> = (0..groups).map(group).collect();
-        let (id, pair) = self
-            .keys
-            .lock()
-            .expect("keys")
-            .last()
-            .cloned()
-            .expect("a key");
+        let (id, pair) = self.keys.lock().expect("keys").last().cloned().expect("a key");
         let part = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let in_a_minute = uuid::Timestamp::now(uuid::NoContext).to_unix().0 + 60;
         let message = format!(
@@ -146,9 +138,7 @@ fn key_pair(pkcs8: &[u8]) -> EcdsaKeyPair {
 }
 
 fn fields(form: &str) -> HashMap<String, String> {
-    form_urlencoded::parse(form.as_bytes())
-        .into_owned()
-        .collect()
+    form_urlencoded::parse(form.as_bytes()).into_owned().collect()
 }
 
 async fn configuration(State(issuer): State<MockIssuer>) -> String {
@@ -171,9 +161,7 @@ async fn sign_in(uri: Uri) -> Redirect {
     assert!(requested("openid") && query["response_type"] == "code");
     let groups = if requested("groups") { ".groups" } else { "" };
     let (challenge, state) = (&query["code_challenge"], &query["state"]);
-    Redirect::to(&format!(
-        "{REDIRECT_URI}?code={challenge}{groups}&state={state}"
-    ))
+    Redirect::to(&format!("{REDIRECT_URI}?code={challenge}{groups}&state={state}"))
 }
 
 /// Exchanges a code for an ID token. Errors echo the request's credentials.
@@ -213,10 +201,7 @@ async fn redeem(
 
 async fn keys(State(issuer): State<MockIssuer>, headers: HeaderMap) -> Result<String, StatusCode> {
     // Kubernetes rejects a request that accepts only `application/json`.
-    if headers
-        .get("accept")
-        .is_some_and(|accepted| accepted == "application/json")
-    {
+    if headers.get("accept").is_some_and(|accepted| accepted == "application/json") {
         return Err(StatusCode::NOT_ACCEPTABLE);
     }
     issuer.jwks_requests.fetch_add(1, Ordering::Relaxed);

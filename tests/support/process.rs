@@ -78,15 +78,7 @@ impl Drop for Node {
 
 pub fn serve_args(data: &Path, key: &Path) -> Vec<String> {
     let path = |path: &Path| path.display().to_string();
-    [
-        "serve",
-        "--data",
-        &path(data),
-        "--token-key-file",
-        &path(key),
-    ]
-    .map(str::to_owned)
-    .to_vec()
+    ["serve", "--data", &path(data), "--token-key-file", &path(key)].map(str::to_owned).to_vec()
 }
 
 impl Node {
@@ -166,11 +158,7 @@ impl Node {
     /// Kills the process if it is running, and restarts it on the same ports.
     pub async fn restart(&mut self) {
         let started = self.try_restart().await;
-        assert!(
-            started.is_ok(),
-            "the node exited during startup:\n{}",
-            self.log()
-        );
+        assert!(started.is_ok(), "the node exited during startup:\n{}", self.log());
     }
 
     /// Like `restart`, but returns the exit status if the node fails to start.
@@ -280,11 +268,7 @@ impl Node {
     /// Returns the cluster status as reported by this node.
     pub async fn status(&self) -> Option<StatusResponse> {
         let mut client = ClusterServiceClient::new(channel(&self.client)?);
-        client
-            .status(StatusRequest {})
-            .await
-            .ok()
-            .map(tonic::Response::into_inner)
+        client.status(StatusRequest {}).await.ok().map(tonic::Response::into_inner)
     }
 }
 
@@ -338,12 +322,7 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         token_key(dir.path());
         let extra = extra.iter().map(|arg| (*arg).to_owned()).collect();
-        let mut cluster = Self {
-            dir,
-            nodes: Vec::new(),
-            program: program.to_owned(),
-            extra,
-        };
+        let mut cluster = Self { dir, nodes: Vec::new(), program: program.to_owned(), extra };
         for _ in 0..size {
             cluster.spawn().await;
         }
@@ -397,9 +376,6 @@ impl Cluster {
 /// Waits until the node's log has switched to the write-ahead ring, and returns the ring's path.
 pub async fn until_ring_is_used(node: &Node) -> PathBuf {
     let ring = node.data.join("log.ring");
-    eventually("the write-ahead ring exists", || async {
-        ring.exists().then_some(())
-    })
-    .await;
+    eventually("the write-ahead ring exists", || async { ring.exists().then_some(()) }).await;
     ring
 }

@@ -22,9 +22,7 @@ pub fn blocks<'a>(text: &'a str, language: &str) -> Vec<Vec<&'a str>> {
             continue;
         };
         if indent.trim().is_empty() {
-            let inside = lines
-                .by_ref()
-                .map(|line| line.strip_prefix(indent).unwrap_or(line));
+            let inside = lines.by_ref().map(|line| line.strip_prefix(indent).unwrap_or(line));
             let inside = inside.take_while(|line| *line != "```").collect();
             if tag == language {
                 blocks.push(inside);
@@ -138,10 +136,7 @@ impl Guide<'_> {
         for &(text, reason) in self.skip {
             let before = blocks.len();
             for block in blocks.iter().filter(|block| block.contains(text)) {
-                assert!(
-                    block.starts_with(REQUIRES),
-                    "skipped, but not marked:\n{block}"
-                );
+                assert!(block.starts_with(REQUIRES), "skipped, but not marked:\n{block}");
             }
             blocks.retain(|block| !block.contains(text));
             assert!(blocks.len() < before, "no block has `{text}` ({reason})");
@@ -151,13 +146,7 @@ impl Guide<'_> {
             assert!(steps.contains(text), "no block has `{text}`");
             steps = steps.replace(text, replacement);
         }
-        let parts = [
-            DEFAULT_ADDRESSES,
-            FUNCTIONS,
-            self.setup,
-            steps.as_str(),
-            self.finish,
-        ];
+        let parts = [DEFAULT_ADDRESSES, FUNCTIONS, self.setup, steps.as_str(), self.finish];
         let printed = run_script(&parts.join("\n"), self.variables);
         assert_contains_in_order(&printed, self.expect);
     }

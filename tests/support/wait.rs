@@ -15,10 +15,7 @@ pub async fn eventually<T, F: Future<Output = Option<T>>>(
         if let Some(value) = poll().await {
             return value;
         }
-        assert!(
-            started.elapsed() < TEST_TIMEOUT,
-            "timed out waiting for condition: {description}"
-        );
+        assert!(started.elapsed() < TEST_TIMEOUT, "timed out waiting for condition: {description}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -53,11 +53,7 @@ impl Api {
                 }
             }
             Ok(ExportResponse {
-                events: batch
-                    .events
-                    .into_iter()
-                    .map(responses::audit_event)
-                    .collect(),
+                events: batch.events.into_iter().map(responses::audit_event).collect(),
                 next_revision: batch.next,
                 complete: batch.complete,
             })
@@ -78,9 +74,7 @@ impl Api {
     ) -> Result<Revision, Failure> {
         let (selection, newest) = self.resolve_selection(&call, request, false).await?;
         let feed = &self.parts().feed;
-        let newest = before
-            .checked_sub(1)
-            .map_or(newest, |last| last.min(newest));
+        let newest = before.checked_sub(1).map_or(newest, |last| last.min(newest));
         let mut span = feed.span(1, newest, &selection).await?;
         for _ in 0..limits::SEARCH_SCAN_EVENTS.div_ceil(limits::SEARCH_BATCH_EVENTS) {
             let Some(part) = span.pop_newest(limits::SEARCH_BATCH_EVENTS) else {
@@ -139,10 +133,7 @@ impl Api {
             // A start revision of `reached + 1` is valid and produces an empty export.
             let (requested, reached) = (request.from_revision, state.revision());
             if requested > reached + 1 {
-                return Err(Rejection::RevisionAhead {
-                    asked: requested,
-                    reached,
-                });
+                return Err(Rejection::RevisionAhead { asked: requested, reached });
             }
             Ok((reached, state.time_resets().to_vec()))
         });
@@ -150,11 +141,7 @@ impl Api {
         let feed = &self.parts().feed;
         let (requested, earliest) = (request.from_revision.max(1), feed.earliest());
         if requested < earliest {
-            return Err(Rejection::RevisionCompacted {
-                asked: requested,
-                earliest,
-            }
-            .into());
+            return Err(Rejection::RevisionCompacted { asked: requested, earliest }.into());
         }
         let selection = ExportFilter {
             namespace,

@@ -51,9 +51,7 @@ impl Api {
         request: ExportEvidenceKeysRequest,
     ) -> Result<ExportEvidenceKeysResponse, Failure> {
         let (authority, deadline) = (self.authority(), call.deadline.step());
-        Ok(authority
-            .export_evidence_keys(&call.caller, request, deadline)
-            .await?)
+        Ok(authority.export_evidence_keys(&call.caller, request, deadline).await?)
     }
 
     pub async fn report_backup(
@@ -81,10 +79,9 @@ impl Api {
         let requested = request.from_revision.max(1);
         let reached =
             self.read_with_deadline(&call, deadline, need, |state, _| match state.revision() {
-                reached if requested > reached + 1 => Err(Rejection::RevisionAhead {
-                    asked: requested,
-                    reached,
-                }),
+                reached if requested > reached + 1 => {
+                    Err(Rejection::RevisionAhead { asked: requested, reached })
+                }
                 _ => Ok(()),
             });
         reached.await?;
@@ -96,11 +93,7 @@ impl Api {
         let feed = &self.parts().feed;
         let earliest = feed.earliest();
         if requested < earliest {
-            return Err(Rejection::RevisionCompacted {
-                asked: requested,
-                earliest,
-            }
-            .into());
+            return Err(Rejection::RevisionCompacted { asked: requested, earliest }.into());
         }
         let (size, root) = feed.head();
         let events = feed.stored(requested, size);
@@ -137,8 +130,5 @@ fn state_head(state: &State) -> StateHead {
 }
 
 fn stored_event(entry: Entry) -> StoredEvent {
-    StoredEvent {
-        leaf: entry.leaf,
-        evidence: entry.evidence.unwrap_or_default(),
-    }
+    StoredEvent { leaf: entry.leaf, evidence: entry.evidence.unwrap_or_default() }
 }

@@ -31,9 +31,7 @@ impl Api {
         let change = self.convert_change(&call, change.ok_or(Input::ChangeRequired)?);
         let (change, digest) = change.await?;
         let is_unlink = matches!(change, ProposedChange::Unlink(_));
-        let done = self
-            .propose(&call, &request.request_id, change, digest, request.reason)
-            .await?;
+        let done = self.propose(&call, &request.request_id, change, digest, request.reason).await?;
         // The proposal is committed, so a failed read must not fail the call.
         let mut unlink_effect = None;
         if is_unlink && let Ok(mut listed) = self.pending_changes(&call, done.event_id).await {
@@ -51,8 +49,7 @@ impl Api {
     pub async fn needs_approval(&self, call: Call, change: Change) -> Result<bool, Failure> {
         let (change, _) = self.convert_change(&call, change).await?;
         let needs = refrain_auth::change(&change, None);
-        self.read(&call, needs, |state, _| state.widens(&change))
-            .await
+        self.read(&call, needs, |state, _| state.widens(&change)).await
     }
 
     /// Converts a change. If it has tokens, also returns the digest of their settings.
@@ -83,15 +80,8 @@ impl Api {
                 namespace: convert::namespace(&undo.namespace)?,
                 import_id: RequestId::parse(&undo.import_id)?,
             }),
-            Change::Unlink(UnlinkIdentifiers {
-                namespace,
-                identifiers,
-            })
-            | Change::UnlinkWithOptions(v1::UnlinkWithOptions {
-                namespace,
-                identifiers,
-                ..
-            }) => {
+            Change::Unlink(UnlinkIdentifiers { namespace, identifiers })
+            | Change::UnlinkWithOptions(v1::UnlinkWithOptions { namespace, identifiers, .. }) => {
                 let identifiers = RawIdentifiers(identifiers);
                 let namespace = convert::namespace(&namespace)?;
                 let (permission, deadline) = (Permission::Registry, call.deadline.step());
@@ -100,12 +90,7 @@ impl Api {
                 digest = converter.digest();
                 let tokens = converter.write_tokens(&identifiers)?;
                 let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
-                ProposedChange::Unlink(Unlink {
-                    namespace,
-                    tokens,
-                    keep_opt_outs,
-                    together,
-                })
+                ProposedChange::Unlink(Unlink { namespace, tokens, keep_opt_outs, together })
             }
         };
         Ok((change, digest))
@@ -117,8 +102,7 @@ impl Api {
         request: ApproveChangeRequest,
     ) -> Result<ApproveChangeResponse, Failure> {
         let (request_id, change_id) = (&request.request_id, &request.change_id);
-        self.approve(&call, request_id, change_id, ChangeKind::Registry)
-            .await
+        self.approve(&call, request_id, change_id, ChangeKind::Registry).await
     }
 
     pub async fn withdraw_change(
@@ -127,8 +111,7 @@ impl Api {
         request: WithdrawChangeRequest,
     ) -> Result<WithdrawChangeResponse, Failure> {
         let (request_id, change_id) = (&request.request_id, &request.change_id);
-        self.withdraw(&call, request_id, change_id, ChangeKind::Registry)
-            .await
+        self.withdraw(&call, request_id, change_id, ChangeKind::Registry).await
     }
 
     /// Lists the registry changes that are awaiting approval. Omits changes that the caller has no
@@ -153,10 +136,7 @@ impl Api {
                 only.is_none_or(|id| id == one.id) && may_propose(call, &one.change, state)
             });
             let is_unlink = |one: &Pending| matches!(one.change, ProposedChange::Unlink(_));
-            let copy = changes
-                .iter()
-                .any(is_unlink)
-                .then(|| Box::new(state.clone()));
+            let copy = changes.iter().any(is_unlink).then(|| Box::new(state.clone()));
             Ok((changes, copy, at, state.revision()))
         });
         let (changes, copy, at, revision) = read.await?;
@@ -172,10 +152,7 @@ impl Api {
             })
             .await?
         } else {
-            changes
-                .iter()
-                .filter_map(|one| pending(one, None))
-                .collect()
+            changes.iter().filter_map(|one| pending(one, None)).collect()
         };
         Ok(ListPendingChangesResponse { changes, revision })
     }
@@ -204,9 +181,7 @@ impl Api {
             reason,
         });
         let (until, caller, deadline) = (AckLevel::Effective, &call.caller, call.deadline.step());
-        let write = self
-            .authority()
-            .write_until(until, caller, propose, settings_digest, deadline);
+        let write = self.authority().write_until(until, caller, propose, settings_digest, deadline);
         RegistryOutcome::of(request_id, write.await?)
     }
 
@@ -240,15 +215,8 @@ impl Api {
         let request_id = self.request_id(request_id)?;
         let change_id = convert::change_id(change_id)?;
         self.check_withdrawal(call, change_id, kind).await?;
-        let withdraw = Body::Withdraw(Withdraw {
-            request_id,
-            change_id,
-            kind,
-        });
-        Ok(self
-            .write_registry(call, request_id, withdraw)
-            .await?
-            .into())
+        let withdraw = Body::Withdraw(Withdraw { request_id, change_id, kind });
+        Ok(self.write_registry(call, request_id, withdraw).await?.into())
     }
 
     /// Checks that the caller may withdraw a change, which requires the same permission as
@@ -266,9 +234,8 @@ impl Api {
         });
         self.read(call, need, |state, at| {
             let mut proposal = state.pending_changes(at);
-            let proposal = proposal
-                .find(|pending| pending.id == id)
-                .map(|pending| pending.change.clone());
+            let proposal =
+                proposal.find(|pending| pending.id == id).map(|pending| pending.change.clone());
             let approved = || {
                 let approved = state.overrides().find(|active| active.id == id)?;
                 Some(ProposedChange::Override(approved.terms.clone()))
@@ -291,9 +258,7 @@ fn may_propose(call: &Call, change: &ProposedChange, state: &State) -> bool {
         _ => None,
     };
     let needs = refrain_auth::change(change, parent.as_ref().map(|(_, name)| name));
-    call.caller
-        .authorize(&needs, Some(state.registry()))
-        .is_ok()
+    call.caller.authorize(&needs, Some(state.registry())).is_ok()
 }
 
 /// Converts a pending registry change to its API message. Returns `None` for overrides, which are
@@ -327,15 +292,10 @@ fn pending(pending: &Pending, unlink_effect: Option<v1::UnlinkEffect>) -> Option
     Some(v1::Pending {
         unlink_effect,
         change_id: pending.id.to_string(),
-        change: Some(PendingChange {
-            change: Some(change),
-        }),
+        change: Some(PendingChange { change: Some(change) }),
         proposed_by: pending.proposed_by.to_string(),
         proposed_at: Some(responses::timestamp(pending.proposed_at)),
         lapses_at: Some(responses::timestamp(pending.expires_at())),
-        reason: pending
-            .basis
-            .as_ref()
-            .map_or_else(String::new, |basis| basis.reason.clone()),
+        reason: pending.basis.as_ref().map_or_else(String::new, |basis| basis.reason.clone()),
     })
 }

@@ -139,20 +139,15 @@ async fn evaluate_batch(
         }
     };
     let mut results = results.into_iter();
-    let responses = queued
-        .into_iter()
-        .map(|(admitted, correlation_id, permit)| {
-            let result = admitted.and_then(|()| results.next().ok_or_else(|| failure.clone()));
-            let result = Some(match result.unwrap_or_else(|failure| Err(failure.into())) {
-                Ok(response) => check_stream_response::Result::Ok(response),
-                Err(error) => check_stream_response::Result::Error(error),
-            });
-            let response = CheckStreamResponse {
-                correlation_id,
-                result,
-            };
-            (response, permit)
+    let responses = queued.into_iter().map(|(admitted, correlation_id, permit)| {
+        let result = admitted.and_then(|()| results.next().ok_or_else(|| failure.clone()));
+        let result = Some(match result.unwrap_or_else(|failure| Err(failure.into())) {
+            Ok(response) => check_stream_response::Result::Ok(response),
+            Err(error) => check_stream_response::Result::Error(error),
         });
+        let response = CheckStreamResponse { correlation_id, result };
+        (response, permit)
+    });
     responses.collect()
 }
 

@@ -22,10 +22,7 @@ impl Api {
     pub async fn init(&self, call: Call, _: InitRequest) -> Result<InitResponse, Failure> {
         let administration = self.authority().administration(&call.caller)?;
         let (cluster_id, node_id) = administration.init(call.deadline.step()).await?;
-        Ok(InitResponse {
-            cluster_id: hex::encode(cluster_id),
-            node_id: node(node_id),
-        })
+        Ok(InitResponse { cluster_id: hex::encode(cluster_id), node_id: node(node_id) })
     }
 
     pub fn add(
@@ -60,9 +57,7 @@ impl Api {
         let administration = self.authority().administration(&call.caller)?;
         let deadline = call.deadline.step();
         let removed = administration.remove(&request.node_id, request.force, deadline);
-        Ok(RemoveResponse {
-            node_id: node(removed.await?),
-        })
+        Ok(RemoveResponse { node_id: node(removed.await?) })
     }
 
     pub async fn status(&self, call: Call, _: StatusRequest) -> Result<StatusResponse, Failure> {
@@ -101,9 +96,7 @@ impl Api {
         let administration = self.authority().administration(&call.caller)?;
         let deadline = call.deadline.step();
         let leader = administration.transfer_leader(&request.node_id, deadline);
-        Ok(TransferLeaderResponse {
-            leader_id: node(leader.await?),
-        })
+        Ok(TransferLeaderResponse { leader_id: node(leader.await?) })
     }
 
     pub async fn upgrade(&self, call: Call, _: UpgradeRequest) -> Result<UpgradeResponse, Failure> {
@@ -134,17 +127,12 @@ impl Api {
                 Ok((
                     state.time_resets().last().copied().unwrap_or(1),
                     state.revision(),
-                    state
-                        .skewed_dates()
-                        .map_or(Millis::MAX, |dates| dates.since),
+                    state.skewed_dates().map_or(Millis::MAX, |dates| dates.since),
                 ))
             })
             .await?;
-        let caller_time = request
-            .now
-            .as_ref()
-            .and_then(Millis::from_timestamp)
-            .ok_or(Rejection::ClocksDiffer)?;
+        let caller_time =
+            request.now.as_ref().and_then(Millis::from_timestamp).ok_or(Rejection::ClocksDiffer)?;
         let now = caller_time.min(authority.time_for_ids());
         // A slow clock also puts dates in doubt, and must not get years of consents redated.
         let earliest = Millis(now.0.saturating_sub(limits::MAX_REDATED_AGE_MS));
@@ -154,14 +142,9 @@ impl Api {
             .last_time_before(from, to, skewed_since.clamp(earliest, now))
             .await?
             .unwrap_or_default();
-        let body = Body::ResetTime(ResetTime {
-            caller_time,
-            last_correct,
-        });
+        let body = Body::ResetTime(ResetTime { caller_time, last_correct });
         let outcome = authority.write(&call.caller, body, deadline).await?;
-        Ok(v1::ResetTimeResponse {
-            changed: outcome.event_id().is_some(),
-        })
+        Ok(v1::ResetTimeResponse { changed: outcome.event_id().is_some() })
     }
 
     /// Lists the opt-outs that this node had committed and that a later leader overwrote. If
@@ -180,12 +163,7 @@ impl Api {
         let (opt_outs, others) = administration.replaced()?;
         let count = opt_outs.len() as u64;
         let listed = opt_outs.into_iter().take(MAX_REPLACED_LISTED);
-        Ok(ReplacedResponse {
-            count,
-            others,
-            sent,
-            opt_outs: listed.map(replaced).collect(),
-        })
+        Ok(ReplacedResponse { count, others, sent, opt_outs: listed.map(replaced).collect() })
     }
 }
 
@@ -236,10 +214,7 @@ fn member(member: Member) -> v1::Member {
     let clock = (report.clock_ms > 0).then(|| responses::timestamp(Millis(report.clock_ms)));
     v1::Member {
         reachable: true,
-        health: Some(v1::Health {
-            ready: report.ready,
-            reason: report.health,
-        }),
+        health: Some(v1::Health { ready: report.ready, reason: report.health }),
         revision: report.revision,
         applied_lag: member.applied_lag,
         log_bytes: report.log_bytes,

@@ -30,9 +30,7 @@ impl Api {
     ) -> impl Future<Output = Result<CommandOutcome, Failure>> + use<'a> {
         let (authority, digest) = (self.authority(), converter.digest());
         let write = move |body| {
-            authority
-                .write_until(until, &call.caller, body, digest, deadline)
-                .err_into()
+            authority.write_until(until, &call.caller, body, digest, deadline).err_into()
         };
         match set.if_last_revision {
             None => Either::Left(write(Body::SetPreference(set))),
@@ -78,29 +76,16 @@ impl Api {
                     continue;
                 }
                 Err(Failure::Rejected(rejection)) if is_changed(&rejection) => {
-                    Err(Rejection::SubjectChanged {
-                        asked: requested,
-                        last: visible,
-                    }
-                    .into())
+                    Err(Rejection::SubjectChanged { asked: requested, last: visible }.into())
                 }
-                Ok(CommandOutcome::OptOuts {
-                    recorded,
-                    purposes,
-                    refusal: rejection,
-                }) if is_changed(&rejection) => {
-                    let last = if satisfied {
-                        recorded.revision
-                    } else {
-                        visible
-                    };
+                Ok(CommandOutcome::OptOuts { recorded, purposes, refusal: rejection })
+                    if is_changed(&rejection) =>
+                {
+                    let last = if satisfied { recorded.revision } else { visible };
                     Ok(CommandOutcome::OptOuts {
                         recorded,
                         purposes,
-                        refusal: Rejection::SubjectChanged {
-                            asked: requested,
-                            last,
-                        },
+                        refusal: Rejection::SubjectChanged { asked: requested, last },
                     })
                 }
                 other => other,
@@ -118,11 +103,7 @@ impl Api {
         view: &View,
     ) -> Result<(Revision, Revision), Failure> {
         let opts_in = !set.has_opt_out();
-        let permission = if opts_in {
-            Permission::OptIn
-        } else {
-            Permission::OptOut
-        };
+        let permission = if opts_in { Permission::OptIn } else { Permission::OptOut };
         let (namespace, tokens) = (&set.namespace, &set.tokens);
         let read = self.read_with_deadline(
             call,

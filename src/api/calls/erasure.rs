@@ -33,16 +33,10 @@ fn need(namespace: &Namespace) -> Requirement<'_> {
 fn related(state: &State, namespace: &Namespace) -> Vec<TokenSettings> {
     let parent = state.parent(namespace).map(|(_, name)| name);
     let children = state.children(parent.as_ref().unwrap_or(namespace));
-    let others = parent
-        .into_iter()
-        .chain(children)
-        .filter(|name| name != namespace);
+    let others = parent.into_iter().chain(children).filter(|name| name != namespace);
     let mut others: Vec<_> = others.collect();
     others.sort_unstable();
-    others
-        .iter()
-        .map(|name| state.token_settings(name))
-        .collect()
+    others.iter().map(|name| state.token_settings(name)).collect()
 }
 
 /// Rejects a phone number that would identify different people in the namespaces that it reaches.
@@ -63,12 +57,8 @@ fn check_country(
 
 /// Returns the type of each identifier.
 fn types<'a>(tokens: impl IntoIterator<Item = &'a SubjectToken>) -> Vec<String> {
-    let primary = tokens
-        .into_iter()
-        .filter(|subject| subject.role == TokenRole::Primary);
-    primary
-        .map(|subject| subject.identifier_type.to_string())
-        .collect()
+    let primary = tokens.into_iter().filter(|subject| subject.role == TokenRole::Primary);
+    primary.map(|subject| subject.identifier_type.to_string()).collect()
 }
 
 /// Sets the fields that describe the covered tokens. The request's namespace comes first.
@@ -78,16 +68,12 @@ fn with_scope(
     state: &State,
 ) -> ErasePersonResponse {
     let unshared = state.incompletely_erased(scope);
-    let found: Vec<_> = scope
-        .iter()
-        .map(|(name, tokens)| (name.to_string(), types(tokens)))
-        .collect();
+    let found: Vec<_> =
+        scope.iter().map(|(name, tokens)| (name.to_string(), types(tokens))).collect();
     let occurrences =
         |types: &[String], kind: &String| types.iter().filter(|one| *one == kind).count();
     let lacks = |own: &[String], other: &[String]| {
-        other
-            .iter()
-            .any(|kind| occurrences(own, kind) < occurrences(other, kind))
+        other.iter().any(|kind| occurrences(own, kind) < occurrences(other, kind))
     };
     let incomplete = found.iter().filter(|(name, own)| {
         unshared.iter().any(|one| one.as_str() == name)
@@ -114,10 +100,7 @@ fn count(number: usize) -> u32 {
 }
 
 fn event_counts(counts: EventCounts) -> v1::ErasedEventCounts {
-    v1::ErasedEventCounts {
-        removed: counts.removed,
-        kept: counts.kept,
-    }
+    v1::ErasedEventCounts { removed: counts.removed, kept: counts.kept }
 }
 
 impl Api {
@@ -153,11 +136,8 @@ impl Api {
             Ok((state.token_settings(&namespace), related(state, &namespace)))
         });
         let (settings, mut others) = settings.await?;
-        let covered = if request.related_namespaces {
-            std::mem::take(&mut others)
-        } else {
-            Vec::new()
-        };
+        let covered =
+            if request.related_namespaces { std::mem::take(&mut others) } else { Vec::new() };
         check_country(&identifiers, &settings, &covered)?;
         let converter = self.converter(settings);
         let mut erase = ErasePerson {
@@ -177,9 +157,8 @@ impl Api {
         if erase.related.is_empty() {
             erase.children = converter.child_tokens(&identifiers).await;
         }
-        let (preview, state) = self
-            .preview_erasure(&call, &mut erase, request.preview, deadline)
-            .await?;
+        let (preview, state) =
+            self.preview_erasure(&call, &mut erase, request.preview, deadline).await?;
         let preview = ErasePersonResponse {
             other_namespaces: count(others.len()),
             request_id: request_id.to_string(),
@@ -197,20 +176,18 @@ impl Api {
             revision: recorded.revision,
             needs_several_accounts: false,
             opted_out_devices: 0,
-            removed_by: Some(responses::timestamp(
-                self.removal_due_at(recorded.received_at),
-            )),
+            removed_by: Some(responses::timestamp(self.removal_due_at(recorded.received_at))),
             ..preview
         };
-        self.confirm_erasure(response, state, &identifiers, language, deadline)
-            .await
-            .map_err(|cause| {
+        self.confirm_erasure(response, state, &identifiers, language, deadline).await.map_err(
+            |cause| {
                 Failure::Partial(
                     Box::new(cause),
                     "the person was erased; repeat the request with the same request ID to get the \
                  confirmation",
                 )
-            })
+            },
+        )
     }
 
     /// Returns the time by which the events of an erasure must be removed.
@@ -233,8 +210,7 @@ impl Api {
         }
         let tokens = namespaces.into_iter().map(|settings| {
             let namespace = settings.namespace.clone();
-            self.authority()
-                .authorize(&call.caller, &need(&namespace).into())?;
+            self.authority().authorize(&call.caller, &need(&namespace).into())?;
             let tokens =
                 convert::writable_tokens(self.converter(settings).tokens(identifiers)?, true);
             Ok((namespace, tokens))
@@ -252,17 +228,10 @@ impl Api {
     ) -> Result<(ErasePersonResponse, Arc<State>), Failure> {
         let read = self.read_with_deadline(call, deadline, need(&erase.namespace), |state, at| {
             let scope = state.erasure_scope(erase)?;
-            let whole = state.erasure_scope(&ErasePerson {
-                linked: true,
-                ..erase.clone()
-            })?;
-            let others = scope
-                .0
-                .iter()
-                .zip(&whole.0)
-                .map(|((_, covered), (_, all))| {
-                    types(all).len().saturating_sub(types(covered).len())
-                });
+            let whole = state.erasure_scope(&ErasePerson { linked: true, ..erase.clone() })?;
+            let others = scope.0.iter().zip(&whole.0).map(|((_, covered), (_, all))| {
+                types(all).len().saturating_sub(types(covered).len())
+            });
             let heads = scope.0.iter().map(|(namespace, tokens)| {
                 let heads = tokens.iter().map(|subject| Head {
                     token: subject.token,
@@ -317,19 +286,12 @@ impl Api {
     ) -> Result<ErasePersonResponse, Failure> {
         self.authority().catch_up(deadline).await?;
         let events = self.parts().feed.erasure(response.revision).await?;
-        let Some(
-            first @ Event {
-                detail: Detail::Erasure(erasure),
-                ..
-            },
-        ) = events.first()
-        else {
+        let Some(first @ Event { detail: Detail::Erasure(erasure), .. }) = events.first() else {
             return Err(FeedError::Unreadable.into());
         };
         let own: Vec<_> = events.iter().filter(|event| !event.from_parent).collect();
-        let scope = own
-            .chunk_by(|one, other| one.namespace == other.namespace)
-            .filter_map(|events| {
+        let scope =
+            own.chunk_by(|one, other| one.namespace == other.namespace).filter_map(|events| {
                 let tokens = events.iter().flat_map(|event| event.subjects()).cloned();
                 Some((events.first()?.namespace.clone()?, tokens.collect()))
             });
@@ -345,10 +307,7 @@ impl Api {
         if response.namespaces.len() > 1 {
             summary.push(("All namespaces", response.namespaces.join(", ")));
         }
-        let summary: Vec<_> = summary
-            .iter()
-            .map(|(name, value)| (*name, value.as_str()))
-            .collect();
+        let summary: Vec<_> = summary.iter().map(|(name, value)| (*name, value.as_str())).collect();
         response.confirmation = self.sign_document(&page, &summary, deadline).await?;
         Ok(response)
     }
@@ -400,16 +359,10 @@ fn signed_summary(event: &Event, identifiers: &[Identifier]) -> Vec<(&'static st
     vec![
         ("Document", "Confirmation of erasure".to_owned()),
         ("Concerns", named.collect::<Vec<_>>().join(", ")),
-        (
-            "Erased",
-            labels::utc_minute(&responses::timestamp(event.received_at)),
-        ),
+        ("Erased", labels::utc_minute(&responses::timestamp(event.received_at))),
         ("Erased by", event.principal.to_string()),
         ("Revision", event.revision.to_string()),
-        (
-            "Namespace",
-            event.namespace.iter().map(ToString::to_string).collect(),
-        ),
+        ("Namespace", event.namespace.iter().map(ToString::to_string).collect()),
     ]
 }
 
@@ -436,15 +389,9 @@ fn confirmation(
         .collect();
     let erased_at = responses::timestamp(event.received_at);
     let due = response.removed_by.unwrap_or_default();
-    let (removed, kept) = response
-        .events
-        .map(|counts| (counts.removed, counts.kept))
-        .unzip();
+    let (removed, kept) = response.events.map(|counts| (counts.removed, counts.kept)).unzip();
     let number = |value: Option<u64>| {
-        value.map_or_else(
-            || text("record_unknown").to_owned(),
-            |value| value.to_string(),
-        )
+        value.map_or_else(|| text("record_unknown").to_owned(), |value| value.to_string())
     };
     let details = [
         ("document_company", Vec::from_iter(brands).join(", ")),

@@ -34,11 +34,8 @@ impl Api {
             revision: request.revision,
             reason: request.reason,
         });
-        let CommandOutcome::Registry {
-            event_id, revision, ..
-        } = self
-            .write_converted(&call, &converter, read, deadline)
-            .await?
+        let CommandOutcome::Registry { event_id, revision, .. } =
+            self.write_converted(&call, &converter, read, deadline).await?
         else {
             return Err(Failure::Panicked);
         };
@@ -46,10 +43,7 @@ impl Api {
         let opened = authority.open_evidence(caller, &namespace, revision, deadline);
         let opened = opened.await.map_err(|error| {
             let cause = Box::new(error.into());
-            Failure::Partial(
-                cause,
-                "the attempt to read the evidence was recorded in the journal",
-            )
+            Failure::Partial(cause, "the attempt to read the evidence was recorded in the journal")
         })?;
         let evidence = opened.ok_or(Rejection::EvidenceUnknown)?;
         Ok(ReadEvidenceResponse {
@@ -80,14 +74,8 @@ impl Api {
             namespace,
             tokens: converter.write_tokens(&identifiers)?,
         });
-        let CommandOutcome::Erased {
-            event_id,
-            revision,
-            erased,
-            remaining,
-        } = self
-            .write_converted(&call, &converter, erase, deadline)
-            .await?
+        let CommandOutcome::Erased { event_id, revision, erased, remaining } =
+            self.write_converted(&call, &converter, erase, deadline).await?
         else {
             return Err(Failure::Panicked);
         };

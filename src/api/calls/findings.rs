@@ -77,9 +77,7 @@ impl Api {
         let matches_service =
             |name: &ServiceName| service.as_ref().is_none_or(|wanted| name == wanted);
         let matches_namespace = |namespace: &Namespace| {
-            page.namespace
-                .as_ref()
-                .is_none_or(|wanted| namespace == wanted)
+            page.namespace.as_ref().is_none_or(|wanted| namespace == wanted)
         };
         let found = self.event_page(&call, &page, |state| {
             let listed = state.violations().map(|violation| &violation.namespace);
@@ -93,10 +91,7 @@ impl Api {
             Ok(found.take(page.limit + 1).collect())
         });
         let (events, next_before_revision) = found.await?;
-        Ok(ListViolationsResponse {
-            events,
-            next_before_revision,
-        })
+        Ok(ListViolationsResponse { events, next_before_revision })
     }
 
     pub async fn list_anomalies(
@@ -120,10 +115,7 @@ impl Api {
             Ok(found.take(page.limit + 1).collect())
         });
         let (events, next_before_revision) = found.await?;
-        Ok(ListAnomaliesResponse {
-            events,
-            next_before_revision,
-        })
+        Ok(ListAnomaliesResponse { events, next_before_revision })
     }
 
     /// Returns a page of events and the `before` value for the next page. That value is 0 on the
@@ -163,11 +155,8 @@ impl Api {
         let need = Requirement::everywhere(Permission::Audit);
         let scores = self.read(&call, need, |state, at| Ok(state.scores(hours, at)));
         let scores = scores.await?.into_iter();
-        let scores = scores.filter(|score| {
-            service
-                .as_ref()
-                .is_none_or(|wanted| score.service == *wanted)
-        });
+        let scores =
+            scores.filter(|score| service.as_ref().is_none_or(|wanted| score.service == *wanted));
         let scores = scores.map(|score| ServiceScore {
             service: score.service.to_string(),
             score: percent(&score.tally),
@@ -175,9 +164,7 @@ impl Api {
             judged: score.tally.evaluated,
             violations: counts(&score.tally),
         });
-        Ok(GetScoresResponse {
-            scores: scores.collect(),
-        })
+        Ok(GetScoresResponse { scores: scores.collect() })
     }
 
     /// Returns the thresholds for anomaly detection.
@@ -186,16 +173,12 @@ impl Api {
         call: Call,
         _: GetAnomalySettingsRequest,
     ) -> Result<GetAnomalySettingsResponse, Failure> {
-        self.read(
-            &call,
-            Requirement::anywhere(Permission::Audit),
-            |state, _| {
-                Ok(GetAnomalySettingsResponse {
-                    settings: Some(state.anomaly_settings()),
-                    revision: state.revision(),
-                })
-            },
-        )
+        self.read(&call, Requirement::anywhere(Permission::Audit), |state, _| {
+            Ok(GetAnomalySettingsResponse {
+                settings: Some(state.anomaly_settings()),
+                revision: state.revision(),
+            })
+        })
         .await
     }
 
@@ -206,14 +189,8 @@ impl Api {
     ) -> Result<ConfigureAnomaliesResponse, Failure> {
         let settings = request.settings.ok_or(Input::SettingsRequired)?;
         let request_id = self.request_id(&request.request_id)?;
-        let configure = Body::ConfigureAnomalies(ConfigureAnomalies {
-            request_id,
-            settings,
-        });
-        Ok(self
-            .write_registry(&call, request_id, configure)
-            .await?
-            .into())
+        let configure = Body::ConfigureAnomalies(ConfigureAnomalies { request_id, settings });
+        Ok(self.write_registry(&call, request_id, configure).await?.into())
     }
 }
 
@@ -226,10 +203,7 @@ fn anomaly_kind(number: i32) -> Result<Option<AnomalyKind>, Input> {
 }
 
 /// Returns the score as a percentage from 0 to 100.
-#[allow(
-    clippy::cast_precision_loss,
-    reason = "values up to 10,000 convert to f64 exactly"
-)]
+#[allow(clippy::cast_precision_loss, reason = "values up to 10,000 convert to f64 exactly")]
 fn percent(tally: &ReportCounts) -> Option<f64> {
     tally.score().map(|hundredths| hundredths as f64 / 100.0)
 }
@@ -239,9 +213,6 @@ fn counts(tally: &ReportCounts) -> Vec<ViolationCount> {
     let by_kind = ViolationKind::ALL.into_iter().zip(tally.violations);
     by_kind
         .filter(|(_, count)| *count > 0)
-        .map(|(kind, count)| ViolationCount {
-            kind: kind.into(),
-            count,
-        })
+        .map(|(kind, count)| ViolationCount { kind: kind.into(), count })
         .collect()
 }

@@ -34,19 +34,14 @@ impl Api {
         let sealed = seal(self.parts().token_key.expose(), &request.public_key);
         let (encapsulated, token_key) =
             sealed.ok_or_else(|| reject("`public_key` is not a valid X25519 key"))?;
-        self.authority()
-            .register_gate(&call.caller, &request, call.deadline.step())
-            .await?;
+        self.authority().register_gate(&call.caller, &request, call.deadline.step()).await?;
         tracing::info!(
             gate = %NodeId(request.id),
             principal = %call.caller.principal(),
             service = request.service,
             "registered a gate and sent it the token key"
         );
-        Ok(v1::RegisterGateResponse {
-            encapsulated,
-            token_key,
-        })
+        Ok(v1::RegisterGateResponse { encapsulated, token_key })
     }
 
     pub async fn get_gate_snapshot(
@@ -75,10 +70,7 @@ impl Api {
         call: Call,
         request: v1::RenewLeaseRequest,
     ) -> Result<v1::RenewLeaseResponse, Failure> {
-        Ok(self
-            .authority()
-            .renew_lease(&call.caller, request, call.deadline.step())
-            .await?)
+        Ok(self.authority().renew_lease(&call.caller, request, call.deadline.step()).await?)
     }
 
     pub async fn list_gates(
@@ -94,25 +86,18 @@ impl Api {
             tracing::debug!(%why, "cannot get gate statuses from the leader");
             HashMap::new()
         });
-        let read = self.read(
-            &call,
-            Requirement::everywhere(Permission::Cluster),
-            |state, _| {
-                let gates = state.gates().map(|gate| v1::RegisteredGate {
-                    id: NodeId(gate.id).to_string(),
-                    principal: gate.principal.to_string(),
-                    service: gate.service.to_string(),
-                    since: Some(gate.since.timestamp()),
-                    lease_ms: gate.lease_ms,
-                    ending: gate.ending,
-                    status: statuses.get(&gate.id).copied(),
-                });
-                Ok(v1::ListGatesResponse {
-                    gates: gates.collect(),
-                    lease_ms: state.lease_ms(),
-                })
-            },
-        );
+        let read = self.read(&call, Requirement::everywhere(Permission::Cluster), |state, _| {
+            let gates = state.gates().map(|gate| v1::RegisteredGate {
+                id: NodeId(gate.id).to_string(),
+                principal: gate.principal.to_string(),
+                service: gate.service.to_string(),
+                since: Some(gate.since.timestamp()),
+                lease_ms: gate.lease_ms,
+                ending: gate.ending,
+                status: statuses.get(&gate.id).copied(),
+            });
+            Ok(v1::ListGatesResponse { gates: gates.collect(), lease_ms: state.lease_ms() })
+        });
         read.await
     }
 

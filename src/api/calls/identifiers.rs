@@ -24,11 +24,7 @@ impl Api {
         let identifiers = &RawIdentifiers(request.identifiers);
         let namespace = &convert::namespace(&request.namespace)?;
         let request_id = self.request_id(&request.request_id)?;
-        let subject = RawSubject {
-            namespace,
-            identifiers,
-            permissions: &[Permission::OptOut],
-        };
+        let subject = RawSubject { namespace, identifiers, permissions: &[Permission::OptOut] };
         let (call, deadline) = (&call, call.deadline.step());
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let mut tokens = converter.write_tokens(identifiers)?;
@@ -56,9 +52,7 @@ impl Api {
         let (outcome, link, warnings) = written.await?;
         self.verify_link(call, &link).await?;
         let (event_id, revision, joined_accounts) = match outcome {
-            CommandOutcome::Registry {
-                event_id, revision, ..
-            } => (event_id, revision, false),
+            CommandOutcome::Registry { event_id, revision, .. } => (event_id, revision, false),
             CommandOutcome::Preference(done) => {
                 (Some(done.event_id), done.revision, done.joined_accounts)
             }
@@ -88,8 +82,6 @@ impl Api {
             Ok(())
         });
         let effect = "some identifiers may be unlinked, so record opt-outs for each of them";
-        verified
-            .await
-            .map_err(|cause| Failure::Partial(Box::new(cause), effect))
+        verified.await.map_err(|cause| Failure::Partial(Box::new(cause), effect))
     }
 }

@@ -115,15 +115,11 @@ impl Api {
     ) -> Result<v1::ListImportsResponse, Failure> {
         let namespace = convert::namespace(&request.namespace)?;
         let need = Requirement::within(Permission::Import, &namespace, AccessScope::Any);
-        let mut entries = self
-            .read(&call, need, |state, _| state.imports_into(&namespace))
-            .await?;
+        let mut entries = self.read(&call, need, |state, _| state.imports_into(&namespace)).await?;
         entries.sort_by_key(|(id, ..)| Reverse(*id));
         let mut counts = HashMap::<String, usize>::new();
         let imports = entries.into_iter().filter_map(|(id, import, undone)| {
-            let list = import
-                .list
-                .map_or_else(String::new, |list| list.0.to_string());
+            let list = import.list.map_or_else(String::new, |list| list.0.to_string());
             let count = counts.entry(list.clone()).or_default();
             *count += 1;
             (*count <= limits::MAX_LISTED_IMPORTS).then(|| v1::ListedImport {
@@ -135,9 +131,7 @@ impl Api {
                 undone,
             })
         });
-        Ok(v1::ListImportsResponse {
-            imports: imports.collect(),
-        })
+        Ok(v1::ListImportsResponse { imports: imports.collect() })
     }
 
     pub async fn get_import(
@@ -149,9 +143,7 @@ impl Api {
         let namespace = convert::namespace(&request.namespace)?;
         let deadline = call.deadline.step();
         let next_row = self.next_row(&call, &namespace, &import_id, deadline);
-        Ok(GetImportResponse {
-            next_row: next_row.await?,
-        })
+        Ok(GetImportResponse { next_row: next_row.await? })
     }
 
     async fn next_row(
@@ -228,11 +220,7 @@ pub(super) async fn convert_row(
 }
 
 pub(super) fn refusal((row, rejection): (u64, Rejection)) -> ImportRefusal {
-    ImportRefusal {
-        row,
-        reason: rejection.reason().to_owned(),
-        message: rejection.to_string(),
-    }
+    ImportRefusal { row, reason: rejection.reason().to_owned(), message: rejection.to_string() }
 }
 
 /// If `identifier` is a phone number without a country code, replaces it with a hash of its
@@ -255,10 +243,8 @@ async fn next_message(
     messages: &mut Streaming<ImportOptOutsRequest>,
 ) -> Result<Option<Part>, Failure> {
     let idle_deadline = Instant::now() + limits::IMPORT_IDLE_TIMEOUT;
-    let until = call
-        .deadline
-        .requested
-        .map_or(idle_deadline, |deadline| deadline.min(idle_deadline));
+    let until =
+        call.deadline.requested.map_or(idle_deadline, |deadline| deadline.min(idle_deadline));
     let message = tokio::time::timeout_at(until, messages.message())
         .await
         // Timing out here loses no data: the client can call `GetImport` to find the row to resume
@@ -436,8 +422,7 @@ impl<'a> Import<'a> {
             let digest = self.converter.digest();
             let retry = (!self.pending_writes.is_empty()).then(|| (part.clone(), digest));
             let write = self.write(part, digest);
-            self.pending_writes
-                .push_back(PendingWrite { retry, ..write });
+            self.pending_writes.push_back(PendingWrite { retry, ..write });
         }
         Ok(())
     }
@@ -453,19 +438,12 @@ impl<'a> Import<'a> {
         // request it for each chunk and skip the final wait.
         let until = AckLevel::requested(api.authority().has_gates());
         let write = async move {
-            let written = api
-                .authority()
-                .write_until(until, &call.caller, part, digest, deadline);
+            let written = api.authority().write_until(until, &call.caller, part, digest, deadline);
             written.await.map_err(Failure::from)
         };
         // Spawn the write so that its retries make progress while the next rows are received.
         let outcome = AbortOnDropHandle::new(tokio::spawn(write.in_current_span()));
-        PendingWrite {
-            retry: None,
-            rows,
-            until,
-            outcome,
-        }
+        PendingWrite { retry: None, rows, until, outcome }
     }
 
     /// Waits until at most `remaining` writes are pending, or none if one fails.
@@ -481,10 +459,9 @@ impl<'a> Import<'a> {
                     self.finish_write(self.write(part, digest)).await
                 }
                 // After an attempt with an unknown outcome, a gap is reported as unknown too.
-                (Err(unknown @ Failure::Unknown(_)), Some((part, digest))) => self
-                    .finish_write(self.write(part, digest))
-                    .await
-                    .or(Err(unknown)),
+                (Err(unknown @ Failure::Unknown(_)), Some((part, digest))) => {
+                    self.finish_write(self.write(part, digest)).await.or(Err(unknown))
+                }
                 (result, _) => result,
             };
             let Err(mut failure) = result else { continue };
@@ -508,12 +485,7 @@ impl<'a> Import<'a> {
 
     /// Waits for a write, and adds its outcome to the report.
     async fn finish_write(&mut self, write: PendingWrite) -> Result<(), Failure> {
-        let PendingWrite {
-            rows,
-            until,
-            outcome,
-            ..
-        } = write;
+        let PendingWrite { rows, until, outcome, .. } = write;
         let CommandOutcome::Import {
             changed,
             unchanged,
@@ -526,9 +498,8 @@ impl<'a> Import<'a> {
         else {
             return Err(Failure::Panicked);
         };
-        let (ours, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.rejected)
-            .into_iter()
-            .partition(|(row, _)| *row < rows.end);
+        let (ours, later): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.rejected).into_iter().partition(|(row, _)| *row < rows.end);
         self.rejected = later;
         // Report rejected rows even if the state machine skipped them because they were already
         // imported. The node may have retried this write internally after losing the response, in

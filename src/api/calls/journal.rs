@@ -93,12 +93,7 @@ impl Api {
     pub async fn journal_keys_text(&self, deadline: &Deadline) -> Result<String, Failure> {
         let keys = self.journal_keys(deadline).await?.keys.into_iter();
         let lines = keys.map(|key| {
-            KnownKey::lines(
-                &key.verifier_key,
-                &key.node_id,
-                key.added_at,
-                key.retired_at,
-            )
+            KnownKey::lines(&key.verifier_key, &key.node_id, key.added_at, key.retired_at)
         });
         Ok(lines.collect())
     }
@@ -106,19 +101,12 @@ impl Api {
     /// Returns a Merkle tree tile or an entry bundle from the journal. Both contain data from all
     /// namespaces, so the caller needs an unrestricted `audit` grant.
     pub async fn tile(&self, call: &Call, path: &str) -> Result<(Resource, Bytes), Failure> {
-        call.caller
-            .authorize(&Requirement::everywhere(Permission::Audit).into(), None)?;
-        let redacted = path
-            .strip_prefix(path::REDACTED)
-            .map(|rest| format!("{}{rest}", path::ENTRIES));
+        call.caller.authorize(&Requirement::everywhere(Permission::Audit).into(), None)?;
+        let redacted =
+            path.strip_prefix(path::REDACTED).map(|rest| format!("{}{rest}", path::ENTRIES));
         let resource =
             Resource::parse(redacted.as_deref().unwrap_or(path)).ok_or(Input::TileUnknown)?;
-        let found = self
-            .parts()
-            .feed
-            .resource(resource)
-            .await?
-            .ok_or(Input::TileUnknown)?;
+        let found = self.parts().feed.resource(resource).await?.ok_or(Input::TileUnknown)?;
         let entries = tiles::entries(&found, resource.width).filter(|_| resource.level.is_none());
         if redacted.is_none() && entries.into_iter().flatten().any(tiles::is_marker) {
             return Err(FeedError::Removed.into());
@@ -140,10 +128,9 @@ impl Api {
         let deadline = call.deadline.step();
         let need = Requirement::over(Permission::Audit, namespace.as_ref());
         self.read_with_deadline(&call, deadline, need, |state, _| match state.revision() {
-            reached if requested > reached => Err(Rejection::RevisionAhead {
-                asked: requested,
-                reached,
-            }),
+            reached if requested > reached => {
+                Err(Rejection::RevisionAhead { asked: requested, reached })
+            }
             _ => Ok(()),
         })
         .await?;
@@ -154,9 +141,7 @@ impl Api {
         if event.namespace != namespace {
             return Err(Input::EventUnknown.into());
         }
-        Ok(GetReceiptResponse {
-            receipt: Some(receipt),
-        })
+        Ok(GetReceiptResponse { receipt: Some(receipt) })
     }
 
     /// Returns the receipt for an acknowledged write, or the reason why no receipt is available.
@@ -222,9 +207,8 @@ impl Api {
         // retired between the two steps, and would then sign a checkpoint that includes the key's
         // own retirement event.
         let proven = self.parts().feed.prove(revision, deadline).await?;
-        let (signer, checkpoint) = self
-            .prepare_checkpoint(proven.size, proven.root, deadline)
-            .await?;
+        let (signer, checkpoint) =
+            self.prepare_checkpoint(proven.size, proven.root, deadline).await?;
         receipt::create(&proven.leaf, &proven.proof, &checkpoint, &signer).map_err(|error| {
             tracing::error!(%error, revision, "cannot create a receipt");
             Failure::Panicked
@@ -240,11 +224,8 @@ impl Api {
     ) -> Result<(JournalSigner, Checkpoint), Failure> {
         let signer = self.authority().journal_signer(deadline).await;
         let signer = signer.ok_or(Failure::JournalKeyMissing)?;
-        let checkpoint = Checkpoint {
-            origin: signer.verifier_key().origin().to_owned(),
-            size,
-            root,
-        };
+        let checkpoint =
+            Checkpoint { origin: signer.verifier_key().origin().to_owned(), size, root };
         Ok((signer, checkpoint))
     }
 }

@@ -27,19 +27,13 @@ impl Api {
         add_gauges(&mut page, &readings);
         add_labeled(&mut page, &readings);
         add_backups(&mut page, &readings.backups);
-        let (audits, connectors): (Vec<_>, Vec<_>) =
-            readings.connectors.into_iter().partition(|report| {
-                report
-                    .status
-                    .as_ref()
-                    .and_then(SiteAudit::from_status)
-                    .is_some()
-            });
+        let (audits, connectors): (Vec<_>, Vec<_>) = readings
+            .connectors
+            .into_iter()
+            .partition(|report| report.status.as_ref().and_then(SiteAudit::from_status).is_some());
         add_connectors(&mut page, &connectors);
         add_site_audits(&mut page, &audits);
-        let mistakes = self
-            .authority()
-            .with_local_state(|state| self.identifier_mistakes(state));
+        let mistakes = self.authority().with_local_state(|state| self.identifier_mistakes(state));
         add_mistakes(&mut page, mistakes, self.parts().clock.now());
         page.text().map_err(|error| {
             tracing::error!(%error, "cannot encode the metrics page");
@@ -202,9 +196,7 @@ fn add_backups(page: &mut MetricsPage, backups: &[(String, u64)]) {
         "backup_age_seconds",
         "Time since `refrain backup` last reported a complete, verified backup at the destination",
         "destination",
-        backups
-            .iter()
-            .map(|(name, age_ms)| (name.clone(), count(*age_ms) / 1_000.0)),
+        backups.iter().map(|(name, age_ms)| (name.clone(), count(*age_ms) / 1_000.0)),
     );
 }
 
@@ -311,19 +303,15 @@ fn add_connectors(page: &mut MetricsPage, connectors: &[v1::Connector]) {
         "connector",
         values(|_, status| Some(count(status.review_wait_ms) / 1_000.0)),
     );
-    let statuses = connectors
-        .iter()
-        .filter_map(|connector| connector.status.as_ref());
+    let statuses = connectors.iter().filter_map(|connector| connector.status.as_ref());
     page.labeled_gauges(
         "connector_skipped",
         "Number of items that the connector has skipped, dropped or could not verify. Events are \
          counted since the connector started",
         statuses.flat_map(|status| {
             status.skipped.iter().map(move |skipped| {
-                let labels = [
-                    ("connector", status.name.clone()),
-                    ("reason", skipped.reason.clone()),
-                ];
+                let labels =
+                    [("connector", status.name.clone()), ("reason", skipped.reason.clone())];
                 (labels, count(skipped.count))
             })
         }),

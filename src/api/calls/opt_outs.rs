@@ -24,10 +24,8 @@ impl Api {
         subject: RawSubject<'_>,
         failure: Failure,
     ) -> Failure {
-        let rejected = matches!(
-            failure,
-            Failure::Rejected(_) | Failure::Input(_) | Failure::Denied(_)
-        );
+        let rejected =
+            matches!(failure, Failure::Rejected(_) | Failure::Input(_) | Failure::Denied(_));
         if !rejected {
             return failure;
         }
@@ -44,13 +42,7 @@ impl Api {
         let (recorded, purposes, positions) = match written.await {
             Ok(
                 (CommandOutcome::Preference(recorded), purposes, positions)
-                | (
-                    CommandOutcome::OptOuts {
-                        recorded, purposes, ..
-                    },
-                    _,
-                    positions,
-                ),
+                | (CommandOutcome::OptOuts { recorded, purposes, .. }, _, positions),
             ) => (recorded, purposes, positions),
             Err(unknown @ Failure::Unknown(_)) => return unknown,
             _ => return failure,
@@ -69,11 +61,7 @@ impl Api {
         converter: &Converter<'_>,
     ) -> Result<SetPreference, Rejection> {
         let mut opt_out: Vec<PurposeName> = Vec::new();
-        for name in request
-            .opt_out
-            .iter()
-            .take(limits::MAX_PURPOSES_PER_REQUEST)
-        {
+        for name in request.opt_out.iter().take(limits::MAX_PURPOSES_PER_REQUEST) {
             let name = PurposeName::parse(name).ok();
             opt_out.extend(name.filter(|name| !opt_out.contains(name)));
         }

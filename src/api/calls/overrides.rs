@@ -42,10 +42,7 @@ impl Api {
         }
         // Parse at most one more service than the limit allows. The extra entry is enough for
         // validation to reject a list that is too long.
-        let services = scope
-            .services
-            .iter()
-            .take(limits::MAX_OVERRIDE_SERVICES + 1);
+        let services = scope.services.iter().take(limits::MAX_OVERRIDE_SERVICES + 1);
         let services = services.map(|name| ServiceName::parse(name));
         let change = ProposedChange::Override(OverrideTerms {
             purposes: convert::purposes(&scope.purposes)?,
@@ -58,13 +55,9 @@ impl Api {
         // Read before writing, so that a failed read cannot hide a committed proposal.
         let need = Requirement::anywhere(Permission::Override);
         let unseen_services = self
-            .read(&call, need, |state, _| {
-                Ok(unseen(&scope.services, &seen_services(state)))
-            })
+            .read(&call, need, |state, _| Ok(unseen(&scope.services, &seen_services(state))))
             .await?;
-        let done = self
-            .propose(&call, &request.request_id, change, digest, String::new())
-            .await?;
+        let done = self.propose(&call, &request.request_id, change, digest, String::new()).await?;
         Ok(ProposeOverrideResponse {
             override_id: responses::event_id(done.event_id),
             revision: done.revision,
@@ -79,8 +72,7 @@ impl Api {
         request: ApproveOverrideRequest,
     ) -> Result<ApproveOverrideResponse, Failure> {
         let (request_id, override_id) = (&request.request_id, &request.override_id);
-        self.approve(&call, request_id, override_id, ChangeKind::Override)
-            .await
+        self.approve(&call, request_id, override_id, ChangeKind::Override).await
     }
 
     /// Revokes an active override immediately, or withdraws a pending one.
@@ -90,8 +82,7 @@ impl Api {
         request: RevokeOverrideRequest,
     ) -> Result<RevokeOverrideResponse, Failure> {
         let (request_id, override_id) = (&request.request_id, &request.override_id);
-        self.withdraw(&call, request_id, override_id, ChangeKind::Override)
-            .await
+        self.withdraw(&call, request_id, override_id, ChangeKind::Override).await
     }
 
     /// Lists pending, active and recently ended overrides.
@@ -122,12 +113,7 @@ impl Api {
                 state: state_of(entry, evaluated_at).into(),
                 approved_by: entry.approved_by.to_string(),
                 lifted: responses::counts(lifted),
-                ..override_to_proto(
-                    entry.id,
-                    &entry.terms,
-                    &entry.proposed_by,
-                    entry.proposed_at,
-                )
+                ..override_to_proto(entry.id, &entry.terms, &entry.proposed_by, entry.proposed_at)
             };
             let current = state.overrides().map(|entry| {
                 let lifted = state.override_counts(entry.id);
@@ -140,10 +126,8 @@ impl Api {
             overrides.extend(state.pending_changes(at).filter_map(pending_to_proto));
             let seen = seen_services(state);
             for entry in &mut overrides {
-                if matches!(
-                    entry.state(),
-                    OverrideState::Proposed | OverrideState::Active
-                ) && let Some(scope) = &entry.scope
+                if matches!(entry.state(), OverrideState::Proposed | OverrideState::Active)
+                    && let Some(scope) = &entry.scope
                 {
                     entry.unseen_services = unseen(&scope.services, &seen);
                 }

@@ -44,17 +44,11 @@ impl Api {
         let need = |permission| Requirement::within(permission, &namespace, AccessScope::All);
         let linked = request.linked.then(|| need(Permission::Audit));
         let needs = Requirements::from(need(Permission::Check)).and(linked);
-        let tokens_per_named = if request.linked {
-            limits::MAX_LINKED_TOKENS
-        } else {
-            1
-        };
+        let tokens_per_named = if request.linked { limits::MAX_LINKED_TOKENS } else { 1 };
         let (deadline, max_tokens) = (call.deadline.step(), identifiers.len() * tokens_per_named);
         let found = self.read_all_purposes(&call, deadline, needs, max_tokens, |state, at| {
             let settings = state.read_settings(&namespace);
-            let tokens = settings
-                .tokenizer(&self.parts().token_key)
-                .tokens(&identifiers)?;
+            let tokens = settings.tokenizer(&self.parts().token_key).tokens(&identifiers)?;
             check_not_ahead(state, schema_version, min_revision)?;
             let query = DecisionQuery {
                 namespace: &namespace,
@@ -77,10 +71,7 @@ impl Api {
         let by_descendant = by_descendant.map(|(name, _)| name.to_string()).collect();
         let response = GetPreferencesResponse {
             warnings: self.review(&settings, &service).of_lookup(&identifiers),
-            linked: persons
-                .iter()
-                .map(|person| responses::linked(person))
-                .collect(),
+            linked: persons.iter().map(|person| responses::linked(person)).collect(),
             ..responses::preferences(found)
         };
         Ok((response, by_descendant))
@@ -120,10 +111,7 @@ impl Api {
             events: page.events.into_iter().map(responses::event).collect(),
             next_before_revision: page.next_before,
             revision,
-            linked: persons
-                .iter()
-                .map(|person| responses::linked(person))
-                .collect(),
+            linked: persons.iter().map(|person| responses::linked(person)).collect(),
         })
     }
 
@@ -169,18 +157,11 @@ impl Api {
             let tokens = settings.own_parts(tokens)?;
             super::check_namespace(state, &namespace)?;
             // Below feature level 4, some members cannot parse several tokens.
-            let groups = SubjectToken::identifiers(&tokens).map(|group| {
-                if settings.has_roles {
-                    group
-                } else {
-                    &group[..1]
-                }
-            });
+            let groups = SubjectToken::identifiers(&tokens)
+                .map(|group| if settings.has_roles { group } else { &group[..1] });
             Ok(groups.map(responses::identifier_from_tokens).collect())
         });
-        Ok(GetTokensResponse {
-            tokens: read.await?,
-        })
+        Ok(GetTokensResponse { tokens: read.await? })
     }
 }
 
@@ -200,15 +181,9 @@ pub fn resolve_tokens(
     }
     let persons = state.identifiers(namespace, named)?;
     let is_named = |subject: &&SubjectToken| named.iter().any(|named| named.is_same_as(subject));
-    let others = persons
-        .iter()
-        .flatten()
-        .filter(|subject| !is_named(subject));
+    let others = persons.iter().flatten().filter(|subject| !is_named(subject));
     // Treat each linked token as a separate identifier. One identifier can have several tokens, but
     // links do not record which tokens came from the same identifier.
-    let others = others.map(|subject| SubjectToken {
-        role: TokenRole::Primary,
-        ..subject.clone()
-    });
+    let others = others.map(|subject| SubjectToken { role: TokenRole::Primary, ..subject.clone() });
     Ok((named.iter().cloned().chain(others).collect(), persons))
 }

@@ -38,22 +38,10 @@ pub struct RegistryOutcome {
 
 impl RegistryOutcome {
     pub fn of(request_id: RequestId, outcome: CommandOutcome) -> Result<Self, Failure> {
-        let CommandOutcome::Registry {
-            event_id,
-            revision,
-            changed,
-            purpose,
-        } = outcome
-        else {
+        let CommandOutcome::Registry { event_id, revision, changed, purpose } = outcome else {
             return Err(Failure::Panicked);
         };
-        Ok(Self {
-            request_id,
-            event_id,
-            revision,
-            changed,
-            purpose,
-        })
+        Ok(Self { request_id, event_id, revision, changed, purpose })
     }
 }
 
@@ -107,11 +95,7 @@ impl Api {
         self.read(&call, need, |state, _| {
             let purposes = state.registry().purposes().map(|purpose| {
                 let floor = state.schema_floor(Some(&purpose.name));
-                with_all_names(
-                    responses::purpose(purpose, floor),
-                    purpose,
-                    state.registry(),
-                )
+                with_all_names(responses::purpose(purpose, floor), purpose, state.registry())
             });
             Ok(ListPurposesResponse {
                 purposes: purposes.collect(),
@@ -177,10 +161,7 @@ impl Api {
             });
             return preview.await;
         }
-        let put = Body::PutPurpose(PutPurpose {
-            request_id,
-            purpose,
-        });
+        let put = Body::PutPurpose(PutPurpose { request_id, purpose });
         let done = self.write_registry(&call, request_id, put).await?;
         Ok(PutPurposeResponse {
             event_id: responses::event_id(done.event_id),
@@ -230,10 +211,8 @@ impl Api {
         _: ListNamespacesRequest,
     ) -> Result<ListNamespacesResponse, Failure> {
         // Require permission for all namespaces, because the response covers all of them.
-        let need = Requirement {
-            namespace: AccessScope::All,
-            ..Requirement::anywhere(Permission::Check)
-        };
+        let need =
+            Requirement { namespace: AccessScope::All, ..Requirement::anywhere(Permission::Check) };
         self.read(&call, need, |state, _| {
             let settings = state
                 .namespaces()
@@ -293,9 +272,7 @@ impl Api {
     ) -> Result<v1::GetPhoneCountryResponse, Failure> {
         let namespace = convert::namespace(&request.namespace)?;
         let need = |permission| Requirement::within(permission, &namespace, AccessScope::Any);
-        let may_import = call
-            .caller
-            .authorize(&need(Permission::Import).into(), None);
+        let may_import = call.caller.authorize(&need(Permission::Import).into(), None);
         let permission = may_import.map_or(Permission::Check, |()| Permission::Import);
         self.read(&call, need(permission), |state, _| {
             let country = state.namespace_settings(&namespace)?.phone_country;
@@ -354,9 +331,7 @@ impl Api {
         let settings = request.settings.ok_or(Input::SettingsRequired)?;
         let request_id = self.request_id(&request.request_id)?;
         let namespace = convert::namespace(&request.namespace)?;
-        let settings = self
-            .authorized_settings(&call, namespace, &settings)
-            .await?;
+        let settings = self.authorized_settings(&call, namespace, &settings).await?;
         let configure = Body::ConfigureNamespace(ConfigureNamespace {
             request_id,
             namespace: settings.namespace,
@@ -367,10 +342,7 @@ impl Api {
             parent: settings.parent,
             types: settings.types,
         });
-        Ok(self
-            .write_registry(&call, request_id, configure)
-            .await?
-            .into())
+        Ok(self.write_registry(&call, request_id, configure).await?.into())
     }
 
     /// Creates the namespace if it does not exist, then applies `settings` if given.
@@ -387,10 +359,8 @@ impl Api {
             let namespace = Namespace::parse(&namespace)?;
             self.authorized_settings(&call, namespace, settings).await?;
         }
-        let add = AddNamespaceRequest {
-            request_id: first.to_string(),
-            namespace: namespace.clone(),
-        };
+        let add =
+            AddNamespaceRequest { request_id: first.to_string(), namespace: namespace.clone() };
         let added = self.add_namespace(call.clone(), add).await?;
         let Some(settings) = settings else {
             return Ok(ConfigureNamespaceResponse {
@@ -466,18 +436,14 @@ impl Api {
         call: Call,
         _: ListServicesRequest,
     ) -> Result<ListServicesResponse, Failure> {
-        self.read(
-            &call,
-            Requirement::everywhere(Permission::Audit),
-            |state, _| {
-                Ok(ListServicesResponse {
-                    services: state.services().map(responses::service_seen).collect(),
-                    mistakes: self.identifier_mistakes(state),
-                    written_types: state.written_types(),
-                    revision: state.revision(),
-                })
-            },
-        )
+        self.read(&call, Requirement::everywhere(Permission::Audit), |state, _| {
+            Ok(ListServicesResponse {
+                services: state.services().map(responses::service_seen).collect(),
+                mistakes: self.identifier_mistakes(state),
+                written_types: state.written_types(),
+                revision: state.revision(),
+            })
+        })
         .await
     }
 }
@@ -509,10 +475,7 @@ pub fn truncate_to_fit(mut response: ListPurposesResponse) -> ListPurposesRespon
 fn with_all_names(message: v1::Purpose, purpose: &Purpose, registry: &Registry) -> v1::Purpose {
     let names = registry.aliases(&purpose.name).into_iter();
     let others = names.filter(|name| *name != purpose.name);
-    v1::Purpose {
-        former_names: others.map(|name| name.to_string()).collect(),
-        ..message
-    }
+    v1::Purpose { former_names: others.map(|name| name.to_string()).collect(), ..message }
 }
 
 /// Derives the request ID for the second write of a two-step request. The result is deterministic,

@@ -123,26 +123,19 @@ impl Api {
         if request.confirm {
             let requested =
                 self.request_confirmation(call, request, identifiers, &converter, deadline);
-            return Ok(SetPreferencesResponse {
-                warnings,
-                ..Box::pin(requested).await?
-            });
+            return Ok(SetPreferencesResponse { warnings, ..Box::pin(requested).await? });
         }
         // There is no need to check here that evidence and opt-ins come together. Domain validation
         // rejects a request that has one without the other.
-        let reference = (!request.reference.trim().is_empty()).then(|| Evidence {
-            statement: request.reference.clone(),
-            ..Evidence::default()
-        });
+        let reference = (!request.reference.trim().is_empty())
+            .then(|| Evidence { statement: request.reference.clone(), ..Evidence::default() });
         let evidence = match request.evidence.clone().or(reference) {
             Some(evidence) => Some(Box::pin(self.encrypt_evidence(evidence, deadline)).await?),
             None => None,
         };
         let list = convert::optional_list(&request.list)?;
-        let (namespace, tokens) = (
-            &converter.settings.namespace,
-            converter.preference_tokens(identifiers)?,
-        );
+        let (namespace, tokens) =
+            (&converter.settings.namespace, converter.preference_tokens(identifiers)?);
         let children = if request.opt_out.is_empty() && list.is_none() {
             converter.child_tokens_for_linking(identifiers).await
         } else {
@@ -232,11 +225,9 @@ impl Api {
     ) -> Result<SetPreferencesResponse, Failure> {
         let done = match outcome {
             CommandOutcome::Preference(done) => done,
-            CommandOutcome::OptOuts {
-                recorded,
-                purposes,
-                refusal: rejection,
-            } => return Err(OptOutsTaken::wrap(rejection.into(), &recorded, &purposes)),
+            CommandOutcome::OptOuts { recorded, purposes, refusal: rejection } => {
+                return Err(OptOutsTaken::wrap(rejection.into(), &recorded, &purposes));
+            }
             _ => return Err(Failure::Panicked),
         };
         // The write is committed, so a failure to create the receipt must not fail the call.

@@ -16,11 +16,8 @@ use crate::{
 };
 
 /// The rejections that may concern only some of a signal's identifiers.
-const IDENTIFIER_ERRORS: [&str; 3] = [
-    "IDENTIFIER_INVALID",
-    "DUPLICATE_IDENTIFIER",
-    "TOO_MANY_IDENTIFIERS",
-];
+const IDENTIFIER_ERRORS: [&str; 3] =
+    ["IDENTIFIER_INVALID", "DUPLICATE_IDENTIFIER", "TOO_MANY_IDENTIFIERS"];
 
 /// A signal whose identifiers have not been converted yet.
 struct PendingSignal {
@@ -41,8 +38,7 @@ impl Api {
         request: ReportSignalRequest,
     ) -> Result<ReportSignalResponse, Failure> {
         let signal = self.parse_signal(&call, request)?;
-        self.record_signal(&call, &signal, call.deadline.step())
-            .await
+        self.record_signal(&call, &signal, call.deadline.step()).await
     }
 
     /// Like `report_signal`, but for callers that do not retry. If the signal cannot be committed
@@ -58,11 +54,8 @@ impl Api {
     ) -> Result<Option<ReportSignalResponse>, Failure> {
         let (signal, deadline) = (self.parse_signal(&call, request)?, call.deadline.step());
         let may_spool = !signal.identifiers.depend_on_country();
-        let until = if may_spool {
-            self.authority().deadline_before_spooling(deadline)
-        } else {
-            deadline
-        };
+        let until =
+            if may_spool { self.authority().deadline_before_spooling(deadline) } else { deadline };
         let (cause, maybe_applied) = match self.record_signal(&call, &signal, until).await {
             Err(Failure::Unavailable(cause)) if may_spool => (cause, false),
             Err(Failure::Unknown(cause)) if may_spool => (cause, true),
@@ -71,9 +64,7 @@ impl Api {
         let converter = self.local_converter(&signal.namespace);
         let is_partial = converter.write_tokens(&signal.identifiers).is_err();
         let body = self.signal_command(&call, &signal, &converter, is_partial);
-        self.authority()
-            .spool(&call.caller, body.await?, maybe_applied)
-            .await?;
+        self.authority().spool(&call.caller, body.await?, maybe_applied).await?;
         // Success would hide the invalid identifiers from the caller.
         if is_partial {
             return Err(Failure::Unknown(cause));
@@ -165,9 +156,7 @@ impl Api {
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let command = self.signal_command(call, signal, &converter, is_partial);
             let body = command.await?;
-            let outcome = self
-                .write_converted(call, &converter, body, deadline)
-                .await?;
+            let outcome = self.write_converted(call, &converter, body, deadline).await?;
             Ok((outcome, converter))
         });
         written.await

@@ -44,8 +44,7 @@ impl Api {
         let service = ServiceName::parse(&request.service)?;
         let purpose = PurposeName::parse(&request.purpose)?;
         let namespace = convert::namespace(&request.namespace)?;
-        call.caller
-            .authorize_namespace(&[Permission::Check], &namespace)?;
+        call.caller.authorize_namespace(&[Permission::Check], &namespace)?;
         let identifiers = convert::RawIdentifiers(request.identifiers);
         let claimed = Claims::unverified(&request.stamp)?;
         let tokens = &tokens(&claimed)?;
@@ -77,10 +76,7 @@ impl Api {
             return Err(Input::StampNamespaceDiffers.into());
         }
         let names = self.authority().registry().aliases(&check.params.purpose);
-        if !names
-            .iter()
-            .any(|name| claims.purposes.contains(&name.to_string()))
-        {
+        if !names.iter().any(|name| claims.purposes.contains(&name.to_string())) {
             return Err(Input::StampPurposeDiffers.into());
         }
         if !covers_identifiers(&claims.tokens, &expected) {
@@ -192,10 +188,7 @@ fn seconds(at: Millis) -> u64 {
 /// then appends a dot and one letter per token to record the roles.
 fn with_roles(decision_id: &str, tokens: &[SubjectToken]) -> String {
     let (decision_id, _) = decision_id.split_once('.').unwrap_or((decision_id, ""));
-    if tokens
-        .iter()
-        .all(|subject| subject.role == TokenRole::Primary)
-    {
+    if tokens.iter().all(|subject| subject.role == TokenRole::Primary) {
         return decision_id.to_owned();
     }
     let letters = tokens.iter().map(|subject| match subject.role {

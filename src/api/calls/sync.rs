@@ -43,14 +43,7 @@ impl Api {
         let (mut state, at) = read.await?;
         let revision = state.revision();
         let converter = self.converter(state.token_settings(&namespace));
-        self.assume(
-            &call,
-            &converter,
-            (&mut state, at),
-            &namespace,
-            request.assumed,
-        )
-        .await?;
+        self.assume(&call, &converter, (&mut state, at), &namespace, request.assumed).await?;
         let parent = converter.settings.parent.as_ref();
         let placeholder = [SubjectToken {
             above: parent.map(|(index, _)| {
@@ -58,10 +51,7 @@ impl Api {
                 above[..2].copy_from_slice(&index.to_be_bytes());
                 above
             }),
-            ..SubjectToken::new(
-                IdentifierType::parse("account")?,
-                Token::from_bytes([0; 18]),
-            )
+            ..SubjectToken::new(IdentifierType::parse("account")?, Token::from_bytes([0; 18]))
         }];
 
         // Overrides never apply to a check without a service.
@@ -128,8 +118,7 @@ impl Api {
                     rows: vec![row?],
                     keep_times: append.keep_times,
                 });
-                self.authority()
-                    .authorize(&call.caller, &refrain_auth::requirements(&body))?;
+                self.authority().authorize(&call.caller, &refrain_auth::requirements(&body))?;
                 let applied = state.apply(&Command {
                     received_at: at,
                     event_id: EventId::new(at, [0; 10]).derive(state.revision()),
@@ -185,13 +174,7 @@ impl Api {
                 0 => failure,
                 _ => Failure::Partial(Box::new(failure), "send all rows again"),
             })?;
-            let CommandOutcome::Import {
-                changed,
-                refusals,
-                next_row,
-                revision,
-                ..
-            } = outcome
+            let CommandOutcome::Import { changed, refusals, next_row, revision, .. } = outcome
             else {
                 return Err(Failure::Panicked);
             };
@@ -228,11 +211,7 @@ impl Api {
             }
             truncate(&mut skipped.message, limits::MAX_SKIP_MESSAGE_BYTES);
         }
-        match self
-            .authority()
-            .report_connector(&call.caller, status)
-            .await?
-        {
+        match self.authority().report_connector(&call.caller, status).await? {
             Ok(()) => Ok(v1::ReportConnectorResponse {}),
             Err(ConnectorError::NameTaken) => Err(Input::ConnectorNameTaken.into()),
             Err(ConnectorError::TableFull) => Err(Input::TooManyConnectors.into()),
@@ -254,10 +233,7 @@ impl Api {
         call: Call,
         request: v1::RemoveConnectorRequest,
     ) -> Result<v1::RemoveConnectorResponse, Failure> {
-        let removed = self
-            .authority()
-            .remove_connector(&call.caller, &request.name)
-            .await?;
+        let removed = self.authority().remove_connector(&call.caller, &request.name).await?;
         Ok(v1::RemoveConnectorResponse { removed })
     }
 }
@@ -276,10 +252,7 @@ fn decide(
 ) -> AudienceDecision {
     let tokens = tokens.as_deref().unwrap_or_default();
     let Ok(verdict) = plan.decide(tokens) else {
-        return AudienceDecision {
-            decision: Decision::Deny.into(),
-            ..AudienceDecision::default()
-        };
+        return AudienceDecision { decision: Decision::Deny.into(), ..AudienceDecision::default() };
     };
     let mut bytes = Vec::new();
     for subject in tokens {
@@ -291,10 +264,7 @@ fn decide(
     verdict.fill_response(&mut response);
     let is_explained = explain && verdict.reason == Reason::OptedOut;
     let origin = is_explained.then(|| plan.origin(tokens)).flatten();
-    let person = tokens
-        .first()
-        .filter(|_| explain)
-        .map(|own| plan.person(own));
+    let person = tokens.first().filter(|_| explain).map(|own| plan.person(own));
     AudienceDecision {
         origin: origin.map(|origin| v1::OptOutOrigin {
             since_revision: origin.since,

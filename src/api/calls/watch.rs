@@ -24,10 +24,7 @@ impl Api {
         call: Call,
         request: WatchRequest,
     ) -> Result<
-        (
-            Revision,
-            impl Stream<Item = Result<WatchResponse, Failure>> + Send + use<>,
-        ),
+        (Revision, impl Stream<Item = Result<WatchResponse, Failure>> + Send + use<>),
         Failure,
     > {
         let heartbeat = heartbeat(request.heartbeat_interval_ms)?;
@@ -57,16 +54,9 @@ impl Api {
             state.check_schema(request.schema_version, &filter.purposes)?;
             let (requested, reached) = (request.from_revision, state.revision());
             if requested > reached + 1 {
-                return Err(Rejection::RevisionAhead {
-                    asked: requested,
-                    reached,
-                });
+                return Err(Rejection::RevisionAhead { asked: requested, reached });
             }
-            let from = if requested == 0 {
-                reached + 1
-            } else {
-                requested
-            };
+            let from = if requested == 0 { reached + 1 } else { requested };
             // Cloning is cheap because the state uses structural sharing.
             let snapshot = request.snapshot.then(|| (state.clone(), now));
             Ok((from, snapshot, state.shared_registry()))
@@ -76,20 +66,13 @@ impl Api {
         let (from, state, registry) = started?;
         // Include former purpose names, because older events use the name that was current when
         // they were written.
-        let aliases = filter
-            .purposes
-            .iter()
-            .flat_map(|purpose| registry.aliases(purpose));
+        let aliases = filter.purposes.iter().flat_map(|purpose| registry.aliases(purpose));
         filter.purposes = aliases.collect();
         let feed = &self.parts().feed;
         let earliest = feed.earliest();
         if from < earliest {
             let requested = from;
-            return Err(Rejection::RevisionCompacted {
-                asked: requested,
-                earliest,
-            }
-            .into());
+            return Err(Rejection::RevisionCompacted { asked: requested, earliest }.into());
         }
         let scan = state.map(|(state, now)| feed::current(state, filter.clone(), now));
         let snapshot = scan.map(|scan| self.0.watch_snapshots.start(&call, scan));

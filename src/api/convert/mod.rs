@@ -127,14 +127,8 @@ pub fn settings(
     namespace: Namespace,
     message: &v1::NamespaceSettings,
 ) -> Result<NamespaceSettings, Rejection> {
-    let gpc_purposes = message
-        .gpc_purposes
-        .iter()
-        .map(|name| PurposeName::parse(name));
-    let linked_types = message
-        .linked_types
-        .iter()
-        .map(|name| IdentifierType::parse(name));
+    let gpc_purposes = message.gpc_purposes.iter().map(|name| PurposeName::parse(name));
+    let linked_types = message.linked_types.iter().map(|name| IdentifierType::parse(name));
     let parent = (!message.parent.is_empty()).then(|| Parent::parse(&message.parent));
     Ok(NamespaceSettings {
         namespace,
@@ -160,9 +154,7 @@ pub fn floor(message: &v1::SchemaFloor) -> Result<SchemaFloor, Rejection> {
 
 /// Parses the ID of a proposed change. A malformed ID is reported as an unknown change.
 pub fn change_id(text: &str) -> Result<EventId, Rejection> {
-    Uuid::try_parse(text)
-        .map(EventId)
-        .map_err(|_| Rejection::ChangeUnknown)
+    Uuid::try_parse(text).map(EventId).map_err(|_| Rejection::ChangeUnknown)
 }
 
 /// Validates a timestamp and converts it to milliseconds.
@@ -193,9 +185,7 @@ pub fn signal(number: i32) -> Result<Signal, Rejection> {
             why: "clients cannot set the `unconfirmed` signal; to request a double opt-in, set \
                 `confirm` instead",
         }),
-        Err(_) => Err(Rejection::SignalInvalid {
-            why: "unknown enum value",
-        }),
+        Err(_) => Err(Rejection::SignalInvalid { why: "unknown enum value" }),
     }
 }
 
@@ -242,10 +232,7 @@ pub fn filters(
     let namespaces: BTreeSet<Namespace> = namespaces.collect::<Result<_, _>>()?;
     let purposes = purposes.iter().map(|name| PurposeName::parse(name));
     let purposes: BTreeSet<PurposeName> = purposes.collect::<Result<_, _>>()?;
-    Ok((
-        namespaces.into_iter().collect(),
-        purposes.into_iter().collect(),
-    ))
+    Ok((namespaces.into_iter().collect(), purposes.into_iter().collect()))
 }
 
 impl Api {
@@ -272,10 +259,7 @@ impl Api {
             return Ok((text, None));
         }
         let key = OpaqueKey::new(&self.parts().token_key, call.caller.principal(), text)?;
-        Ok((
-            "",
-            (opts_in || self.authority().supports(Feature::OpaqueKeys)).then_some(key),
-        ))
+        Ok(("", (opts_in || self.authority().supports(Feature::OpaqueKeys)).then_some(key)))
     }
 
     /// Parses or generates the ID of a request that suspends or revokes opt-outs.

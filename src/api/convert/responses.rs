@@ -34,13 +34,8 @@ pub fn audit_event((event, terms): (Event, Option<OverrideTerms>)) -> v1::Event 
         override_terms: terms,
         schema_floor: floor,
         purpose_rule: rule,
-        parent_namespace: event
-            .new_parent()
-            .map_or_else(String::new, Parent::to_string),
-        reason: event
-            .basis
-            .as_ref()
-            .map_or_else(String::new, |basis| basis.reason.clone()),
+        parent_namespace: event.new_parent().map_or_else(String::new, Parent::to_string),
+        reason: event.basis.as_ref().map_or_else(String::new, |basis| basis.reason.clone()),
         ..self::event(event)
     }
 }
@@ -49,9 +44,7 @@ pub fn audit_event((event, terms): (Event, Option<OverrideTerms>)) -> v1::Event 
 /// `person_tokens`.
 pub fn redact_other_subjects(event: &mut Event, person_tokens: &[Token]) {
     if let Detail::Violations(found) = &mut event.detail {
-        found
-            .samples
-            .retain(|sample| person_tokens.contains(&sample.token.token));
+        found.samples.retain(|sample| person_tokens.contains(&sample.token.token));
     }
 }
 
@@ -66,10 +59,7 @@ fn override_terms(terms: &OverrideTerms) -> v1::OverrideTerms {
 
 fn purpose_rule(purpose: &Purpose) -> v1::PurposeRule {
     let regions = |denies| {
-        let regions = purpose
-            .regions
-            .iter()
-            .filter(move |entry| entry.1 == denies);
+        let regions = purpose.regions.iter().filter(move |entry| entry.1 == denies);
         regions.map(|(region, _)| region.to_string()).collect()
     };
     v1::PurposeRule {
@@ -77,11 +67,7 @@ fn purpose_rule(purpose: &Purpose) -> v1::PurposeRule {
         essential: purpose.essential,
         removed: purpose.removed,
         description: purpose.description.clone(),
-        also_denied_by: purpose
-            .also_denied_by
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        also_denied_by: purpose.also_denied_by.iter().map(ToString::to_string).collect(),
         denied_in: regions(true),
         allowed_in: regions(false),
         consent_text: purpose.consent_text.clone(),
@@ -104,10 +90,7 @@ pub fn current_preference(stored: &StoredPreference, effect: &PreferenceEffect) 
         event_id: stored.event_id.to_string(),
         revision: stored.revision,
         signalled: stored.from_signal,
-        list: stored
-            .list
-            .as_ref()
-            .map_or_else(String::new, ToString::to_string),
+        list: stored.list.as_ref().map_or_else(String::new, ToString::to_string),
         received_at: Some(timestamp(stored.received_at)),
         stated_at: Some(timestamp(stored.stated_at)),
         opted_out_at: effect.opted_out_at.map(timestamp),
@@ -127,14 +110,10 @@ pub fn identifier(subject: &SubjectToken) -> v1::Identifier {
 
 /// Converts all tokens of one identifier to a single identifier message.
 pub fn identifier_from_tokens(tokens: &[SubjectToken]) -> v1::Identifier {
-    let kind = tokens
-        .first()
-        .map(|subject| subject.identifier_type.to_string());
+    let kind = tokens.first().map(|subject| subject.identifier_type.to_string());
     v1::Identifier {
         r#type: kind.unwrap_or_default(),
-        form: Some(v1::identifier::Form::Token(SubjectToken::format_group(
-            tokens,
-        ))),
+        form: Some(v1::identifier::Form::Token(SubjectToken::format_group(tokens))),
     }
 }
 
@@ -156,10 +135,7 @@ pub fn settings(settings: &NamespaceSettings) -> v1::NamespaceSettings {
 
 pub fn floor(floor: &SchemaFloor) -> v1::SchemaFloor {
     let purpose = floor.purpose.as_ref().map(PurposeName::to_string);
-    v1::SchemaFloor {
-        purpose: purpose.unwrap_or_default(),
-        version: floor.version,
-    }
+    v1::SchemaFloor { purpose: purpose.unwrap_or_default(), version: floor.version }
 }
 
 pub fn service_seen(seen: &ServiceSeen) -> v1::ServiceSeen {
@@ -183,24 +159,13 @@ pub fn purpose(purpose: &Purpose, schema_floor: u32) -> v1::Purpose {
         essential: purpose.essential,
         schema_version: purpose.schema_version,
         schema_floor,
-        also_denied_by: purpose
-            .also_denied_by
-            .iter()
-            .map(PurposeName::to_string)
-            .collect(),
+        also_denied_by: purpose.also_denied_by.iter().map(PurposeName::to_string).collect(),
         since: purpose.since,
-        former_names: purpose
-            .former_names
-            .iter()
-            .map(PurposeName::to_string)
-            .collect(),
+        former_names: purpose.former_names.iter().map(PurposeName::to_string).collect(),
         regions: purpose
             .regions
             .iter()
-            .map(|(region, deny)| v1::RegionalDefault {
-                region: region.to_string(),
-                deny: *deny,
-            })
+            .map(|(region, deny)| v1::RegionalDefault { region: region.to_string(), deny: *deny })
             .collect(),
         consent_text: purpose.consent_text.clone(),
         consent_since: purpose.consent_since,
@@ -222,9 +187,7 @@ pub fn preferences(found: Preferences) -> v1::GetPreferencesResponse {
         signalled: record.from_signal,
         valid_until: record.valid_until.map(timestamp),
         unconfirmed: record.unconfirmed,
-        list: record
-            .list
-            .map_or_else(String::new, |list| list.to_string()),
+        list: record.list.map_or_else(String::new, |list| list.to_string()),
     });
     let ask_again_at = found.ask_again_at;
     let decisions = found.decisions.into_iter();

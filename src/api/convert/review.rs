@@ -23,12 +23,7 @@ impl Api {
         settings: &'a TokenSettings,
         service: &'a ServiceName,
     ) -> Review<'a> {
-        Review {
-            api: self,
-            settings,
-            service,
-            found: Vec::new(),
-        }
+        Review { api: self, settings, service, found: Vec::new() }
     }
 
     /// Returns the recent mistakes of all callers.
@@ -55,10 +50,8 @@ impl Review<'_> {
         if self.settings.types.is_beyond_doubt(identifiers) {
             return Ok(Vec::new());
         }
-        let mistakes = self
-            .settings
-            .tokenizer(&self.api.parts().token_key)
-            .review(identifiers, access);
+        let mistakes =
+            self.settings.tokenizer(&self.api.parts().token_key).review(identifiers, access);
         let Some(worst) = mistakes.first() else {
             return Ok(Vec::new());
         };
@@ -73,9 +66,7 @@ impl Review<'_> {
     /// Adds the subject of a call that accepts every type, such as an opt-out.
     pub fn add(&mut self, identifiers: &[Identifier], access: Access) -> &Self {
         let settings = self.settings;
-        let mistakes = settings
-            .tokenizer(&self.api.parts().token_key)
-            .review(identifiers, access);
+        let mistakes = settings.tokenizer(&self.api.parts().token_key).review(identifiers, access);
         let named = identifiers.iter().take(limits::MAX_IDENTIFIERS);
         let unverified = named.filter_map(|identifier| unverified(settings, identifier));
         for mistake in mistakes.into_iter().chain(unverified) {
@@ -99,14 +90,10 @@ impl Review<'_> {
 
     #[cold]
     fn count(&mut self, mistake: &Mistake) -> IdentifierWarning {
-        let at = self
-            .found
-            .binary_search_by(|(known, ..)| known.cmp(mistake));
+        let at = self.found.binary_search_by(|(known, ..)| known.cmp(mistake));
         let at = at.unwrap_or_else(|at| {
-            let warning = self
-                .settings
-                .types
-                .warning(mistake.kind, mistake.identifier_type.as_str());
+            let warning =
+                self.settings.types.warning(mistake.kind, mistake.identifier_type.as_str());
             self.found.insert(at, (mistake.clone(), warning, 0));
             at
         });
@@ -144,11 +131,7 @@ fn unverified(settings: &TokenSettings, identifier: &Identifier) -> Option<Mista
         return None;
     };
     let identifier_type = IdentifierType::parse(&identifier.r#type).ok()?;
-    let tokens = settings
-        .own_parts(SubjectToken::parse(&identifier_type, text).ok()?)
-        .ok()?;
-    (!settings.matches_parent(tokens.first()?)).then_some(Mistake {
-        kind: MistakeKind::TokenUnverified,
-        identifier_type,
-    })
+    let tokens = settings.own_parts(SubjectToken::parse(&identifier_type, text).ok()?).ok()?;
+    (!settings.matches_parent(tokens.first()?))
+        .then_some(Mistake { kind: MistakeKind::TokenUnverified, identifier_type })
 }

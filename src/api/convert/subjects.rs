@@ -81,10 +81,7 @@ pub fn writable_tokens(mut tokens: Vec<SubjectToken>, roles_supported: bool) -> 
         }
         TokenRole::PhoneSuffix => false,
     });
-    let named = writable_tokens.map(|subject| SubjectToken {
-        role: TokenRole::Primary,
-        ..subject
-    });
+    let named = writable_tokens.map(|subject| SubjectToken { role: TokenRole::Primary, ..subject });
     named.collect()
 }
 
@@ -111,10 +108,7 @@ fn convert_valid<'a>(
     identifiers: impl Iterator<Item = &'a Identifier>,
     convert: impl Fn(&[IdentifierRef<'a>]) -> Result<Vec<SubjectToken>, Rejection>,
 ) -> (Vec<SubjectToken>, Vec<usize>) {
-    let all: Vec<_> = identifiers
-        .take(limits::MAX_IDENTIFIERS)
-        .map(IdentifierRef::from)
-        .collect();
+    let all: Vec<_> = identifiers.take(limits::MAX_IDENTIFIERS).map(IdentifierRef::from).collect();
     if let Ok(tokens) = convert(&all) {
         return (tokens, (1..=all.len()).collect());
     }
@@ -148,8 +142,7 @@ impl Converter<'_> {
     /// Converts 1 to 16 identifiers to distinct subject tokens. Each identifier's primary token is
     /// followed by the other tokens under which its records may be stored.
     pub fn tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        self.settings
-            .own_parts(self.tokenizer().tokens(identifiers)?)
+        self.settings.own_parts(self.tokenizer().tokens(identifiers)?)
     }
 
     /// Returns the result of [`Self::tokens`] for each identifier on its own.
@@ -158,13 +151,9 @@ impl Converter<'_> {
         identifiers: &[Identifier],
     ) -> Vec<Result<Vec<SubjectToken>, Rejection>> {
         let mut tokens = Vec::with_capacity(identifiers.len());
-        let ranges = self
-            .tokenizer()
-            .tokens_of_each(identifiers.chunks(1), &mut tokens);
+        let ranges = self.tokenizer().tokens_of_each(identifiers.chunks(1), &mut tokens);
         let ranges = ranges.into_iter();
-        ranges
-            .map(|range| self.settings.own_parts(tokens[range?].to_vec()))
-            .collect()
+        ranges.map(|range| self.settings.own_parts(tokens[range?].to_vec())).collect()
     }
 
     pub fn tokenizer(&self) -> Tokenizer<'_> {
@@ -174,18 +163,15 @@ impl Converter<'_> {
     /// Locks the local state, so it must not be called from the query of a read. A stale result is
     /// harmless, because checks by value read every spelling.
     fn is_stored(&self, subject: &SubjectToken) -> bool {
-        self.api
-            .authority()
-            .with_local_state(|state| state.is_stored(subject))
+        self.api.authority().with_local_state(|state| state.is_stored(subject))
     }
 
     fn lasting_tokens<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let (tokens, codes) = self
-            .tokenizer()
-            .lasting_tokens(identifiers, true, &|one| self.is_stored(one))?;
+        let (tokens, codes) =
+            self.tokenizer().lasting_tokens(identifiers, true, &|one| self.is_stored(one))?;
         let mut tokens = self.settings.own_parts(tokens)?;
         if self.settings.shares_links && identifiers.len() > 1 {
             codes.add_suffixes(&mut tokens);
@@ -195,10 +181,7 @@ impl Converter<'_> {
 
     /// Returns the tokens under which a change is stored.
     pub fn write_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        Ok(writable_tokens(
-            self.lasting_tokens(identifiers)?,
-            self.settings.has_roles,
-        ))
+        Ok(writable_tokens(self.lasting_tokens(identifiers)?, self.settings.has_roles))
     }
 
     /// Like [`Self::write_tokens`], but skips invalid, duplicate and excess identifiers. Also
@@ -270,10 +253,8 @@ impl Converter<'_> {
                 Ok(tokens)
             });
             if !tokens.is_empty() {
-                by_child.push((
-                    namespace.clone(),
-                    writable_tokens(tokens, self.settings.has_roles),
-                ));
+                by_child
+                    .push((namespace.clone(), writable_tokens(tokens, self.settings.has_roles)));
             }
         }
         by_child
@@ -309,15 +290,11 @@ impl Api {
         namespace: &Namespace,
         identifiers: &[Identifier],
     ) -> Result<Vec<SubjectToken>, Rejection> {
-        self.converter(state.read_settings(namespace))
-            .tokens(identifiers)
+        self.converter(state.read_settings(namespace)).tokens(identifiers)
     }
 
     pub fn converter(&self, settings: TokenSettings) -> Converter<'_> {
-        Converter {
-            api: self,
-            settings,
-        }
+        Converter { api: self, settings }
     }
 
     /// Returns a converter with this node's settings, which may be stale.
@@ -379,8 +356,7 @@ impl Api {
         F: Future<Output = Result<T, Failure>>,
     {
         let namespace = subject.namespace;
-        call.caller
-            .authorize_namespace(subject.permissions, namespace)?;
+        call.caller.authorize_namespace(subject.permissions, namespace)?;
         let mut converter = self.write_converter(namespace, deadline).await?;
         loop {
             let digest = converter.settings.digest();
@@ -415,9 +391,7 @@ impl Api {
         deadline: Instant,
     ) -> Result<CommandOutcome, Failure> {
         let (until, digest) = (AckLevel::Effective, converter.digest());
-        let write = self
-            .authority()
-            .write_until(until, &call.caller, body, digest, deadline);
+        let write = self.authority().write_until(until, &call.caller, body, digest, deadline);
         Ok(write.await?)
     }
 }

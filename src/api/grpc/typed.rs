@@ -80,9 +80,7 @@ pub async fn import_opt_outs(api: Api, request: HttpRequest) -> HttpResult {
         let response = api.import_opt_outs(&call, until, messages).await?;
         Ok::<_, Status>(Response::new(response))
     });
-    Ok(grpc(Codec::default())
-        .client_streaming(handler, request)
-        .await)
+    Ok(grpc(Codec::default()).client_streaming(handler, request).await)
 }
 
 pub async fn report_processing(api: Api, request: HttpRequest) -> HttpResult {

@@ -119,10 +119,7 @@ async fn enforce_policy(
 
 /// Rejects a caller that has none of `permissions` in any scope.
 pub fn require_any_permission(caller: &Caller, permissions: &[Permission]) -> Result<(), Failure> {
-    if permissions
-        .iter()
-        .any(|permission| caller.has_permission(*permission))
-    {
+    if permissions.iter().any(|permission| caller.has_permission(*permission)) {
         return Ok(());
     }
     let missing = permissions.first().copied().unwrap_or(Cluster);
@@ -139,17 +136,11 @@ fn apply_rate_limit<T>(
     request: &http::Request<T>,
     permissions: &[Permission],
 ) -> Result<Option<Instant>, Failure> {
-    let Some(CallerLimits {
-        rate_limiter,
-        wait_deadline,
-    }) = request.extensions().get()
-    else {
+    let Some(CallerLimits { rate_limiter, wait_deadline }) = request.extensions().get() else {
         return Ok(None);
     };
     let now = Instant::now();
-    let may_wait = permissions
-        .iter()
-        .any(|permission| matches!(permission, OptOut | Import));
+    let may_wait = permissions.iter().any(|permission| matches!(permission, OptOut | Import));
     let start_at = rate_limiter.call(if may_wait { *wait_deadline } else { now })?;
     Ok((start_at > now).then_some(start_at))
 }
@@ -170,10 +161,7 @@ pub struct AccessControl {
 
 impl AccessControl {
     pub fn new(principals: Arc<PrincipalStore>, insecure: bool) -> Self {
-        Self {
-            principals,
-            insecure,
-        }
+        Self { principals, insecure }
     }
 
     /// Waits until the pending attempt to fetch an OIDC issuer's keys has finished.
@@ -215,10 +203,7 @@ impl AccessControl {
             .filter(|_| policy.is_none_or(|policy| policy.pool != PoolKind::Renewals))
         {
             let wait_deadline = wait_deadline(request.headers());
-            request.extensions_mut().insert(CallerLimits {
-                rate_limiter,
-                wait_deadline,
-            });
+            request.extensions_mut().insert(CallerLimits { rate_limiter, wait_deadline });
         }
         match policy {
             Some(policy) => {
@@ -272,13 +257,7 @@ mod tests {
 
     #[test]
     fn proxy_headers_are_detected() {
-        for name in [
-            "Forwarded",
-            "Via",
-            "X-Real-IP",
-            "X-Forwarded-For",
-            "x-forwarded-proto",
-        ] {
+        for name in ["Forwarded", "Via", "X-Real-IP", "X-Forwarded-For", "x-forwarded-proto"] {
             let mut headers = HeaderMap::new();
             headers.insert("x-forwarder", HeaderValue::from_static("1"));
             headers.insert("host", HeaderValue::from_static("x-forwarded-for"));

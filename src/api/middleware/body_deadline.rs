@@ -23,11 +23,7 @@ pub struct DeadlineBody {
 impl DeadlineBody {
     /// Wraps `body` so that reading fails if it is still pending at `deadline`.
     pub fn new(body: Body, deadline: Instant) -> Self {
-        Self {
-            body,
-            deadline,
-            timer: None,
-        }
+        Self { body, deadline, timer: None }
     }
 }
 
@@ -43,13 +39,8 @@ impl HttpBody for DeadlineBody {
             return Poll::Ready(frame);
         }
         let deadline = self.deadline;
-        let timer = self
-            .timer
-            .get_or_insert_with(|| Box::pin(sleep_until(deadline)));
-        timer
-            .as_mut()
-            .poll(cx)
-            .map(|()| Some(Err(Failure::from(Transport::MessageSlow).into())))
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+        timer.as_mut().poll(cx).map(|()| Some(Err(Failure::from(Transport::MessageSlow).into())))
     }
 
     fn is_end_stream(&self) -> bool {

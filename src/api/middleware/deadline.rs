@@ -25,9 +25,7 @@ impl Deadline {
     /// Computes a call's deadline from its `grpc-timeout` header, assuming that the call starts
     /// now.
     pub fn of(headers: &HeaderMap, bounds: Deadlines) -> Self {
-        let requested = headers
-            .get(TIMEOUT)
-            .and_then(|value| parse(value.to_str().ok()?));
+        let requested = headers.get(TIMEOUT).and_then(|value| parse(value.to_str().ok()?));
         let deadline_after = |requested: Duration| {
             Instant::now() + requested.saturating_sub(MARGIN.min(requested / 10))
         };
@@ -42,8 +40,7 @@ impl Deadline {
     /// default timeout if the caller set none.
     pub fn step(&self) -> Instant {
         let default = || Instant::now() + self.step;
-        self.requested
-            .map_or_else(default, |requested| requested.min(self.max))
+        self.requested.map_or_else(default, |requested| requested.min(self.max))
     }
 
     /// Returns the deadline for one step of a long-running call: the default timeout, capped at the
@@ -56,9 +53,7 @@ impl Deadline {
 
 /// Subtracts the time already spent waiting from the request's `grpc-timeout` header.
 pub fn subtract_elapsed(headers: &mut HeaderMap, waited: Duration) {
-    let requested = headers
-        .get(TIMEOUT)
-        .and_then(|value| parse(value.to_str().ok()?));
+    let requested = headers.get(TIMEOUT).and_then(|value| parse(value.to_str().ok()?));
     let remaining = requested.map(|requested| requested.saturating_sub(waited).as_millis());
     // The `grpc-timeout` header allows at most 8 digits, which is enough to express more than a day
     // in milliseconds. If the remaining time does not fit, leave the header unchanged.
@@ -92,10 +87,8 @@ fn parse(text: &str) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    const BOUNDS: Deadlines = Deadlines {
-        default: Duration::from_secs(5),
-        max: Duration::from_secs(60),
-    };
+    const BOUNDS: Deadlines =
+        Deadlines { default: Duration::from_secs(5), max: Duration::from_secs(60) };
 
     fn remaining(timeout: Option<&'static str>) -> Duration {
         let mut headers = HeaderMap::new();
@@ -140,10 +133,7 @@ mod tests {
         assert_eq!(long.long_call_step() - Instant::now(), BOUNDS.default);
         headers.insert("grpc-timeout", "1S".parse().expect("header"));
         let short = Deadline::of(&headers, BOUNDS);
-        assert_eq!(
-            short.long_call_step() - Instant::now(),
-            Duration::from_millis(980)
-        );
+        assert_eq!(short.long_call_step() - Instant::now(), Duration::from_millis(980));
         // A stream may stay open for longer than the maximum timeout of a unary call.
         headers.insert("grpc-timeout", "1H".parse().expect("header"));
         let stream = Deadline::of(&headers, BOUNDS);

@@ -108,9 +108,7 @@ impl<P: Unpin> HttpBody for LongLivedBody<P> {
         }
         self.invalidated = None;
         // Only gRPC needs a final status. An `EventSource` client reconnects automatically.
-        let last = self
-            .grpc
-            .then(|| Ok(Frame::trailers(principal_changed_trailers())));
+        let last = self.grpc.then(|| Ok(Frame::trailers(principal_changed_trailers())));
         Poll::Ready(last)
     }
 

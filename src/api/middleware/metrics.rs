@@ -29,11 +29,7 @@ pub fn record<B>(
         let call = call.map_or(OTHER, |CallName(call)| call);
         ("http", call, response.status().as_str().to_owned().into())
     };
-    let call = Call {
-        transport,
-        call: call.to_owned(),
-        code,
-    };
+    let call = Call { transport, call: call.to_owned(), code };
     meters.record_call(call, started.elapsed());
 }
 

@@ -142,9 +142,7 @@ where
             return self.handle(request, grpc, policy);
         }
         let response = span.in_scope(|| self.handle(request, grpc, policy));
-        trace::end(span.clone(), grpc, response)
-            .instrument(span)
-            .boxed()
+        trace::end(span.clone(), grpc, response).instrument(span).boxed()
     }
 }
 
@@ -202,11 +200,7 @@ where
         async move {
             sleep_until(ready_at).await;
             deadline::subtract_elapsed(request.headers_mut(), started.elapsed());
-            service
-                .ready()
-                .await?
-                .admit(request, grpc, policy, started)
-                .await
+            service.ready().await?.admit(request, grpc, policy, started).await
         }
         .boxed()
     }
@@ -269,11 +263,8 @@ where
         let result = if let Some(offload) = offload {
             // The content type is not enough: any route can receive a request with that of gRPC.
             let is_unary = !long_lived && grpc && policy.is_some();
-            let result = if is_unary {
-                result.and_then(placement::encode).boxed()
-            } else {
-                result.boxed()
-            };
+            let result =
+                if is_unary { result.and_then(placement::encode).boxed() } else { result.boxed() };
             let panicked = move |_| Ok(error_response(Failure::Panicked, grpc));
             Either::Left(offload.run(result).unwrap_or_else(panicked).boxed())
         } else {
@@ -373,11 +364,7 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
 
 /// Converts a failure to a gRPC status or a REST problem response.
 pub fn error_response(failure: Failure, grpc: bool) -> Response<Body> {
-    if grpc {
-        Status::from(failure).into_http()
-    } else {
-        failure.into_response().map(Body::new)
-    }
+    if grpc { Status::from(failure).into_http() } else { failure.into_response().map(Body::new) }
 }
 
 /// Converts an error status that tonic generated itself into a status with a Refrain error reason.
@@ -405,10 +392,8 @@ mod tests {
 
     use super::*;
 
-    const DEADLINES: Deadlines = Deadlines {
-        default: Duration::from_secs(5),
-        max: Duration::from_secs(60),
-    };
+    const DEADLINES: Deadlines =
+        Deadlines { default: Duration::from_secs(5), max: Duration::from_secs(60) };
 
     /// Wraps `service` in middleware that accepts any caller and allows one concurrent call.
     fn with_middleware<S>(service: S) -> MiddlewareService<S> {
@@ -446,10 +431,7 @@ mod tests {
         .await;
         assert_eq!(status.code(), Code::Internal);
         let info = status.get_details_error_info().expect("info");
-        assert_eq!(
-            info.metadata.get("outcome").map(String::as_str),
-            Some("unknown")
-        );
+        assert_eq!(info.metadata.get("outcome").map(String::as_str), Some("unknown"));
         assert!(!format!("{status:?}").contains("lovelace"));
     }
 
@@ -466,10 +448,7 @@ mod tests {
         let with_details = || async { Failure::from(Unavailable::NoQuorum).into() };
         let status = call_with_middleware(with_details, "/refrain.v1.DecisionService/Check").await;
         let info = status.get_details_error_info().expect("info");
-        assert_eq!(
-            (status.code(), info.reason.as_str()),
-            (Code::Unavailable, "NO_QUORUM")
-        );
+        assert_eq!((status.code(), info.reason.as_str()), (Code::Unavailable, "NO_QUORUM"));
 
         let other = || async { Status::not_found("service not registered") };
         let status = call_with_middleware(other, "/grpc.health.v1.Health/Check").await;
@@ -494,13 +473,9 @@ mod tests {
             };
             let frames = futures::stream::pending::<Result<bytes::Bytes, Infallible>>();
             let body = Body::new(axum::body::Body::from_stream(frames));
-            let call = service
-                .clone()
-                .oneshot(request.body(body).expect("request"));
+            let call = service.clone().oneshot(request.body(body).expect("request"));
             let response = tokio::time::timeout(Duration::from_secs(61), call).await;
-            let response = response
-                .expect("response before the timeout")
-                .expect("infallible");
+            let response = response.expect("response before the timeout").expect("infallible");
             let status = Status::from_header_map(response.headers()).expect("status");
             let info = status.get_details_error_info().expect("info");
             assert_eq!(

@@ -38,14 +38,9 @@ impl ReadAhead {
         let (arrived_at, arrival_updates) = watch::channel(Instant::now());
         let mut request = request.map(|body| {
             tokio::spawn(read(body, sender, Arc::clone(&self.0)));
-            Body::new(BufferedBody {
-                chunks: receiver,
-                arrived_at,
-            })
+            Body::new(BufferedBody { chunks: receiver, arrived_at })
         });
-        request
-            .extensions_mut()
-            .insert(ArrivalTime(arrival_updates));
+        request.extensions_mut().insert(ArrivalTime(arrival_updates));
         request
     }
 }
@@ -187,9 +182,7 @@ mod tests {
         let ahead = ReadAhead(Arc::new(Semaphore::new(shared)));
         let sent = Arc::new(AtomicUsize::new(0));
         let count = 10 * READ_AHEAD_PAGE_BYTES / CHUNK_BYTES;
-        let mut body = ahead
-            .wrap(Request::new(small_chunks(count, &sent)))
-            .into_body();
+        let mut body = ahead.wrap(Request::new(small_chunks(count, &sent))).into_body();
         // Tokio's paused clock advances only when all tasks are idle, so this sleep waits until the
         // reader task is blocked.
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -197,10 +190,8 @@ mod tests {
         let buffered = sent.load(Ordering::Relaxed) * CHUNK_BYTES;
         // The buffered data consists of at most one chunk in the channel, one page that is reserved
         // for this call, and the pages from the shared pool.
-        let (min, max) = (
-            (1 + shared) * READ_AHEAD_PAGE_BYTES * 3 / 4,
-            (2 + shared) * READ_AHEAD_PAGE_BYTES,
-        );
+        let (min, max) =
+            ((1 + shared) * READ_AHEAD_PAGE_BYTES * 3 / 4, (2 + shared) * READ_AHEAD_PAGE_BYTES);
         assert!((min..=max).contains(&buffered), "{buffered}");
 
         // A second call still gets its first page while the pool is exhausted.

@@ -124,11 +124,7 @@ fn record_grpc_status(span: &Span, headers: &HeaderMap) {
 
 fn record_http_status(span: &Span, response: &Response<Body>) {
     let status = response.status();
-    traces::record_number(
-        span,
-        "http.response.status_code",
-        i64::from(status.as_u16()),
-    );
+    traces::record_number(span, "http.response.status_code", i64::from(status.as_u16()));
     if let Some(CallName(call)) = response.extensions().get() {
         traces::record(span, "refrain.call", call);
     }

@@ -29,17 +29,11 @@ pub fn denies(mut choices: Choices, purpose: &str, registry: Option<&Registry>) 
             })
         });
         let revoked_until = revoking.map(|entry| entry.time).max();
-        choices
-            .opt_outs(other.as_str())
-            .any(|opt_out| Some(opt_out.time) >= revoked_until)
+        choices.opt_outs(other.as_str()).any(|opt_out| Some(opt_out.time) >= revoked_until)
     };
-    let mut parts = registry
-        .purposes()
-        .filter(|part| part.name.is_within(&purpose.name));
+    let mut parts = registry.purposes().filter(|part| part.name.is_within(&purpose.name));
     choices.deny(purpose.name.as_str())
         || parts.any(|part| {
-            registry
-                .related(&part.name)
-                .any(|other| is_denied_through(&part.name, other))
+            registry.related(&part.name).any(|other| is_denied_through(&part.name, other))
         })
 }

@@ -29,20 +29,12 @@ pub fn isolate_visitor_headers<T>(request: &mut Request<T>) {
     }
     let mut visitor = std::mem::take(request.headers_mut());
     let own = request.headers_mut();
-    own.extend(
-        visitor
-            .remove("refrain-authorization")
-            .map(|value| (header::AUTHORIZATION, value)),
-    );
+    own.extend(visitor.remove("refrain-authorization").map(|value| (header::AUTHORIZATION, value)));
     // Keep the headers that indicate forwarding, so that a forwarded request is never authenticated
     // as `local`. The three headers below are exceptions. Traefik and Caddy add them to describe
     // the original request, so they do not indicate that the authorization request was forwarded.
-    let describes_original = |name: &str| {
-        matches!(
-            name,
-            "x-forwarded-uri" | "x-forwarded-method" | "x-forwarded-host"
-        )
-    };
+    let describes_original =
+        |name: &str| matches!(name, "x-forwarded-uri" | "x-forwarded-method" | "x-forwarded-host");
     let proxy_headers = visitor
         .iter()
         .filter(|(name, _)| is_proxy_header(name.as_str()) && !describes_original(name.as_str()));
@@ -52,9 +44,7 @@ pub fn isolate_visitor_headers<T>(request: &mut Request<T>) {
 
 pub fn routes(api: Api) -> Router {
     let handler = const { CallPolicy::of("DecisionService/Check") }.guard(get(handle_on_node));
-    Router::new()
-        .route("/authorize/{rule}", handler)
-        .with_state(api)
+    Router::new().route("/authorize/{rule}", handler).with_state(api)
 }
 
 async fn handle_on_node(
@@ -80,10 +70,7 @@ pub async fn handle(
     // from the end user.
     let target = headers.get_all("x-forwarded-uri").iter().next_back();
     let target = target.and_then(|value| str::from_utf8(value.as_bytes()).ok());
-    let request = ProxiedRequest {
-        headers,
-        target: target.unwrap_or_default(),
-    };
+    let request = ProxiedRequest { headers, target: target.unwrap_or_default() };
     match authorize(decider, rule, &request).await {
         Ok(approval) => {
             let headers = approval.headers().chain([("cache-control", "no-store")]);

@@ -50,9 +50,7 @@ struct ProxyApproval {
 impl ProxyApproval {
     fn headers(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let warning = self.warning.as_deref().map(|reasons| (WARNING, reasons));
-        [(DECISION_ID, &*self.decision_id)]
-            .into_iter()
-            .chain(warning)
+        [(DECISION_ID, &*self.decision_id)].into_iter().chain(warning)
     }
 }
 
@@ -79,11 +77,7 @@ struct ProxyDenial {
 
 impl ProxyDenial {
     const fn new(reason: &'static str, detail: &'static str) -> Self {
-        Self {
-            reason,
-            detail,
-            unavailable: false,
-        }
+        Self { reason, detail, unavailable: false }
     }
 
     fn headers(&self) -> [(&'static str, &'static str); 3] {
@@ -204,10 +198,7 @@ async fn authorize(
         revision = allowed.revision;
         allowed.into()
     } else {
-        ProxyApproval {
-            decision_id: "anonymous".to_owned(),
-            warning: None,
-        }
+        ProxyApproval { decision_id: "anonymous".to_owned(), warning: None }
     };
     let cookies = original.headers.get_all(header::COOKIE).into_iter();
     let cookies = browser_cookie::read(cookies.map(HeaderValue::as_bytes), is_identified);
@@ -225,11 +216,7 @@ async fn authorize(
     for choices in cookies {
         let has_opt_out = choices.0.iter().any(|entry| !entry.is_opt_in);
         if has_opt_out
-            && cookie::denies(
-                choices,
-                &purpose(rule, original)?,
-                decider.registry().as_deref(),
-            )
+            && cookie::denies(choices, &purpose(rule, original)?, decider.registry().as_deref())
         {
             let detail = "the visitor opted out in this browser";
             return Err(ProxyDenial::new(browser_cookie::REASON, detail));
@@ -243,10 +230,7 @@ async fn check_subjects(
     decider: &impl Decider,
     (name, rule): (&str, &Rule),
     original: &ProxiedRequest<'_>,
-    Subjects {
-        values,
-        mut variants,
-    }: Subjects,
+    Subjects { values, mut variants }: Subjects,
 ) -> Result<CheckResponse, ProxyDenial> {
     let purpose = purpose(rule, original)?;
     let check = |identifiers: Vec<Identifier>| {
@@ -293,20 +277,15 @@ async fn check_subjects(
 /// from the request.
 fn purpose(rule: &Rule, original: &ProxiedRequest<'_>) -> Result<String, ProxyDenial> {
     let readings = original.readings(&rule.purpose)?;
-    let purpose = readings.standard.ok_or(ProxyDenial::new(
-        "PURPOSE_MISSING",
-        "the request does not specify a purpose",
-    ))?;
+    let purpose = readings
+        .standard
+        .ok_or(ProxyDenial::new("PURPOSE_MISSING", "the request does not specify a purpose"))?;
     // A purpose taken from the URL path may appear to have a file extension, as in `export.csv`.
     // Use the full name as the purpose. A backend might strip the extension and read `export`, but
     // do not treat that value as a conflict.
     let stem = purpose.rsplit_once('.').map(|(stem, _)| stem);
     let stem = stem.filter(|_| matches!(rule.purpose, Source::Path(_)));
-    if readings
-        .values
-        .iter()
-        .any(|value| *value != purpose && Some(&**value) != stem)
-    {
+    if readings.values.iter().any(|value| *value != purpose && Some(&**value) != stem) {
         return Err(UNCLEAR);
     }
     Ok(purpose)

@@ -156,9 +156,7 @@ fn stems(syntax: Syntax, item: &str) -> impl Iterator<Item = &str> {
     // Express prefixes signed cookies with `s:` and JSON cookies with `j:`.
     let signed = cookie.strip_prefix("s:");
     let signed = signed.and_then(|signed| Some(signed.rsplit_once('.')?.0));
-    stems
-        .chain(signed)
-        .chain(cookie.strip_prefix("j:").map(unquoted))
+    stems.chain(signed).chain(cookie.strip_prefix("j:").map(unquoted))
 }
 
 /// Returns the canonical forms that a backend would produce by parsing the value as a UUID or a

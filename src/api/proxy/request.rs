@@ -195,9 +195,7 @@ fn segment_after<'a>(segments: &[&'a str], prefix: &[String]) -> Option<&'a str>
 /// Extracts a JWT claim without verifying the signature. Verification is left to the service that
 /// acts on the token.
 fn claim(authorization: &str, name: &str) -> Option<String> {
-    let claims = URL_SAFE_NO_PAD
-        .decode(authorization.split('.').nth(1)?)
-        .ok()?;
+    let claims = URL_SAFE_NO_PAD.decode(authorization.split('.').nth(1)?).ok()?;
     match serde_json::from_slice::<Value>(&claims).ok()?.get(name)? {
         Value::String(text) if !text.is_empty() => Some(text.clone()),
         Value::Number(number) if !number.is_f64() => Some(number.to_string()),
@@ -213,10 +211,7 @@ mod tests {
         let headers = lines.lines().map(|line| line.split_once(": ").unwrap());
         let headers = headers
             .map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap()));
-        let request = ProxiedRequest {
-            headers: &headers.collect(),
-            target,
-        };
+        let request = ProxiedRequest { headers: &headers.collect(), target };
         match request.readings(&source.to_owned().try_into().unwrap()) {
             Ok(readings) => readings.standard.unwrap_or_default(),
             Err(denial) => denial.reason.to_owned(),
@@ -224,29 +219,16 @@ mod tests {
     }
 
     fn bearer(claims: &str) -> String {
-        format!(
-            "authorization: Bearer e30.{}.c2ln",
-            URL_SAFE_NO_PAD.encode(claims)
-        )
+        format!("authorization: Bearer e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims))
     }
 
     #[test]
     fn value_is_extracted_from_configured_source() {
         for (source, target, headers, value) in [
             ("header:X-Who", "", "x-who: ädä", "ädä"),
-            (
-                "cookie:who",
-                "",
-                "cookie: whom=x\ncookie: a=b; who=\"a+b%40c\"",
-                "a+b@c",
-            ),
+            ("cookie:who", "", "cookie: whom=x\ncookie: a=b; who=\"a+b%40c\"", "a+b@c"),
             ("query:who", "/?a=1&wh%6F=a%2Bb", "", "a+b"),
-            (
-                "path:/*/users/{}",
-                "/v1/Users/%34711/offers?a=/",
-                "",
-                "4711",
-            ),
+            ("path:/*/users/{}", "/v1/Users/%34711/offers?a=/", "", "4711"),
             ("path:/users/{}", "/about/us", "", ""),
             ("claim:sub", "", &*bearer(r#"{"sub":4711}"#), "4711"),
             ("claim:sub", "", "", ""),
@@ -274,11 +256,7 @@ mod tests {
             ("claim:sub", "", "authorization: Basic YTpi"),
             ("claim:sub", "", &*bearer(r#"{"name":"x"}"#)),
         ] {
-            assert_eq!(
-                read(source, target, headers),
-                UNCLEAR.reason,
-                "{target} {headers}"
-            );
+            assert_eq!(read(source, target, headers), UNCLEAR.reason, "{target} {headers}");
         }
         assert_eq!(read("query:who", "", ""), "URI_MISSING");
     }

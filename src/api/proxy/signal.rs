@@ -24,12 +24,7 @@ pub fn denies(covered: &str, cookies: &[Choices], purpose: &str, registry: &Regi
     let entries = || cookies.iter().flat_map(|choices| &choices.0);
     let stored = entries().filter(|entry| entry.is_signal && is_covered(&entry.purpose));
     let time = stored.map(|entry| entry.time).max().unwrap_or(u64::MAX);
-    let signal = Entry {
-        purpose: covered.to_owned(),
-        is_opt_in: false,
-        is_signal: true,
-        time,
-    };
+    let signal = Entry { purpose: covered.to_owned(), is_opt_in: false, is_signal: true, time };
     let later = entries().filter(|entry| entry.is_opt_in && entry.time > time);
     let choices = Choices(later.cloned().chain([signal]).collect());
     cookie::denies(choices, purpose, Some(registry))

@@ -75,8 +75,7 @@ impl Subjects {
                 self.values.push(identifier(reading));
             } else {
                 let hashed = hash_of_fragment(&kind, reading, readings);
-                self.variants
-                    .push(hashed.unwrap_or_else(|| identifier(reading)));
+                self.variants.push(hashed.unwrap_or_else(|| identifier(reading)));
             }
         }
         Ok(())
@@ -110,10 +109,9 @@ mod tests {
     fn uuid_keeps_its_spellings_and_hash_has_no_parts() {
         let lower = "0b7c1f6e-52a4-4d0f-9c3b-7e1a2f4d6c88";
         let mixed = lower.replace('b', "B");
-        for (kind, values) in [
-            ("account", &[lower, &mixed][..]),
-            ("sha256_email", &[&*"12ab".repeat(16)]),
-        ] {
+        for (kind, values) in
+            [("account", &[lower, &mixed][..]), ("sha256_email", &[&*"12ab".repeat(16)])]
+        {
             let (mut readings, mut subjects) = (Readings::default(), Subjects::default());
             for value in values {
                 readings.add_value(Syntax::Query, value).unwrap();

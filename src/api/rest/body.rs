@@ -40,19 +40,13 @@ fn require_json(headers: &HeaderMap) -> Result<(), Transport> {
         return Err(Transport::MediaTypeUnknown);
     };
     let mut parts = kind.split(';').map(str::trim);
-    let json = parts
-        .next()
-        .is_some_and(|essence| essence.eq_ignore_ascii_case("application/json"));
+    let json = parts.next().is_some_and(|essence| essence.eq_ignore_ascii_case("application/json"));
     let utf8 = parts.all(|parameter| {
         parameter.is_empty()
             || parameter.eq_ignore_ascii_case("charset=utf-8")
             || parameter.eq_ignore_ascii_case("charset=\"utf-8\"")
     });
-    if json && utf8 {
-        Ok(())
-    } else {
-        Err(Transport::MediaTypeUnknown)
-    }
+    if json && utf8 { Ok(()) } else { Err(Transport::MediaTypeUnknown) }
 }
 
 /// Reads the whole body, and fails if it exceeds the size limit.
@@ -63,18 +57,14 @@ async fn read_limited(headers: &HeaderMap, body: Body) -> Result<Bytes, Transpor
     if content_length.is_some_and(|length| length > limits::MAX_MESSAGE_BYTES) {
         return Err(Transport::MessageTooLarge);
     }
-    to_bytes(body, limits::MAX_MESSAGE_BYTES)
-        .await
-        .map_err(|error| {
-            let source = std::error::Error::source(&error);
-            if source.is_some_and(<dyn std::error::Error>::is::<LengthLimitError>) {
-                Transport::MessageTooLarge
-            } else {
-                Transport::MessageInvalid {
-                    why: "the body was truncated".to_owned(),
-                }
-            }
-        })
+    to_bytes(body, limits::MAX_MESSAGE_BYTES).await.map_err(|error| {
+        let source = std::error::Error::source(&error);
+        if source.is_some_and(<dyn std::error::Error>::is::<LengthLimitError>) {
+            Transport::MessageTooLarge
+        } else {
+            Transport::MessageInvalid { why: "the body was truncated".to_owned() }
+        }
+    })
 }
 
 #[cfg(test)]
@@ -104,9 +94,6 @@ mod tests {
         ] {
             assert_eq!(check(bad), Err(Transport::MediaTypeUnknown), "{bad}");
         }
-        assert_eq!(
-            require_json(&HeaderMap::new()),
-            Err(Transport::MediaTypeUnknown)
-        );
+        assert_eq!(require_json(&HeaderMap::new()), Err(Transport::MediaTypeUnknown));
     }
 }

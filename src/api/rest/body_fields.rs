@@ -8,11 +8,7 @@ pub(super) const BODIES: [(&str, &str, &str); 30] = [
     ("AnomalySettings", "AnomalySettings", "*"),
     ("BatchCheckRequest", "Batch", "items"),
     ("CheckRequest", "Question", "identifiers purpose"),
-    (
-        "ConfigureAnomaliesRequest",
-        "NewAnomalySettings",
-        "settings",
-    ),
+    ("ConfigureAnomaliesRequest", "NewAnomalySettings", "settings"),
     ("CreateLinkRequest", "LinkWish", "identifiers purposes"),
     ("CreatePageLinkRequest", "WhosePage", "identifiers"),
     ("EraseEvidenceRequest", "ToErase", "identifiers"),
@@ -26,33 +22,17 @@ pub(super) const BODIES: [(&str, &str, &str); 30] = [
     ("NamespaceSettings", "Settings", ""),
     ("OverrideScope", "ScopeWish", "namespace purposes services"),
     ("PendingChange", "ChangeWish", ""),
-    (
-        "Processing",
-        "Processing",
-        "identifiers purpose processed_at",
-    ),
-    (
-        "ProposeOverrideRequest",
-        "OverrideWish",
-        "scope reason expires_at",
-    ),
+    ("Processing", "Processing", "identifiers purpose processed_at"),
+    ("ProposeOverrideRequest", "OverrideWish", "scope reason expires_at"),
     ("Purpose", "Meaning", "default_deny essential"),
-    (
-        "ReadEvidenceRequest",
-        "ToRead",
-        "identifiers revision reason",
-    ),
+    ("ReadEvidenceRequest", "ToRead", "identifiers revision reason"),
     ("RenamePurposeRequest", "NewName", "new_name"),
     ("ReportProcessingRequest", "Reports", "service reports"),
     ("ReportSignalRequest", "Signalled", "identifiers"),
     ("SchemaFloor", "SchemaFloor", "version"),
     ("SetPreferencesRequest", "Patch", "identifiers preferences"),
     ("UnlinkIdentifiers", "ToUnlink", "namespace identifiers"),
-    (
-        "UnlinkWithOptions",
-        "ToUnlinkWithOptions",
-        "namespace identifiers",
-    ),
+    ("UnlinkWithOptions", "ToUnlinkWithOptions", "namespace identifiers"),
     ("UndoImport", "ToUndo", "namespace import_id"),
     ("VerifyStampRequest", "Stamped", "stamp purpose"),
 ];
@@ -86,10 +66,7 @@ pub(super) fn is_required(field: &FieldDescriptor) -> bool {
     let message = field.parent_message();
     let body = BODIES.iter().find(|(name, ..)| *name == message.name());
     let required = body.map_or("", |(.., required)| required);
-    required == "*"
-        || required
-            .split(' ')
-            .any(|name| json_name(field) == Some(name))
+    required == "*" || required.split(' ').any(|name| json_name(field) == Some(name))
 }
 
 /// Returns whether `null` is accepted as equivalent to omitting the field.

@@ -24,11 +24,7 @@ pub(super) struct MessageBuilder {
 
 impl MessageBuilder {
     pub(super) fn new(message: MessageDescriptor) -> Self {
-        Self {
-            message,
-            buffer: MessageBuffer::default(),
-            inner: None,
-        }
+        Self { message, buffer: MessageBuffer::default(), inner: None }
     }
 
     /// Sets a field from a path, query or header value. A dotted name refers to a field of a nested
@@ -52,11 +48,7 @@ impl MessageBuilder {
                 (find(&message, name)?, buffer)
             }
         };
-        let seed = FieldSeed {
-            field: &field,
-            single_value: true,
-            buffer,
-        };
+        let seed = FieldSeed { field: &field, single_value: true, buffer };
         seed.read_text(text)
     }
 
@@ -65,28 +57,20 @@ impl MessageBuilder {
         let mut json = serde_json::Deserializer::from_slice(text);
         let result = match self.message.get_field_by_name(part) {
             None => {
-                let seed = MessageSeed {
-                    message: &self.message,
-                    buffer: &mut self.buffer,
-                };
+                let seed = MessageSeed { message: &self.message, buffer: &mut self.buffer };
                 seed.deserialize(&mut json)
             }
             Some(_) if (self.message.name(), part) == ("ProposeChangeRequest", "change") => {
                 ChangeBody::deserialize(&mut json).map(|change| change.encode(&mut self.buffer))
             }
             Some(field) => {
-                let seed = FieldSeed {
-                    field: &field,
-                    single_value: true,
-                    buffer: &mut self.buffer,
-                };
+                let seed =
+                    FieldSeed { field: &field, single_value: true, buffer: &mut self.buffer };
                 seed.deserialize(&mut json).map(|_| ())
             }
         };
         let result = result.and_then(|()| json.end());
-        result.map_err(|error| Transport::MessageInvalid {
-            why: parse_error::describe(&error),
-        })
+        result.map_err(|error| Transport::MessageInvalid { why: parse_error::describe(&error) })
     }
 
     pub(super) fn into_message<Q: Rpc + Name>(self) -> Result<Q, Failure> {

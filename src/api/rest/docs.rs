@@ -42,10 +42,7 @@ pub(super) fn routes(described: Vec<Arc<Route>>) -> Router {
         .route(OPENAPI_PATH, get(document))
         .route("/docs", get(|| async { Redirect::permanent("/docs/") }))
         .route("/docs/", get(|| async { static_file("index.html") }))
-        .route(
-            "/docs/{*file}",
-            get(|Path(file): Path<String>| async move { static_file(&file) }),
-        )
+        .route("/docs/{*file}", get(|Path(file): Path<String>| async move { static_file(&file) }))
 }
 
 /// Serves a static Swagger UI file.

@@ -35,13 +35,8 @@ pub(super) async fn watch(
     let (from, items) = api.watch(call, request).await?;
     // Send a heartbeat immediately, so that a client that disconnects before the first event still
     // resumes from this revision.
-    let initial = Item::Heartbeat(v1::Heartbeat {
-        revision: from - 1,
-        sent_at: None,
-    });
-    let initial = v1::WatchResponse {
-        item: Some(initial),
-    };
+    let initial = Item::Heartbeat(v1::Heartbeat { revision: from - 1, sent_at: None });
+    let initial = v1::WatchResponse { item: Some(initial) };
     let items = stream::once(future::ready(Ok(initial))).chain(items);
     Ok(Sse::new(items.map(item_event).map(Ok)))
 }

@@ -19,17 +19,11 @@ pub(super) fn describe(error: &serde_json::Error) -> String {
 /// Keeps the trailing "expected ..." clause, which contains no input.
 pub(super) fn redact(message: &str) -> String {
     let safe_prefixes = ["missing field `", "duplicate field `"];
-    if safe_prefixes
-        .iter()
-        .any(|prefix| message.starts_with(prefix))
-    {
+    if safe_prefixes.iter().any(|prefix| message.starts_with(prefix)) {
         return message.to_owned();
     }
-    let summary = if message.starts_with("unknown field") {
-        "unknown field"
-    } else {
-        "invalid value"
-    };
+    let summary =
+        if message.starts_with("unknown field") { "unknown field" } else { "invalid value" };
     match message.rsplit_once("expected ") {
         Some((_, expected)) => format!("{summary}, expected {expected}"),
         None => summary.to_owned(),

@@ -21,10 +21,8 @@ pub(super) struct PreferenceMap(Vec<(String, Choice)>);
 impl PreferenceMap {
     /// Encodes the preferences as a partial `SetPreferencesRequest`.
     pub(super) fn encode(self) -> Vec<u8> {
-        let (out, r#in): (Vec<_>, Vec<_>) = self
-            .0
-            .into_iter()
-            .partition(|(_, choice)| *choice == Choice::Out);
+        let (out, r#in): (Vec<_>, Vec<_>) =
+            self.0.into_iter().partition(|(_, choice)| *choice == Choice::Out);
         let names = |entries: Vec<(String, Choice)>| entries.into_iter().map(|(name, _)| name);
         let request = v1::SetPreferencesRequest {
             opt_out: names(out).collect(),

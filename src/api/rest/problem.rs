@@ -49,14 +49,7 @@ pub(super) struct Problem {
 
 impl Problem {
     pub(super) fn of(failure: &Failure) -> Self {
-        let FailureInfo {
-            status,
-            reason,
-            outcome,
-            what_to_do,
-            details,
-            ..
-        } = failure.info();
+        let FailureInfo { status, reason, outcome, what_to_do, details, .. } = failure.info();
         Self {
             r#type: format!("urn:refrain:{reason}"),
             title: title(reason),
@@ -83,14 +76,9 @@ impl IntoResponse for Failure {
         let status = StatusCode::from_u16(problem.status).unwrap_or_default();
         // Serialization cannot fail, because the problem contains only strings and a number.
         let text = serde_json::to_vec(&problem).unwrap_or_default();
-        let headers = [
-            (header::CONTENT_TYPE, PROBLEM_JSON),
-            (header::CACHE_CONTROL, "no-store"),
-        ];
+        let headers = [(header::CONTENT_TYPE, PROBLEM_JSON), (header::CACHE_CONTROL, "no-store")];
         let mut response = (status, headers, text).into_response();
-        response
-            .extensions_mut()
-            .insert(ErrorReason(problem.reason));
+        response.extensions_mut().insert(ErrorReason(problem.reason));
         let extra_header = match status {
             StatusCode::UNAUTHORIZED => {
                 Some((header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")))

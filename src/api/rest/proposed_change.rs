@@ -55,10 +55,9 @@ impl ChangeBody {
     /// found during parsing, if any.
     pub(super) fn encode(self, buffer: &mut MessageBuffer) {
         let change = match self {
-            Self::Purpose(NamedPurpose { name, meaning }) => Change::Purpose(v1::Purpose {
-                name,
-                ..meaning.message
-            }),
+            Self::Purpose(NamedPurpose { name, meaning }) => {
+                Change::Purpose(v1::Purpose { name, ..meaning.message })
+            }
             Self::Floor(floor) => Change::Floor(floor.message),
             Self::Unlink(unlink) => {
                 buffer.rejection = buffer.rejection.take().or(unlink.rejection);
@@ -82,9 +81,7 @@ impl ChangeBody {
                 }),
             }),
         };
-        let change = v1::PendingChange {
-            change: Some(change),
-        };
+        let change = v1::PendingChange { change: Some(change) };
         let request = v1::ProposeChangeRequest {
             change: Some(change),
             ..v1::ProposeChangeRequest::default()
@@ -103,15 +100,9 @@ pub(super) struct NestedBody<M> {
 impl<'de, M: Message + Name + Default> Deserialize<'de> for NestedBody<M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut buffer = MessageBuffer::default();
-        let seed = MessageSeed {
-            message: &descriptors::descriptor::<M>(),
-            buffer: &mut buffer,
-        };
+        let seed = MessageSeed { message: &descriptors::descriptor::<M>(), buffer: &mut buffer };
         seed.deserialize(deserializer)?;
         let message = M::decode(&*buffer.encoded).map_err(D::Error::custom)?;
-        Ok(Self {
-            message,
-            rejection: buffer.rejection,
-        })
+        Ok(Self { message, rejection: buffer.rejection })
     }
 }

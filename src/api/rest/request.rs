@@ -65,9 +65,8 @@ async fn read_path(
     parts: &mut Parts,
     builder: &mut MessageBuilder,
 ) -> Result<(), Transport> {
-    let params = RawPathParams::from_request_parts(parts, &())
-        .await
-        .map_err(|_| Transport::PathInvalid)?;
+    let params =
+        RawPathParams::from_request_parts(parts, &()).await.map_err(|_| Transport::PathInvalid)?;
     // Reject empty path segments. The router accepts them, and an empty namespace would otherwise
     // be treated as `default`.
     if params.iter().any(|(_, value)| value.is_empty()) {
@@ -80,13 +79,9 @@ async fn read_path(
         }
         if *field == "identifiers.token" {
             // Set a default identifier type, which the `type` query parameter can override.
-            builder
-                .set_field("identifiers.type", "token")
-                .map_err(|_| Transport::PathInvalid)?;
+            builder.set_field("identifiers.type", "token").map_err(|_| Transport::PathInvalid)?;
         }
-        builder
-            .set_field(field, value)
-            .map_err(|_| Transport::PathInvalid)?;
+        builder.set_field(field, value).map_err(|_| Transport::PathInvalid)?;
     }
     Ok(())
 }
@@ -109,11 +104,7 @@ fn read_query(
             }
             continue;
         }
-        let Some(known) = spec
-            .query_params
-            .iter()
-            .find(|parameter| parameter.name == name)
-        else {
+        let Some(known) = spec.query_params.iter().find(|parameter| parameter.name == name) else {
             let names = one_of(spec.query_params.iter().map(|parameter| parameter.name));
             return Err(invalid(format!("unknown parameter, expected {names}")));
         };
@@ -155,9 +146,7 @@ fn read_headers(headers: &HeaderMap, builder: &mut MessageBuilder) -> Result<(),
         if is_header_field(&builder.message, field)
             && let Some(text) = parse_header(field, single_header(headers, name)?)?
         {
-            builder
-                .set_field(field, &text)
-                .map_err(|_| Failure::Panicked)?;
+            builder.set_field(field, &text).map_err(|_| Failure::Panicked)?;
         }
     }
     Ok(())
@@ -178,9 +167,7 @@ fn single_header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a st
     };
     match (value.to_str(), values.all(|other| other == value)) {
         (Ok(value), true) => Ok(Some(value.trim())),
-        _ => Err(Transport::HeaderInvalid {
-            name: name.to_lowercase(),
-        }),
+        _ => Err(Transport::HeaderInvalid { name: name.to_lowercase() }),
     }
 }
 

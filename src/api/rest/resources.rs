@@ -43,10 +43,7 @@ fn response_with_type(
     cache_control: &str,
     body: impl Into<axum::body::Body>,
 ) -> Response {
-    let headers = [
-        (header::CONTENT_TYPE, media_type),
-        (header::CACHE_CONTROL, cache_control),
-    ];
+    let headers = [(header::CONTENT_TYPE, media_type), (header::CACHE_CONTROL, cache_control)];
     (headers, body.into()).into_response()
 }
 
@@ -61,20 +58,12 @@ impl FromRequestParts<Api> for Call {
 
 async fn checkpoint(State(api): State<Api>, headers: HeaderMap) -> Result<Response, Failure> {
     let deadline = api.deadline(&headers);
-    Ok(response_with_type(
-        TEXT,
-        NO_STORE,
-        api.checkpoint(&deadline).await?,
-    ))
+    Ok(response_with_type(TEXT, NO_STORE, api.checkpoint(&deadline).await?))
 }
 
 async fn journal_keys(State(api): State<Api>, headers: HeaderMap) -> Result<Response, Failure> {
     let deadline = api.deadline(&headers);
-    Ok(response_with_type(
-        TEXT,
-        NO_STORE,
-        api.journal_keys_text(&deadline).await?,
-    ))
+    Ok(response_with_type(TEXT, NO_STORE, api.journal_keys_text(&deadline).await?))
 }
 
 async fn stamp_keys(State(api): State<Api>, headers: HeaderMap) -> Result<Response, Failure> {
@@ -82,11 +71,7 @@ async fn stamp_keys(State(api): State<Api>, headers: HeaderMap) -> Result<Respon
     let keys = api.key_set(&deadline).await?.to_json();
     // The key set is safe to cache. If a stamp uses a key that is missing from the cached set, the
     // verifier either rejects the stamp or fetches the set again.
-    Ok(response_with_type(
-        "application/jwk-set+json",
-        "public, max-age=60",
-        keys,
-    ))
+    Ok(response_with_type("application/jwk-set+json", "public, max-age=60", keys))
 }
 
 async fn gpc_support(State(api): State<Api>) -> Result<Json<Value>, Failure> {
@@ -110,18 +95,10 @@ async fn tile(
     } else {
         "private, max-age=60"
     };
-    Ok(response_with_type(
-        "application/octet-stream",
-        cache_control,
-        bytes,
-    ))
+    Ok(response_with_type("application/octet-stream", cache_control, bytes))
 }
 
 /// Serves Prometheus metrics from local state, without contacting other nodes.
 async fn metrics_page(State(api): State<Api>, call: Call) -> Result<Response, Failure> {
-    Ok(response_with_type(
-        MetricsPage::MEDIA_TYPE,
-        NO_STORE,
-        api.metrics(&call)?,
-    ))
+    Ok(response_with_type(MetricsPage::MEDIA_TYPE, NO_STORE, api.metrics(&call)?))
 }

@@ -66,10 +66,7 @@ pub(super) async fn report_processing(
     request: v1::ReportProcessingRequest,
 ) -> Result<Json<Value>, Failure> {
     let response = api.report_processing(call, request).await?;
-    Ok(with_http_errors(
-        json::value(&response, JsonStyle::Rest),
-        "refused",
-    ))
+    Ok(with_http_errors(json::value(&response, JsonStyle::Rest), "refused"))
 }
 
 /// Rewrites the per-item errors in the array `items` to use HTTP statuses instead of gRPC codes.
@@ -163,9 +160,7 @@ pub(super) async fn list_namespaces(
         entries
     });
     let entries: Vec<Value> = entries.collect();
-    Ok(Json(
-        json!({ "namespaces": entries, "revision": response.revision }),
-    ))
+    Ok(Json(json!({ "namespaces": entries, "revision": response.revision })))
 }
 
 /// Adds a namespace and applies the settings in the request body, if any.
@@ -174,9 +169,8 @@ pub(super) async fn put_namespace(
     call: Call,
     request: v1::ConfigureNamespaceRequest,
 ) -> Result<Json<json::Json>, Failure> {
-    let settings = request
-        .settings
-        .filter(|settings| *settings != v1::NamespaceSettings::default());
+    let settings =
+        request.settings.filter(|settings| *settings != v1::NamespaceSettings::default());
     let response = api.put_namespace(call, request.request_id, request.namespace, settings);
     Ok(message_response(&response.await?))
 }
@@ -188,22 +182,14 @@ pub(super) async fn list_floors(
     request: v1::ListPurposesRequest,
 ) -> Result<Json<Value>, Failure> {
     let response = api.list_purposes(call, request).await?;
-    let cluster = v1::SchemaFloor {
-        purpose: String::new(),
-        version: response.schema_floor,
-    };
+    let cluster = v1::SchemaFloor { purpose: String::new(), version: response.schema_floor };
     let purposes = response
         .purposes
         .into_iter()
-        .map(|purpose| v1::SchemaFloor {
-            purpose: purpose.name,
-            version: purpose.schema_floor,
-        });
+        .map(|purpose| v1::SchemaFloor { purpose: purpose.name, version: purpose.schema_floor });
     let floors = std::iter::once(cluster).chain(purposes);
     let floors = floors.filter(|floor| floor.version > 0);
-    let floors: Vec<Value> = floors
-        .map(|floor| json::value(&floor, JsonStyle::Rest))
-        .collect();
+    let floors: Vec<Value> = floors.map(|floor| json::value(&floor, JsonStyle::Rest)).collect();
     Ok(Json(json!({
         "floors": floors,
         "schema_version": response.schema_version,

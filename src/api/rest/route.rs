@@ -42,10 +42,7 @@ impl Route {
     async fn read(&self, api: &Api, request: Request) -> Result<(Call, MessageBuilder), Failure> {
         let call = api.call(request.headers(), request.extensions())?;
         let (message, deadline) = (self.message.clone(), call.deadline.step());
-        Ok((
-            call,
-            request::read(&self.spec, message, request, deadline).await?,
-        ))
+        Ok((call, request::read(&self.spec, message, request, deadline).await?))
     }
 }
 

@@ -51,9 +51,7 @@ fn unpack() -> Result<HashMap<&'static str, File>, ZipError> {
     let mut files = HashMap::from([("swagger-initializer.js", initializer)]);
     for (name, content_type) in FILES {
         let mut bytes = Vec::new();
-        archive
-            .by_name(&format!("{root}dist/{name}"))?
-            .read_to_end(&mut bytes)?;
+        archive.by_name(&format!("{root}dist/{name}"))?.read_to_end(&mut bytes)?;
         files.insert(name, (content_type, bytes.into()));
     }
     Ok(files)

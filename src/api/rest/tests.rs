@@ -27,10 +27,7 @@ fn error_message<M: Message + Name + Default + std::fmt::Debug>(text: &str) -> S
 }
 
 fn email(value: &str) -> v1::Identifier {
-    v1::Identifier {
-        r#type: "email".to_owned(),
-        form: Some(Known::Value(value.to_owned())),
-    }
+    v1::Identifier { r#type: "email".to_owned(), form: Some(Known::Value(value.to_owned())) }
 }
 
 #[test]
@@ -45,10 +42,8 @@ fn json_body_is_parsed_into_message() {
         "min_revision": u64::MAX,
         "want_stamp": true,
     });
-    let hashed = v1::Identifier {
-        r#type: "phone".to_owned(),
-        form: Some(Known::Sha256(vec![0x0a, 0xff])),
-    };
+    let hashed =
+        v1::Identifier { r#type: "phone".to_owned(), form: Some(Known::Sha256(vec![0x0a, 0xff])) };
     let expected = v1::CheckRequest {
         identifiers: vec![email("ada@example.com"), hashed],
         purpose: "sale".to_owned(),
@@ -83,10 +78,8 @@ fn dotted_parameters_set_one_nested_message() {
     ] {
         builder.set_field(name, text).expect(name);
     }
-    let identifier = v1::Identifier {
-        r#type: "email".to_owned(),
-        form: Some(Known::Token("1:0".to_owned())),
-    };
+    let identifier =
+        v1::Identifier { r#type: "email".to_owned(), form: Some(Known::Token("1:0".to_owned())) };
     let expected = v1::ListEventsRequest {
         identifiers: vec![identifier],
         page_size: 5,
@@ -123,35 +116,14 @@ fn parse_errors_include_position_but_no_input() {
         ("", "EOF while parsing a value at line 1 column 0"),
         ("{", "EOF while parsing an object at line 1 column 1"),
         ("{]", "key must be a string at line 1 column 2"),
-        (
-            r#"{"version":"ada"}"#,
-            "invalid value, expected u32 at line 1 column 16",
-        ),
-        (
-            r#"{"version":-1}"#,
-            "invalid value, expected u32 at line 1 column 13",
-        ),
-        (
-            r#"{"ada":1}"#,
-            "unknown field, expected one of `purpose`, `version` at line 1 column 6",
-        ),
-        (
-            r#"{"purpose":"x"}"#,
-            "missing field `version` at line 1 column 15",
-        ),
-        (
-            r#"{"version":1,"version":1}"#,
-            "duplicate field `version` at line 1 column 22",
-        ),
-        (
-            r#"["ada"]"#,
-            "invalid value, expected an object at line 1 column",
-        ),
+        (r#"{"version":"ada"}"#, "invalid value, expected u32 at line 1 column 16"),
+        (r#"{"version":-1}"#, "invalid value, expected u32 at line 1 column 13"),
+        (r#"{"ada":1}"#, "unknown field, expected one of `purpose`, `version` at line 1 column 6"),
+        (r#"{"purpose":"x"}"#, "missing field `version` at line 1 column 15"),
+        (r#"{"version":1,"version":1}"#, "duplicate field `version` at line 1 column 22"),
+        (r#"["ada"]"#, "invalid value, expected an object at line 1 column"),
         ("{} x", "missing field `version` at line 1 column 2"),
-        (
-            r#"{"version":1} x"#,
-            "trailing characters at line 1 column 15",
-        ),
+        (r#"{"version":1} x"#, "trailing characters at line 1 column 15"),
     ] {
         let message = error_message::<v1::SchemaFloor>(text);
         assert!(message.starts_with(expected), "{text}: {message}");
@@ -194,10 +166,7 @@ fn null_is_accepted_for_optional_fields() {
     let text = r#"{"identifiers":[],"preferences":{},"signal":null,"evidence":null}"#;
     let empty = v1::SetPreferencesRequest::default();
     assert_eq!(read(text), Ok(empty));
-    let floor = v1::SchemaFloor {
-        version: 1,
-        ..v1::SchemaFloor::default()
-    };
+    let floor = v1::SchemaFloor { version: 1, ..v1::SchemaFloor::default() };
     assert_eq!(read(r#"{"purpose":null,"version":1}"#), Ok(floor));
     let text = r#"{"stamp":"x","purpose":"sale","identifiers":null}"#;
     let request: v1::VerifyStampRequest = read(text).expect("valid request");
@@ -266,10 +235,7 @@ fn required_body_fields_exist_in_messages() {
         let message = descriptors::pool().get_message_by_name(&format!("refrain.v1.{message}"));
         let message = message.expect("message should exist");
         let fields: Vec<_> = message.fields().collect();
-        let members: Vec<_> = fields
-            .iter()
-            .filter_map(super::body_fields::json_name)
-            .collect();
+        let members: Vec<_> = fields.iter().filter_map(super::body_fields::json_name).collect();
         for name in required.split_terminator(' ').filter(|name| *name != "*") {
             assert!(members.contains(&name), "{}: {name}", message.name());
         }
@@ -298,16 +264,9 @@ fn arbitrary_json() -> impl Strategy<Value = Value> {
         let object = prop::collection::btree_map(known.clone(), inner.clone(), 0..4);
         let object = object.prop_map(|members| {
             let members = members.into_iter();
-            Value::Object(
-                members
-                    .map(|(name, value)| (name.to_owned(), value))
-                    .collect(),
-            )
+            Value::Object(members.map(|(name, value)| (name.to_owned(), value)).collect())
         });
-        prop_oneof![
-            prop::collection::vec(inner, 0..4).prop_map(Value::from),
-            object,
-        ]
+        prop_oneof![prop::collection::vec(inner, 0..4).prop_map(Value::from), object,]
     })
 }
 

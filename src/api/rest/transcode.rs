@@ -46,8 +46,7 @@ impl MessageBuffer {
     }
 
     fn reject_identifier(&mut self, reason: &'static str) {
-        self.rejection
-            .get_or_insert(Rejection::IdentifierInvalid { why: reason });
+        self.rejection.get_or_insert(Rejection::IdentifierInvalid { why: reason });
     }
 }
 
@@ -75,11 +74,7 @@ impl<'de> Visitor<'de> for MessageSeed<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let Self { message, buffer } = self;
         let fields: Vec<FieldDescriptor> = message.fields().collect();
-        let known = || {
-            fields
-                .iter()
-                .filter_map(|field| Some((json_name(field)?, field)))
-        };
+        let known = || fields.iter().filter_map(|field| Some((json_name(field)?, field)));
         let mut seen = Vec::new();
         let mut oneof_count = 0;
         while let Some(name) = members.next_key::<String>()? {
@@ -90,11 +85,8 @@ impl<'de> Visitor<'de> for MessageSeed<'_> {
             if seen.contains(&name) {
                 return Err(A::Error::custom(format!("duplicate field `{name}`")));
             }
-            let is_set = members.next_value_seed(FieldSeed {
-                field,
-                single_value: false,
-                buffer,
-            })?;
+            let is_set =
+                members.next_value_seed(FieldSeed { field, single_value: false, buffer })?;
             oneof_count += usize::from(is_set && field.containing_oneof().is_some());
             seen.push(name);
         }
@@ -256,10 +248,7 @@ impl<'de> Visitor<'de> for FieldSeed<'_> {
             return Err(A::Error::invalid_type(Unexpected::Map, &self));
         };
         let before = mem::take(&mut self.buffer.encoded);
-        let seed = MessageSeed {
-            message,
-            buffer: &mut *self.buffer,
-        };
+        let seed = MessageSeed { message, buffer: &mut *self.buffer };
         seed.visit_map(members)?;
         let inner = mem::replace(&mut self.buffer.encoded, before);
         self.buffer.append(self.field, &inner);
@@ -284,12 +273,10 @@ impl<'de> Visitor<'de> for FieldSeed<'_> {
         // Reject an optional list that is present but empty. Protobuf would encode it in the same
         // way as an omitted list, and omitting the list has a different meaning.
         if is_empty && !is_required(self.field) && self.field.name() != "also_denied_by" {
-            self.buffer
-                .rejection
-                .get_or_insert(match self.field.name() {
-                    "identifiers" => Rejection::IdentifiersRequired,
-                    _ => Rejection::PurposesRequired,
-                });
+            self.buffer.rejection.get_or_insert(match self.field.name() {
+                "identifiers" => Rejection::IdentifiersRequired,
+                _ => Rejection::PurposesRequired,
+            });
         }
         Ok(true)
     }

@@ -52,10 +52,7 @@ impl Decider for Sidecar {
         self.forwarded_checks.fetch_add(1, Relaxed);
         // Box this large future. Otherwise it would enlarge the enclosing future for every check,
         // including those decided locally.
-        match Box::pin(self.gate.client().check(request))
-            .await
-            .map_err(|error| error.cause)
-        {
+        match Box::pin(self.gate.client().check(request)).await.map_err(|error| error.cause) {
             Ok(allowed) => Ok(allowed.into_answer()),
             Err(Cause::Decided(response)) => Ok(*response),
             Err(Cause::Unanswered(error)) => Err(upstream_failure(&error)),
@@ -123,9 +120,7 @@ impl DecisionService for Decisions {
         &self,
         request: Request<v1::BatchCheckRequest>,
     ) -> Result<Response<v1::BatchCheckResponse>, Status> {
-        Ok(Response::new(
-            self.0.decide_batch(request.into_inner()).await?,
-        ))
+        Ok(Response::new(self.0.decide_batch(request.into_inner()).await?))
     }
 
     type CheckStreamStream = BoxStream<'static, Result<v1::CheckStreamResponse, Status>>;
@@ -138,10 +133,7 @@ impl DecisionService for Decisions {
         let responses = request.into_inner().map(move |message| {
             let sidecar = Arc::clone(&sidecar);
             async move {
-                let v1::CheckStreamRequest {
-                    correlation_id,
-                    check,
-                } = message?;
+                let v1::CheckStreamRequest { correlation_id, check } = message?;
                 if correlation_id.len() > limits::MAX_CORRELATION_ID_BYTES {
                     return Err(Failure::from(Input::CorrelationIdInvalid).into());
                 }
@@ -151,17 +143,10 @@ impl DecisionService for Decisions {
                         Err(failure) => check_stream_response::Result::Error(failure.into()),
                     },
                 );
-                Ok(v1::CheckStreamResponse {
-                    correlation_id,
-                    result,
-                })
+                Ok(v1::CheckStreamResponse { correlation_id, result })
             }
         });
-        Ok(Response::new(
-            responses
-                .buffer_unordered(limits::MAX_STREAM_IN_FLIGHT)
-                .boxed(),
-        ))
+        Ok(Response::new(responses.buffer_unordered(limits::MAX_STREAM_IN_FLIGHT).boxed()))
     }
 }
 
@@ -171,8 +156,6 @@ impl Authorization for Sidecar {
         &self,
         request: Request<envoy::CheckRequest>,
     ) -> Result<Response<envoy::CheckResponse>, Status> {
-        Ok(Response::new(
-            proxy::envoy::handle(self, request.into_inner()).await,
-        ))
+        Ok(Response::new(proxy::envoy::handle(self, request.into_inner()).await))
     }
 }

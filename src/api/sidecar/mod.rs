@@ -96,11 +96,7 @@ impl Sidecar {
                 .with_state(sidecar),
         );
         let service = service_fn(move |request: http::Request<Body>| {
-            if request
-                .uri()
-                .path()
-                .starts_with("/refrain.v1.DecisionService/")
-            {
+            if request.uri().path().starts_with("/refrain.v1.DecisionService/") {
                 decisions.call(request)
             } else {
                 routes.call(request).boxed()
@@ -114,9 +110,7 @@ impl Sidecar {
 
 async fn check(State(sidecar): Shared, request: Request) -> Result<impl IntoResponse, Failure> {
     Ok(rest::message_response(
-        &sidecar
-            .decide(rest::read_posted(request, Instant::now() + BODY_TIMEOUT).await?)
-            .await?,
+        &sidecar.decide(rest::read_posted(request, Instant::now() + BODY_TIMEOUT).await?).await?,
     ))
 }
 
@@ -143,10 +137,7 @@ async fn authorize(
 async fn ready(State(sidecar): Shared) -> impl IntoResponse {
     match sidecar.gate.lease() {
         Ok(_) => (StatusCode::OK, "ok\n".to_owned()),
-        Err(error) => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!("no lease: {error}\n"),
-        ),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("no lease: {error}\n")),
     }
 }
 
@@ -167,10 +158,7 @@ async fn metrics(State(sidecar): Shared) -> impl IntoResponse {
             ("cluster", sidecar.forwarded_checks.load(Relaxed)),
         ],
     );
-    (
-        [(header::CONTENT_TYPE, MetricsPage::MEDIA_TYPE)],
-        page.text().unwrap_or_default(),
-    )
+    ([(header::CONTENT_TYPE, MetricsPage::MEDIA_TYPE)], page.text().unwrap_or_default())
 }
 
 async fn forward(State(sidecar): Shared, mut request: Request) -> http::Response<Body> {

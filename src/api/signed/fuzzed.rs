@@ -33,10 +33,7 @@ pub fn links(data: &[u8]) {
         return;
     };
     let encoded = key.sign_unsubscribe(&link);
-    assert!(
-        encoded.is_none_or(|signed| signed == text),
-        "link does not round-trip"
-    );
+    assert!(encoded.is_none_or(|signed| signed == text), "link does not round-trip");
     assert_eq!(LinkKey::derive(&[8; 32]).verify_unsubscribe(&text), None);
     for at in [0, text.len() / 2, text.len() - 1] {
         let mut changed = text.clone().into_bytes();

@@ -72,18 +72,11 @@ pub struct LinkKey {
 
 impl LinkKey {
     fn new(keys: Vec<(DerivedKey, Counter)>) -> Self {
-        Self {
-            keys,
-            rejected: Counter::default(),
-            warned_at: Mutex::default(),
-        }
+        Self { keys, rejected: Counter::default(), warned_at: Mutex::default() }
     }
 
     pub fn derive(secret: &[u8; 32]) -> Self {
-        Self::new(vec![(
-            DerivedKey::new(secret, KEY_CONTEXT),
-            Counter::default(),
-        )])
+        Self::new(vec![(DerivedKey::new(secret, KEY_CONTEXT), Counter::default())])
     }
 
     /// Derives a key from each secret, and counts its uses under the label `kind`. Returns `None`
@@ -133,18 +126,9 @@ impl LinkKey {
     }
 
     pub fn sign_page(&self, link: &PageLink) -> Option<String> {
-        let tag = if link.for_site {
-            FORMAT_SITE
-        } else {
-            FORMAT_PAGE
-        };
+        let tag = if link.for_site { FORMAT_SITE } else { FORMAT_PAGE };
         self.sign(
-            [
-                &[tag],
-                &link.expires_at.0.to_be_bytes()[..],
-                &link.subject.encode_to_vec(),
-            ]
-            .concat(),
+            [&[tag], &link.expires_at.0.to_be_bytes()[..], &link.subject.encode_to_vec()].concat(),
         )
     }
 
@@ -219,11 +203,7 @@ pub fn encode(link: &UnsubscribeLink) -> Option<Vec<u8>> {
         return None;
     }
     let with_parent = link.tokens.iter().all(|subject| subject.above.is_some());
-    let mut bytes = vec![if with_parent {
-        FORMAT_WITH_PARENT
-    } else {
-        FORMAT_UNSUBSCRIBE
-    }];
+    let mut bytes = vec![if with_parent { FORMAT_WITH_PARENT } else { FORMAT_UNSUBSCRIBE }];
     put_str(&mut bytes, link.namespace.as_str())?;
     bytes.push(u8::try_from(link.tokens.len()).ok()?);
     for subject in &link.tokens {
@@ -257,9 +237,7 @@ fn put_str(bytes: &mut Vec<u8>, text: &str) -> Option<()> {
 
 pub fn decode(payload: &[u8]) -> Option<UnsubscribeLink> {
     let mut reader = PayloadReader(payload);
-    let tag = reader
-        .byte()
-        .filter(|tag| [FORMAT_UNSUBSCRIBE, FORMAT_WITH_PARENT].contains(tag))?;
+    let tag = reader.byte().filter(|tag| [FORMAT_UNSUBSCRIBE, FORMAT_WITH_PARENT].contains(tag))?;
     let namespace = Namespace::parse(reader.text()?).ok()?;
     let mut tokens = (0..reader.byte()?)
         .map(|_| {
@@ -289,11 +267,7 @@ pub fn decode(payload: &[u8]) -> Option<UnsubscribeLink> {
         }
     }
     let PayloadReader(remaining) = reader;
-    remaining.is_empty().then_some(UnsubscribeLink {
-        namespace,
-        tokens,
-        purposes,
-    })
+    remaining.is_empty().then_some(UnsubscribeLink { namespace, tokens, purposes })
 }
 
 struct PayloadReader<'a>(&'a [u8]);
@@ -336,10 +310,7 @@ mod tests {
     }
 
     fn subject(kind: &str, generation: u16, bytes: [u8; 16]) -> SubjectToken {
-        SubjectToken::new(
-            IdentifierType::parse(kind).expect("type"),
-            Token { generation, bytes },
-        )
+        SubjectToken::new(IdentifierType::parse(kind).expect("type"), Token { generation, bytes })
     }
 
     /// Links in sent emails never expire, so every future version must accept this encoding.
@@ -374,9 +345,7 @@ mod tests {
 
     #[test]
     fn tampered_link_is_rejected() {
-        let text = key()
-            .sign_unsubscribe(&link())
-            .expect("link should be within the limits");
+        let text = key().sign_unsubscribe(&link()).expect("link should be within the limits");
         for at in 0..text.len() {
             for other in *b"AQgw4_-.=%" {
                 let mut forged = text.clone().into_bytes();
@@ -387,11 +356,7 @@ mod tests {
                 let forged = String::from_utf8(forged).expect("ascii");
                 assert_eq!(key().verify_unsubscribe(&forged), None, "{at}");
             }
-            assert_eq!(
-                key().verify_unsubscribe(&text[..at]),
-                None,
-                "truncated at {at}"
-            );
+            assert_eq!(key().verify_unsubscribe(&text[..at]), None, "truncated at {at}");
         }
         for wrong in [
             format!("{text}="),
@@ -418,10 +383,7 @@ mod tests {
         assert!(with(4, 8, 64).is_some());
         assert!(with(17, 1, 1).is_none() && with(0, 1, 1).is_none());
         assert!(with(1, 9, 1).is_none() && with(1, 0, 1).is_none());
-        assert!(
-            with(1, 8, 128).is_none(),
-            "link exceeds the email line length limit"
-        );
+        assert!(with(1, 8, 128).is_none(), "link exceeds the email line length limit");
     }
 
     proptest! {

@@ -213,13 +213,10 @@ impl From<Failure> for Status {
             ("what_to_do", row.what_to_do.to_owned()),
             ("generic_advice", row.has_generic_advice().to_string()),
         ];
-        let name = failure
-            .unknown_name()
-            .map(|name| ("unknown_name", name.to_owned()));
+        let name = failure.unknown_name().map(|name| ("unknown_name", name.to_owned()));
         let metadata = metadata.into_iter().chain(name).chain(failure.details());
-        let metadata: HashMap<String, String> = metadata
-            .map(|(key, value)| (key.to_owned(), value))
-            .collect();
+        let metadata: HashMap<String, String> =
+            metadata.map(|(key, value)| (key.to_owned(), value)).collect();
         let mut details = ErrorDetails::with_error_info(row.reason, DOMAIN, metadata);
         if let Some(wait) = failure.retry_after() {
             details.set_retry_info(Some(wait));

@@ -93,13 +93,7 @@ macro_rules! rows {
 impl StatusRow {
     /// Creates the row for a failure that had no effect.
     pub fn new(code: Code, reason: &'static str, what_to_do: &'static str) -> Self {
-        Self {
-            code,
-            reason,
-            outcome: Effect::NotApplied,
-            what_to_do,
-            retry_advice: false,
-        }
+        Self { code, reason, outcome: Effect::NotApplied, what_to_do, retry_advice: false }
     }
 
     pub fn invalid(reason: &'static str) -> Self {
@@ -107,18 +101,12 @@ impl StatusRow {
     }
 
     fn unknown(code: Code, what_to_do: &'static str) -> Self {
-        Self {
-            outcome: Effect::Unknown,
-            ..Self::new(code, "OUTCOME_UNKNOWN", what_to_do)
-        }
+        Self { outcome: Effect::Unknown, ..Self::new(code, "OUTCOME_UNKNOWN", what_to_do) }
     }
 
     /// Marks the advice as a retry instruction.
     fn retry(self) -> Self {
-        Self {
-            retry_advice: true,
-            ..self
-        }
+        Self { retry_advice: true, ..self }
     }
 
     /// Returns whether `what_to_do` adds nothing to the error message.
@@ -145,14 +133,10 @@ impl StatusRow {
                 retry_advice: false,
                 ..Self::of(&partial.failure)
             },
-            Failure::Partial(failure, _) => Self {
-                outcome: Effect::Unknown,
-                ..Self::of(failure)
-            },
-            Failure::Panicked => Self {
-                reason: "INTERNAL",
-                ..Self::unknown(Code::Internal, REPORT)
-            },
+            Failure::Partial(failure, _) => Self { outcome: Effect::Unknown, ..Self::of(failure) },
+            Failure::Panicked => {
+                Self { reason: "INTERNAL", ..Self::unknown(Code::Internal, REPORT) }
+            }
             Failure::Unauthenticated(AuthenticationError::IssuerUnavailable { .. }) => Self::new(
                 Code::Unavailable,
                 "ISSUER_AWAY",

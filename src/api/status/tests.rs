@@ -15,11 +15,7 @@ use super::{table::Effect, *};
 fn rejections() -> Vec<Rejection> {
     let mut all = Rejection::every();
     let kind = RejectionKind::Precondition;
-    all.push(Rejection::relayed(
-        "FROM_A_LATER_VERSION",
-        "x".to_owned(),
-        kind,
-    ));
+    all.push(Rejection::relayed("FROM_A_LATER_VERSION", "x".to_owned(), kind));
     all
 }
 
@@ -81,32 +77,20 @@ const INPUTS: [Input; 52] = [
 fn admin_errors() -> Vec<AdminError> {
     let text = || "x".to_owned();
     vec![
-        AdminError::Write(WriteError::Unknown {
-            cause: Unavailable::LeaderLost,
-        }),
+        AdminError::Write(WriteError::Unknown { cause: Unavailable::LeaderLost }),
         AdminError::NodeUnknown { id: text() },
         AdminError::NodeAmbiguous { id: text() },
         AdminError::AddressInvalid { address: text() },
-        AdminError::Unreachable {
-            address: text(),
-            why: text(),
-        },
+        AdminError::Unreachable { address: text(), why: text() },
         AdminError::OtherCluster { address: text() },
         AdminError::ClusterExists,
         AdminError::TokenKeyDiffers { address: text() },
-        AdminError::FeatureLevelTooLow {
-            address: text(),
-            known: 1,
-            needed: 2,
-        },
+        AdminError::FeatureLevelTooLow { address: text(), known: 1, needed: 2 },
         AdminError::JournalAtRisk,
         AdminError::LastVoter,
         AdminError::NotAVoter { id: text() },
         AdminError::NotCaughtUp { id: text() },
-        AdminError::AddressTaken {
-            address: text(),
-            id: text(),
-        },
+        AdminError::AddressTaken { address: text(), id: text() },
         AdminError::NoOtherVoter,
         AdminError::TransferFailed { id: text() },
         AdminError::TooManyMembers,
@@ -132,13 +116,7 @@ fn retry_delay_is_reported_over_grpc_and_http() {
         let info = Status::from(failure).get_details_retry_info();
         (info.and_then(|info| info.retry_delay), after)
     };
-    for (wait, seconds) in [
-        (0, "1"),
-        (1, "1"),
-        (1_000, "1"),
-        (1_001, "2"),
-        (90_000, "90"),
-    ] {
+    for (wait, seconds) in [(0, "1"), (1, "1"), (1_000, "1"), (1_001, "2"), (90_000, "90")] {
         let expected = (Some(Duration::from_millis(wait)), Some(seconds.to_owned()));
         assert_eq!(retry_delays(limit_exceeded(wait).into()), expected);
     }
@@ -169,10 +147,7 @@ fn failures() -> Vec<Failure> {
     all.extend(Unavailable::ALL.map(Failure::Unknown));
     all.extend(
         [
-            FeedError::Compacted {
-                requested: 1,
-                earliest: 2,
-            },
+            FeedError::Compacted { requested: 1, earliest: 2 },
             FeedError::StatisticsNotReady { percent: 40 },
             FeedError::Removed,
             FeedError::Stopping,
@@ -184,9 +159,7 @@ fn failures() -> Vec<Failure> {
     all.extend(admin_errors().into_iter().map(Failure::from));
     all.extend(
         [
-            Transport::MessageInvalid {
-                why: "why".to_owned(),
-            },
+            Transport::MessageInvalid { why: "why".to_owned() },
             Transport::MessageTooLarge,
             Transport::TooManyItems,
             Transport::MessageMissing,
@@ -195,12 +168,8 @@ fn failures() -> Vec<Failure> {
             Transport::MessageSlow,
             Transport::MediaTypeUnknown,
             Transport::PathInvalid,
-            Transport::QueryInvalid {
-                why: "why".to_owned(),
-            },
-            Transport::HeaderInvalid {
-                name: "name".to_owned(),
-            },
+            Transport::QueryInvalid { why: "why".to_owned() },
+            Transport::HeaderInvalid { name: "name".to_owned() },
             Transport::RouteUnknown,
             Transport::MethodNotAllowed,
             Transport::PrincipalChanged,
@@ -209,10 +178,7 @@ fn failures() -> Vec<Failure> {
         ]
         .map(Failure::from),
     );
-    let gap = Rejection::ImportGap {
-        first_row: 2,
-        next_row: 1,
-    };
+    let gap = Rejection::ImportGap { first_row: 2, next_row: 1 };
     all.push(Failure::Partial(Box::new(gap.into()), "this goes on"));
     let link = Rejection::LinkInvalid { why: "too many" };
     all.push(Failure::Partial(Box::new(link.into()), "some are linked"));
@@ -262,10 +228,7 @@ fn every_status_includes_reason_and_outcome() {
         let row = StatusRow::of(&failure);
         let status = Status::from(failure.clone());
         let info = status.get_details_error_info().expect("info");
-        assert_eq!(
-            (info.domain.as_str(), info.reason.as_str()),
-            ("refrain", row.reason)
-        );
+        assert_eq!((info.domain.as_str(), info.reason.as_str()), ("refrain", row.reason));
         let outcome = info.metadata.get("outcome").map(String::as_str);
         let expected = match row.outcome {
             Effect::NotApplied => "not_applied",
@@ -274,22 +237,11 @@ fn every_status_includes_reason_and_outcome() {
         };
         assert_eq!(outcome, Some(expected), "{failure:?}");
         assert!(!status.message().is_empty() && !row.what_to_do.is_empty());
-        assert_eq!(
-            row.retry_advice,
-            row.what_to_do.contains("retry"),
-            "{row:?}"
-        );
-        assert!(
-            row.reason
-                .bytes()
-                .all(|byte| byte.is_ascii_uppercase() || byte == b'_')
-        );
+        assert_eq!(row.retry_advice, row.what_to_do.contains("retry"), "{row:?}");
+        assert!(row.reason.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_'));
 
         let item = ItemError::from(failure);
-        assert_eq!(
-            (item.code, item.reason.as_str()),
-            (i32::from(row.code), row.reason)
-        );
+        assert_eq!((item.code, item.reason.as_str()), (i32::from(row.code), row.reason));
     }
 }
 
@@ -298,59 +250,35 @@ fn every_failure_maps_to_http_error_status() {
     for failure in failures() {
         let info = failure.info();
         let status = info.status;
-        assert!(
-            status.is_client_error() || status.is_server_error(),
-            "{failure:?}: {status}"
-        );
+        assert!(status.is_client_error() || status.is_server_error(), "{failure:?}: {status}");
         let row = StatusRow::of(&failure);
-        assert_eq!(
-            (info.reason, info.outcome),
-            (row.reason, row.outcome.as_str())
-        );
+        assert_eq!((info.reason, info.outcome), (row.reason, row.outcome.as_str()));
     }
 }
 
 #[test]
 fn indeterminate_failures_report_unknown_outcome() {
     for cause in Unavailable::ALL {
-        assert_eq!(
-            StatusRow::of(&Failure::Unknown(cause)).outcome,
-            Effect::Unknown
-        );
+        assert_eq!(StatusRow::of(&Failure::Unknown(cause)).outcome, Effect::Unknown);
     }
     assert_eq!(StatusRow::of(&Failure::Panicked).outcome, Effect::Unknown);
-    assert_eq!(
-        StatusRow::of(&Transport::Broken.into()).outcome,
-        Effect::Unknown
-    );
+    assert_eq!(StatusRow::of(&Transport::Broken.into()).outcome, Effect::Unknown);
     let status = Status::from(Failure::Unknown(Unavailable::LeaderLost));
     let info = status.get_details_error_info().expect("info");
-    assert_eq!(
-        info.metadata.get("why").map(String::as_str),
-        Some("LEADER_LOST")
-    );
+    assert_eq!(info.metadata.get("why").map(String::as_str), Some("LEADER_LOST"));
 }
 
 #[test]
 fn compaction_error_includes_earliest_revision() {
     for failure in [
-        Failure::from(FeedError::Compacted {
-            requested: 1,
-            earliest: 7,
-        }),
-        Failure::from(Rejection::RevisionCompacted {
-            asked: 1,
-            earliest: 7,
-        }),
+        Failure::from(FeedError::Compacted { requested: 1, earliest: 7 }),
+        Failure::from(Rejection::RevisionCompacted { asked: 1, earliest: 7 }),
     ] {
         let status = Status::from(failure);
         assert_eq!(status.code(), Code::OutOfRange);
         let info = status.get_details_error_info().expect("info");
         assert_eq!(info.reason, "REVISION_COMPACTED");
-        assert_eq!(
-            info.metadata.get("earliest_revision").map(String::as_str),
-            Some("7")
-        );
+        assert_eq!(info.metadata.get("earliest_revision").map(String::as_str), Some("7"));
     }
 }
 

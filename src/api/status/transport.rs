@@ -52,18 +52,16 @@ impl Transport {
     pub fn of(status: &Status) -> Self {
         let message = status.message();
         match status.code() {
-            Code::Internal if message.starts_with("failed to decode") => Self::MessageInvalid {
-                why: decode_error_detail(message),
-            },
+            Code::Internal if message.starts_with("failed to decode") => {
+                Self::MessageInvalid { why: decode_error_detail(message) }
+            }
             Code::Internal if message.starts_with("Missing request message") => {
                 Self::MessageMissing
             }
             Code::Internal
                 if message.contains("protocol error") || message.contains("compression flag") =>
             {
-                Self::MessageInvalid {
-                    why: "malformed gRPC frame".to_owned(),
-                }
+                Self::MessageInvalid { why: "malformed gRPC frame".to_owned() }
             }
             Code::OutOfRange if message.starts_with("too many items") => Self::TooManyItems,
             Code::OutOfRange => Self::MessageTooLarge,

@@ -87,10 +87,7 @@ impl<'a> UnverifiedJwt<'a> {
     pub fn parse(token: &'a [u8]) -> Option<Result<Self, JwtError>> {
         let token = std::str::from_utf8(token).ok()?;
         let mut parts = token.split('.');
-        let (header, claims) = (
-            decode_segment(parts.next()?)?,
-            decode_segment(parts.next()?)?,
-        );
+        let (header, claims) = (decode_segment(parts.next()?)?, decode_segment(parts.next()?)?);
         (parts.next().is_some() && parts.next().is_none())
             .then(|| Self::from_parts(token, &header, &claims))
     }
@@ -162,10 +159,7 @@ impl<'a> UnverifiedJwt<'a> {
             return Err(JwtError::SenderConstrained);
         }
         let seconds = now.0 / 1_000;
-        let expires = claims
-            .get("exp")
-            .and_then(numeric_date)
-            .ok_or(JwtError::Expired)?;
+        let expires = claims.get("exp").and_then(numeric_date).ok_or(JwtError::Expired)?;
         let expires = expires.saturating_add(JWT_LEEWAY_SECONDS);
         if expires <= seconds {
             return Err(JwtError::Expired);

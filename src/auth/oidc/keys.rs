@@ -53,12 +53,8 @@ impl IssuerKeys {
             keys: Vec<Value>,
         }
         let set: Set = serde_json::from_slice(text).map_err(|_| IssuerKeysError::Malformed)?;
-        let keys: Arc<[IssuerKey]> = set
-            .keys
-            .iter()
-            .filter_map(key)
-            .take(MAX_ISSUER_KEYS)
-            .collect();
+        let keys: Arc<[IssuerKey]> =
+            set.keys.iter().filter_map(key).take(MAX_ISSUER_KEYS).collect();
         if keys.is_empty() {
             return Err(IssuerKeysError::NoUsableKey);
         }
@@ -81,11 +77,7 @@ fn key(value: &Value) -> Option<IssuerKey> {
     if key.family() == AlgorithmFamily::Hmac {
         return None;
     }
-    Some(IssuerKey {
-        id: jwk.common.key_id.clone()?,
-        algorithm,
-        decoding_key: key,
-    })
+    Some(IssuerKey { id: jwk.common.key_id.clone()?, algorithm, decoding_key: key })
 }
 
 /// The error returned when the cache has no key for a token.
@@ -165,9 +157,7 @@ impl IssuerKeyCache {
         let mut entries = self.0.subscribe();
         let _ = entries
             .wait_for(|entries| {
-                !entries
-                    .iter()
-                    .any(|(cached, entry)| cached.url == issuer && entry.fetch_requested)
+                !entries.iter().any(|(cached, entry)| cached.url == issuer && entry.fetch_requested)
             })
             .await;
     }
@@ -176,11 +166,7 @@ impl IssuerKeyCache {
     pub async fn wait_for_fetch_request(&self, issuer: &Arc<Issuer>) {
         let mut entries = self.0.subscribe();
         let _ = entries
-            .wait_for(|entries| {
-                entries
-                    .get(issuer)
-                    .is_some_and(|entry| entry.fetch_requested)
-            })
+            .wait_for(|entries| entries.get(issuer).is_some_and(|entry| entry.fetch_requested))
             .await;
     }
 
@@ -217,8 +203,7 @@ impl IssuerKeyCache {
 
     /// Evicts all issuers that are not in `issuers`.
     pub fn retain(&self, issuers: &BTreeSet<Arc<Issuer>>) {
-        self.0
-            .send_modify(|entries| entries.retain(|issuer, _| issuers.contains(issuer)));
+        self.0.send_modify(|entries| entries.retain(|issuer, _| issuers.contains(issuer)));
     }
 }
 

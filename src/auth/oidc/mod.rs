@@ -138,11 +138,7 @@ impl Issuer {
         };
         let others = scopes.iter().map(String::as_str);
         let others = others.filter(|scope| *scope != "openid");
-        ["openid"]
-            .into_iter()
-            .chain(others)
-            .collect::<Vec<_>>()
-            .join(" ")
+        ["openid"].into_iter().chain(others).collect::<Vec<_>>().join(" ")
     }
 }
 
@@ -175,9 +171,7 @@ fn host(url: &str, scheme: &str) -> Option<String> {
     let uri: http::Uri = url.parse().ok()?;
     let plain =
         uri.scheme_str() == Some(scheme) && uri.query().is_none() && !url.contains(['@', '#']);
-    uri.host()
-        .filter(|host| plain && !host.is_empty())
-        .map(str::to_owned)
+    uri.host().filter(|host| plain && !host.is_empty()).map(str::to_owned)
 }
 
 /// Returns whether `claims` has all the `required` claims. With `split_scopes`, the top-level

@@ -112,30 +112,18 @@ fn store(principals: &[(&str, &[(&str, Claim)])]) -> PrincipalStore {
     });
     let mut configured = Principals::default();
     for (name, claims) in principals {
-        let claims = claims
-            .iter()
-            .map(|(name, claim)| ((*name).to_owned(), claim.clone()));
+        let claims = claims.iter().map(|(name, claim)| ((*name).to_owned(), claim.clone()));
         let everything = Grant::unlimited(Permissions::of(&Permission::ALL));
-        let entry = PrincipalEntry::new(
-            Principal::parse(name).unwrap(),
-            Vec::new(),
-            vec![everything],
-        );
+        let entry =
+            PrincipalEntry::new(Principal::parse(name).unwrap(), Vec::new(), vec![everything]);
         let sign_on = Some(OidcIdentity {
             issuer: Arc::clone(&issuer),
             claims: claims.collect::<BTreeMap<_, _>>(),
         });
-        configured
-            .add(PrincipalEntry {
-                oidc: sign_on,
-                ..entry
-            })
-            .unwrap();
+        configured.add(PrincipalEntry { oidc: sign_on, ..entry }).unwrap();
     }
     let store = PrincipalStore::new(configured, Arc::new(FixedClock));
-    store
-        .keys()
-        .record_fetch(&issuer, Some(IssuerKeys::parse(&key_set()).unwrap()));
+    store.keys().record_fetch(&issuer, Some(IssuerKeys::parse(&key_set()).unwrap()));
     store
 }
 
@@ -152,13 +140,7 @@ fn authenticate(store: &PrincipalStore, token: &str) -> Result<Caller, Authentic
 async fn valid_jwt_authenticates_matching_principal() {
     let store = store(&[
         ("ada", &[("sub", text("ada"))]),
-        (
-            "operators",
-            &[
-                ("groups", text("ops")),
-                ("email_verified", Claim::Truth(true)),
-            ],
-        ),
+        ("operators", &[("groups", text("ops")), ("email_verified", Claim::Truth(true))]),
     ]);
     let identify = |claims: &Value| authenticate(&store, &signed(&header(), claims));
     let grace = identify(&claims("grace")).unwrap();
@@ -173,10 +155,7 @@ async fn valid_jwt_authenticates_matching_principal() {
     assert!(grace.is_authenticated() && grace.overrides_enabled());
 
     // Claims that match two principals are rejected as ambiguous.
-    assert_eq!(
-        identify(&claims("ada")).unwrap_err(),
-        AuthenticationError::Ambiguous
-    );
+    assert_eq!(identify(&claims("ada")).unwrap_err(), AuthenticationError::Ambiguous);
     let alone = with(claims("ada"), "groups", json!(["eng"]));
     assert_eq!(identify(&alone).unwrap().principal().as_str(), "ada");
     for (name, value) in [
@@ -187,10 +166,7 @@ async fn valid_jwt_authenticates_matching_principal() {
         ("email_verified", json!(false)),
     ] {
         let claims = with(claims("grace"), name, value);
-        assert_eq!(
-            identify(&claims).unwrap_err(),
-            AuthenticationError::ClaimsUnknown
-        );
+        assert_eq!(identify(&claims).unwrap_err(), AuthenticationError::ClaimsUnknown);
     }
 }
 
@@ -241,16 +217,10 @@ async fn invalid_header_or_claim_is_rejected() {
     }
     // The following are all accepted: clock skew within the leeway, multiple audiences, and the
     // `at+jwt` token type.
-    for (name, value) in [
-        ("exp", json!(NOW - 29)),
-        ("nbf", json!(NOW + 29)),
-        ("aud", json!(["another", "refrain"])),
-    ] {
-        authenticate(
-            &store,
-            &signed(&header(), &with(claims("ada"), name, value)),
-        )
-        .unwrap();
+    for (name, value) in
+        [("exp", json!(NOW - 29)), ("nbf", json!(NOW + 29)), ("aud", json!(["another", "refrain"]))]
+    {
+        authenticate(&store, &signed(&header(), &with(claims("ada"), name, value))).unwrap();
     }
     let access = with(header(), "typ", json!("at+JWT"));
     authenticate(&store, &signed(&access, &claims("ada"))).unwrap();
@@ -284,14 +254,9 @@ async fn tampered_or_foreign_jwt_is_rejected() {
     let mut configured = Principals::default();
     let name = Principal::parse("robot").unwrap();
     let token = TokenHash::of(good.as_bytes());
-    configured
-        .add(PrincipalEntry::new(name, vec![token], Vec::new()))
-        .unwrap();
+    configured.add(PrincipalEntry::new(name, vec![token], Vec::new())).unwrap();
     store.replace(configured).unwrap();
-    assert_eq!(
-        authenticate(&store, &good).unwrap().principal().as_str(),
-        "robot"
-    );
+    assert_eq!(authenticate(&store, &good).unwrap().principal().as_str(), "robot");
 }
 
 #[tokio::test]
@@ -312,15 +277,10 @@ async fn key_fetches_are_throttled_and_cached_keys_expire() {
     let issuer = store.current().issuers().first().cloned().unwrap();
     let good = signed(&header(), &claims("ada"));
     let unknown = signed(&with(header(), "kid", json!("two")), &claims("ada"));
-    let unavailable = AuthenticationError::IssuerUnavailable {
-        issuer: URL.to_owned(),
-    };
+    let unavailable = AuthenticationError::IssuerUnavailable { issuer: URL.to_owned() };
     let advance = |time| tokio::time::advance(time);
     // The keys were just fetched, so an unknown key ID does not trigger another fetch.
-    assert_eq!(
-        authenticate(&store, &unknown).unwrap_err(),
-        JwtError::Signature.into()
-    );
+    assert_eq!(authenticate(&store, &unknown).unwrap_err(), JwtError::Signature.into());
     advance(crate::limits::MIN_ISSUER_FETCH_INTERVAL).await;
     assert_eq!(authenticate(&store, &unknown).unwrap_err(), unavailable);
     store.keys().wait_for_fetch_request(&issuer).await;
@@ -336,13 +296,9 @@ async fn key_fetches_are_throttled_and_cached_keys_expire() {
 
 #[test]
 fn jwk_set_without_usable_key_is_rejected() {
-    for bad in [
-        "",
-        "[]",
-        "{}",
-        r#"{"keys":[]}"#,
-        r#"{"keys":[{"kty":"oct","kid":"a","k":"AAAA"}]}"#,
-    ] {
+    for bad in
+        ["", "[]", "{}", r#"{"keys":[]}"#, r#"{"keys":[{"kty":"oct","kid":"a","k":"AAAA"}]}"#]
+    {
         assert!(IssuerKeys::parse(bad.as_bytes()).is_err(), "{bad}");
     }
 }

@@ -35,10 +35,8 @@ impl BackupWriter<'_> {
         if found == self.existing || found.is_some() && found == self.attempted {
             return Ok(());
         }
-        Err(
-            Failure::rejected("another backup process is writing to this destination")
-                .advise("run only one backup at a time, or choose a different destination"),
-        )
+        Err(Failure::rejected("another backup process is writing to this destination")
+            .advise("run only one backup at a time, or choose a different destination"))
     }
 
     /// Verifies that the cluster's journal extends the journal in the backup, by comparing Merkle

@@ -48,10 +48,7 @@ impl Destination {
     pub fn open(location: &str, recipients: &[String]) -> Result<Self, Failure> {
         let recipients = Recipients::read(recipients)?;
         let location = BackupLocation::open_for_write(location)?;
-        Ok(Self {
-            location,
-            recipients,
-        })
+        Ok(Self { location, recipients })
     }
 }
 
@@ -127,10 +124,7 @@ struct BackupWriter<'a> {
 impl<'a> BackupWriter<'a> {
     /// Opens the destination, and resumes from the existing backup if there is one.
     async fn begin(client: &'a Client, destination: Destination) -> Result<Self, Failure> {
-        let Destination {
-            location,
-            recipients,
-        } = destination;
+        let Destination { location, recipients } = destination;
         let existing = Manifest::read(&location).await?;
         let previous = existing.as_ref().map(|existing| &existing.recipients);
         if previous.is_some_and(|previous| !previous.is_empty() && *previous != recipients.names())
@@ -159,10 +153,7 @@ impl<'a> BackupWriter<'a> {
             archive: Archive::new(location, recipients, index),
             base: existing.as_ref().and_then(|existing| existing.base.clone()),
             needs_base: false,
-            erased: existing
-                .as_ref()
-                .map(|existing| existing.journal.erased)
-                .unwrap_or_default(),
+            erased: existing.as_ref().map(|existing| existing.journal.erased).unwrap_or_default(),
             existing,
             attempted: None,
             journal,
@@ -199,9 +190,7 @@ impl<'a> BackupWriter<'a> {
                 }
                 let revision = backup.base.as_ref().map(|base| base.revision);
                 let changed = revision.filter(|_| mem::replace(&mut base, revision) != revision);
-                changed.map_or(Ok(()), |revision| {
-                    report(Progress::EarliestRestorePoint(revision))
-                })
+                changed.map_or(Ok(()), |revision| report(Progress::EarliestRestorePoint(revision)))
             };
         report_erasures(&self, &mut report)?;
         let mut success = Reporter::default();
@@ -209,10 +198,8 @@ impl<'a> BackupWriter<'a> {
         if !follow {
             return Ok(());
         }
-        let (mut next_state, mut next_check) = (
-            Instant::now() + STATE_INTERVAL,
-            Instant::now() + CHECK_INTERVAL,
-        );
+        let (mut next_state, mut next_check) =
+            (Instant::now() + STATE_INTERVAL, Instant::now() + CHECK_INTERVAL);
         let mut interrupted = false;
         // After a failed check, passes can succeed although objects are missing.
         let mut is_checked = true;
@@ -243,10 +230,8 @@ impl<'a> BackupWriter<'a> {
                     }
                     report_erasures(&self, &mut report)?;
                     let missing = self.keys.missing.clone();
-                    let before = mem::replace(
-                        &mut reported,
-                        missing.as_ref().map(|missing| missing.advice),
-                    );
+                    let before =
+                        mem::replace(&mut reported, missing.as_ref().map(|missing| missing.advice));
                     if let Some(missing) = missing.filter(|_| reported != before) {
                         report(Progress::KeysMissing(missing))?;
                     }
@@ -265,9 +250,7 @@ impl<'a> BackupWriter<'a> {
     }
 
     fn has_state(&self, state: &StateInfo) -> bool {
-        state
-            .names()
-            .all(|name| self.archive.index.objects.contains_key(&name))
+        state.names().all(|name| self.archive.index.objects.contains_key(&name))
     }
 
     /// Backs up the latest state, unless the destination already has an intact copy.
@@ -278,10 +261,7 @@ impl<'a> BackupWriter<'a> {
             let part = part?;
             if let Some(head) = part.head {
                 self.check_same_cluster(&hex::encode(&head.cluster_id))?;
-                let existing = self
-                    .existing
-                    .as_ref()
-                    .map(|existing| existing.state.clone());
+                let existing = self.existing.as_ref().map(|existing| existing.state.clone());
                 if let Some(existing) = existing.filter(|existing| {
                     existing.hash == hex::encode(&head.hash) && self.has_state(existing)
                 }) {
@@ -292,9 +272,7 @@ impl<'a> BackupWriter<'a> {
                 continue;
             }
             let Some(mut state) = writer.take() else {
-                return Err(Failure::other(
-                    "the node sent state data before the state header",
-                ));
+                return Err(Failure::other("the node sent state data before the state header"));
             };
             if part.complete {
                 let (head, state) = state.finish(&mut self.archive).await?;
@@ -304,9 +282,7 @@ impl<'a> BackupWriter<'a> {
             state.push(part.chunk, &mut self.archive).await?;
             writer = Some(state);
         }
-        Err(Failure::other(
-            "the stream ended before the node had sent the complete state snapshot",
-        ))
+        Err(Failure::other("the stream ended before the node had sent the complete state snapshot"))
     }
 
     /// Backs up the new events and their evidence keys, writes the manifest, and deletes obsolete
@@ -347,10 +323,8 @@ impl<'a> BackupWriter<'a> {
         // segments still contain keys for erased evidence.
         let mut exported = Ok(());
         if self.keys.outdated {
-            exported = self
-                .keys
-                .sync(self.client, &mut self.archive, revision, self.needs_repair)
-                .await;
+            exported =
+                self.keys.sync(self.client, &mut self.archive, revision, self.needs_repair).await;
         }
         if self.save_index {
             self.archive.save_index(revision).await?;
@@ -434,10 +408,8 @@ impl<'a> BackupWriter<'a> {
             return Ok(());
         }
         let event = Event::decode(&stored.leaf).map_err(|error| {
-            Failure::other(format!(
-                "cannot decode the event at revision {revision}: {error}"
-            ))
-            .advise("run the backup with the same version of refrain as the nodes")
+            Failure::other(format!("cannot decode the event at revision {revision}: {error}"))
+                .advise("run the backup with the same version of refrain as the nodes")
         })?;
         if revision > self.backed_up_revision() {
             self.erased.observe(&event, self.backed_up_revision());
@@ -455,12 +427,8 @@ impl<'a> BackupWriter<'a> {
         state: &StateInfo,
         checkpoint: String,
     ) -> Result<(), Failure> {
-        let tail = self
-            .archive
-            .chain(JOURNAL, self.journal.closed_revision + 1);
-        let tail = tail
-            .into_iter()
-            .map(|(first, object)| (segment(JOURNAL, first), object));
+        let tail = self.archive.chain(JOURNAL, self.journal.closed_revision + 1);
+        let tail = tail.into_iter().map(|(first, object)| (segment(JOURNAL, first), object));
         let journal = JournalInfo {
             tail: tail.collect(),
             erased: self.erased,
@@ -468,26 +436,12 @@ impl<'a> BackupWriter<'a> {
             root: hex::encode(self.journal.tree.root()),
             checkpoint,
             full: self.journal.closed_revision,
-            peaks: self
-                .journal
-                .closed_tree
-                .hashes()
-                .iter()
-                .map(hex::encode)
-                .collect(),
+            peaks: self.journal.closed_tree.hashes().iter().map(hex::encode).collect(),
         };
-        let ids = (
-            hex::encode(&head.cluster_id),
-            hex::encode(&head.key_fingerprint),
-        );
+        let ids = (hex::encode(&head.cluster_id), hex::encode(&head.key_fingerprint));
         let (recipients, now) = (self.archive.recipients.names(), SystemClock.now().0);
-        let manifest = Manifest::new(
-            ids,
-            recipients,
-            now,
-            (state.clone(), self.base.clone()),
-            journal,
-        );
+        let manifest =
+            Manifest::new(ids, recipients, now, (state.clone(), self.base.clone()), journal);
         self.attempted = Some(manifest.clone());
         manifest.write(&self.archive.location).await?;
         self.existing = Some(manifest);
@@ -496,8 +450,6 @@ impl<'a> BackupWriter<'a> {
 
     /// Returns the last revision in the destination's manifest, or 0 if there is no manifest.
     fn backed_up_revision(&self) -> u64 {
-        self.existing
-            .as_ref()
-            .map_or(0, |existing| existing.journal.revision)
+        self.existing.as_ref().map_or(0, |existing| existing.journal.revision)
     }
 }

@@ -68,10 +68,7 @@ impl BackupWriter<'_> {
         // The Merkle hashes do not match, so the rewritten segments contain the wrong events.
         // Remove all journal segments from the index, so that later runs do not treat them as
         // intact.
-        self.archive
-            .index
-            .objects
-            .retain(|name, _| !name.starts_with(JOURNAL));
+        self.archive.index.objects.retain(|name, _| !name.starts_with(JOURNAL));
         Err(Failure::other(
             "cannot repair the backup: the events received from the node do not match the backup's \
              journal",
@@ -82,10 +79,7 @@ impl BackupWriter<'_> {
     /// Deletes older state snapshots and any segments that have been merged into others.
     pub(super) async fn sweep(&mut self, state: &StateInfo) -> Result<(), Failure> {
         let chain = self.archive.chain(JOURNAL, 1);
-        if chain
-            .last()
-            .is_some_and(|(_, object)| object.last >= self.journal.revision)
-        {
+        if chain.last().is_some_and(|(_, object)| object.last >= self.journal.revision) {
             let names = chain.iter().map(|(first, _)| segment(JOURNAL, *first));
             self.archive.sweep(JOURNAL, &names.collect()).await?;
         }

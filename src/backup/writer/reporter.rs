@@ -24,10 +24,7 @@ impl Reporter {
     /// Reports a successful pass if a report is due. Returns a warning for the first of consecutive
     /// failures.
     pub(super) async fn report(&mut self, backup: &BackupWriter<'_>) -> Option<Progress> {
-        if self
-            .last_attempt
-            .is_some_and(|at| at.elapsed() < REPORT_INTERVAL)
-        {
+        if self.last_attempt.is_some_and(|at| at.elapsed() < REPORT_INTERVAL) {
             return None;
         }
         let failure = send(backup).await.err();
@@ -41,10 +38,8 @@ async fn send(backup: &BackupWriter<'_>) -> Result<(), Failure> {
     let location = &backup.archive.location;
     // A pass without new events does not access the destination, which may have disappeared.
     if Manifest::read(location).await? != backup.existing {
-        return Err(
-            Failure::other("the backup's manifest was deleted or replaced")
-                .advise("check the destination, and restart the backup"),
-        );
+        return Err(Failure::other("the backup's manifest was deleted or replaced")
+            .advise("check the destination, and restart the backup"));
     }
     let sent = backup.client.report_backup(&label(location)).await;
     sent.map_err(|error| match error.code() {
@@ -73,10 +68,7 @@ fn url_label(url: &str) -> String {
     if url[url::Position::BeforePath..].contains('@') {
         return backup_label::sanitize(url.scheme());
     }
-    let (host, path) = (
-        url.host_str().unwrap_or(""),
-        url.path().trim_end_matches('/'),
-    );
+    let (host, path) = (url.host_str().unwrap_or(""), url.path().trim_end_matches('/'));
     backup_label::sanitize(&format!("{}://{host}{path}", url.scheme()))
 }
 
@@ -88,10 +80,7 @@ mod tests {
     fn label_omits_credentials() {
         for (url, expected) in [
             ("s3://key:secret@bucket/path/", "s3://bucket/path"),
-            (
-                "az://container/path?sig=secret#secret",
-                "az://container/path",
-            ),
+            ("az://container/path?sig=secret#secret", "az://container/path"),
             ("s3://key:/secret@bucket/path", "s3"),
         ] {
             assert_eq!(url_label(url), expected);

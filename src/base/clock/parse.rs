@@ -87,33 +87,21 @@ fn interpretations(text: &str) -> Vec<(Timestamp, Timestamp)> {
     let (date, time) = text.split_once([' ', 'T', 't']).unwrap_or((text, ""));
     let within = |date: &String| {
         let (first, last) = times(time)?;
-        Some((
-            moment(&format!("{date}T{first}"))?,
-            moment(&format!("{date}T{last}"))?,
-        ))
+        Some((moment(&format!("{date}T{first}"))?, moment(&format!("{date}T{last}"))?))
     };
-    dates(date.trim_end_matches(','))
-        .iter()
-        .filter_map(within)
-        .collect()
+    dates(date.trim_end_matches(',')).iter().filter_map(within).collect()
 }
 
 /// Parses Unix time, either in seconds with an optional fraction or in milliseconds.
 fn parse_unix_time(text: &str) -> Option<Timestamp> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    if !(whole.to_owned() + fraction)
-        .bytes()
-        .all(|byte| byte.is_ascii_digit())
-    {
+    if !(whole.to_owned() + fraction).bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     let number: i64 = whole.parse().ok()?;
     let (seconds, nanos) = match whole.len() {
         9 | 10 => (number, format!("{fraction:0<9.9}").parse().ok()?),
-        13 => (
-            number / 1_000,
-            i32::try_from(number % 1_000).ok()? * 1_000_000,
-        ),
+        13 => (number / 1_000, i32::try_from(number % 1_000).ok()? * 1_000_000),
         _ => return None,
     };
     Some(Timestamp { seconds, nanos })
@@ -141,10 +129,7 @@ fn dates(text: &str) -> Vec<String> {
 /// UTC offset.
 fn times(text: &str) -> Option<(String, String)> {
     let text: String = text.split_whitespace().collect();
-    let text = text
-        .to_ascii_uppercase()
-        .replace("UTC", "Z")
-        .replace("GMT", "Z");
+    let text = text.to_ascii_uppercase().replace("UTC", "Z").replace("GMT", "Z");
     let (clock, offset) = text.split_at(text.find(['Z', '+', '-']).unwrap_or(text.len()));
     let (earliest, latest) = match offset.len() {
         0 => ("+14:00".to_owned(), "-12:00".to_owned()),
@@ -157,9 +142,7 @@ fn times(text: &str) -> Option<(String, String)> {
         }
         _ => (offset.to_owned(), offset.to_owned()),
     };
-    let meridiem = ["AM", "PM"]
-        .into_iter()
-        .find(|suffix| clock.ends_with(suffix));
+    let meridiem = ["AM", "PM"].into_iter().find(|suffix| clock.ends_with(suffix));
     let clock = clock.trim_end_matches(['A', 'P', 'M']);
     let parts: Vec<&str> = match clock.len() {
         0 => Vec::new(),

@@ -86,9 +86,7 @@ impl ExportArgs {
             "{} written; use `--from-revision {next}` to export later events.",
             pluralize(events, "event")
         );
-        session
-            .output
-            .show(text, json!({ "events": events, "next_revision": next }))
+        session.output.show(text, json!({ "events": events, "next_revision": next }))
     }
 }
 
@@ -187,11 +185,9 @@ impl EventWriter {
 
     fn write(&mut self, event: &Event) -> io::Result<()> {
         match self {
-            Self::JsonLines(sink) => writeln!(
-                sink,
-                "{}",
-                sanitize_line(&event::as_json(event).to_string())
-            ),
+            Self::JsonLines(sink) => {
+                writeln!(sink, "{}", sanitize_line(&event::as_json(event).to_string()))
+            }
             Self::Csv(table) => Ok(table.write_record(events::row(event))?),
         }
     }
@@ -209,10 +205,7 @@ mod tests {
     use super::*;
 
     fn chunk(revisions: &[u64], next_revision: u64) -> ExportResponse {
-        let event = |revision: &u64| Event {
-            revision: *revision,
-            ..Event::default()
-        };
+        let event = |revision: &u64| Event { revision: *revision, ..Event::default() };
         ExportResponse {
             events: revisions.iter().map(event).collect(),
             next_revision,
@@ -280,19 +273,12 @@ mod tests {
             proposed_by: "@SUM(A1)".to_owned(),
             ..Event::default()
         };
-        let chunk = ExportResponse {
-            events: vec![event],
-            ..ExportResponse::default()
-        };
+        let chunk = ExportResponse { events: vec![event], ..ExportResponse::default() };
         export.write(&chunk).unwrap();
         let mut table = csv::Reader::from_path(&path).unwrap();
         let row = table.records().next().unwrap().unwrap();
         assert_eq!(&row[0], "7");
-        assert!(
-            row.iter()
-                .all(|cell| !cell.starts_with(['=', '+', '-', '@'])),
-            "{row:?}"
-        );
+        assert!(row.iter().all(|cell| !cell.starts_with(['=', '+', '-', '@'])), "{row:?}");
         assert!(row.iter().any(|cell| cell == "'-1.5"), "{row:?}");
     }
 

@@ -163,15 +163,12 @@ impl SiteArgs {
         // An audit that could not run must replace an earlier pass.
         let (verdict, summary) = match &audited {
             Ok((verdict, summary, _)) => (*verdict, &**summary),
-            Err(_) => (
-                Verdict::Inconclusive,
-                "The audit could not run. See its output.",
-            ),
+            Err(_) => (Verdict::Inconclusive, "The audit could not run. See its output."),
         };
         match (self.send(&client, &name, verdict, summary).await, verdict) {
-            (Ok(()), _) => output.note(format_args!(
-                "Reported the result to the cluster as {name}."
-            )),
+            (Ok(()), _) => {
+                output.note(format_args!("Reported the result to the cluster as {name}."))
+            }
             (Err(failure), Verdict::Pass) => return Err(failure),
             // The audit's own exit status is more important.
             (Err(failure), _) => print_stderr(&failure.text()),
@@ -183,10 +180,7 @@ impl SiteArgs {
     async fn audit(&self, output: &Output) -> Result<(Verdict, String, u8), Failure> {
         let plan = &mut Plan::new(&self.url, &self.page, self.config.as_deref()).map_err(usage)?;
         let default_path = PathBuf::from(format!("{}.inventory.toml", plan.host()));
-        let path = self
-            .inventory
-            .as_ref()
-            .or(default_path.exists().then_some(&default_path));
+        let path = self.inventory.as_ref().or(default_path.exists().then_some(&default_path));
         let inventory = Inventory::load(path.map(PathBuf::as_path), plan).map_err(usage)?;
         fs::create_dir_all(&self.out).map_err(Failure::file("create", &self.out))?;
         tempfile::tempfile_in(&self.out).map_err(Failure::file("write to", &self.out))?;
@@ -202,10 +196,7 @@ impl SiteArgs {
         let method = Method {
             started_at: started_at.to_string(),
             duration_ms: milliseconds(started.elapsed()),
-            browser: runs
-                .first()
-                .filter(|_| has_browser)
-                .map(|run| run.browser.clone()),
+            browser: runs.first().filter(|_| has_browser).map(|run| run.browser.clone()),
             watch_ms: has_browser.then(|| milliseconds(self.watch)),
             location: self.location.clone(),
         };
@@ -214,19 +205,14 @@ impl SiteArgs {
         let mut json = json!(report);
         let [html_path, json_path] = save(&self.out, &report, &format!("{json:#}\n"))?;
         let mut text = summary::text(&report, output.paint);
-        text = format!(
-            "{text}\n{}",
-            output.paint.field("Report", html_path.display())
-        );
+        text = format!("{text}\n{}", output.paint.field("Report", html_path.display()));
         json["files"] =
             json!({ "html": html_path.to_string_lossy(), "json": json_path.to_string_lossy() });
         if let (None, Some(draft)) = (path, Inventory::draft(&report)) {
             match refrain_base::atomic_file::write(&default_path, 0o644, draft) {
                 Ok(()) => {
-                    let hint = format!(
-                        "{} (a draft; review it for the next run)",
-                        default_path.display()
-                    );
+                    let hint =
+                        format!("{} (a draft; review it for the next run)", default_path.display());
                     text = format!("{text}\n{}", output.paint.field("Inventory", hint));
                     json["files"]["inventory"] = json!(default_path.to_string_lossy());
                 }
@@ -288,12 +274,7 @@ impl SiteArgs {
         spinner.set_message(format!("Opening {}", plan.host()));
         let progress = |scenario: Scenario, page: &str| {
             visits.set(visits.get() + 1);
-            let line = format!(
-                "[{}/{}] {}: {page}",
-                visits.get(),
-                plan.visits(),
-                scenario.title()
-            );
+            let line = format!("[{}/{}] {}: {page}", visits.get(), plan.visits(), scenario.title());
             if spinner.is_hidden() {
                 output.note(line);
             } else {
@@ -342,16 +323,11 @@ fn save(directory: &Path, report: &Report, json: &str) -> Result<[PathBuf; 2], F
     let stem = format!("{}-{}", report.site, report.method.started_at).replace(':', "");
     let mut number = 1;
     loop {
-        let suffix = if number == 1 {
-            String::new()
-        } else {
-            format!("-{number}")
-        };
+        let suffix = if number == 1 { String::new() } else { format!("-{number}") };
         let paths = ["html", "json"].map(|kind| directory.join(format!("{stem}{suffix}.{kind}")));
         let write = |path: &Path, contents: &str| {
             let mut file = fs::File::create_new(path)?;
-            file.write_all(contents.as_bytes())
-                .and_then(|()| file.sync_all())
+            file.write_all(contents.as_bytes()).and_then(|()| file.sync_all())
         };
         match write(&paths[0], &report.html()).and_then(|()| write(&paths[1], json)) {
             Ok(()) => return Ok(paths),

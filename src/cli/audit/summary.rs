@@ -23,19 +23,12 @@ pub fn text(report: &Report, paint: Paint) -> String {
     let problems = report.problems.iter();
     let problems = problems
         .map(|problem| format!("{} {}", paint.text(Bold, "Incomplete:"), problem.sentence()));
-    let notes = report
-        .notes
-        .iter()
-        .map(|note| paint.text(Dim, format_args!("Note: {note}")));
+    let notes = report.notes.iter().map(|note| paint.text(Dim, format_args!("Note: {note}")));
     let lines: Vec<_> = problems.chain(notes).collect();
     blocks.extend((!lines.is_empty()).then(|| lines.join("\n")));
     let limitations = report.limitations.join("\n- ");
     blocks.push(paint.text(Dim, format_args!("This audit cannot see:\n- {limitations}")));
-    let tone = if report.result == Verdict::Pass {
-        Good
-    } else {
-        Bad
-    };
+    let tone = if report.result == Verdict::Pass { Good } else { Bad };
     let label = paint.text(tone, report.result.label().to_uppercase());
     blocks.push(format!("{label}  {}: {}", report.site, report.summary));
     blocks.join("\n\n")

@@ -87,10 +87,7 @@ pub async fn open_loop<C: Future<Output: Send> + Send + 'static>(
 /// This function blocks the thread for the last few milliseconds of the wait. Do not call it on a
 /// thread that sends requests.
 pub async fn wait(due: Instant) {
-    match due
-        .saturating_duration_since(Instant::now())
-        .checked_sub(TIMER_SLACK)
-    {
+    match due.saturating_duration_since(Instant::now()).checked_sub(TIMER_SLACK) {
         Some(remaining) => sleep(remaining).await,
         // Yield so that other futures can run before the `thread::sleep` below blocks the thread.
         None => yield_now().await,
@@ -126,15 +123,9 @@ mod tests {
         };
         let skip = |due| skipped.lock().unwrap().push(since(due));
         let due = schedule(100, started_at, started_at + 1_000 * MS);
-        open_loop(due, max_in_flight, sleep_until, start, skip)
-            .await
-            .unwrap();
+        open_loop(due, max_in_flight, sleep_until, start, skip).await.unwrap();
         let started = started.lock().unwrap().clone();
-        (
-            started,
-            skipped.into_inner().unwrap(),
-            since(Instant::now()),
-        )
+        (started, skipped.into_inner().unwrap(), since(Instant::now()))
     }
 
     #[tokio::test(start_paused = true)]
@@ -172,10 +163,7 @@ mod tests {
             move || {
                 let calls = Arc::clone(&calls);
                 async move {
-                    calls
-                        .lock()
-                        .unwrap()
-                        .push((Instant::now() - started_at).as_millis());
+                    calls.lock().unwrap().push((Instant::now() - started_at).as_millis());
                     sleep(40 * MS).await;
                     true
                 }

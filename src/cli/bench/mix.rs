@@ -44,16 +44,9 @@ impl CallMix {
             let index = index.ok_or_else(|| {
                 format!("unknown call `{name}`; expected check, opt-out or batch-check")
             })?;
-            let weight = weight
-                .trim()
-                .parse()
-                .ok()
-                .filter(|weight| *weight <= Self::MAX_WEIGHT);
+            let weight = weight.trim().parse().ok().filter(|weight| *weight <= Self::MAX_WEIGHT);
             let weight = weight.ok_or_else(|| {
-                format!(
-                    "the weight of `{name}` must be an integer from 0 to {}",
-                    Self::MAX_WEIGHT
-                )
+                format!("the weight of `{name}` must be an integer from 0 to {}", Self::MAX_WEIGHT)
             })?;
             if weights[index].replace(weight).is_some() {
                 return Err(format!("`{name}` is listed twice"));
@@ -61,8 +54,7 @@ impl CallMix {
         }
         let weights = weights.map(Option::unwrap_or_default);
         let mix = WeightedIndex::new(weights);
-        mix.map(Self)
-            .map_err(|_| "at least one call must have a weight above 0".to_owned())
+        mix.map(Self).map_err(|_| "at least one call must have a weight above 0".to_owned())
     }
 
     /// Returns the call types with a nonzero weight.
@@ -88,12 +80,7 @@ mod tests {
         assert!(mix.kinds().eq([CallKind::Check, CallKind::OptOut]));
         let mut rng = SmallRng::seed_from_u64(1);
         let picked: Vec<CallKind> = (0..4_000).map(|_| mix.pick(&mut rng)).collect();
-        let count = |kind| {
-            picked
-                .iter()
-                .filter(|picked_kind| **picked_kind == kind)
-                .count()
-        };
+        let count = |kind| picked.iter().filter(|picked_kind| **picked_kind == kind).count();
         assert!((2_800..3_200).contains(&count(CallKind::Check)));
         assert_eq!(count(CallKind::Check) + count(CallKind::OptOut), 4_000);
     }

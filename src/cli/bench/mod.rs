@@ -187,17 +187,13 @@ impl BenchArgs {
     /// Builds one client per connection. The client library enables `TCP_NODELAY`.
     fn connections(&self, session: &Session) -> Result<Vec<Client>, Failure> {
         let nodes = session.flags.endpoints().into_iter().map(|address| {
-            let node_args = ClientArgs {
-                endpoint: vec![address.to_owned()],
-                ..session.flags.clone()
-            };
+            let node_args =
+                ClientArgs { endpoint: vec![address.to_owned()], ..session.flags.clone() };
             // Disable retries, so that every failure is counted.
             Ok(node_args.builder()?.attempts_max(1))
         });
         let nodes = nodes.collect::<Result<Vec<_>, Failure>>()?;
-        let count = self
-            .connections
-            .map_or(2 * nodes.len(), |count| count as usize);
+        let count = self.connections.map_or(2 * nodes.len(), |count| count as usize);
         let round_robin = nodes.iter().cycle().take(count);
         round_robin.map(|node| Ok(node.clone().build()?)).collect()
     }

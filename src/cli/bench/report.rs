@@ -76,9 +76,7 @@ impl BenchReport {
             [
                 ("CALL", &|row| Bold.cell(row.call)),
                 ("ANSWERED", &|row| Plain.cell(group_digits(row.answered))),
-                ("PER SECOND", &|row| {
-                    Plain.cell(group_digits(row.answered_per_second))
-                }),
+                ("PER SECOND", &|row| Plain.cell(group_digits(row.answered_per_second))),
                 ("FAILED", &|row| match row.failed {
                     0 => Plain.cell(0),
                     count => Bad.cell(group_digits(count)),
@@ -156,11 +154,7 @@ impl CallReport {
         lines.extend(self.latencies.iter().map(|bucket| {
             let length =
                 usize::try_from(bucket.calls * MAX_BAR_WIDTH / longest).unwrap_or_default();
-            let drawn = if length == 0 {
-                "▏"
-            } else {
-                &"█".repeat(length)
-            };
+            let drawn = if length == 0 { "▏" } else { &"█".repeat(length) };
             let limit = ms(bucket.up_to_us);
             format!("up to {limit:>10}  {drawn} {}", group_digits(bucket.calls))
         }));
@@ -178,9 +172,7 @@ fn buckets(latencies: &Histogram<u64>) -> Vec<LatencyBucket> {
         *buckets.entry(step.unwrap_or(u64::MAX)).or_default() += recorded.count_at_value();
     }
     let buckets = buckets.into_iter();
-    buckets
-        .map(|(up_to_us, calls)| LatencyBucket { up_to_us, calls })
-        .collect()
+    buckets.map(|(up_to_us, calls)| LatencyBucket { up_to_us, calls }).collect()
 }
 
 /// Formats microseconds as milliseconds, such as `0.52 ms`.
@@ -260,9 +252,7 @@ mod tests {
     fn text_report_has_table_histogram_and_errors() {
         let mix = CallMix::parse("check=1,opt-out=1").unwrap();
         let report = BenchReport::new(&tally(), &mix, Duration::from_secs(2), true);
-        let text = report.text(Paint::for_stream(
-            &std::fs::File::open("/dev/null").unwrap(),
-        ));
+        let text = report.text(Paint::for_stream(&std::fs::File::open("/dev/null").unwrap()));
         for line in [
             "CALL     ANSWERED  PER SECOND  FAILED  P50      P90      P99       P99.9     MAX",
             "check    99        49          1       1.00 ms  1.00 ms  70.01 ms  70.01 ms  70.01 ms",
@@ -270,17 +260,11 @@ mod tests {
             &format!("up to    1.00 ms  {} 98", "█".repeat(40)),
             "up to  100.00 ms  ▏ 1",
         ] {
-            assert!(
-                text.lines().any(|actual| actual.trim_end() == line),
-                "{line}\n{text}"
-            );
+            assert!(text.lines().any(|actual| actual.trim_end() == line), "{line}\n{text}");
         }
         assert!(text.contains("1 call failed: SETTING_INVALID"), "{text}");
         assert!(text.contains("1 call could not be started"), "{text}");
-        assert!(
-            text.ends_with("interrupted after 2.00 s, with 1 call in flight"),
-            "{text}"
-        );
+        assert!(text.ends_with("interrupted after 2.00 s, with 1 call in flight"), "{text}");
     }
 
     #[test]

@@ -100,10 +100,10 @@ impl Tally {
             "" => code_name(error.code()),
             reason => reason.to_owned(),
         };
-        let failed = calls.failed.entry(reason).or_insert_with(|| FailureStats {
-            calls: 0,
-            message: error.message().to_owned(),
-        });
+        let failed = calls
+            .failed
+            .entry(reason)
+            .or_insert_with(|| FailureStats { calls: 0, message: error.message().to_owned() });
         failed.calls += 1;
         self.first_error.get_or_insert(error);
     }

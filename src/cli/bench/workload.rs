@@ -79,10 +79,7 @@ impl Workload {
 
     fn request(&self, kind: CallKind, rng: &mut SmallRng) -> BenchRequest {
         let mut person = || vec![person(rng.random_range(0..self.people))];
-        let mut check = || CheckRequest {
-            identifiers: person(),
-            ..self.template.clone()
-        };
+        let mut check = || CheckRequest { identifiers: person(), ..self.template.clone() };
         match kind {
             CallKind::Check => BenchRequest::Check(check()),
             CallKind::BatchCheck => {

@@ -74,10 +74,8 @@ impl CertArgs {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // Allow both server and client authentication, because this command issues the same kind of
         // certificate to nodes and clients.
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let key = KeyPair::generate().map_err(generation_failed)?;
         let certificate = params.signed_by(&key, &issuer).map_err(generation_failed)?;
         let text = Zeroizing::new(certificate.pem() + &Zeroizing::new(key.serialize_pem()));
@@ -163,15 +161,11 @@ fn params(name: &str, days: u32) -> CertificateParams {
 fn san(name: &str) -> Result<SanType, Failure> {
     let text = || {
         name.try_into().map_err(|_| {
-            Failure::usage(format!(
-                "`{name}` is not ASCII; write host names in Punycode (xn--...)"
-            ))
+            Failure::usage(format!("`{name}` is not ASCII; write host names in Punycode (xn--...)"))
         })
     };
     if name.trim().is_empty() || name.contains(char::is_whitespace) {
-        return Err(Failure::usage(
-            "a certificate name must not be empty or contain whitespace",
-        ));
+        return Err(Failure::usage("a certificate name must not be empty or contain whitespace"));
     }
     Ok(if let Ok(address) = name.parse::<IpAddr>() {
         SanType::IpAddress(address)

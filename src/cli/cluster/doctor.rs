@@ -50,10 +50,7 @@ impl DoctorArgs {
                 Ok(report) => findings.extend(report.findings()),
                 Err(error) => findings.push((
                     Severity::Note,
-                    format!(
-                        "cannot look for mistakes in identifiers: {}",
-                        error.message()
-                    ),
+                    format!("cannot look for mistakes in identifiers: {}", error.message()),
                 )),
             }
             match session.client.connectors().await {
@@ -90,17 +87,13 @@ fn connector_finding(connector: &Connector) -> Option<Finding> {
         return None;
     }
     let name = &status.name;
-    let reported_at = connector
-        .reported_at
-        .as_ref()
-        .and_then(Millis::from_timestamp);
+    let reported_at = connector.reported_at.as_ref().and_then(Millis::from_timestamp);
     let is_silent =
         reported_at.is_some_and(|at| SystemClock.now().0.saturating_sub(at.0) > status.max_lag_ms);
     Some(match (status.error.as_str(), status.lag_ms) {
-        ("", None) if !is_silent => (
-            Severity::Note,
-            format!("connector `{name}` has not finished its first run"),
-        ),
+        ("", None) if !is_silent => {
+            (Severity::Note, format!("connector `{name}` has not finished its first run"))
+        }
         ("", _) => (
             Severity::Fix,
             format!(
@@ -108,10 +101,7 @@ fn connector_finding(connector: &Connector) -> Option<Finding> {
                  remove {name}` if it was decommissioned"
             ),
         ),
-        (error, _) => (
-            Severity::Fix,
-            format!("connector `{name}` is failing: {}", escaped(error)),
-        ),
+        (error, _) => (Severity::Fix, format!("connector `{name}` is failing: {}", escaped(error))),
     })
 }
 
@@ -120,10 +110,7 @@ fn template(path: PathBuf) -> Result<Vec<Setting>, Failure> {
     // instead of `--template`.
     std::fs::File::open(&path).map_err(Failure::file("read", &path))?;
     let display_path = path.display().to_string();
-    let args = ServeArgs {
-        config: Some(path),
-        ..ServeArgs::default()
-    };
+    let args = ServeArgs { config: Some(path), ..ServeArgs::default() };
     let config = Config::load_without_env(&args)
         .map_err(|error| Failure::usage(format!("invalid template {display_path}: {error}")))?;
     let mut settings = config.effective();
@@ -148,11 +135,7 @@ fn as_text(
         };
         format!("{mark}  {message}\n")
     });
-    let reachable = status
-        .members
-        .iter()
-        .filter(|member| member.reachable)
-        .count();
+    let reachable = status.members.iter().filter(|member| member.reachable).count();
     let lines = lines.collect::<String>();
     let is_note = |(severity, _): &Finding| matches!(severity, Severity::Note);
     if reachable == members && findings.iter().all(is_note) && *trial == TrialCheck::Passed {

@@ -23,11 +23,7 @@ impl HealthArgs {
         let Session { client, output, .. } = session;
         let serving = client.health(&self.service).await;
         let serving = serving.map_err(|error| Failure::from(error).with_status(exit::FAILED))?;
-        let reason = if serving {
-            String::new()
-        } else {
-            reason(client).await.unwrap_or_default()
-        };
+        let reason = if serving { String::new() } else { reason(client).await.unwrap_or_default() };
         let text = match reason.as_str() {
             _ if serving => output.paint.text(Good, "serving"),
             "" => output.paint.text(Bad, "not serving"),
@@ -45,7 +41,5 @@ async fn reason(client: &Client) -> Option<String> {
     let status = client.cluster_status().await.ok()?;
     let mut members = status.members.into_iter();
     let own = members.find(|member| member.node_id == status.answered_by)?;
-    own.health
-        .filter(|health| !health.ready)
-        .map(|health| health.reason)
+    own.health.filter(|health| !health.ready).map(|health| health.reason)
 }

@@ -121,10 +121,7 @@ async fn warn_about_evidence(node: &str, session: &Session) -> bool {
         (_, status) = verified::members(session).await.pop().unwrap_or_default();
     }
     let prefix = node.to_ascii_lowercase();
-    let members = status
-        .members
-        .iter()
-        .filter(|member| member.node_id.starts_with(&prefix));
+    let members = status.members.iter().filter(|member| member.node_id.starts_with(&prefix));
     let warnings: Vec<String> = members.filter_map(status::unreplicated).collect();
     for warning in &warnings {
         print_stderr(&format!(
@@ -154,20 +151,14 @@ impl ClusterCommand {
                 {
                     return Err(Failure::rejected("the node was not removed"));
                 }
-                let request = RemoveRequest {
-                    node_id: args.node,
-                    force: args.force,
-                };
+                let request = RemoveRequest { node_id: args.node, force: args.force };
                 let response = client.cluster_remove(request).await?;
                 output.show(format!("removed {}", response.node_id), json(&response))
             }
             Self::Status => status::run(session).await,
             Self::TransferLeader { node } => {
                 let response = client.transfer_leader(&node).await?;
-                output.show(
-                    format!("{} is now the leader", response.leader_id),
-                    json(&response),
-                )
+                output.show(format!("{} is now the leader", response.leader_id), json(&response))
             }
             Self::Upgrade => {
                 let response = client.cluster_upgrade().await?;
@@ -215,10 +206,7 @@ impl InitArgs {
         let mut voters = Vec::new();
         if self.if_needed && !self.with.is_empty() {
             let status = client.cluster_status().await?;
-            let voting = status
-                .members
-                .into_iter()
-                .filter(|member| member.role == "voter");
+            let voting = status.members.into_iter().filter(|member| member.role == "voter");
             voters.extend(voting.map(|member| member.peer_address));
         }
         for peer in &self.with {
@@ -249,10 +237,7 @@ impl InitArgs {
         };
         for (index, endpoint) in session.flags.endpoints().into_iter().enumerate() {
             let client = verified::client_for(endpoint, session.flags.timeout, session)?;
-            let cluster = client
-                .cluster_status()
-                .await
-                .map(|status| status.cluster_id);
+            let cluster = client.cluster_status().await.map(|status| status.cluster_id);
             if index > 0 {
                 check(endpoint, cluster)?;
             } else if !cluster?.is_empty() {
@@ -292,10 +277,8 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
     // The status affects only the wording of the result, so it must not block the request.
     let before = timeout(PRIOR_STATUS_TIMEOUT, session.client.cluster_status()).await;
     let before = before.ok().and_then(Result::ok).unwrap_or_default();
-    let mut progress = session.client.cluster_add(AddRequest {
-        peer_address: peer.to_owned(),
-        learner,
-    });
+    let mut progress =
+        session.client.cluster_add(AddRequest { peer_address: peer.to_owned(), learner });
     while let Some(update) = progress.next().await {
         let update = update.inspect_err(|_| spinner.finish_and_clear())?;
         if update.done {
@@ -315,9 +298,7 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
             return output.show(text, json);
         }
         let (stage, lag) = (update.stage, group_digits(update.lag));
-        spinner.set_message(format!(
-            "adding {peer_label}: {stage}, {lag} entries behind"
-        ));
+        spinner.set_message(format!("adding {peer_label}: {stage}, {lag} entries behind"));
     }
     spinner.finish_and_clear();
     let message = format!("the request to add {peer} ended without a result");

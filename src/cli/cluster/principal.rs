@@ -50,11 +50,7 @@ pub enum PrincipalCommand {
 
 impl PrincipalCommand {
     pub fn run(self, namespace: Option<&str>, output: &Output) -> CommandResult {
-        let Self::New {
-            name,
-            permissions,
-            config,
-        } = self;
+        let Self::New { name, permissions, config } = self;
         let principal =
             Principal::parse(&name).map_err(|error| Failure::usage(error.to_string()))?;
         let namespace = namespace.map(Namespace::parse).transpose();
@@ -109,18 +105,14 @@ fn append(path: &Path, lines: &str) -> Result<(), Failure> {
     // Concurrent commands must not both add the same name.
     file.lock().map_err(&unwritable)?;
     let mut text = String::new();
-    let size = file
-        .read_to_string(&mut text)
-        .map_err(Failure::file("read", path))?;
+    let size = file.read_to_string(&mut text).map_err(Failure::file("read", path))?;
     Config::check_file(path, &(text + lines)).map_err(|error| {
         Failure::usage(format!(
             "{} was not changed, because a node would reject the result:\n{error}",
             path.display()
         ))
     })?;
-    let written = file
-        .write_all(lines.as_bytes())
-        .and_then(|()| file.sync_all());
+    let written = file.write_all(lines.as_bytes()).and_then(|()| file.sync_all());
     if written.is_err() {
         file.set_len(size as u64).map_err(&unwritable)?;
     }
@@ -136,10 +128,7 @@ fn generate_token() -> Zeroizing<String> {
 
 fn permission(name: &str) -> Result<&'static str, String> {
     let known = Permission::ALL.map(Permission::name);
-    let found = known
-        .into_iter()
-        .chain([ALL])
-        .find(|candidate| *candidate == name);
+    let found = known.into_iter().chain([ALL]).find(|candidate| *candidate == name);
     found.ok_or_else(|| format!("expected one of: {ALL}, {}", known.join(", ")))
 }
 
@@ -161,9 +150,7 @@ fn configuration(
     let hash = hash.to_hex();
     // Default the service name to the principal's name, because the two are usually the same.
     let services = ServiceName::parse(name)
-        .map_or("# services = [\"mailer\"]".to_owned(), |name| {
-            format!("services = [\"{name}\"]")
-        });
+        .map_or("# services = [\"mailer\"]".to_owned(), |name| format!("services = [\"{name}\"]"));
     let namespaces = namespace.map_or("# namespaces = [\"default\"]".to_owned(), |namespace| {
         format!("namespaces = [\"{namespace}\"]")
     });

@@ -39,13 +39,10 @@ pub async fn run(send: bool, session: &Session) -> CommandResult {
 }
 
 fn tokens(opt_out: &ReplacedOptOut) -> Vec<String> {
-    let tokens = opt_out
-        .identifiers
-        .iter()
-        .filter_map(|identifier| match &identifier.form {
-            Some(Form::Token(token)) => Some(format!("{}:{token}", identifier.r#type)),
-            _ => None,
-        });
+    let tokens = opt_out.identifiers.iter().filter_map(|identifier| match &identifier.form {
+        Some(Form::Token(token)) => Some(format!("{}:{token}", identifier.r#type)),
+        _ => None,
+    });
     tokens.collect()
 }
 

@@ -18,18 +18,13 @@ pub async fn run(session: &Session) -> CommandResult {
     let text = lines.chain(trial.caveat()).collect::<Vec<_>>().join("\n");
     let json = with(as_json(&status), json!({ "trial_check": trial.as_str() }));
     session.output.show(text, json)?;
-    Ok(if status.alarms.is_empty() {
-        exit::OK
-    } else {
-        exit::ALARM
-    })
+    Ok(if status.alarms.is_empty() { exit::OK } else { exit::ALARM })
 }
 
 fn as_text(status: &StatusResponse, paint: Paint) -> String {
     let alarms = status.alarms.iter();
-    let mut parts: Vec<String> = alarms
-        .map(|alarm| paint.text(Bad, format!("ALARM  {alarm}")))
-        .collect();
+    let mut parts: Vec<String> =
+        alarms.map(|alarm| paint.text(Bad, format!("ALARM  {alarm}"))).collect();
     if !parts.is_empty() {
         parts.push(String::new());
     }
@@ -106,34 +101,19 @@ fn members(status: &StatusResponse, paint: Paint) -> String {
                 Some(health) => Bad.cell(&health.reason),
                 None => Bad.cell("unknown"),
             }),
-            ("REVISION", &|member| {
-                if_reachable(member, group_digits(member.revision))
-            }),
-            ("LAG", &|member| {
-                if_reachable(member, group_digits(member.applied_lag))
-            }),
-            ("LOG", &|member| {
-                if_reachable(member, size(member.log_bytes))
-            }),
+            ("REVISION", &|member| if_reachable(member, group_digits(member.revision))),
+            ("LAG", &|member| if_reachable(member, group_digits(member.applied_lag))),
+            ("LOG", &|member| if_reachable(member, size(member.log_bytes))),
             ("SNAPSHOT", &|member| match member.snapshot_bytes {
                 0 => Plain.cell("-"),
                 bytes => if_reachable(member, size(bytes)),
             }),
-            ("JOURNAL", &|member| {
-                if_reachable(member, group_digits(member.journal_events))
+            ("JOURNAL", &|member| if_reachable(member, group_digits(member.journal_events))),
+            ("STATE HASH", &|member| match member.state_hash.get(..HASH_PREFIX_LEN) {
+                Some(start) => if_reachable(member, format!("{start} @{}", member.hash_revision)),
+                None => Plain.cell("-"),
             }),
-            (
-                "STATE HASH",
-                &|member| match member.state_hash.get(..HASH_PREFIX_LEN) {
-                    Some(start) => {
-                        if_reachable(member, format!("{start} @{}", member.hash_revision))
-                    }
-                    None => Plain.cell("-"),
-                },
-            ),
-            ("DISK FREE", &|member| {
-                if_reachable(member, size(member.disk_free_bytes))
-            }),
+            ("DISK FREE", &|member| if_reachable(member, size(member.disk_free_bytes))),
             ("CLIENTS", &|member| Plain.cell(&member.client_address)),
             ("PEERS", &|member| Plain.cell(&member.peer_address)),
             ("VERSION", &|member| Plain.cell(&member.version)),
@@ -145,10 +125,7 @@ fn members(status: &StatusResponse, paint: Paint) -> String {
 pub fn unreplicated(member: &Member) -> Option<String> {
     (member.unreplicated_evidence > 0).then(|| {
         let opt_ins = pluralize(member.unreplicated_evidence, "opt-in");
-        format!(
-            "only node {} can decrypt the consent evidence for {opt_ins}",
-            member.node_id
-        )
+        format!("only node {} can decrypt the consent evidence for {opt_ins}", member.node_id)
     })
 }
 
@@ -165,10 +142,7 @@ fn pending(member: &Member) -> Option<String> {
         (pending.purge, "a log purge"),
         (pending.rotation, "a wrapping key rotation"),
     ];
-    let steps = steps
-        .iter()
-        .filter(|(is_pending, _)| *is_pending)
-        .map(|(_, step)| *step);
+    let steps = steps.iter().filter(|(is_pending, _)| *is_pending).map(|(_, step)| *step);
     let steps = steps.collect::<Vec<_>>().join(", ");
     (!steps.is_empty()).then(|| {
         format!(

@@ -32,24 +32,13 @@ pub fn client_for(endpoint: &str, timeout: Duration, session: &Session) -> Resul
 /// Returns each endpoint that reports a cluster, with its status, unless there is only one.
 pub async fn members(session: &Session) -> Vec<(&str, StatusResponse)> {
     let endpoints = session.flags.endpoints();
-    let requests = endpoints
-        .iter()
-        .filter(|_| endpoints.len() > 1)
-        .map(async |endpoint| {
-            let client = client_for(
-                endpoint,
-                READINESS_GRACE.min(session.flags.timeout),
-                session,
-            )
-            .ok()?;
-            let status = client.cluster_status().await.ok()?;
-            (!status.cluster_id.is_empty()).then_some((*endpoint, status))
-        });
-    futures::future::join_all(requests)
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    let requests = endpoints.iter().filter(|_| endpoints.len() > 1).map(async |endpoint| {
+        let client =
+            client_for(endpoint, READINESS_GRACE.min(session.flags.timeout), session).ok()?;
+        let status = client.cluster_status().await.ok()?;
+        (!status.cluster_id.is_empty()).then_some((*endpoint, status))
+    });
+    futures::future::join_all(requests).await.into_iter().flatten().collect()
 }
 
 /// Returns the status, with alarms for unready nodes and for a failed trial check.
@@ -92,9 +81,7 @@ pub async fn status(session: &Session) -> Result<(StatusResponse, TrialCheck), F
     for (endpoint, other) in &members {
         if other.cluster_id != status.cluster_id {
             let evidence = format!("{endpoint} belongs to cluster {}", other.cluster_id);
-            status
-                .alarms
-                .insert(0, refrain_consensus::two_clusters(&evidence));
+            status.alarms.insert(0, refrain_consensus::two_clusters(&evidence));
         }
     }
     let unready = unready(&status);

@@ -58,26 +58,12 @@ impl Load {
         let results = Arc::<Mutex<LoadResults>>::default();
         let (stop, mut tasks) = (CancellationToken::new(), JoinSet::new());
         for first in 0..WRITERS {
-            tasks.spawn(write(
-                writer.clone(),
-                first,
-                Arc::clone(&results),
-                stop.clone(),
-            ));
+            tasks.spawn(write(writer.clone(), first, Arc::clone(&results), stop.clone()));
         }
         for client in checkers {
-            tasks.spawn(check(
-                client,
-                check_request(email),
-                Arc::clone(&results),
-                stop.clone(),
-            ));
+            tasks.spawn(check(client, check_request(email), Arc::clone(&results), stop.clone()));
         }
-        Self {
-            results,
-            stop,
-            tasks,
-        }
+        Self { results, stop, tasks }
     }
 
     pub fn acknowledged(&self) -> usize {

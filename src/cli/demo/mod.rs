@@ -87,11 +87,8 @@ impl DemoArgs {
             signal(SignalKind::terminate())?,
             signal(SignalKind::hangup())?,
         ];
-        let interrupted = select_all(
-            interrupts
-                .iter_mut()
-                .map(|listener| Box::pin(listener.recv())),
-        );
+        let interrupted =
+            select_all(interrupts.iter_mut().map(|listener| Box::pin(listener.recv())));
         let mut passed = false;
         tokio::select! {
             result = self.run_scenario(output, &mut passed) => {
@@ -114,9 +111,8 @@ impl DemoArgs {
         ))?;
         let token_key = dir.write_token_key()?;
         // Declared after `dir`, so that the nodes are killed before their data is removed.
-        let mut nodes: Vec<DemoNode> = (1..=3)
-            .map(|number| DemoNode::new(number, dir.path(), &token_key))
-            .collect();
+        let mut nodes: Vec<DemoNode> =
+            (1..=3).map(|number| DemoNode::new(number, dir.path(), &token_key)).collect();
 
         std::fs::write(
             dir.path().join(node::RULES_FILE),
@@ -143,11 +139,7 @@ impl DemoArgs {
         };
         if let Some(delays) = delays {
             *passed = true;
-            return if output.format == Format::Json {
-                output.line(delays)
-            } else {
-                Ok(())
-            };
+            return if output.format == Format::Json { output.line(delays) } else { Ok(()) };
         }
         let (imported, results) = scenario::run(&mut nodes, &reporter).await?;
         *passed = true;

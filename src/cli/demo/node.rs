@@ -73,10 +73,7 @@ impl DemoNode {
             _ => {}
         }
         let mut command = command(std::env::current_exe()?, &self.log)?;
-        command
-            .args(["demo", "--node"])
-            .arg(&self.data)
-            .args([&self.client, &self.peer]);
+        command.args(["demo", "--node"]).arg(&self.data).args([&self.client, &self.peer]);
         self.process = Some(command.spawn()?);
         Ok(())
     }
@@ -93,10 +90,8 @@ impl DemoNode {
                 self.peer = ready.peer;
                 return Ok(());
             }
-            if let Some(status) = self
-                .process
-                .as_mut()
-                .and_then(|process| process.try_wait().transpose())
+            if let Some(status) =
+                self.process.as_mut().and_then(|process| process.try_wait().transpose())
             {
                 let status = status?;
                 return Err(self.failure_with_log(&format!("exited unexpectedly ({status})")));

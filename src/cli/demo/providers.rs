@@ -63,10 +63,7 @@ async fn scenario(
     let serve = axum::serve(listener, stand_ins(suppressions)).into_future();
     let _server = AbortOnDropHandle::new(tokio::spawn(serve));
     let (_connector, webhooks) = start_connector(nodes, dir, api).await?;
-    shown(task.done(
-        "refrain sync started",
-        "with local stand-ins for Twilio and SendGrid",
-    ))?;
+    shown(task.done("refrain sync started", "with local stand-ins for Twilio and SendGrid"))?;
 
     let link = LinkIdentifiersRequest {
         identifiers: vec![identifier::email(VISITOR), identifier::phone(PHONE)],
@@ -99,10 +96,7 @@ async fn scenario(
     record("denied_ms", "a check of her email address returns DENY")?;
     let list = suppressed.wait_for(|list| !list.is_empty()).await?.clone();
     ensure!(list == [VISITOR], "the wrong addresses were suppressed");
-    record(
-        "suppressed_ms",
-        "SendGrid suppresses her address, and no other",
-    )?;
+    record("suppressed_ms", "SendGrid suppresses her address, and no other")?;
     Ok(delays)
 }
 
@@ -119,10 +113,7 @@ fn stand_ins(suppressions: watch::Sender<Vec<Value>>) -> Router {
         .route("/v3/suppression/{list}", get("[]"))
         .route("/v3/asm/suppressions", get("[]"))
         .route("/v3/asm/groups/7", get(r#"{"id":7}"#))
-        .route(
-            "/v3/asm/groups/7/suppressions",
-            axum::routing::post(suppress),
-        )
+        .route("/v3/asm/groups/7/suppressions", axum::routing::post(suppress))
         .with_state(suppressions)
 }
 
@@ -163,9 +154,7 @@ api_url = 'http://{api}'
     let mut child = command.arg("sync").current_dir(dir).spawn()?;
     loop {
         let log = fs::read_to_string(&log)?;
-        let address = log
-            .lines()
-            .find_map(|line| line.split_once("listening on "));
+        let address = log.lines().find_map(|line| line.split_once("listening on "));
         if let Some((_, address)) = address.filter(|_| log.contains("checked 2 identifiers")) {
             return Ok((child, address.to_owned()));
         }

@@ -52,11 +52,7 @@ impl<'a> DemoReporter<'a> {
             Format::Json => ProgressBar::hidden(),
         };
         spinner.set_message(message.into());
-        Task {
-            reporter: self,
-            started_at: Instant::now(),
-            spinner,
-        }
+        Task { reporter: self, started_at: Instant::now(), spinner }
     }
 }
 
@@ -77,8 +73,7 @@ impl Task<'_> {
 
         let (label, detail) = (label.to_string(), detail.to_string());
         let gap = if detail.is_empty() { "" } else { "  " };
-        self.reporter
-            .success(&label, format_args!("{detail}{gap}{elapsed}"))
+        self.reporter.success(&label, format_args!("{detail}{gap}{elapsed}"))
     }
 }
 

@@ -54,12 +54,7 @@ pub async fn run(
 
     reporter.section("A service skips the check")?;
     let task = reporter.task("old-crm sends an email");
-    services::report(
-        &client_builder(nodes.iter()).build()?,
-        permitted,
-        opted_out.into(),
-    )
-    .await?;
+    services::report(&client_builder(nodes.iter()).build()?, permitted, opted_out.into()).await?;
     task.done(
         format!("the old-crm service reports that it sent an email to {VISITOR}"),
         "violation recorded",
@@ -95,10 +90,8 @@ pub async fn form_cluster(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Re
         }
     }
     for node in &nodes[1..] {
-        let mut progress = client.cluster_add(AddRequest {
-            peer_address: node.peer.clone(),
-            learner: false,
-        });
+        let mut progress =
+            client.cluster_add(AddRequest { peer_address: node.peer.clone(), learner: false });
         while let Some(update) = progress.next().await {
             let stage = update?.stage;
             task.set_message(format!("forming a cluster: node {} {stage}", node.number));
@@ -131,10 +124,7 @@ async fn import(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Result<u64, 
         Failure::other(format!("cannot read the built-in sample list: {error}"))
     })?;
     let report = RefCell::new(RowReport::default());
-    let header = ImportHeader {
-        list: "suppression-list".to_owned(),
-        ..Default::default()
-    };
+    let header = ImportHeader { list: "suppression-list".to_owned(), ..Default::default() };
     let outcome = rows::send(&client, header, 0, table, &report, |done, _, _| {
         task.set_message(format!("importing: {} rows", group_digits(done.next_row)));
     })
@@ -188,10 +178,7 @@ async fn preferences(
     let opt_in = SetOptInRequest {
         identifiers: vec![identifier::email(VISITOR)],
         purposes: vec![PURPOSE.to_owned()],
-        evidence: Some(Evidence {
-            statement: statement.to_owned(),
-            ..Default::default()
-        }),
+        evidence: Some(Evidence { statement: statement.to_owned(), ..Default::default() }),
         ..Default::default()
     };
     client.opt_in(opt_in).await?;
@@ -212,27 +199,16 @@ async fn fail_over(
     let leader = leader(nodes).await?;
     let number = nodes[leader].number;
     let survivors: Vec<&DemoNode> = nodes.iter().filter(|node| node.number != number).collect();
-    let names: Vec<String> = survivors
-        .iter()
-        .map(|node| node.number.to_string())
-        .collect();
+    let names: Vec<String> = survivors.iter().map(|node| node.number.to_string()).collect();
     let names = names.join(" and ");
 
     let task = reporter.task("sending a stream of opt-outs");
     // Use a short timeout for each attempt. Otherwise, time spent waiting for the dead node would
     // inflate the measured interruption of writes.
-    let writer = client_builder(nodes.iter())
-        .attempt_timeout(Duration::from_secs(1))
-        .build()?;
-    let build_checker = |node: &&DemoNode| {
-        client_builder([*node])
-            .deadline(Duration::from_millis(500))
-            .build()
-    };
-    let checkers: Vec<Client> = survivors
-        .iter()
-        .map(build_checker)
-        .collect::<Result<_, _>>()?;
+    let writer = client_builder(nodes.iter()).attempt_timeout(Duration::from_secs(1)).build()?;
+    let build_checker =
+        |node: &&DemoNode| client_builder([*node]).deadline(Duration::from_millis(500)).build();
+    let checkers: Vec<Client> = survivors.iter().map(build_checker).collect::<Result<_, _>>()?;
     let load = Load::start(&writer, checkers, VISITOR);
     tokio::time::sleep(LOAD_BEFORE_KILL).await;
     let before = load.acknowledged();
@@ -258,9 +234,7 @@ async fn fail_over(
             return Err(Failure::other(message));
         }
         let dead = format_duration(killed.elapsed());
-        task.set_message(format!(
-            "killed node {number}; waiting for failover ({dead} elapsed)"
-        ));
+        task.set_message(format!("killed node {number}; waiting for failover ({dead} elapsed)"));
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     tokio::time::sleep(LOAD_AFTER_RECOVERY).await;
@@ -302,10 +276,7 @@ async fn fail_over(
     nodes[leader].wait_until_listening().await?;
     expect_all_denied(&nodes[leader], &people).await?;
     expect_decision(nodes, VISITOR, false).await?;
-    task.done(
-        format!("node {number} restarted and caught up"),
-        "DENY on all three nodes",
-    )?;
+    task.done(format!("node {number} restarted and caught up"), "DENY on all three nodes")?;
     Ok(results)
 }
 
@@ -316,11 +287,8 @@ async fn leader(nodes: &[DemoNode]) -> Result<usize, Failure> {
         let status = client.cluster_status().await?;
         let mut members = status.members.into_iter();
         let leader_member = members.find(|member| member.node_id == status.leader_id);
-        let index = leader_member.and_then(|member| {
-            nodes
-                .iter()
-                .position(|node| node.client == member.client_address)
-        });
+        let index = leader_member
+            .and_then(|member| nodes.iter().position(|node| node.client == member.client_address));
         match index {
             Some(index) => return Ok(index),
             None if Instant::now() < deadline => {
@@ -337,10 +305,7 @@ async fn expect_decision(nodes: &[DemoNode], email: &str, allow: bool) -> Result
         let (allowed, _) = split_decision(client.check(check_request(email)).await)?;
         if allowed != allow {
             let wrong = if allowed { "ALLOW" } else { "DENY" };
-            let message = format!(
-                "node {} unexpectedly returned {wrong} for {email}",
-                node.number
-            );
+            let message = format!("node {} unexpectedly returned {wrong} for {email}", node.number);
             return Err(Failure::other(message));
         }
     }
@@ -351,9 +316,7 @@ async fn expect_decision(nodes: &[DemoNode], email: &str, allow: bool) -> Result
 async fn expect_all_denied(node: &DemoNode, people: &[u64]) -> Result<(), Failure> {
     let client = client_builder([node]).build()?;
     for chunk in people.chunks(1_000) {
-        let requests = chunk
-            .iter()
-            .map(|&number| check_request(&load::address(number)));
+        let requests = chunk.iter().map(|&number| check_request(&load::address(number)));
         for result in client.batch_check(requests.collect()).await {
             if split_decision(result)?.0 {
                 let message = format!("node {} lost an acknowledged opt-out", node.number);

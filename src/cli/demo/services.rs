@@ -19,10 +19,7 @@ const NEWSLETTER: &str = "newsletter";
 /// Simulates a compliant service that runs a check before sending an email. Returns the processing
 /// report for that email.
 pub async fn newsletter(client: &Client) -> Result<Processing, Failure> {
-    let request = CheckRequest {
-        service: NEWSLETTER.to_owned(),
-        ..check_request(VISITOR)
-    };
+    let request = CheckRequest { service: NEWSLETTER.to_owned(), ..check_request(VISITOR) };
     let (_, response) = split_decision(client.check(request).await)?;
     Ok(email_report(response.decision_id))
 }
@@ -39,10 +36,9 @@ pub async fn report(
 ) -> Result<(), Failure> {
     // Wait an extra second, because the reported timestamps have one-second resolution.
     sleep_until(opted_out + Duration::from_millis(VIOLATION_GRACE_MS + 1_000)).await;
-    for (service, processing, violations) in [
-        (NEWSLETTER, permitted, 0),
-        ("old-crm", email_report(String::new()), 1),
-    ] {
+    for (service, processing, violations) in
+        [(NEWSLETTER, permitted, 0), ("old-crm", email_report(String::new()), 1)]
+    {
         let batch = ReportProcessingRequest {
             service: service.to_owned(),
             reports: vec![processing],
@@ -81,10 +77,7 @@ pub async fn preference_center_path(client: &Client) -> Result<String, Failure> 
 /// Reports the status of two made-up connectors for as long as the demo runs.
 pub async fn report_connectors(client: &Client) {
     loop {
-        for (name, kind) in [
-            ("sample-warehouse", "postgres"),
-            ("sample-mail", "sendgrid"),
-        ] {
+        for (name, kind) in [("sample-warehouse", "postgres"), ("sample-mail", "sendgrid")] {
             let status = ConnectorStatus {
                 name: name.to_owned(),
                 kind: kind.to_owned(),

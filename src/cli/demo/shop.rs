@@ -44,10 +44,8 @@ pub async fn run(
     let job = async |person| Ok(client.permit([identifier::email(person)], PURPOSE).await?);
     with_timeout(shop.expect_page(VISITOR, "200")).await?;
     with_timeout(shop.expect_click(VISITOR, "allowed")).await?;
-    let (ada_permit, bob_permit) = (
-        with_timeout(job(VISITOR)).await?,
-        with_timeout(job(OTHER_VISITOR)).await?,
-    );
+    let (ada_permit, bob_permit) =
+        (with_timeout(job(VISITOR)).await?, with_timeout(job(OTHER_VISITOR)).await?);
     let worker = tokio::spawn(async move { ada_permit.run(sleep(DEMO_TIMEOUT)).await });
     task.done(
         "Ada and Bob visit the shop",
@@ -68,19 +66,13 @@ pub async fn run(
         stopped[name] = json!(started_at.elapsed().as_millis());
         reporter.success(
             message,
-            format_args!(
-                "{} after the opt-out",
-                format_duration(started_at.elapsed())
-            ),
+            format_args!("{} after the opt-out", format_duration(started_at.elapsed())),
         )
     };
     with_timeout(shop.expect_page(VISITOR, "403")).await?;
     record_stop("page_ms", "the proxy blocks Ada's page request")?;
     with_timeout(shop.expect_click(VISITOR, "aside")).await?;
-    record_stop(
-        "queue_ms",
-        "the relay sends Ada's click event to the dead-letter queue",
-    )?;
+    record_stop("queue_ms", "the relay sends Ada's click event to the dead-letter queue")?;
     with_timeout(async {
         ensure!(
             worker.await?.is_err_and(|denied| denied.answer().is_some()),
@@ -94,10 +86,7 @@ pub async fn run(
     with_timeout(shop.expect_page(OTHER_VISITOR, "200")).await?;
     with_timeout(shop.expect_click(OTHER_VISITOR, "allowed")).await?;
     with_timeout(async { Ok(bob_permit.check()?) }).await?;
-    reporter.success(
-        "Bob's page views, click events and running job are unaffected",
-        "",
-    )?;
+    reporter.success("Bob's page views, click events and running job are unaffected", "")?;
     reporter.print(
         "\n\
          To set this up yourself, see docs/guides/proxies.md, docs/guides/relay.md and \
@@ -142,10 +131,7 @@ impl Shop {
                 .current_dir(dir)
                 // Debian installs nginx and nats-server in `/usr/sbin`, which is not on a regular
                 // user's `PATH`.
-                .env(
-                    "PATH",
-                    format!("{}:/usr/sbin", std::env::var("PATH").unwrap_or_default()),
-                )
+                .env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap_or_default()))
                 .spawn();
             started.with_context(|| {
                 format!(
@@ -168,21 +154,9 @@ impl Shop {
         )?;
         let server = start(
             "nats-server".as_ref(),
-            &[
-                "-js",
-                "-sd",
-                ".",
-                "-a",
-                "127.0.0.1",
-                "-p",
-                &nats.port().to_string(),
-            ],
+            &["-js", "-sd", ".", "-a", "127.0.0.1", "-p", &nats.port().to_string()],
         )?;
-        while TcpStream::connect(&proxy)
-            .await
-            .and(TcpStream::connect(nats).await)
-            .is_err()
-        {
+        while TcpStream::connect(&proxy).await.and(TcpStream::connect(nats).await).is_err() {
             sleep(Duration::from_millis(20)).await;
         }
         let broker = jetstream::new(async_nats::connect(nats.to_string()).await?);
@@ -198,24 +172,15 @@ impl Shop {
              clicks.aside --purpose {PURPOSE} --person email=json:email",
             node.client
         );
-        let relay = start(
-            &std::env::current_exe()?,
-            &relay.split(' ').collect::<Vec<_>>(),
-        )?;
-        Ok(Self {
-            proxy,
-            broker,
-            _processes: [relay, nginx, server],
-        })
+        let relay = start(&std::env::current_exe()?, &relay.split(' ').collect::<Vec<_>>())?;
+        Ok(Self { proxy, broker, _processes: [relay, nginx, server] })
     }
 
     /// Requests a page as `person` through the proxy, and fails unless the response has the given
     /// status.
     async fn expect_page(&self, person: &str, status: &str) -> Result<()> {
         let (mut stream, mut response) = (TcpStream::connect(&self.proxy).await?, String::new());
-        stream
-            .write_all(format!("GET / HTTP/1.0\r\nX-Email: {person}\r\n\r\n").as_bytes())
-            .await?;
+        stream.write_all(format!("GET / HTTP/1.0\r\nX-Email: {person}\r\n\r\n").as_bytes()).await?;
         stream.read_to_string(&mut response).await?;
         let decided = response.contains("Picked for you") || response.contains("OPTED_OUT");
         ensure!(
@@ -229,15 +194,8 @@ impl Shop {
     /// subject that ends in `subject_suffix`.
     async fn expect_click(&self, person: &str, subject_suffix: &str) -> Result<()> {
         let mut relayed = self.broker.client().subscribe("clicks.*").await?;
-        self.broker
-            .publish("clicks", json!({ "email": person }).to_string().into())
-            .await?
-            .await?;
-        let arrived = relayed
-            .next()
-            .await
-            .context("the NATS subscription closed")?
-            .subject;
+        self.broker.publish("clicks", json!({ "email": person }).to_string().into()).await?.await?;
+        let arrived = relayed.next().await.context("the NATS subscription closed")?.subject;
         ensure!(
             arrived.ends_with(subject_suffix),
             "the click from {person} was relayed to the wrong NATS subject: {arrived}"

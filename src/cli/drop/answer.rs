@@ -61,11 +61,8 @@ impl AnswerArgs {
             again: self.again,
             amend: self.amend,
         };
-        let AnswerOutcome {
-            written,
-            canceled_errors: cancelled,
-            list_errors: unread,
-        } = options.run(path, &|text| output.note(text))?;
+        let AnswerOutcome { written, canceled_errors: cancelled, list_errors: unread } =
+            options.run(path, &|text| output.note(text))?;
         match written {
             AnswerOutput::Matches { count, has_lists } => {
                 show_matches(count, has_lists, is_piped, output)?
@@ -86,11 +83,7 @@ impl AnswerArgs {
             "could not be read and will be omitted from the answer files; download the list from \
              the agency again and pass it to `refrain drop import`",
         );
-        Ok(if unread.count() == 0 {
-            exit::OK
-        } else {
-            exit::DATA
-        })
+        Ok(if unread.count() == 0 { exit::OK } else { exit::DATA })
     }
 }
 
@@ -137,10 +130,7 @@ fn show_answers(
         (false, false) => "  next: refrain drop upload",
     };
     lines.push(next.to_owned());
-    output.show(
-        lines.join("\n"),
-        json!({ "files": files_json, "unread": unread }),
-    )
+    output.show(lines.join("\n"), json!({ "files": files_json, "unread": unread }))
 }
 
 /// Prints a note about unreadable rows, if there are any. The note consists of the row count, the

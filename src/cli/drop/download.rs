@@ -19,11 +19,7 @@ impl DownloadArgs {
     pub async fn run(self, path: &Path, output: &Output) -> CommandResult {
         let note = |text: &str| output.note(text);
         let text = match download(path, &self.agency.open(&note)?).await? {
-            Downloaded::Lists {
-                dir,
-                files,
-                repeated,
-            } => {
+            Downloaded::Lists { dir, files, repeated } => {
                 let (text, json) = summarize(&dir, &files, &repeated);
                 return output.show(text, json);
             }
@@ -50,10 +46,7 @@ fn summarize(dir: &Path, names: &[String], repeated: &[String]) -> (String, Valu
     if !repeated.is_empty() {
         let were = if repeated.len() == 1 { "was" } else { "were" };
         let count = pluralize(repeated.len() as u64, "file");
-        lines.push(format!(
-            "{count} {were} already downloaded: {}",
-            repeated.join(", ")
-        ));
+        lines.push(format!("{count} {were} already downloaded: {}", repeated.join(", ")));
     }
     lines.push("  next: refrain drop import".to_owned());
     let json = json!({ "folder": dir, "files": names, "repeated": repeated });

@@ -49,12 +49,7 @@ impl ImportArgs {
             files: self.files,
             purposes: self.purpose,
             again: self.again,
-            endpoints: session
-                .flags
-                .endpoints()
-                .into_iter()
-                .map(str::to_owned)
-                .collect(),
+            endpoints: session.flags.endpoints().into_iter().map(str::to_owned).collect(),
             namespace: session.flags.namespace.clone(),
         };
         let mut import = Import::begin(path, options)?;
@@ -65,11 +60,7 @@ impl ImportArgs {
         let (mut lines, mut files_json) = (Vec::new(), Vec::new());
         for (file, imported) in files {
             match imported {
-                ImportedFile::List {
-                    rows,
-                    changed,
-                    rejected,
-                } => {
+                ImportedFile::List { rows, changed, rejected } => {
                     lines.push(format!(
                         "imported {file}: {}, {} new",
                         pluralize(rows, "row"),
@@ -106,10 +97,6 @@ impl ImportArgs {
         }
         result?;
         import.finish()?;
-        Ok(if report.count() == 0 {
-            exit::OK
-        } else {
-            exit::DATA
-        })
+        Ok(if report.count() == 0 { exit::OK } else { exit::DATA })
     }
 }

@@ -50,18 +50,8 @@ impl StatusArgs {
             ),
         };
         let mut lines = vec![output.paint.text(tone, due)];
-        lines.extend(
-            pending
-                .answers
-                .iter()
-                .map(|list| format!("  not answered: {list}")),
-        );
-        lines.extend(
-            pending
-                .imports
-                .iter()
-                .map(|list| format!("  not imported: {list}")),
-        );
+        lines.extend(pending.answers.iter().map(|list| format!("  not answered: {list}")));
+        lines.extend(pending.imports.iter().map(|list| format!("  not imported: {list}")));
         lines.extend(pending.unknown.iter().map(|file| {
             format!(
                 "  not recorded in journal.jsonl: {file}; pass this file to `refrain drop \

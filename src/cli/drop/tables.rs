@@ -67,18 +67,9 @@ pub struct TablesArgs {
 }
 
 fn column(text: &str) -> Result<(ConsumerField, String), String> {
-    let (field, name) = text
-        .split_once('=')
-        .ok_or("expected FIELD=NAME, such as zip=Postcode")?;
-    let found = FIELDS
-        .iter()
-        .find(|(known, _)| known.eq_ignore_ascii_case(field));
-    let unknown = || {
-        format!(
-            "FIELD must be one of {}",
-            FIELDS.map(|(known, _)| known).join(", ")
-        )
-    };
+    let (field, name) = text.split_once('=').ok_or("expected FIELD=NAME, such as zip=Postcode")?;
+    let found = FIELDS.iter().find(|(known, _)| known.eq_ignore_ascii_case(field));
+    let unknown = || format!("FIELD must be one of {}", FIELDS.map(|(known, _)| known).join(", "));
     Ok((found.ok_or_else(unknown)?.1, name.to_owned()))
 }
 

@@ -26,10 +26,7 @@ impl GatesArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         if let Some(lease) = self.lease {
             let lease_ms = lease.as_millis().try_into().unwrap_or(u32::MAX);
-            session
-                .client
-                .configure_gates(ConfigureGatesRequest { lease_ms })
-                .await?;
+            session.client.configure_gates(ConfigureGatesRequest { lease_ms }).await?;
         }
         let response = session.client.gates().await?;
         let text = if response.gates.is_empty() {
@@ -39,9 +36,7 @@ impl GatesArgs {
                 &response.gates,
                 [
                     ("GATE", &|gate| Plain.cell(&gate.id)),
-                    ("SERVICE", &|gate| {
-                        Bold.cell(non_empty_or(&gate.service, "(unnamed)"))
-                    }),
+                    ("SERVICE", &|gate| Bold.cell(non_empty_or(&gate.service, "(unnamed)"))),
                     ("PRINCIPAL", &|gate| Plain.cell(&gate.principal)),
                     ("SINCE", &|gate| Plain.cell(rfc3339(gate.since.as_ref()))),
                     ("LEASE", &|gate| {

@@ -76,10 +76,7 @@ impl GateArgs {
             .map(proxies::read)
             .transpose()
             .map_err(|error| Failure::usage(error.to_string()))?;
-        if self
-            .listen
-            .is_some_and(|address| !address.ip().is_loopback())
-        {
+        if self.listen.is_some_and(|address| !address.ip().is_loopback()) {
             return Err(Failure::usage(
                 "--listen must be a loopback address, because the gate does not authenticate \
                  callers",
@@ -112,12 +109,7 @@ impl GateArgs {
             .build()?
             .gate_with(options)
             .await?;
-        let sidecar = Sidecar::new(
-            gate.clone(),
-            cluster,
-            rules.unwrap_or_default(),
-            print_stderr,
-        );
+        let sidecar = Sidecar::new(gate.clone(), cluster, rules.unwrap_or_default(), print_stderr);
         let result = tokio::select! {
             result = self.serve(sidecar, session) => result,
             never = log_lease_changes(&gate) => match never {},
@@ -133,9 +125,8 @@ impl GateArgs {
     /// waiting.
     async fn serve(&self, sidecar: Sidecar, session: &Session) -> CommandResult {
         let (mut incoming, mut endpoints) = (Vec::new(), Vec::new());
-        if let Some(address) = self
-            .listen
-            .or(self.socket.is_none().then(|| ([127, 0, 0, 1], 7410).into()))
+        if let Some(address) =
+            self.listen.or(self.socket.is_none().then(|| ([127, 0, 0, 1], 7410).into()))
         {
             let bind_failure = |error| {
                 Failure::usage(format!("cannot listen on {address}: {error}"))
@@ -146,11 +137,7 @@ impl GateArgs {
             incoming.push(listener.incoming());
         }
         if let Some(path) = &self.socket {
-            incoming.push(
-                socket::listen(path)
-                    .await
-                    .map_err(Failure::file("listen on", path))?,
-            );
+            incoming.push(socket::listen(path).await.map_err(Failure::file("listen on", path))?);
             endpoints.push(format!("unix:{}", path.display()));
         }
         let stopped = shutdown_signal()?.shared();
@@ -186,10 +173,12 @@ async fn log_lease_changes(gate: &Gate) -> Infallible {
         let lease_error = gate.lease().err();
         let reason = lease_error.as_ref().map(|error| error.reason().to_owned());
         if std::mem::replace(&mut last_reason, reason) != last_reason {
-            print_stderr(&lease_error.map_or(
-                "lease reacquired; serving checks locally again".to_owned(),
-                |error| format!("no lease; forwarding checks to the cluster: {error}"),
-            ));
+            print_stderr(
+                &lease_error
+                    .map_or("lease reacquired; serving checks locally again".to_owned(), |error| {
+                        format!("no lease; forwarding checks to the cluster: {error}")
+                    }),
+            );
         }
     }
 }

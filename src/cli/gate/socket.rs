@@ -30,10 +30,7 @@ pub async fn listen(path: &Path) -> io::Result<BoxStream<'static, io::Result<Con
             // Back off, because errors such as running out of file descriptors tend to persist.
             sleep(Duration::from_millis(50)).await;
         }
-        Some((
-            accepted.map(|(stream, _)| Connection::new(stream, None)),
-            listener,
-        ))
+        Some((accepted.map(|(stream, _)| Connection::new(stream, None)), listener))
     });
     Ok(incoming.boxed())
 }

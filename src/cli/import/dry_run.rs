@@ -29,11 +29,7 @@ pub struct ImportPreview {
 
 /// Reads the namespace's identifier types, as far as the cluster is reachable and permits it.
 pub async fn type_rules(session: &Session) -> Result<TypeRules, Failure> {
-    let client = session
-        .flags
-        .builder()?
-        .connect_patience(Duration::ZERO)
-        .build()?;
+    let client = session.flags.builder()?.connect_patience(Duration::ZERO).build()?;
     let (namespaces, services) = tokio::join!(client.namespaces(), client.services());
     if let Some(error) = namespaces.as_ref().err().or(services.as_ref().err()) {
         session.output.note(format_args!(
@@ -42,11 +38,7 @@ pub async fn type_rules(session: &Session) -> Result<TypeRules, Failure> {
             error.reason()
         ));
     }
-    let namespace = session
-        .flags
-        .namespace
-        .as_deref()
-        .filter(|name| !name.is_empty());
+    let namespace = session.flags.namespace.as_deref().filter(|name| !name.is_empty());
     Ok(TypeRules::listed(
         namespace.unwrap_or("default"),
         &namespaces.unwrap_or_default(),
@@ -59,10 +51,8 @@ pub fn read(
     types: &TypeRules,
     report: &mut RowReport,
 ) -> Result<ImportPreview, TableError> {
-    let mut preview = ImportPreview {
-        mapping: table.mapping().to_string(),
-        ..ImportPreview::default()
-    };
+    let mut preview =
+        ImportPreview { mapping: table.mapping().to_string(), ..ImportPreview::default() };
     let mut previous = 0;
     loop {
         let line = match table.next() {
@@ -76,16 +66,12 @@ pub fn read(
             Err(error) => return Err(error),
         };
         if let Some((line, row)) = report.record_line(line) {
-            preview
-                .warnings
-                .predict(&row, types, table.mapping().region);
+            preview.warnings.predict(&row, types, table.mapping().region);
             // A line can produce several rows.
             preview.usable += u64::from(std::mem::replace(&mut previous, line) != line);
             if preview.samples.len() < MAX_SAMPLE_ROWS {
                 let purposes = row.purposes.join(", ");
-                preview
-                    .samples
-                    .push((line, masked_identifiers(&row), purposes));
+                preview.samples.push((line, masked_identifiers(&row), purposes));
             }
         }
     }
@@ -116,16 +102,11 @@ pub fn show(preview: &ImportPreview, report: &RowReport, output: &Output) -> Com
     for (name, count) in report.remark_counts() {
         json[name] = count.into();
     }
-    let (usable, rows) = (
-        group_digits(preview.usable),
-        pluralize(report.rows(), "row"),
-    );
+    let (usable, rows) = (group_digits(preview.usable), pluralize(report.rows(), "row"));
     let mut text = vec![format!("would send {usable} of {rows}; nothing was sent")];
     for (line, identifiers, purposes) in &preview.samples {
         let identifiers = identifiers.join(", ");
-        text.push(format!(
-            "  line {line}: {identifiers} would be opted out of {purposes}"
-        ));
+        text.push(format!("  line {line}: {identifiers} would be opted out of {purposes}"));
     }
     text.extend(report.remarks());
     if report.count() > 0 {

@@ -37,12 +37,7 @@ pub struct LinkFileArgs {
     pub file: Option<PathBuf>,
 
     /// Read the columns from a mapping file of `refrain import`; flags override its entries
-    #[arg(
-        long,
-        value_name = "FILE",
-        requires = "file",
-        conflicts_with = "SubjectArgs"
-    )]
+    #[arg(long, value_name = "FILE", requires = "file", conflicts_with = "SubjectArgs")]
     mapping: Option<PathBuf>,
 
     /// Show the columns and the unusable rows of the file, and link nothing
@@ -83,9 +78,7 @@ impl LinkFileArgs {
                 }
             })
         });
-        let mut results = lines
-            .map(|line| link(line, self.dry_run, session))
-            .buffered(CONCURRENCY);
+        let mut results = lines.map(|line| link(line, self.dry_run, session)).buffered(CONCURRENCY);
         let (mut linked, mut single, mut problems, mut previous) = (0, 0, 0, None);
         while let Some(result) = results.next().await {
             let (line, is_linked, messages) = result.map_err(|error| {
@@ -116,10 +109,7 @@ impl LinkFileArgs {
         }
         if let Some(TableError::Ambiguous(questions)) = &mut end {
             questions.retain(|question| {
-                !matches!(
-                    question,
-                    Question::DateOrder { .. } | Question::Dates { .. }
-                )
+                !matches!(question, Question::DateOrder { .. } | Question::Dates { .. })
             });
             if questions.is_empty() {
                 end = None;
@@ -137,13 +127,8 @@ impl LinkFileArgs {
 fn refuse_recipients(resolved: &Mapping, chosen: &Mapping) -> Result<(), Failure> {
     for (name, kind) in &resolved.columns {
         if kind != "ignore"
-            && ["shipping", "recipient"]
-                .iter()
-                .any(|word| name.to_lowercase().contains(word))
-            && !chosen
-                .columns
-                .keys()
-                .any(|one| one.eq_ignore_ascii_case(name))
+            && ["shipping", "recipient"].iter().any(|word| name.to_lowercase().contains(word))
+            && !chosen.columns.keys().any(|one| one.eq_ignore_ascii_case(name))
         {
             let message = format!("nothing was linked: `{name}` may name the recipient of a gift");
             return Err(Failure::data(message).advise(format!(
@@ -195,10 +180,7 @@ async fn link(
         if dry_run {
             return Ok((number, Some(true), problems));
         }
-        let request = LinkIdentifiersRequest {
-            identifiers,
-            ..Default::default()
-        };
+        let request = LinkIdentifiersRequest { identifiers, ..Default::default() };
         match session.client.link_identifiers(request).await {
             Ok(response) => {
                 if response.joined_accounts {

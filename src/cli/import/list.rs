@@ -6,10 +6,7 @@ use refrain::proto::v1::ListImportsRequest;
 use crate::cli::shared::{Bold, CommandResult, Plain, Session, group_digits, json, rfc3339};
 
 pub async fn run(session: &Session) -> CommandResult {
-    let response = session
-        .client
-        .imports(ListImportsRequest::default())
-        .await?;
+    let response = session.client.imports(ListImportsRequest::default()).await?;
     let output = &session.output;
     if response.imports.is_empty() {
         return output.show("No lists have been imported.", json(&response));
@@ -18,15 +15,11 @@ pub async fn run(session: &Session) -> CommandResult {
         &response.imports,
         [
             ("LIST", &|import| Bold.cell(&import.list)),
-            ("STARTED", &|import| {
-                Plain.cell(rfc3339(import.began_at.as_ref()))
-            }),
+            ("STARTED", &|import| Plain.cell(rfc3339(import.began_at.as_ref()))),
             ("BY", &|import| Plain.cell(&import.principal)),
             ("ROWS", &|import| Plain.cell(group_digits(import.rows))),
             ("IMPORT", &|import| Plain.cell(&import.import_id)),
-            ("UNDONE", &|import| {
-                Plain.cell(if import.undone { "yes" } else { "no" })
-            }),
+            ("UNDONE", &|import| Plain.cell(if import.undone { "yes" } else { "no" })),
         ],
     );
     output.show(table, json(&response))

@@ -111,10 +111,7 @@ impl MappingArgs {
         let columns = columns.map(|(kind, name)| format!("{kind}={name}"));
         let time = self.time_column.iter().map(|name| format!("time={name}"));
         let all = self.all_rows.then(|| "all rows".to_owned());
-        let region = self
-            .table
-            .region
-            .map(|region| format!("numbers of {region}"));
+        let region = self.table.region.map(|region| format!("numbers of {region}"));
         let rest = match self.mapping {
             Some(_) => mapping.clone(),
             None => Mapping {
@@ -128,12 +125,7 @@ impl MappingArgs {
         };
         let rest =
             (rest != Mapping::default()).then(|| hex::encode(Sha256::digest(rest.to_string())));
-        columns
-            .chain(time)
-            .chain(all)
-            .chain(region)
-            .chain(rest)
-            .collect()
+        columns.chain(time).chain(all).chain(region).chain(rest).collect()
     }
 }
 
@@ -143,10 +135,8 @@ pub fn date_order(text: &str) -> Result<DateOrder, &'static str> {
 
 pub fn read_file(path: &Path) -> Result<Mapping, Failure> {
     let mut text = String::new();
-    let read = File::open(path).and_then(|file| {
-        file.take(MAX_MAPPING_BYTES as u64 + 1)
-            .read_to_string(&mut text)
-    });
+    let read = File::open(path)
+        .and_then(|file| file.take(MAX_MAPPING_BYTES as u64 + 1).read_to_string(&mut text));
     read.map_err(Failure::file("read", path))?;
     Mapping::parse(&text).map_err(|error| {
         Failure::usage(format!("invalid mapping in {}: {error}", path.display()))

@@ -129,9 +129,8 @@ impl ImportArgs {
         let (input, bar) =
             open_list(self.file(), "importing").map_err(|error| self.read_failure(&error))?;
         let resume_header = bar.length().map(|_| self.resume_header(&mapping, session));
-        let mut resume_header = resume_header
-            .transpose()
-            .map_err(|error| self.read_failure(&error))?;
+        let mut resume_header =
+            resume_header.transpose().map_err(|error| self.read_failure(&error))?;
         let mut default_region = None;
         if mapping.region.is_none() {
             default_region = self.default_region(resume_header.as_mut(), session).await?;
@@ -175,29 +174,21 @@ impl ImportArgs {
         bar.set_draw_target(ProgressDrawTarget::stderr());
         let report = RefCell::new(report);
         let (client, from) = (&session.client, plan.first_unreported_row());
-        let outcome = rows::send(
-            client,
-            header,
-            from,
-            table,
-            &report,
-            |step, results, sha256| {
-                let mut record = StepRecord::new(step, sha256, totals.tally.clone());
-                for (line, result) in results {
-                    record.tally.add(*line, result);
-                }
-                totals.add(&record);
-                totals.retried += step.skipped;
-                bar.set_message(format!("{} rows", group_digits(record.next_row)));
-                if let Some(Err(error)) = plan.resume_file.as_mut().map(|file| file.write(&record))
-                {
-                    bar.suspend(|| {
-                        output.note(format_args!("cannot save the import progress: {error}"));
-                    });
-                    plan.resume_file = None;
-                }
-            },
-        )
+        let outcome = rows::send(client, header, from, table, &report, |step, results, sha256| {
+            let mut record = StepRecord::new(step, sha256, totals.tally.clone());
+            for (line, result) in results {
+                record.tally.add(*line, result);
+            }
+            totals.add(&record);
+            totals.retried += step.skipped;
+            bar.set_message(format!("{} rows", group_digits(record.next_row)));
+            if let Some(Err(error)) = plan.resume_file.as_mut().map(|file| file.write(&record)) {
+                bar.suspend(|| {
+                    output.note(format_args!("cannot save the import progress: {error}"));
+                });
+                plan.resume_file = None;
+            }
+        })
         .await;
         bar.finish_and_clear();
         let mut report = report.into_inner();
@@ -256,11 +247,7 @@ impl ImportArgs {
     /// Returns a path of the list that also resolves to a file on standard input.
     fn input_path(&self) -> &Path {
         let file = self.file();
-        if file == Path::new("-") {
-            Path::new("/dev/stdin")
-        } else {
-            file
-        }
+        if file == Path::new("-") { Path::new("/dev/stdin") } else { file }
     }
 
     /// Rejects an output file that would overwrite the list or another file of the command.
@@ -405,11 +392,8 @@ fn completed<'a>(
             Err(plan::resume_failure(error.clone()))
         }
         (Err(error), _) if error.reason() == "REQUEST_ID_REUSED" => {
-            let start_over = if plan.resume_file.is_some() {
-                "pass --restart"
-            } else {
-                "omit --import-id"
-            };
+            let start_over =
+                if plan.resume_file.is_some() { "pass --restart" } else { "omit --import-id" };
             Err(Failure::from(error.clone()).advise(format!(
                 "the import {id} was started with a different principal, namespace or list name; \
                  resume it with the original ones, or {start_over} to import the whole list again"

@@ -53,10 +53,8 @@ impl ImportArgs {
             && earlier.header.phone_country != header.phone_country
         {
             let local_position = steps.last().map_or(0, |record| record.next_row);
-            let cluster_position = client
-                .import_position(&import_id, "")
-                .await
-                .map_err(resume_failure)?;
+            let cluster_position =
+                client.import_position(&import_id, "").await.map_err(resume_failure)?;
             if cluster_position >= local_position.max(1) {
                 let (earlier, current) =
                     (earlier.header.phone_country, header.phone_country.clone());
@@ -79,11 +77,8 @@ impl ImportArgs {
         session: &Session,
     ) -> Result<ImportPlan, Failure> {
         let Session { client, output, .. } = session;
-        let new = |import_id| ImportPlan {
-            import_id,
-            resume_file: None,
-            completed_steps: Vec::new(),
-        };
+        let new =
+            |import_id| ImportPlan { import_id, resume_file: None, completed_steps: Vec::new() };
         if let Some(import_id) = self.import_id.clone() {
             return Ok(new(import_id));
         }
@@ -108,10 +103,8 @@ impl ImportArgs {
             }
             PreviousRun::Same(resume_file, import_id, completed_steps) => {
                 let local_position = completed_steps.last().map_or(0, |record| record.next_row);
-                let cluster_position = client
-                    .import_position(&import_id, "")
-                    .await
-                    .map_err(resume_failure)?;
+                let cluster_position =
+                    client.import_position(&import_id, "").await.map_err(resume_failure)?;
                 if cluster_position >= local_position {
                     if let Some(record) = completed_steps.last() {
                         self.verify_prefix(record, mapping)?;
@@ -127,9 +120,8 @@ impl ImportArgs {
                     }
                     if cluster_position > 0 {
                         let row = group_digits(cluster_position);
-                        output.note(format_args!(
-                            "resuming the interrupted import after row {row}"
-                        ));
+                        output
+                            .note(format_args!("resuming the interrupted import after row {row}"));
                     }
                     return Ok(ImportPlan {
                         import_id,
@@ -152,10 +144,7 @@ impl ImportArgs {
                 resume_header.import_id
             ));
         });
-        Ok(ImportPlan {
-            resume_file: resume_file.ok(),
-            ..new(resume_header.import_id)
-        })
+        Ok(ImportPlan { resume_file: resume_file.ok(), ..new(resume_header.import_id) })
     }
 
     /// Fails unless the file still starts with the rows that the earlier run imported.

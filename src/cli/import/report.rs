@@ -156,8 +156,7 @@ impl RowReport {
             Remark::NewRange => self.new_ranges.add(line, "check that the country is right"),
             Remark::Superseded => {
                 self.subscribed += 1;
-                self.conflicts
-                    .add(line, "skipped, because a later row opts in again");
+                self.conflicts.add(line, "skipped, because a later row opts in again");
             }
             Remark::Contradicted => self.conflicts.add(
                 line,
@@ -217,11 +216,7 @@ impl RowReport {
                  uncertain country or number format"
             )
         });
-        let skipped = subscribed
-            .into_iter()
-            .chain(held)
-            .chain(comments)
-            .chain(unlinked);
+        let skipped = subscribed.into_iter().chain(held).chain(comments).chain(unlinked);
         let new_ranges = counted(self.new_ranges.count, "phone number").map(|numbers| {
             format!("accepted {numbers} in no known range, by the country's general pattern")
         });

@@ -81,9 +81,7 @@ pub enum PreviousRun {
 pub fn fingerprint(file: &mut File) -> io::Result<(u64, String)> {
     let size = file.metadata()?.len();
     let mut head = Vec::new();
-    io::Read::by_ref(file)
-        .take(HEAD_BYTES)
-        .read_to_end(&mut head)?;
+    io::Read::by_ref(file).take(HEAD_BYTES).read_to_end(&mut head)?;
     file.seek(SeekFrom::Start(0))?;
     Ok((size, hex::encode(Sha256::digest(&head))))
 }
@@ -155,11 +153,7 @@ impl ResumeFile {
             let resume_file = Box::new(Self { path, file, header });
             return Ok(PreviousRun::Same(resume_file, import_id, records));
         }
-        Ok(if records.is_empty() && !malformed {
-            PreviousRun::None
-        } else {
-            PreviousRun::Other
-        })
+        Ok(if records.is_empty() && !malformed { PreviousRun::None } else { PreviousRun::Other })
     }
 
     pub fn create(path: &Path, header: &ResumeHeader) -> io::Result<Self> {
@@ -192,22 +186,18 @@ impl StepRecord {
             sha256: sha256.map(hex::encode).unwrap_or_default(),
             changed: step.changed,
             unchanged: step.unchanged,
-            refused: rejected_rows(step)
-                .map(|row| (row.line, row.reason, row.message))
-                .collect(),
+            refused: rejected_rows(step).map(|row| (row.line, row.reason, row.message)).collect(),
             tally,
         }
     }
 
     /// Returns the rejected rows, converted for use in the report.
     pub fn rejected_rows(&self) -> impl Iterator<Item = RejectedRow> + '_ {
-        self.refused
-            .iter()
-            .map(|(line, reason, message)| RejectedRow {
-                line: *line,
-                reason: reason.clone(),
-                message: message.clone(),
-            })
+        self.refused.iter().map(|(line, reason, message)| RejectedRow {
+            line: *line,
+            reason: reason.clone(),
+            message: message.clone(),
+        })
     }
 }
 
@@ -234,11 +224,7 @@ mod tests {
             sha256: "11".to_owned(),
             changed: 3,
             unchanged: 1,
-            refused: vec![(
-                7,
-                "PURPOSE_UNKNOWN".to_owned(),
-                "no such purpose".to_owned(),
-            )],
+            refused: vec![(7, "PURPOSE_UNKNOWN".to_owned(), "no such purpose".to_owned())],
             tally: Tally::default(),
         }
     }
@@ -247,28 +233,19 @@ mod tests {
     fn resume_file_discards_torn_last_line() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.csv.refrain-import");
-        assert!(matches!(
-            ResumeFile::find(&path, &header(1)).unwrap(),
-            PreviousRun::None
-        ));
+        assert!(matches!(ResumeFile::find(&path, &header(1)).unwrap(), PreviousRun::None));
         let mut resume_file = ResumeFile::create(&path, &header(1)).unwrap();
         resume_file.write(&record(10)).unwrap();
         resume_file.write(&record(20)).unwrap();
         resume_file.file.write_all(b"{\"next_row\":30,").unwrap();
 
-        let expected = ResumeHeader {
-            import_id: String::new(),
-            ..header(1)
-        };
+        let expected = ResumeHeader { import_id: String::new(), ..header(1) };
         let PreviousRun::Same(mut reopened, found, records) =
             ResumeFile::find(&path, &expected).unwrap()
         else {
             panic!("not found");
         };
-        assert_eq!(
-            (found, records),
-            (header(1).import_id, vec![record(10), record(20)])
-        );
+        assert_eq!((found, records), (header(1).import_id, vec![record(10), record(20)]));
         reopened.write(&record(30)).unwrap();
         let PreviousRun::Same(last, _, records) = ResumeFile::find(&path, &expected).unwrap()
         else {

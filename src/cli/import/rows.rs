@@ -78,26 +78,15 @@ pub async fn send(
         let (recent, read) = &*hashes.borrow();
         let age = usize::try_from(read - step.next_row).ok();
         let state: Option<&Sha256> = age.and_then(|age| recent.get(age));
-        on_step(
-            step,
-            results,
-            state.map(|state| state.clone().finalize().into()),
-        );
+        on_step(step, results, state.map(|state| state.clone().finalize().into()));
     };
-    let import = client
-        .import_from(first_unreported, header, rows, on_step)
-        .await;
+    let import = client.import_from(first_unreported, header, rows, on_step).await;
     let (error, date_question) = end.take();
     let (read_error, questions) = match error {
         Some(TableError::Ambiguous(questions)) => (None, questions),
         error => (error, Vec::new()),
     };
-    ImportOutcome {
-        import,
-        read_error,
-        questions,
-        date_question,
-    }
+    ImportOutcome { import, read_error, questions, date_question }
 }
 
 /// Returns the rows that the cluster rejected in `step`, with their line numbers.
@@ -122,15 +111,11 @@ pub fn spawn_reader(mut table: Table) -> mpsc::Receiver<Read> {
     tokio::task::spawn_blocking(move || {
         let error = loop {
             match table.next() {
-                Ok(Some(line)) => sender
-                    .blocking_send(Read::Line(line, table.hasher()))
-                    .ok()?,
+                Ok(Some(line)) => sender.blocking_send(Read::Line(line, table.hasher())).ok()?,
                 end => break end.err(),
             }
         };
-        sender
-            .blocking_send(Read::End(error, table.date_question()))
-            .ok()
+        sender.blocking_send(Read::End(error, table.date_question())).ok()
     });
     receiver
 }

@@ -57,13 +57,8 @@ impl ImportTotals {
             (0, unrecorded)
         };
         let rejected = report.count();
-        let imported = report
-            .rows()
-            .saturating_sub(rejected + report.skipped() + unverified);
-        let tally = self
-            .tally
-            .clone()
-            .completed(self.changed, self.unchanged, imported);
+        let imported = report.rows().saturating_sub(rejected + report.skipped() + unverified);
+        let tally = self.tally.clone().completed(self.changed, self.unchanged, imported);
         let mut json = json!({
             "import_id": import.import_id,
             "rows": report.rows(),

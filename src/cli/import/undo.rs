@@ -29,20 +29,14 @@ impl UndoArgs {
             namespace: String::new(),
             import_id: self.import_id.clone(),
         });
-        let propose = ProposeArgs {
-            propose: true,
-            request: self.request,
-            reason: self.reason,
-        };
+        let propose = ProposeArgs { propose: true, request: self.request, reason: self.reason };
         propose.propose(change, session).await.map_err(|failure| {
             if failure.reason() != "SECOND_PRINCIPAL_REQUIRED" {
                 return failure;
             }
             let message = "undoing an import needs two principals, but the node has none";
             let steps = steps_without_principals(&self.import_id, session);
-            steps
-                .into_iter()
-                .fold(failure.reworded(message), super::Failure::advise)
+            steps.into_iter().fold(failure.reworded(message), super::Failure::advise)
         })
     }
 }
@@ -51,10 +45,7 @@ impl UndoArgs {
 pub fn instructions(import_id: &str, session: &Session) -> Vec<String> {
     // A node accepts a call without credentials only if it has no principals.
     if session.flags.has_credentials() {
-        return vec![format!(
-            "to undo this import: {}",
-            command(import_id, session)
-        )];
+        return vec![format!("to undo this import: {}", command(import_id, session))];
     }
     let heading = "undoing this import needs two principals, and the node has none; to undo it:";
     let steps = steps_without_principals(import_id, session).map(|step| format!("  {step}"));

@@ -84,9 +84,7 @@ impl CompareArgs {
         findings.finish(summary, &outcomes, &session.output).await?;
         let differences = findings.count(Outcome::Allowed) + findings.count(Outcome::Denied);
         if differences == 0 && opt_outs.get() == 0 {
-            return Err(Failure::data(
-                "no row matches --opted-out-if; check its values",
-            ));
+            return Err(Failure::data("no row matches --opted-out-if; check its values"));
         }
         Ok(match (differences, findings.count(Outcome::Rejected)) {
             (0, 0) => exit::OK,

@@ -74,10 +74,7 @@ impl ConsentsArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         self.check_purpose(session).await?;
         let (args, date_format) = (&self.export, self.date_format);
-        let mapping = Mapping {
-            date_format,
-            ..Mapping::default()
-        };
+        let mapping = Mapping { date_format, ..Mapping::default() };
         let mut input = args.open(mapping, session).await?;
         let (time, evidence) = (&self.time_column, &self.evidence_column);
         let columns = ConsentColumns::new(&mut input.0, time, evidence);
@@ -96,12 +93,8 @@ impl ConsentsArgs {
         } else {
             "read"
         };
-        let outcomes = [
-            Outcome::Recorded,
-            Outcome::Resubscribed,
-            Outcome::Unchanged,
-            Outcome::Superseded,
-        ];
+        let outcomes =
+            [Outcome::Recorded, Outcome::Resubscribed, Outcome::Unchanged, Outcome::Superseded];
         let summary = (title, json!({ "dry_run": self.dry_run }));
         findings.finish(summary, &outcomes, &session.output).await?;
         Ok(match findings.count(Outcome::Rejected) {
@@ -146,14 +139,8 @@ impl Loader {
         }
         let template = &self.lookup.template;
         let given_at = millis(consent.given_at);
-        let days = self
-            .valid_for_days
-            .into_iter()
-            .chain(consent.valid_for_days)
-            .min();
-        let end = days.map_or(i64::MAX, |days| {
-            given_at + i64::from(days) * DAY_MS.cast_signed()
-        });
+        let days = self.valid_for_days.into_iter().chain(consent.valid_for_days).min();
+        let end = days.map_or(i64::MAX, |days| given_at + i64::from(days) * DAY_MS.cast_signed());
         // Of two consents with the same date, the shorter one prevails.
         let is_current = |one: &Preference| {
             let stated_at = one.stated_at.or(one.received_at).map_or(0, millis);
@@ -195,10 +182,7 @@ impl Loader {
             service: template.service.clone(),
             schema_version: template.schema_version,
             expressed_at: Some(consent.given_at),
-            evidence: Some(Evidence {
-                statement: consent.evidence,
-                ..Evidence::default()
-            }),
+            evidence: Some(Evidence { statement: consent.evidence, ..Evidence::default() }),
             valid_for_days: days.unwrap_or_default(),
             consent_text: self.consent_text.clone(),
             ..SetOptInRequest::default()

@@ -17,12 +17,8 @@ use tokio::task::spawn_blocking;
 use super::ExportArgs;
 use crate::cli::shared::{Failure, Format, Output, group_digits, pluralize, print_stderr};
 
-const ADDED_COLUMNS: [&str; 4] = [
-    "refrain_line",
-    "refrain_result",
-    "refrain_reason",
-    "refrain_detail",
-];
+const ADDED_COLUMNS: [&str; 4] =
+    ["refrain_line", "refrain_result", "refrain_reason", "refrain_detail"];
 
 const BUFFER_BYTES: usize = 1 << 16;
 
@@ -94,11 +90,7 @@ pub struct Findings {
 
 impl Findings {
     pub fn create(args: &ExportArgs, header: &[String], format: Format) -> Result<Self, Failure> {
-        let input = if is_pipe(&args.file) {
-            Path::new("/dev/stdin")
-        } else {
-            &args.file
-        };
+        let input = if is_pipe(&args.file) { Path::new("/dev/stdin") } else { &args.file };
         let report = args.report.as_deref();
         if report.is_some_and(|path| !is_pipe(path) && is_same_file(path, input)) {
             return Err(Failure::usage("--report would overwrite the input"));
@@ -189,10 +181,7 @@ impl Findings {
         json["rows"] = self.rows.into();
         json["unused_identifiers"] = self.unused_identifiers.into();
         json["reasons"] = json!({});
-        for outcome in outcomes
-            .iter()
-            .chain(&[Outcome::Skipped, Outcome::Rejected])
-        {
+        for outcome in outcomes.iter().chain(&[Outcome::Skipped, Outcome::Rejected]) {
             let ((name, meaning), count) = (outcome.labels(), self.count(*outcome));
             json[name] = count.into();
             if count > 0 {
@@ -219,9 +208,7 @@ impl Findings {
             output.line(text)?;
         }
         if self.rows == self.count(Outcome::Skipped) + self.count(Outcome::Unidentified) {
-            return Err(Failure::data(
-                "the input has no selected row with an identifier",
-            ));
+            return Err(Failure::data("the input has no selected row with an identifier"));
         }
         Ok(())
     }

@@ -12,27 +12,12 @@ use crate::cli::shared::{
 };
 
 const KINDS: [(&str, &str); 6] = [
-    (
-        "flapping",
-        "A person switched repeatedly between opt-out and opt-in",
-    ),
-    (
-        "many-changes",
-        "A person's preferences changed unusually often",
-    ),
-    (
-        "burst",
-        "A caller made an unusually large number of changes",
-    ),
+    ("flapping", "A person switched repeatedly between opt-out and opt-in"),
+    ("many-changes", "A person's preferences changed unusually often"),
+    ("burst", "A caller made an unusually large number of changes"),
     ("repeated", "The same request was repeated many times"),
-    (
-        "import-size",
-        "An import was much larger or much smaller than the caller's previous import",
-    ),
-    (
-        "shared-identifier",
-        "An identifier was not linked because several people appear to share it",
-    ),
+    ("import-size", "An import was much larger or much smaller than the caller's previous import"),
+    ("shared-identifier", "An identifier was not linked because several people appear to share it"),
 ];
 
 #[derive(Debug, Args)]
@@ -147,16 +132,12 @@ impl AnomaliesArgs {
                         "ANOMALY_KIND_",
                     ))
                 }),
-                ("COUNT", &|event| {
-                    Plain.cell(group_digits(anomaly_of(event).count))
-                }),
+                ("COUNT", &|event| Plain.cell(group_digits(anomaly_of(event).count))),
                 ("WITHIN", &|event| Plain.cell(within(event))),
                 ("CALLER", &|event| Bold.cell(&event.principal)),
                 ("SUBJECT", &|event| Plain.cell(anomaly_of(event).token)),
                 ("NAMESPACE", &|event| Plain.cell(&event.namespace)),
-                ("FOUND", &|event| {
-                    Plain.cell(rfc3339(event.received_at.as_ref()))
-                }),
+                ("FOUND", &|event| Plain.cell(rfc3339(event.received_at.as_ref()))),
                 ("EVENT", &|event| Plain.cell(&event.id)),
             ],
             &session.output,
@@ -180,15 +161,10 @@ impl SettingsArgs {
             import_factor: self.import_factor.unwrap_or(current.import_factor),
             import_rows: self.import_rows.unwrap_or(current.import_rows),
         };
-        let request = ConfigureAnomaliesRequest {
-            request_id: String::new(),
-            settings: Some(next),
-        };
+        let request = ConfigureAnomaliesRequest { request_id: String::new(), settings: Some(next) };
         let changed = next != current && client.configure_anomalies(request).await?.changed;
         let text = format_settings(&next, changed, session.output.paint);
-        session
-            .output
-            .show(text, json!({ "changed": changed, "settings": json(&next) }))
+        session.output.show(text, json!({ "changed": changed, "settings": json(&next) }))
     }
 }
 
@@ -198,20 +174,12 @@ fn format_settings(settings: &AnomalySettings, changed: bool, paint: Paint) -> S
         "times larger or smaller than the previous import (if either has at least \
         {rows} rows)"
     );
-    let (subject, caller) = (
-        Some(settings.subject_window_s),
-        Some(settings.caller_window_s),
-    );
+    let (subject, caller) = (Some(settings.subject_window_s), Some(settings.caller_window_s));
     let kinds = [
         ("flapping", settings.subject_turns, "turns", subject),
         ("many_changes", settings.subject_changes, "changes", subject),
         ("burst", settings.caller_changes, "changes", caller),
-        (
-            "repeated",
-            settings.repeats,
-            "repeats",
-            Some(settings.repeat_window_s),
-        ),
+        ("repeated", settings.repeats, "repeats", Some(settings.repeat_window_s)),
         ("import_size", settings.import_factor, &times, None),
     ];
     let table = paint.table(
@@ -229,10 +197,6 @@ fn format_settings(settings: &AnomalySettings, changed: bool, paint: Paint) -> S
             }),
         ],
     );
-    let footer = if changed {
-        "\n\nUpdated on all nodes."
-    } else {
-        ""
-    };
+    let footer = if changed { "\n\nUpdated on all nodes." } else { "" };
     table + footer
 }

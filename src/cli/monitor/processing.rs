@@ -30,9 +30,7 @@ impl ProcessingArgs {
             paint.table(
                 &response.reports,
                 [
-                    ("PROCESSED", &|report| {
-                        Plain.cell(rfc3339(report.processed_at.as_ref()))
-                    }),
+                    ("PROCESSED", &|report| Plain.cell(rfc3339(report.processed_at.as_ref()))),
                     ("SERVICE", &|report| Bold.cell(&report.service)),
                     ("PURPOSE", &|report| Plain.cell(&report.purpose)),
                     ("ALLOWED", &|report| {
@@ -64,9 +62,7 @@ impl ProcessingArgs {
             parts.push(paint.table(
                 &response.violations,
                 [
-                    ("RECORDED", &|event| {
-                        Plain.cell(rfc3339(event.received_at.as_ref()))
-                    }),
+                    ("RECORDED", &|event| Plain.cell(rfc3339(event.received_at.as_ref()))),
                     ("SERVICE", &|event| Bold.cell(violations_of(event).service)),
                     ("PURPOSE", &|event| Plain.cell(event.purposes.join(", "))),
                     ("VIOLATION", &|event| {

@@ -68,16 +68,11 @@ impl JsonIdentifier {
             }
             (None, None, Some(token)) => Form::Token(token),
             _ => {
-                return Err(
-                    "an identifier must have exactly one of `value`, `sha256` and `token`"
-                        .to_owned(),
-                );
+                return Err("an identifier must have exactly one of `value`, `sha256` and `token`"
+                    .to_owned());
             }
         };
-        Ok(Identifier {
-            r#type: self.r#type,
-            form: Some(form),
-        })
+        Ok(Identifier { r#type: self.r#type, form: Some(form) })
     }
 }
 
@@ -151,19 +146,14 @@ impl ReportArgs {
                 Err(error) => summary.refused.push(RejectedLine { line, error }),
             }
             if batch.len() == BATCH {
-                self.send(std::mem::take(&mut batch), &mut summary, session)
-                    .await?;
+                self.send(std::mem::take(&mut batch), &mut summary, session).await?;
             }
         }
         if !batch.is_empty() {
             self.send(batch, &mut summary, session).await?;
         }
         session.output.show(summary.text(), json!(summary))?;
-        Ok(if summary.refused.is_empty() {
-            exit::OK
-        } else {
-            exit::DATA
-        })
+        Ok(if summary.refused.is_empty() { exit::OK } else { exit::DATA })
     }
 
     /// Sends a batch of reports, each paired with its line number.
@@ -257,10 +247,7 @@ impl Summary {
         }));
         let rejected = self.refused.iter();
         lines.extend(rejected.map(|rejection| {
-            format!(
-                "  line {} was rejected: {}",
-                rejection.line, rejection.error
-            )
+            format!("  line {} was rejected: {}", rejection.line, rejection.error)
         }));
         lines.join("\n")
     }
@@ -274,17 +261,11 @@ mod tests {
     fn invalid_line_errors_give_reason_without_identifiers() {
         let good = r#"{"identifiers":[{"type":"email","value":"ada@example.com"}],"purpose":"sale","processed_at":"2026-01-31T12:00:00Z","decision_id":"x"}"#;
         let report = Line::read(good).unwrap();
-        assert_eq!(
-            (report.purpose.as_str(), report.decision_id.as_str()),
-            ("sale", "x")
-        );
+        assert_eq!((report.purpose.as_str(), report.decision_id.as_str()), ("sale", "x"));
         for (bad, expected) in [
             ("{", "unexpected end"),
             (r#"{"identifiers":[],"purpose":"sale"}"#, "missing"),
-            (
-                r#"{"identifiers":[],"purpose":"sale","processed_at":"now"}"#,
-                "must be a timestamp",
-            ),
+            (r#"{"identifiers":[],"purpose":"sale","processed_at":"now"}"#, "must be a timestamp"),
             (
                 r#"{"identifiers":[{"type":"email"}],"purpose":"sale","processed_at":"2026-01-31T12:00:00Z"}"#,
                 "exactly one",

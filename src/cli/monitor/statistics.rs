@@ -86,9 +86,7 @@ fn counts_table(
     paint: Paint,
 ) -> String {
     let rows = rows.iter();
-    let rows: Vec<_> = rows
-        .map(|(name, counts)| (name, counts.unwrap_or_default()))
-        .collect();
+    let rows: Vec<_> = rows.map(|(name, counts)| (name, counts.unwrap_or_default())).collect();
     let delay = |counts: &RequestCounts, ms| match counts.opt_outs {
         0 => Plain.cell("-"),
         _ => Plain.cell(labels::delay(ms)),
@@ -97,25 +95,15 @@ fn counts_table(
         &rows,
         [
             (heading, &|(name, _)| Bold.cell(name)),
-            ("OPT-OUTS", &|(_, counts)| {
-                Plain.cell(group_digits(counts.opt_outs))
-            }),
+            ("OPT-OUTS", &|(_, counts)| Plain.cell(group_digits(counts.opt_outs))),
             ("VIOLATED", &|(_, counts)| {
                 let tone = if counts.violated > 0 { Bad } else { Plain };
                 tone.cell(group_digits(counts.violated))
             }),
-            ("OPT-INS", &|(_, counts)| {
-                Plain.cell(group_digits(counts.opt_ins))
-            }),
-            ("LIST ROWS", &|(_, counts)| {
-                Plain.cell(group_digits(counts.listed))
-            }),
-            ("MEDIAN DELAY", &|(_, counts)| {
-                delay(counts, counts.median_delay_ms)
-            }),
-            ("MEAN DELAY", &|(_, counts)| {
-                delay(counts, counts.mean_delay_ms)
-            }),
+            ("OPT-INS", &|(_, counts)| Plain.cell(group_digits(counts.opt_ins))),
+            ("LIST ROWS", &|(_, counts)| Plain.cell(group_digits(counts.listed))),
+            ("MEDIAN DELAY", &|(_, counts)| delay(counts, counts.median_delay_ms)),
+            ("MEAN DELAY", &|(_, counts)| delay(counts, counts.mean_delay_ms)),
         ],
     )
 }
@@ -134,32 +122,19 @@ fn tables(
         parts.push(paint.text(Bad, "The report is incomplete. Choose a shorter period."));
     }
     if response.erasures > 0 {
-        parts.push(format!(
-            "People erased: {}",
-            labels::group_digits(response.erasures)
-        ));
+        parts.push(format!("People erased: {}", labels::group_digits(response.erasures)));
     }
     let mut purposes = vec![
         ("total".to_owned(), response.total),
         ("sale or sharing".to_owned(), response.sale_or_sharing),
     ];
-    purposes.extend(
-        response
-            .purposes
-            .iter()
-            .map(|row| (row.name.clone(), row.counts)),
-    );
+    purposes.extend(response.purposes.iter().map(|row| (row.name.clone(), row.counts)));
     let sources = response.sources.iter();
     let sources = sources.map(|row| (labels::source(row.signal(), row.channel()), row.counts));
-    let namespaces = response
-        .namespaces
-        .iter()
-        .map(|row| (row.name.clone(), row.counts));
-    for (heading, rows) in [
-        ("PURPOSE", purposes),
-        ("SOURCE", sources.collect()),
-        ("NAMESPACE", namespaces.collect()),
-    ] {
+    let namespaces = response.namespaces.iter().map(|row| (row.name.clone(), row.counts));
+    for (heading, rows) in
+        [("PURPOSE", purposes), ("SOURCE", sources.collect()), ("NAMESPACE", namespaces.collect())]
+    {
         parts.extend((!rows.is_empty()).then(|| counts_table(&rows, heading, paint)));
     }
     match &response.totals {
@@ -169,12 +144,8 @@ fn tables(
             &totals.purposes,
             [
                 ("PURPOSE", &|row| Bold.cell(&row.purpose)),
-                ("PEOPLE OPTED OUT NOW", &|row| {
-                    Plain.cell(group_digits(row.opted_out))
-                }),
-                ("PEOPLE OPTED IN NOW", &|row| {
-                    Plain.cell(group_digits(row.opted_in))
-                }),
+                ("PEOPLE OPTED OUT NOW", &|row| Plain.cell(group_digits(row.opted_out))),
+                ("PEOPLE OPTED IN NOW", &|row| Plain.cell(group_digits(row.opted_in))),
             ],
         )),
     }
@@ -182,15 +153,11 @@ fn tables(
         parts.push(paint.table(
             &response.imports,
             [
-                ("IMPORTED LIST", &|row| {
-                    Bold.cell(non_empty_or(&row.list, "-"))
-                }),
+                ("IMPORTED LIST", &|row| Bold.cell(non_empty_or(&row.list, "-"))),
                 ("ROWS", &|row| Plain.cell(group_digits(row.rows))),
                 ("BY", &|row| Plain.cell(&row.principal)),
                 ("STARTED", &|row| Plain.cell(rfc3339(row.first_at.as_ref()))),
-                ("UNDONE", &|row| {
-                    Plain.cell(if row.undone { "yes" } else { "no" })
-                }),
+                ("UNDONE", &|row| Plain.cell(if row.undone { "yes" } else { "no" })),
             ],
         ));
     }

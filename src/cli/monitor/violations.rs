@@ -71,14 +71,10 @@ impl ViolationsArgs {
                         "VIOLATION_KIND_",
                     ))
                 }),
-                ("TIMES", &|event| {
-                    Plain.cell(group_digits(violations_of(event).count))
-                }),
+                ("TIMES", &|event| Plain.cell(group_digits(violations_of(event).count))),
                 ("PURPOSE", &|event| Plain.cell(event.purposes.join(", "))),
                 ("NAMESPACE", &|event| Plain.cell(&event.namespace)),
-                ("LAST", &|event| {
-                    Plain.cell(rfc3339(violations_of(event).last_at.as_ref()))
-                }),
+                ("LAST", &|event| Plain.cell(rfc3339(violations_of(event).last_at.as_ref()))),
                 ("EVENT", &|event| Plain.cell(&event.id)),
             ],
             &session.output,
@@ -99,9 +95,7 @@ impl ScoreArgs {
             table(&scores, session.output.paint)
         };
         let scores: Vec<Value> = scores.iter().map(json).collect();
-        session
-            .output
-            .show(text, json!({ "hours": hours, "scores": scores }))
+        session.output.show(text, json!({ "hours": hours, "scores": scores }))
     }
 }
 
@@ -118,9 +112,7 @@ fn table(scores: &[ServiceScore], paint: Paint) -> String {
     paint.table(
         scores,
         [
-            ("SERVICE", &|entry| {
-                Bold.cell(non_empty_or(&entry.service, "(others)"))
-            }),
+            ("SERVICE", &|entry| Bold.cell(non_empty_or(&entry.service, "(others)"))),
             ("SCORE", &|entry| {
                 let tone = match entry.score {
                     Some(score) if score >= 100.0 => Good,

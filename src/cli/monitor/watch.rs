@@ -134,11 +134,7 @@ fn as_text(item: &Seen, paint: Paint) -> Option<String> {
     Some(match item {
         Seen::Event(event) => {
             let kind = paint.text(Bold, format!("{:<8}", event::kind(event)));
-            let types: Vec<&str> = event
-                .tokens
-                .iter()
-                .map(|token| token.r#type.as_str())
-                .collect();
+            let types: Vec<&str> = event.tokens.iter().map(|token| token.r#type.as_str()).collect();
             format!(
                 "{:>10}  {}  {kind}  {}  {}  {}  {}",
                 group_digits(event.revision),
@@ -167,10 +163,9 @@ fn as_text(item: &Seen, paint: Paint) -> Option<String> {
             let text = format!("{:>10}  end of snapshot", group_digits(*revision));
             paint.text(Dim, text)
         }
-        Seen::Interrupted {
-            from_the_start: true,
-            ..
-        } => "            restarting the snapshot from the beginning".to_owned(),
+        Seen::Interrupted { from_the_start: true, .. } => {
+            "            restarting the snapshot from the beginning".to_owned()
+        }
         Seen::Interrupted { .. } => return None,
     })
 }
@@ -183,9 +178,8 @@ fn as_json(item: &Seen) -> Value {
             json!({ "standing": without(json(preference), &["signalled"]) })
         }
         Seen::Synced(revision) => json!({ "synced": { "revision": revision } }),
-        Seen::Interrupted {
-            why,
-            from_the_start,
-        } => json!({ "interrupted": { "why": why, "from_the_start": from_the_start } }),
+        Seen::Interrupted { why, from_the_start } => {
+            json!({ "interrupted": { "why": why, "from_the_start": from_the_start } })
+        }
     }
 }

@@ -260,10 +260,7 @@ impl OptInArgs {
                  person:\n\
                  {path}"
             );
-            let proof = response
-                .receipt
-                .take()
-                .ok_or(response.receipt_missing.clone());
+            let proof = response.receipt.take().ok_or(response.receipt_missing.clone());
             let fields = without(json(&response), &["receipt_missing"]);
             session.output.show(text, fields)?;
             return write_receipt(proof, response.revision, receipt, session);
@@ -308,9 +305,7 @@ impl OptInArgs {
         }
         let bytes = std::fs::read(path).map_err(unreadable)?;
         let text = String::from_utf8(bytes).map_err(|_| {
-            Failure::data(format!(
-                "{display_path} is not valid UTF-8; evidence must be plain text"
-            ))
+            Failure::data(format!("{display_path} is not valid UTF-8; evidence must be plain text"))
         })?;
         Ok(text.trim_end().to_owned())
     }
@@ -329,10 +324,7 @@ fn finish(
     path: Option<PathBuf>,
     session: &Session,
 ) -> CommandResult {
-    let receipt = response
-        .receipt
-        .take()
-        .ok_or(response.receipt_missing.clone());
+    let receipt = response.receipt.take().ok_or(response.receipt_missing.clone());
     let paint = session.output.paint;
     let action = if response.changed {
         paint.text(Good, action)

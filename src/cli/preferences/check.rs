@@ -75,17 +75,10 @@ pub fn as_text(
     purpose: &str,
     paint: Paint,
 ) -> Vec<String> {
-    let verdict = if allowed {
-        paint.text(Good, "ALLOW")
-    } else {
-        paint.text(Bad, "DENY")
-    };
+    let verdict = if allowed { paint.text(Good, "ALLOW") } else { paint.text(Bad, "DENY") };
     let reason = short_enum_name(response.reason().as_str_name(), "REASON_");
     let mut lines = vec![
-        format!(
-            "{verdict}  {purpose}: {} ({reason})",
-            describe_reason(response.reason())
-        ),
+        format!("{verdict}  {purpose}: {} ({reason})", describe_reason(response.reason())),
         paint.field("event", non_empty_or(&response.event_id, "none")),
         paint.field("revision", group_digits(response.revision)),
         paint.field("node time", rfc3339(response.evaluated_at.as_ref())),

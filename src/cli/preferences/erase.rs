@@ -58,9 +58,8 @@ const SEVERAL_ACCOUNTS: &str = "pass --several-accounts if all of these are mean
 
 fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> String {
     let fields = labels::erasure(erasure).into_iter();
-    let mut lines: Vec<_> = fields
-        .map(|(name, value)| format!("  {:<17} {value}", name.to_lowercase()))
-        .collect();
+    let mut lines: Vec<_> =
+        fields.map(|(name, value)| format!("  {:<17} {value}", name.to_lowercase())).collect();
     if erasure.other_identifiers > 0 {
         let advice = if is_preview {
             "--linked also covers the linked identifiers; an erasure deletes the links"
@@ -89,9 +88,7 @@ fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> St
         );
     }
     if erasure.identifier_types.len() <= named
-        && erasure
-            .events
-            .is_some_and(|counts| counts.removed + counts.kept == 0)
+        && erasure.events.is_some_and(|counts| counts.removed + counts.kept == 0)
     {
         lines.push(
             "warning: no earlier events were found; check the spelling and the namespace"
@@ -116,20 +113,12 @@ impl EraseArgs {
             return Err(Failure::usage("the --confirmation file already exists")
                 .advise("choose another path"));
         }
-        let file = path
-            .map(|path| Target::create(path, false, 0o600))
-            .transpose()?;
+        let file = path.map(|path| Target::create(path, false, 0o600)).transpose()?;
         if !self.yes {
             let preview = client
-                .erase_person(ErasePersonRequest {
-                    preview: true,
-                    ..request.clone()
-                })
+                .erase_person(ErasePersonRequest { preview: true, ..request.clone() })
                 .await?;
-            let text = format!(
-                "the erasure would cover:\n{}",
-                describe(&preview, named, true)
-            );
+            let text = format!("the erasure would cover:\n{}", describe(&preview, named, true));
             if self.dry_run {
                 return output.show(text, json(&preview));
             }
@@ -142,9 +131,7 @@ impl EraseArgs {
                 )
                 .advise("preview it with --dry-run, and then pass --yes"));
             }
-            if !output.confirm(&format!(
-                "{text}\nErase this person? This cannot be undone."
-            )) {
+            if !output.confirm(&format!("{text}\nErase this person? This cannot be undone.")) {
                 return Err(Failure::other("nothing was erased"));
             }
             request.scope = preview.scope;
@@ -161,14 +148,13 @@ impl EraseArgs {
         match file.zip(path) {
             Some((file, path)) => {
                 let written = (&*file.file).write_all(erased.confirmation.as_bytes());
-                written
-                    .map_err(Failure::from)
-                    .and_then(|()| target::finish(vec![file]))
-                    .map_err(|failure| {
+                written.map_err(Failure::from).and_then(|()| target::finish(vec![file])).map_err(
+                    |failure| {
                         failure.advise(format!(
                             "the person was erased; repeat the command with {again}"
                         ))
-                    })?;
+                    },
+                )?;
                 if !target::is_pipe(path) {
                     text = format!("{text}\nwrote the confirmation to {}", path.display());
                 }

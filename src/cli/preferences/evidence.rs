@@ -44,11 +44,7 @@ pub enum EvidenceCommand {
 impl EvidenceCommand {
     pub async fn run(self, session: &Session) -> CommandResult {
         match self {
-            Self::Show {
-                revision,
-                reason,
-                subject,
-            } => {
+            Self::Show { revision, reason, subject } => {
                 let request = ReadEvidenceRequest {
                     identifiers: subject.identifiers()?,
                     revision,
@@ -82,10 +78,8 @@ impl EvidenceCommand {
         let identifiers = subject.identifiers()?;
         let (mut erased, mut event_ids) = (0, Vec::new());
         let revision = loop {
-            let request = EraseEvidenceRequest {
-                identifiers: identifiers.clone(),
-                ..Default::default()
-            };
+            let request =
+                EraseEvidenceRequest { identifiers: identifiers.clone(), ..Default::default() };
             let response = session.client.erase_evidence(request).await;
             let response = response.map_err(|error| {
                 Failure::from(error).advise(format!(

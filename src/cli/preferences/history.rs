@@ -119,11 +119,7 @@ fn as_text(response: &GetPreferencesResponse, paint: Paint) -> String {
             &response.preferences,
             [
                 ("RECORD", &|preference| {
-                    let signalled = if preference.signalled {
-                        " (signal)"
-                    } else {
-                        ""
-                    };
+                    let signalled = if preference.signalled { " (signal)" } else { "" };
                     let change = if preference.unconfirmed {
                         "UNCONFIRMED"
                     } else {
@@ -138,12 +134,8 @@ fn as_text(response: &GetPreferencesResponse, paint: Paint) -> String {
                     [] => Plain.cell(&preference.r#type),
                     _ => Plain.cell(format!("{} {}", preference.r#type, preference.token)),
                 }),
-                ("REVISION", &|preference| {
-                    Plain.cell(group_digits(preference.revision))
-                }),
-                ("RECEIVED", &|preference| {
-                    Plain.cell(rfc3339(preference.received_at.as_ref()))
-                }),
+                ("REVISION", &|preference| Plain.cell(group_digits(preference.revision))),
+                ("RECEIVED", &|preference| Plain.cell(rfc3339(preference.received_at.as_ref()))),
             ],
         )
     };
@@ -182,12 +174,8 @@ impl HistoryArgs {
         let table = session.output.paint.table(
             &events,
             [
-                ("REVISION", &|event| {
-                    Plain.cell(group_digits(event.revision))
-                }),
-                ("RECEIVED", &|event| {
-                    Plain.cell(rfc3339(event.received_at.as_ref()))
-                }),
+                ("REVISION", &|event| Plain.cell(group_digits(event.revision))),
+                ("RECEIVED", &|event| Plain.cell(rfc3339(event.received_at.as_ref()))),
                 ("EVENT", &|event| Bold.cell(event::kind(event))),
                 ("PURPOSES", &|event| Plain.cell(event::summary(event))),
                 ("SIGNAL", &|event| Plain.cell(event::signal(event))),

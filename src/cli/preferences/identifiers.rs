@@ -62,11 +62,7 @@ pub enum IdentifiersCommand {
 impl IdentifiersCommand {
     pub async fn run(self, session: &Session) -> CommandResult {
         match self {
-            Self::Link {
-                list,
-                request,
-                subject,
-            } => {
+            Self::Link { list, request, subject } => {
                 if let Some(path) = &list.file {
                     return list.run(path, session).await;
                 }
@@ -93,13 +89,7 @@ impl IdentifiersCommand {
                 }
                 session.output.show(text, json(&response))
             }
-            Self::Unlink {
-                keep_opt_outs,
-                together,
-                reason,
-                request,
-                subject,
-            } => {
+            Self::Unlink { keep_opt_outs, together, reason, request, subject } => {
                 let (namespace, identifiers) = (String::new(), subject.identifiers()?);
                 let change = if keep_opt_outs || together {
                     Change::UnlinkWithOptions(UnlinkWithOptions {
@@ -109,20 +99,11 @@ impl IdentifiersCommand {
                         together,
                     })
                 } else {
-                    Change::Unlink(UnlinkIdentifiers {
-                        namespace,
-                        identifiers,
-                    })
+                    Change::Unlink(UnlinkIdentifiers { namespace, identifiers })
                 };
                 warn_of_unshared_links(session).await;
                 let propose = true;
-                ProposeArgs {
-                    propose,
-                    request,
-                    reason,
-                }
-                .propose(change, session)
-                .await
+                ProposeArgs { propose, request, reason }.propose(change, session).await
             }
         }
     }
@@ -136,10 +117,9 @@ async fn warn_of_unshared_links(session: &Session) {
             return;
         }
         Err(error) => {
-            return session.output.note(format_args!(
-                "warning: cannot count unshared links: {}",
-                error.message()
-            ));
+            return session
+                .output
+                .note(format_args!("warning: cannot count unshared links: {}", error.message()));
         }
     };
     for child in unshared.children {

@@ -58,10 +58,7 @@ impl LinkArgs {
             );
         }
         let headers = json!({ "List-Unsubscribe": link, "List-Unsubscribe-Post": one_click });
-        output.show(
-            text,
-            json!({ "path": path, "url": url, "headers": headers }),
-        )
+        output.show(text, json!({ "path": path, "url": url, "headers": headers }))
     }
 }
 
@@ -109,9 +106,7 @@ impl PageLinkArgs {
 
 /// Parses a base URL to which a path can be appended.
 fn parse_base(text: &str) -> Result<String, String> {
-    let rest = text
-        .strip_prefix("https://")
-        .or_else(|| text.strip_prefix("http://"));
+    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     let is_valid = |rest: &str| {
         !rest.is_empty()
             && !rest.starts_with('/')
@@ -131,14 +126,8 @@ mod tests {
 
     #[test]
     fn base_must_be_http_url_without_query() {
-        assert_eq!(
-            parse_base("https://a.example/").as_deref(),
-            Ok("https://a.example")
-        );
-        assert_eq!(
-            parse_base("http://127.0.0.1:7400/x").as_deref(),
-            Ok("http://127.0.0.1:7400/x")
-        );
+        assert_eq!(parse_base("https://a.example/").as_deref(), Ok("https://a.example"));
+        assert_eq!(parse_base("http://127.0.0.1:7400/x").as_deref(), Ok("http://127.0.0.1:7400/x"));
         for invalid in [
             "",
             "a.example",

@@ -103,9 +103,7 @@ fn read_stdin() -> Result<String, Failure> {
     let text = String::from_utf8(bytes).unwrap_or_default();
     let stamp = text.trim();
     if stamp.is_empty() || text.len() as u64 > INPUT_BYTES {
-        return Err(Failure::data(
-            "standard input must contain exactly one stamp",
-        ));
+        return Err(Failure::data("standard input must contain exactly one stamp"));
     }
     Ok(stamp.to_owned())
 }

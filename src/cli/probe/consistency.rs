@@ -53,9 +53,8 @@ pub async fn compare_states(live_nodes: &[ProbeNode], timeout: Duration) -> Step
     let settled = poll_until(timeout, async || {
         failing.clear();
         members.clear();
-        let responses = call_all(&mut step, live_nodes, async |node| {
-            node.client.cluster_status().await
-        });
+        let responses =
+            call_all(&mut step, live_nodes, async |node| node.client.cluster_status().await);
         for (node, status) in responses.await {
             let listed = match status {
                 Ok(status) => status.members,

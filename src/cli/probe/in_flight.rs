@@ -47,9 +47,8 @@ pub async fn check_during_write(
             step.add_fault(format!("the task that sends checks to {address} failed"));
             continue;
         };
-        for (_, latency, outcome) in checks
-            .into_iter()
-            .filter(|(started_at, ..)| *started_at >= acknowledged_at)
+        for (_, latency, outcome) in
+            checks.into_iter().filter(|(started_at, ..)| *started_at >= acknowledged_at)
         {
             step.latencies.push(latency);
             match outcome {
@@ -98,10 +97,6 @@ async fn check_repeatedly(
 pub async fn decision(node: &ProbeNode, purpose: &str) -> CheckOutcome {
     let (allowed, response) = split_decision(node.client.check(check_request(purpose)).await)
         .map_err(|error| error.to_string())?;
-    let decision = if allowed {
-        Decision::Allow
-    } else {
-        Decision::Deny
-    };
+    let decision = if allowed { Decision::Allow } else { Decision::Deny };
     Ok((decision, response.revision))
 }

@@ -30,27 +30,13 @@ pub async fn send_all(step: &mut StepResult, node: &ProbeNode, purpose: &str, ti
     let verified = async { split_decision(client.verify_stamp(forged).await) };
     expect_rejection(step, node, "a forged stamp", "STAMP_INVALID", verified).await;
 
-    let unknown_schema = CheckRequest {
-        schema_version: u32::MAX,
-        ..check_request(purpose)
-    };
-    let no_identifiers = CheckRequest {
-        identifiers: Vec::new(),
-        ..check_request(purpose)
-    };
+    let unknown_schema = CheckRequest { schema_version: u32::MAX, ..check_request(purpose) };
+    let no_identifiers = CheckRequest { identifiers: Vec::new(), ..check_request(purpose) };
     let unknown_purpose = check_request("refrain.probe.nothing");
     for (description, reason, request) in [
-        (
-            "an unknown schema version",
-            "SCHEMA_UNKNOWN",
-            unknown_schema,
-        ),
+        ("an unknown schema version", "SCHEMA_UNKNOWN", unknown_schema),
         ("an unknown purpose", "PURPOSE_UNKNOWN", unknown_purpose),
-        (
-            "a check without identifiers",
-            "IDENTIFIERS_REQUIRED",
-            no_identifiers,
-        ),
+        ("a check without identifiers", "IDENTIFIERS_REQUIRED", no_identifiers),
     ] {
         let checked = async { split_decision(client.check(request).await) };
         expect_rejection(step, node, description, reason, checked).await;
@@ -73,10 +59,7 @@ pub async fn send_all(step: &mut StepResult, node: &ProbeNode, purpose: &str, ti
 /// Gets a real stamp from `node` and changes one character of its signature. Returns a dummy stamp
 /// if the node does not issue one.
 async fn forge_stamp(node: &ProbeNode, purpose: &str) -> String {
-    let request = CheckRequest {
-        want_stamp: true,
-        ..check_request(purpose)
-    };
+    let request = CheckRequest { want_stamp: true, ..check_request(purpose) };
     let response = split_decision(node.client.check(request).await);
     let stamp = response.map_or_else(|_| String::new(), |(_, response)| response.stamp);
     let Some((signed, signature)) = stamp.rsplit_once('.') else {

@@ -39,10 +39,7 @@ impl ProbeMetrics {
     }
 }
 
-#[allow(
-    clippy::cast_precision_loss,
-    reason = "Prometheus samples are always f64"
-)]
+#[allow(clippy::cast_precision_loss, reason = "Prometheus samples are always f64")]
 fn render(passes: &PassStats) -> MetricsPage {
     let mut page = MetricsPage::with_prefix(PREFIX);
     let outcomes = [("held", passes.succeeded), ("failed", passes.failed)];
@@ -61,10 +58,7 @@ fn render(passes: &PassStats) -> MetricsPage {
     page.gauge("last_pass_seconds", help, duration.as_secs_f64());
 
     let name = |step: &StepResult| step.name.replace(' ', "_");
-    let steps = last
-        .steps
-        .iter()
-        .map(|step| (name(step), as_sample(step.is_ok())));
+    let steps = last.steps.iter().map(|step| (name(step), as_sample(step.is_ok())));
     let help = "1 if this step succeeded in the last probe run, 0 otherwise";
     page.gauges("step_ok", help, "step", steps);
     let longest = last.steps.iter().filter_map(|step| {

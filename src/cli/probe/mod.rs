@@ -71,12 +71,9 @@ impl ProbeArgs {
         };
         let metrics = ProbeMetrics::default();
         let served_metrics = metrics.clone();
-        let _serving = serve_metrics(
-            self.metrics_listen,
-            output,
-            axum::Router::new(),
-            move || served_metrics.page(),
-        )
+        let _serving = serve_metrics(self.metrics_listen, output, axum::Router::new(), move || {
+            served_metrics.page()
+        })
         .await?;
         let mut tick = interval(every);
         // After a slow pass, delay the next pass instead of catching up on missed ticks. Passes
@@ -93,9 +90,7 @@ impl ProbeArgs {
                 tick.tick().await;
                 // Discover the nodes again, because membership may have changed since the last
                 // pass.
-                let nodes = nodes::discover(session)
-                    .await
-                    .unwrap_or_else(|_| nodes.clone());
+                let nodes = nodes::discover(session).await.unwrap_or_else(|_| nodes.clone());
                 Box::pin(pass::run_pass(&nodes, number, timeout)).await
             };
             let pass = tokio::select! {

@@ -48,19 +48,11 @@ pub async fn discover(session: &Session) -> Result<Vec<ProbeNode>, Failure> {
     let mut addresses = args.endpoint.clone();
     if let [endpoint] = &addresses[..] {
         // Member addresses have no URL scheme, so reuse the scheme of the given endpoint.
-        let scheme = endpoint
-            .find("://")
-            .map_or("", |at| &endpoint[..at + 3])
-            .to_owned();
+        let scheme = endpoint.find("://").map_or("", |at| &endpoint[..at + 3]).to_owned();
         let status = session.client.cluster_status().await?;
-        let members = status
-            .members
-            .into_iter()
-            .map(|member| member.client_address);
+        let members = status.members.into_iter().map(|member| member.client_address);
         let members = members.filter(|address| !address.is_empty());
-        addresses = members
-            .map(|address| format!("{scheme}{address}"))
-            .collect();
+        addresses = members.map(|address| format!("{scheme}{address}")).collect();
         addresses.sort_unstable();
     }
     // Use the current schema version, so that the probe keeps working when the minimum schema

@@ -18,10 +18,7 @@ impl Observations {
     /// Finds the first revision at which the nodes disagree. Returns that revision and, for each
     /// distinct value, the name of one node that reported the value.
     pub fn difference(&self) -> Option<(u64, Vec<&str>)> {
-        let mut conflicting = self
-            .by_revision
-            .iter()
-            .filter(|(_, by_value)| by_value.len() > 1);
+        let mut conflicting = self.by_revision.iter().filter(|(_, by_value)| by_value.len() > 1);
         let (revision, by_value) = conflicting.next()?;
         let nodes = by_value.values().filter_map(|nodes| nodes.first());
         Some((*revision, nodes.map(String::as_str).collect()))
@@ -54,9 +51,7 @@ impl Observations {
             by_value.values().any(|nodes| nodes.contains(node))
         };
         let mut entries = self.by_revision.iter().rev();
-        entries
-            .find(|(_, by_value)| contains_node(by_value))
-            .map(|(at, _)| *at)
+        entries.find(|(_, by_value)| contains_node(by_value)).map(|(at, _)| *at)
     }
 }
 
@@ -86,13 +81,7 @@ mod tests {
         assert_eq!(observe(&[]).uncompared(&nodes), ["b", "c", "d"]);
         // Nodes can be compared indirectly: `c` and `b` both reported revision 1, and `b` and `a`
         // both reported revision 2.
-        let chain = [
-            ("c", 1, "x"),
-            ("b", 1, "x"),
-            ("a", 2, "x"),
-            ("b", 2, "x"),
-            ("d", 3, "x"),
-        ];
+        let chain = [("c", 1, "x"), ("b", 1, "x"), ("a", 2, "x"), ("b", 2, "x"), ("d", 3, "x")];
         assert_eq!(observe(&chain).uncompared(&nodes), ["d"]);
         assert_eq!(observe(&[]).uncompared(&nodes[..1]), [""; 0]);
         // Nodes `a` and `b` agree at revision 1, and nodes `c` and `d` agree at revision 2. The two

@@ -24,10 +24,7 @@ use super::{
 /// receive the writes, so that successive passes rotate through all nodes.
 pub async fn run_pass(nodes: &[ProbeNode], number: usize, time_limit: Duration) -> PassResult {
     let started_at = Instant::now();
-    let mut pass = PassResult {
-        nodes: nodes.len(),
-        ..Default::default()
-    };
+    let mut pass = PassResult { nodes: nodes.len(), ..Default::default() };
     Box::pin(run_steps(&mut pass, nodes, number, time_limit)).await;
     pass.duration = started_at.elapsed();
     pass
@@ -76,8 +73,7 @@ async fn run_steps(
         return;
     };
     pass.events += u64::from(opt_out_write.changed);
-    pass.steps
-        .push(verify_reads(&live_nodes, &purpose, opt_out_write.revision).await);
+    pass.steps.push(verify_reads(&live_nodes, &purpose, opt_out_write.revision).await);
 
     let mut step = StepResult::new("falsehoods");
     for node in &live_nodes {
@@ -100,12 +96,9 @@ async fn run_steps(
 
     let revisions = opt_in_write.iter().map(|write| write.revision);
     let written = revisions.fold(opt_out_write.revision, u64::max);
-    pass.steps
-        .push(verify_watches(&live_nodes, &opt_out_write, opt_in_write, time_limit).await);
-    pass.steps
-        .push(consistency::compare_states(&live_nodes, time_limit).await);
-    pass.steps
-        .push(consistency::compare_journals(&live_nodes, written, time_limit).await);
+    pass.steps.push(verify_watches(&live_nodes, &opt_out_write, opt_in_write, time_limit).await);
+    pass.steps.push(consistency::compare_states(&live_nodes, time_limit).await);
+    pass.steps.push(consistency::compare_journals(&live_nodes, written, time_limit).await);
 }
 
 /// Requests the cluster status from every node, and returns the nodes that respond. Failures and
@@ -115,10 +108,8 @@ async fn members(pass: &mut PassResult, nodes: &[ProbeNode]) -> Vec<ProbeNode> {
     pass.all_unavailable = true;
     let mut live_nodes = Vec::new();
     let mut alarms = BTreeMap::new();
-    for (node, status) in call_all(&mut step, nodes, async |node| {
-        node.client.cluster_status().await
-    })
-    .await
+    for (node, status) in
+        call_all(&mut step, nodes, async |node| node.client.cluster_status().await).await
     {
         match status {
             Ok(status) => {
@@ -130,10 +121,7 @@ async fn members(pass: &mut PassResult, nodes: &[ProbeNode]) -> Vec<ProbeNode> {
             }
             Err(error) => {
                 pass.all_unavailable &= error.is_unreachable() || error.is_temporary();
-                step.add_fault(format!(
-                    "status request to {} failed: {error}",
-                    node.address
-                ));
+                step.add_fault(format!("status request to {} failed: {error}", node.address));
             }
         }
     }
@@ -147,15 +135,8 @@ async fn members(pass: &mut PassResult, nodes: &[ProbeNode]) -> Vec<ProbeNode> {
 /// Selects a purpose for the probe. Of the purposes that are non-essential and allowed by default,
 /// returns the one whose name sorts first.
 async fn select_purpose(node: &ProbeNode) -> Result<String, String> {
-    let listed = node
-        .client
-        .purposes()
-        .await
-        .map_err(|error| error.to_string())?;
-    let mut candidates = listed
-        .purposes
-        .into_iter()
-        .filter(|purpose| !purpose.essential);
+    let listed = node.client.purposes().await.map_err(|error| error.to_string())?;
+    let mut candidates = listed.purposes.into_iter().filter(|purpose| !purpose.essential);
     let candidates = candidates.find(|purpose| purpose.default_deny != Some(true));
     candidates.map(|purpose| purpose.name).ok_or_else(|| {
         "the probe needs a non-essential purpose that is allowed by default, but none exists"
@@ -192,10 +173,7 @@ async fn opt_in(
         identifiers: subject(),
         purposes: vec![purpose.to_owned()],
         signal: Signal::Probe.into(),
-        evidence: Some(Evidence {
-            statement: "nobody: a probe".to_owned(),
-            ..Default::default()
-        }),
+        evidence: Some(Evidence { statement: "nobody: a probe".to_owned(), ..Default::default() }),
         if_last_revision: Some(last_revision),
         ..Default::default()
     };
@@ -214,18 +192,14 @@ fn write_error_message(node: &ProbeNode, operation: &str, error: &Error) -> Stri
     } else {
         ""
     };
-    format!(
-        "{operation} through {} failed: {error}{advice}",
-        node.address
-    )
+    format!("{operation} through {} failed: {error}{advice}", node.address)
 }
 
 /// Verifies that the opt-out at revision `written` is immediately visible on every node.
 async fn verify_reads(live_nodes: &[ProbeNode], purpose: &str, written: u64) -> StepResult {
     let mut step = StepResult::new("read");
-    let responses = call_all(&mut step, live_nodes, async |node| {
-        in_flight::decision(node, purpose).await
-    });
+    let responses =
+        call_all(&mut step, live_nodes, async |node| in_flight::decision(node, purpose).await);
     for (ProbeNode { address, .. }, result) in responses.await {
         match result {
             Ok((Decision::Deny, revision)) if revision >= written => {}

@@ -25,10 +25,7 @@ pub struct StepResult {
 
 impl StepResult {
     pub fn new(name: &'static str) -> Self {
-        Self {
-            name,
-            ..Default::default()
-        }
+        Self { name, ..Default::default() }
     }
 
     pub fn is_ok(&self) -> bool {
@@ -117,13 +114,8 @@ impl PassResult {
             paint.text(Bad, "probe FAILED")
         };
         let nodes = pluralize(self.nodes as u64, "node");
-        let (events, duration) = (
-            pluralize(self.events, "event"),
-            format_duration(self.duration),
-        );
-        sections.push(format!(
-            "{verdict}: {nodes} tested, {events} written, took {duration}"
-        ));
+        let (events, duration) = (pluralize(self.events, "event"), format_duration(self.duration));
+        sections.push(format!("{verdict}: {nodes} tested, {events} written, took {duration}"));
         sections.join("\n\n")
     }
 }

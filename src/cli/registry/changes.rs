@@ -55,9 +55,7 @@ impl ProposeArgs {
         let request = ProposeChangeRequest {
             request_id: self.request.id(session),
             reason: self.reason.unwrap_or_default(),
-            change: Some(PendingChange {
-                change: Some(change.clone()),
-            }),
+            change: Some(PendingChange { change: Some(change.clone()) }),
         };
         let response = match session.client.propose_change(request).await {
             Err(error) if error.reason() == "CHANGE_REQUIRED" => {
@@ -88,10 +86,7 @@ impl ChangesCommand {
                 };
                 let response = session.client.approve_change(request).await?;
                 let revision = group_digits(response.revision);
-                output.show(
-                    format!("approved and applied, revision {revision}"),
-                    json(&response),
-                )
+                output.show(format!("approved and applied, revision {revision}"), json(&response))
             }
             Self::Withdraw(args) => {
                 let request = WithdrawChangeRequest {
@@ -139,17 +134,11 @@ async fn list(session: &Session) -> CommandResult {
         &response.changes,
         [
             ("CHANGE", &|pending| Bold.cell(&pending.change_id)),
-            ("DESCRIPTION", &|pending| {
-                Plain.cell(labels::describe_pending(pending))
-            }),
+            ("DESCRIPTION", &|pending| Plain.cell(labels::describe_pending(pending))),
             ("REASON", &|pending| Plain.cell(&pending.reason)),
             ("PROPOSED BY", &|pending| Plain.cell(&pending.proposed_by)),
-            ("PROPOSED", &|pending| {
-                Plain.cell(rfc3339(pending.proposed_at.as_ref()))
-            }),
-            ("EXPIRES", &|pending| {
-                Plain.cell(rfc3339(pending.lapses_at.as_ref()))
-            }),
+            ("PROPOSED", &|pending| Plain.cell(rfc3339(pending.proposed_at.as_ref()))),
+            ("EXPIRES", &|pending| Plain.cell(rfc3339(pending.lapses_at.as_ref()))),
         ],
     );
     let effects = response.changes.iter().filter_map(|pending| {
@@ -206,9 +195,7 @@ mod tests {
         let pending = Pending {
             change_id: "an id".to_owned(),
             proposed_by: "ada".to_owned(),
-            change: Some(PendingChange {
-                change: Some(Change::Settings(settings)),
-            }),
+            change: Some(PendingChange { change: Some(Change::Settings(settings)) }),
             ..Pending::default()
         };
         let expected = json!({

@@ -73,12 +73,7 @@ pub struct ConfigureArgs {
     ask_again_after: Option<u32>,
 
     /// Parent namespace, whose opt-outs also apply to this namespace, or `-` for none
-    #[arg(
-        long,
-        value_name = "NAMESPACE",
-        default_value = "",
-        allow_hyphen_values = true
-    )]
+    #[arg(long, value_name = "NAMESPACE", default_value = "", allow_hyphen_values = true)]
     parent: String,
 
     /// Country (such as US) to assume for phone numbers that have no country code
@@ -95,16 +90,11 @@ impl NamespaceCommand {
             Self::List => list(session).await,
             Self::Add { name } => {
                 let response = session.client.add_namespace(&name).await?;
-                let outcome = if response.changed {
-                    "added"
-                } else {
-                    "already exists"
-                };
+                let outcome = if response.changed { "added" } else { "already exists" };
                 let revision = group_digits(response.revision);
-                session.output.show(
-                    format!("{name} {outcome}, revision {revision}"),
-                    json(&response),
-                )
+                session
+                    .output
+                    .show(format!("{name} {outcome}, revision {revision}"), json(&response))
             }
             Self::Remove { name, request } => {
                 let request = RemoveNamespaceRequest {
@@ -132,18 +122,12 @@ async fn list(session: &Session) -> CommandResult {
         &settings,
         [
             ("NAMESPACE", &|(name, _)| Bold.cell(name)),
-            ("GPC PURPOSES", &|(_, settings)| {
-                Plain.cell(settings.gpc_purposes.join(" "))
-            }),
-            ("LINKED TYPES", &|(_, settings)| {
-                Plain.cell(settings.linked_types.join(" "))
-            }),
+            ("GPC PURPOSES", &|(_, settings)| Plain.cell(settings.gpc_purposes.join(" "))),
+            ("LINKED TYPES", &|(_, settings)| Plain.cell(settings.linked_types.join(" "))),
             ("ASK AGAIN AFTER", &|(_, settings)| {
                 Plain.cell(format!("{} days", settings.ask_again_after_days()))
             }),
-            ("PARENT", &|(_, settings)| {
-                Plain.cell(non_empty_or(&settings.parent, "none"))
-            }),
+            ("PARENT", &|(_, settings)| Plain.cell(non_empty_or(&settings.parent, "none"))),
             ("PHONE COUNTRY", &|(_, settings)| {
                 Plain.cell(non_empty_or(&settings.phone_country, "none"))
             }),
@@ -244,10 +228,7 @@ impl ConfigureArgs {
             if affects_links {
                 session.output.note(RESEND_LINKS);
             }
-            let change = NamespaceChange {
-                namespace,
-                settings,
-            };
+            let change = NamespaceChange { namespace, settings };
             return self.change.propose(Change::Settings(change), session).await;
         }
         let request = ConfigureNamespaceRequest {

@@ -162,9 +162,9 @@ impl ProposeArgs {
 
 fn warn_of_unseen(services: &[String], session: &Session) {
     if let Some(warning) = labels::unseen_services(services) {
-        session.output.note(format!(
-            "warning: {warning}\n  new callers are reported once a minute"
-        ));
+        session
+            .output
+            .note(format!("warning: {warning}\n  new callers are reported once a minute"));
     }
 }
 
@@ -177,9 +177,7 @@ async fn list(session: &Session) -> CommandResult {
     }
     let entries = response.overrides.iter();
     let entries = entries.map(|entry| as_text(entry, session.output.paint));
-    session
-        .output
-        .show(entries.collect::<Vec<String>>().join("\n\n"), json)
+    session.output.show(entries.collect::<Vec<String>>().join("\n\n"), json)
 }
 
 fn as_text(entry: &Override, paint: Paint) -> String {
@@ -189,10 +187,7 @@ fn as_text(entry: &Override, paint: Paint) -> String {
         OverrideState::Proposed => (Bold, "would end"),
         _ => (Dim, "scheduled end"),
     };
-    let state = paint.text(
-        tone,
-        short_enum_name(entry.state().as_str_name(), "OVERRIDE_STATE_"),
-    );
+    let state = paint.text(tone, short_enum_name(entry.state().as_str_name(), "OVERRIDE_STATE_"));
     let id = paint.text(Bold, &entry.override_id);
     let scope = entry.scope.clone().unwrap_or_default();
     let target = match &scope.subject {
@@ -200,16 +195,9 @@ fn as_text(entry: &Override, paint: Paint) -> String {
         Some(subject) => format!("opt-outs by {} {}", subject.r#type, token(subject)),
     };
     let suspends = format!("{target} for {}", scope.purposes.join(", "));
-    let proposed = format!(
-        "{}, {}",
-        entry.proposed_by,
-        rfc3339(entry.proposed_at.as_ref())
-    );
+    let proposed = format!("{}, {}", entry.proposed_by, rfc3339(entry.proposed_at.as_ref()));
     let mut lines = vec![
-        format!(
-            "{state}  {id}  {end} {}",
-            rfc3339(entry.expires_at.as_ref())
-        ),
+        format!("{state}  {id}  {end} {}", rfc3339(entry.expires_at.as_ref())),
         paint.field("suspends", suspends),
         paint.field("namespace", &scope.namespace),
         paint.field("services", scope.services.join(", ")),
@@ -251,10 +239,7 @@ fn as_json(response: &ListOverridesResponse) -> Value {
         let subject = scope.subject.take();
         let subject =
             subject.map(|subject| json!({ "type": subject.r#type, "token": token(&subject) }));
-        with(
-            with(json(&entry), json(&scope)),
-            json!({ "subject": subject }),
-        )
+        with(with(json(&entry), json(&scope)), json!({ "subject": subject }))
     });
     let overrides: Vec<Value> = overrides.collect();
     with(json(response), json!({ "overrides": overrides }))
@@ -269,15 +254,10 @@ mod tests {
     #[test]
     fn allowed_decisions_are_summed_and_listed_by_service() {
         let summary = |counts: &[u64]| {
-            let lifted = counts.iter().map(|&count| ServiceCount {
-                service: "shop".to_owned(),
-                count,
-            });
+            let lifted =
+                counts.iter().map(|&count| ServiceCount { service: "shop".to_owned(), count });
             let lifted = lifted.collect();
-            format_allowed_counts(&Override {
-                lifted,
-                ..Override::default()
-            })
+            format_allowed_counts(&Override { lifted, ..Override::default() })
         };
         assert_eq!(summary(&[]), "0 decisions so far");
         assert_eq!(summary(&[1]), "1 decision: shop 1");
@@ -297,11 +277,8 @@ mod tests {
             scope: Some(scope),
             ..Override::default()
         };
-        let response = ListOverridesResponse {
-            overrides: vec![active],
-            revision: 7,
-            evaluated_at: None,
-        };
+        let response =
+            ListOverridesResponse { overrides: vec![active], revision: 7, evaluated_at: None };
         let expected = json!({
             "overrides": [{
                 "override_id": "an id",

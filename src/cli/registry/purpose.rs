@@ -108,31 +108,22 @@ impl PurposeCommand {
         match self {
             Self::List => list(&registry, session),
             Self::Put(args) => args.run(registry.purposes, session).await,
-            Self::Rename {
-                name,
-                new_name,
-                request,
-            } => {
+            Self::Rename { name, new_name, request } => {
                 let request = RenamePurposeRequest {
                     request_id: request.id(session),
                     purpose: name.clone(),
                     new_name: new_name.clone(),
                 };
                 let response = session.client.rename_purpose(request).await?;
-                let outcome = if response.changed {
-                    "renamed to"
-                } else {
-                    "was already renamed to"
-                };
+                let outcome =
+                    if response.changed { "renamed to" } else { "was already renamed to" };
                 let revision = group_digits(response.revision);
                 let text = format!("{name} {outcome} {new_name}, revision {revision}");
                 session.output.show(text, json(&response))
             }
             Self::Remove { name, request } => {
-                let request = RemovePurposeRequest {
-                    request_id: request.id(session),
-                    purpose: name.clone(),
-                };
+                let request =
+                    RemovePurposeRequest { request_id: request.id(session), purpose: name.clone() };
                 let response = session.client.remove_purpose(request).await?;
                 let revision = group_digits(response.revision);
                 let text = format!("{name} removed, revision {revision}");
@@ -162,9 +153,7 @@ fn list(registry: &ListPurposesResponse, session: &Session) -> CommandResult {
     );
     let (version, floor) = (registry.schema_version, floor(registry.schema_floor));
     let version = paint.text(Dim, format!("schema version {version}, floor {floor}"));
-    session
-        .output
-        .show(format!("{table}\n\n{version}"), json(registry))
+    session.output.show(format!("{table}\n\n{version}"), json(registry))
 }
 
 impl PutArgs {
@@ -231,21 +220,13 @@ impl PutArgs {
         };
         let response = session.client.put_purpose(request).await?;
         let purpose = response.purpose.clone().unwrap_or_default();
-        let outcome = if response.changed {
-            "saved"
-        } else {
-            "unchanged"
-        };
-        let (name, rule, revision) = (
-            &purpose.name,
-            describe_default(&purpose),
-            group_digits(response.revision),
-        );
+        let outcome = if response.changed { "saved" } else { "unchanged" };
+        let (name, rule, revision) =
+            (&purpose.name, describe_default(&purpose), group_digits(response.revision));
         let others = purpose_annotations(&purpose);
-        session.output.show(
-            format!("{name} {outcome}: {rule}{others}, revision {revision}"),
-            json(&response),
-        )
+        session
+            .output
+            .show(format!("{name} {outcome}: {rule}{others}, revision {revision}"), json(&response))
     }
 }
 
@@ -279,11 +260,8 @@ async fn confirm_sibling_opt_outs(
     yes: bool,
     session: &Session,
 ) -> Result<(), Failure> {
-    let request = PutPurposeRequest {
-        purpose: Some(purpose.clone()),
-        dry_run: true,
-        ..Default::default()
-    };
+    let request =
+        PutPurposeRequest { purpose: Some(purpose.clone()), dry_run: true, ..Default::default() };
     let mut siblings = session.client.put_purpose(request).await?.siblings;
     let allowed = uncovered_siblings(purpose, &siblings);
     siblings.retain(|sibling| sibling.opted_out + sibling.signalled > 0);
@@ -295,12 +273,8 @@ async fn confirm_sibling_opt_outs(
         &siblings,
         [
             ("PURPOSE", &|sibling| Bold.cell(&sibling.purpose)),
-            ("IDENTIFIERS OPTED OUT", &|sibling| {
-                Plain.cell(group_digits(sibling.opted_out))
-            }),
-            ("BY SIGNAL", &|sibling| {
-                Plain.cell(group_digits(sibling.signalled))
-            }),
+            ("IDENTIFIERS OPTED OUT", &|sibling| Plain.cell(group_digits(sibling.opted_out))),
+            ("BY SIGNAL", &|sibling| Plain.cell(group_digits(sibling.signalled))),
             ("NEW PURPOSE", &|sibling| {
                 if allowed.contains(&sibling.purpose) {
                     Bad.cell("allowed")

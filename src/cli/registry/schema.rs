@@ -46,20 +46,13 @@ pub struct FloorArgs {
 impl SchemaCommand {
     pub async fn run(self, session: &Session) -> CommandResult {
         let Self::Floor(args) = self;
-        let floor = SchemaFloor {
-            purpose: args.purpose.clone(),
-            version: args.version,
-        };
+        let floor = SchemaFloor { purpose: args.purpose.clone(), version: args.version };
         if args.change.propose {
             return args.change.propose(Change::Floor(floor), session).await;
         }
         let (purpose, version, dry_run) = (args.purpose, args.version, args.dry_run);
         let request = SetSchemaFloorRequest {
-            request_id: if dry_run {
-                String::new()
-            } else {
-                args.change.request.id(session)
-            },
+            request_id: if dry_run { String::new() } else { args.change.request.id(session) },
             floor: Some(floor),
             dry_run,
         };
@@ -110,12 +103,7 @@ pub async fn services(session: &Session) -> CommandResult {
         table(&response.services, session.output.paint)
     };
     let mut sections = vec![text];
-    sections.extend(
-        report
-            .findings()
-            .iter()
-            .map(|(_, text)| format!("warning: {text}")),
-    );
+    sections.extend(report.findings().iter().map(|(_, text)| format!("warning: {text}")));
     session.output.show(sections.join("\n\n"), json(response))
 }
 
@@ -123,21 +111,15 @@ fn table(services: &[ServiceSeen], paint: Paint) -> String {
     paint.table(
         services,
         [
-            ("SERVICE", &|service| {
-                Bold.cell(non_empty_or(&service.service, "(unnamed)"))
-            }),
+            ("SERVICE", &|service| Bold.cell(non_empty_or(&service.service, "(unnamed)"))),
             ("SCHEMA", &|service| Plain.cell(service.schema_version)),
             ("CALLS", &|service| Plain.cell(group_digits(service.calls))),
             ("BELOW FLOOR", &|service| {
                 let tone = if service.below_floor > 0 { Bad } else { Plain };
                 tone.cell(group_digits(service.below_floor))
             }),
-            ("FIRST SEEN", &|service| {
-                Plain.cell(rfc3339(service.first_seen.as_ref()))
-            }),
-            ("LAST SEEN", &|service| {
-                Plain.cell(rfc3339(service.last_seen.as_ref()))
-            }),
+            ("FIRST SEEN", &|service| Plain.cell(rfc3339(service.first_seen.as_ref()))),
+            ("LAST SEEN", &|service| Plain.cell(rfc3339(service.last_seen.as_ref()))),
         ],
     )
 }

@@ -85,10 +85,7 @@ impl Reader {
         self,
         first: Vec<ScrubRow>,
         empty: EncodedBatch,
-    ) -> (
-        mpsc::Receiver<Batch>,
-        JoinHandle<io::Result<Vec<UncheckedColumn>>>,
-    ) {
+    ) -> (mpsc::Receiver<Batch>, JoinHandle<io::Result<Vec<UncheckedColumn>>>) {
         let (sender, batches) = mpsc::channel(1);
         let new_batch = move || Batch::new(empty.clone());
         if self.is_stream {
@@ -111,9 +108,7 @@ impl Reader {
             let read = self.read(first, |row| {
                 batch.push(row);
                 batch.rows.len() < ROWS_PER_BATCH
-                    || sender
-                        .blocking_send(mem::replace(&mut batch, new_batch()))
-                        .is_ok()
+                    || sender.blocking_send(mem::replace(&mut batch, new_batch())).is_ok()
             });
             // The receiver is gone if the scrub has already failed.
             drop(sender.blocking_send(batch));
@@ -129,9 +124,8 @@ impl Reader {
         mut accept: impl FnMut(ScrubRow) -> bool,
     ) -> io::Result<Vec<UncheckedColumn>> {
         let (mut first, mut reported) = (first.into_iter(), 0);
-        while let Some(mut row) = first
-            .next()
-            .map_or_else(|| self.people.next(), |row| Ok(Some(row)))?
+        while let Some(mut row) =
+            first.next().map_or_else(|| self.people.next(), |row| Ok(Some(row)))?
         {
             for column in &self.people.unchecked_columns()[reported..] {
                 (self.on_unchecked)(column);

@@ -112,9 +112,7 @@ impl ScrubArgs {
         let (input, bar) = open_list(&self.file, "scrubbing").map_err(&read_failure)?;
         // Output files are created only next to a regular file.
         let metadata = bar.length().map(|_| self.file.metadata()).transpose();
-        let mode = metadata
-            .map_err(&read_failure)?
-            .map(|metadata| metadata.mode());
+        let mode = metadata.map_err(&read_failure)?.map(|metadata| metadata.mode());
         let mut mapping = self.table.apply(Mapping::default());
         mapping.purposes = vec![self.purpose.clone()];
         if mapping.region.is_none() {
@@ -152,11 +150,7 @@ impl ScrubArgs {
             () = stopped => Err(Failure::other("interrupted")),
         };
         bar.finish_and_clear();
-        let status = if counts.rejected == 0 {
-            exit::OK
-        } else {
-            exit::DATA
-        };
+        let status = if counts.rejected == 0 { exit::OK } else { exit::DATA };
         let unchecked = match sorted {
             Ok(Some(unchecked)) => unchecked,
             Ok(None) if !targets.has_file() => return Ok(status),
@@ -182,25 +176,17 @@ impl ScrubArgs {
         let mut list = None;
         for path in &self.suppress {
             if is_pipe(path) && is_pipe(&self.file) {
-                return Err(Failure::usage(
-                    "only one list can be read from standard input",
-                ));
+                return Err(Failure::usage("only one list can be read from standard input"));
             }
             let (input, _) = open_list(path, "reading").map_err(Failure::file("read", path))?;
             let list: &mut SuppressionList = list.get_or_insert_default();
-            let entries = list
-                .read(input, mapping.region)
-                .map_err(|error| match error {
-                    TableError::Ambiguous(_) => {
-                        Failure::data(format!("{}: {error}", path.display()))
-                            .advise("save each list as a file of its own")
-                    }
-                    error => list_failure("scrub", path, &error),
-                })?;
+            let entries = list.read(input, mapping.region).map_err(|error| match error {
+                TableError::Ambiguous(_) => Failure::data(format!("{}: {error}", path.display()))
+                    .advise("save each list as a file of its own"),
+                error => list_failure("scrub", path, &error),
+            })?;
             let (lines, path) = (pluralize(entries, "line"), path.display());
-            session
-                .output
-                .note(format_args!("suppressing {lines} of {path}"));
+            session.output.note(format_args!("suppressing {lines} of {path}"));
         }
         Ok(list)
     }
@@ -278,10 +264,7 @@ impl ScrubArgs {
         self.check_type(counts.address_column())?;
         let read_result = reader.await.map_err(io::Error::from)?;
         read_result.map(Some).map_err(|error| {
-            Failure::data(format!(
-                "cannot read the rest of {}: {error}",
-                self.input_name()
-            ))
+            Failure::data(format!("cannot read the rest of {}: {error}", self.input_name()))
         })
     }
 

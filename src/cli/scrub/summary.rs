@@ -76,23 +76,14 @@ impl ScrubSummary {
         let notes = [counts.new_range_note(), counts.unreadable_phone_note()];
         lines.extend(notes.iter().flatten().map(|note| format!("  {note}")));
         if let (Some(revision), Some(time)) = (revision, time) {
-            lines.push(format!(
-                "  as of revision {}, {time}",
-                group_digits(*revision)
-            ));
+            lines.push(format!("  as of revision {}, {time}", group_digits(*revision)));
         }
         if counts.comments > 0 {
-            lines.push(format!(
-                "  skipped {}",
-                pluralize(counts.comments, "comment")
-            ));
+            lines.push(format!("  skipped {}", pluralize(counts.comments, "comment")));
         }
         if counts.rejected > 0 {
             let text = format!("rejected {}", pluralize(counts.rejected, "row"));
-            lines.push(format!(
-                "{} (not written to either output file)",
-                paint.text(Bad, text)
-            ));
+            lines.push(format!("{} (not written to either output file)", paint.text(Bad, text)));
             lines.push(report.text());
             lines.push(
                 "fix the rejected rows and run the command again, or exclude a column with \
@@ -100,10 +91,7 @@ impl ScrubSummary {
                     .to_owned(),
             );
         }
-        Self {
-            text: lines.join("\n"),
-            json,
-        }
+        Self { text: lines.join("\n"), json }
     }
 
     /// Prints the summary to standard output, or to standard error if standard output is used for

@@ -32,23 +32,13 @@ impl ScrubArgs {
         let from_pipe = mode.is_none();
         let sibling_path = |suffix| sibling_path(&self.file, suffix, extension);
         let allowed = self.allowed.clone().unwrap_or_else(|| {
-            if from_pipe {
-                PathBuf::from("-")
-            } else {
-                sibling_path("allowed")
-            }
+            if from_pipe { PathBuf::from("-") } else { sibling_path("allowed") }
         });
         let denied = self.denied.clone();
         let denied = denied.or_else(|| (!from_pipe).then(|| sibling_path("denied")));
         let paths = [Some(&allowed), denied.as_ref(), self.report.as_ref()];
         let inputs = self.suppress.iter().chain([&self.file]);
-        let inputs = inputs.map(|path| {
-            if is_pipe(path) {
-                Path::new("/dev/stdin")
-            } else {
-                path
-            }
-        });
+        let inputs = inputs.map(|path| if is_pipe(path) { Path::new("/dev/stdin") } else { path });
         let (inputs, mut used_paths): (Vec<&Path>, _) = (inputs.collect(), Vec::new());
         for path in paths.into_iter().flatten() {
             let resolved = if is_pipe(path) {
@@ -77,11 +67,7 @@ impl ScrubArgs {
 /// `extension` replaces that of an input that was unpacked or converted.
 fn sibling_path(file: &Path, suffix: &str, extension: Option<&str>) -> PathBuf {
     let is_gzip = file.extension().is_some_and(|extension| extension == "gz");
-    let unpacked = if is_gzip {
-        file.with_extension("")
-    } else {
-        file.to_owned()
-    };
+    let unpacked = if is_gzip { file.with_extension("") } else { file.to_owned() };
     let mut name = unpacked.file_stem().unwrap_or_default().to_owned();
     name.push(".");
     name.push(suffix);
@@ -122,9 +108,7 @@ impl ScrubOutputs {
         let denied = self.denied.as_ref().map(|target| Arc::clone(&target.file));
         let write = move || {
             io::Write::write_all(&mut &*allowed, &rows.allowed)?;
-            denied.map_or(Ok(()), |file| {
-                io::Write::write_all(&mut &*file, &rows.denied)
-            })
+            denied.map_or(Ok(()), |file| io::Write::write_all(&mut &*file, &rows.denied))
         };
         spawn_blocking(write).await?
     }

@@ -130,9 +130,7 @@ impl ClientArgs {
     /// explicitly.
     pub fn resolve(&mut self, on_command_line: impl Fn(&str) -> bool) -> Result<(), Failure> {
         if on_command_line("endpoint") && on_command_line("context") {
-            return Err(Failure::usage(
-                "--endpoint and --context cannot be used together",
-            ));
+            return Err(Failure::usage("--endpoint and --context cannot be used together"));
         }
         // Treat an empty environment variable as unset.
         let empty = |name| std::env::var_os(name).is_some_and(|value| value.is_empty());
@@ -186,9 +184,7 @@ impl ClientArgs {
             }
             self.inherit(&context);
             self.context_token = context.token_file;
-            self.context_hint = Some(format!(
-                "using context `{name}`; see `refrain context list`"
-            ));
+            self.context_hint = Some(format!("using context `{name}`; see `refrain context list`"));
         }
         if self.endpoint.is_empty() {
             self.endpoint.push(DEFAULT_ENDPOINT.to_owned());
@@ -215,24 +211,17 @@ impl ClientArgs {
         if self.namespace.as_ref().is_none_or(String::is_empty) {
             self.namespace.clone_from(&context.namespace);
         }
-        for (given, saved) in [
-            (&mut self.ca_file, &context.ca_file),
-            (&mut self.cert_file, &context.cert_file),
-        ] {
-            if given
-                .as_ref()
-                .is_none_or(|path| path.as_os_str().is_empty())
-            {
+        for (given, saved) in
+            [(&mut self.ca_file, &context.ca_file), (&mut self.cert_file, &context.cert_file)]
+        {
+            if given.as_ref().is_none_or(|path| path.as_os_str().is_empty()) {
                 given.clone_from(saved);
             }
         }
     }
 
     pub fn endpoints(&self) -> Vec<&str> {
-        let non_empty = self
-            .endpoint
-            .iter()
-            .filter(|endpoint| !endpoint.trim().is_empty());
+        let non_empty = self.endpoint.iter().filter(|endpoint| !endpoint.trim().is_empty());
         non_empty.map(String::as_str).collect()
     }
 
@@ -250,9 +239,7 @@ impl ClientArgs {
         let read = |file: &PathBuf| fs::read(file).map_err(Failure::file("read", file));
         let identity = non_empty(&self.cert_file).as_ref().map(read).transpose()?;
         Ok(Trust {
-            authorities: non_empty(&self.ca_file)
-                .as_ref()
-                .map_or(Ok(Vec::new()), read)?,
+            authorities: non_empty(&self.ca_file).as_ref().map_or(Ok(Vec::new()), read)?,
             // The certificate chain and the private key are in the same PEM file.
             identity: identity.map(|pem| (pem.clone(), pem)),
         })
@@ -285,10 +272,7 @@ impl ClientArgs {
     }
 
     pub fn builder_without_token(&self) -> Result<ClientBuilder, Failure> {
-        let Trust {
-            authorities,
-            identity,
-        } = self.trust()?;
+        let Trust { authorities, identity } = self.trust()?;
         let format = self.output;
         let mut builder = Client::builder()
             .on_warning(move |warning| print_warning(format, warning))

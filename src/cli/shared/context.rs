@@ -82,10 +82,7 @@ impl ContextCommand {
                 })?;
                 if !dropped.is_empty() {
                     let dropped = dropped.join(", ");
-                    warn(
-                        output.format,
-                        &format!("replaced the context, and dropped {dropped}"),
-                    );
+                    warn(output.format, &format!("replaced the context, and dropped {dropped}"));
                 }
                 let mut certificates = client.ca_file.iter().chain(&client.cert_file);
                 let is_plaintext = |node: &&str| !node.starts_with("https://");
@@ -126,9 +123,7 @@ fn override_warning(saved: &SavedContexts) -> Option<String> {
         None if value("REFRAIN_ENDPOINT").is_some() => "REFRAIN_ENDPOINT".to_owned(),
         _ => return saved.contexts.get(current)?.namespace_warning(current),
     };
-    Some(format!(
-        "{variable} overrides the current context; unset it"
-    ))
+    Some(format!("{variable} overrides the current context; unset it"))
 }
 
 impl Context {
@@ -147,9 +142,7 @@ impl Context {
         // Do not report an endpoint as dropped if it only gained a scheme.
         let nodes = self.endpoints.iter().filter(|&node| {
             let suffix = format!("://{node}");
-            !new.endpoints
-                .iter()
-                .any(|kept| kept == node || kept.ends_with(&suffix))
+            !new.endpoints.iter().any(|kept| kept == node || kept.ends_with(&suffix))
         });
         pairs
             .filter(|(_, (_, kept))| kept.is_none())
@@ -192,10 +185,9 @@ fn absolute_existing(kind: &str, file: Option<&Path>) -> Result<Option<PathBuf>,
     let file = file.filter(|file| !file.as_os_str().is_empty());
     let file = file.map(std::path::absolute).transpose()?;
     match file.as_ref().filter(|file| !file.exists()) {
-        Some(missing) => Err(Failure::usage(format!(
-            "{kind} file {} does not exist",
-            missing.display()
-        ))),
+        Some(missing) => {
+            Err(Failure::usage(format!("{kind} file {} does not exist", missing.display())))
+        }
         None => Ok(file),
     }
 }
@@ -211,13 +203,9 @@ impl SavedContexts {
             output.paint.table(
                 &contexts,
                 [
-                    ("", &|(name, _)| {
-                        Plain.cell(if is_current(name) { "*" } else { "" })
-                    }),
+                    ("", &|(name, _)| Plain.cell(if is_current(name) { "*" } else { "" })),
                     ("NAME", &|(name, _)| Plain.cell(name)),
-                    ("ENDPOINTS", &|(_, context)| {
-                        Plain.cell(context.endpoints.join(", "))
-                    }),
+                    ("ENDPOINTS", &|(_, context)| Plain.cell(context.endpoints.join(", "))),
                     ("NAMESPACE", &|(_, context)| {
                         Plain.cell(context.namespace.as_deref().unwrap_or(""))
                     }),

@@ -106,8 +106,7 @@ impl SavedContexts {
         let mut saved = Self::read(path)?;
         change(&mut saved)?;
         let text = serde_json::to_vec_pretty(&saved).map_err(io::Error::from);
-        text.and_then(|text| atomic_file::replace(path, &text))
-            .map_err(failed)?;
+        text.and_then(|text| atomic_file::replace(path, &text)).map_err(failed)?;
         Ok(saved)
     }
 }

@@ -18,26 +18,14 @@ pub fn summary(event: &Event) -> String {
         let act = short_enum_name(membership.act().as_str_name(), "MEMBERSHIP_ACT_");
         return format!("{act} {} {}", membership.node_id, membership.peer_address);
     }
-    let opted_in = event
-        .opted_in_purposes
-        .iter()
-        .map(|purpose| format!("+{purpose}"));
+    let opted_in = event.opted_in_purposes.iter().map(|purpose| format!("+{purpose}"));
     let purposes = event.purposes.iter().cloned().chain(opted_in);
-    let erased = event.erasure.map(|_| {
-        if event.from_parent {
-            "(erased in the parent)"
-        } else {
-            "(erased)"
-        }
-        .to_owned()
-    });
+    let erased = event
+        .erasure
+        .map(|_| if event.from_parent { "(erased in the parent)" } else { "(erased)" }.to_owned());
     let removed = event.removed_events.map(|count| pluralize(count, "event"));
     let inherited = event.from_parent.then(|| "(from the parent)".to_owned());
-    purposes
-        .chain(erased.or(inherited))
-        .chain(removed)
-        .collect::<Vec<String>>()
-        .join(" ")
+    purposes.chain(erased.or(inherited)).chain(removed).collect::<Vec<String>>().join(" ")
 }
 
 /// Fetches events and prints them newest first, as a table or as a JSON array under the key `name`.

@@ -13,9 +13,7 @@ use super::{Failure, session::Session, time};
 /// Parses a revision, with or without thousands separators (`8,011` or `8011`).
 pub fn revision(text: &str) -> Result<u64, String> {
     let digits = text.replace(',', "");
-    digits
-        .parse()
-        .map_err(|_| "expected a revision number, such as 8011".to_owned())
+    digits.parse().map_err(|_| "expected a revision number, such as 8011".to_owned())
 }
 
 /// Identifiers of one person. Make this struct the last `#[command(flatten)]` field of a command,
@@ -178,10 +176,7 @@ mod tests {
             token: vec!["email:1:00".to_owned()],
         };
         let all = args.identifiers().unwrap();
-        let kinds: Vec<&str> = all
-            .iter()
-            .map(|identifier| identifier.r#type.as_str())
-            .collect();
+        let kinds: Vec<&str> = all.iter().map(|identifier| identifier.r#type.as_str()).collect();
         assert_eq!(kinds, ["email", "phone", "account", "email", "email"]);
         assert_eq!(all[2].form, Some(Form::Value("a:b".to_owned())));
         assert_eq!(all[3].form, Some(Form::Sha256(vec![0xab; 32])));
@@ -191,19 +186,10 @@ mod tests {
 
     #[test]
     fn errors_do_not_echo_identifiers() {
-        for (id, sha256) in [
-            ("secret", "email:ab"),
-            ("account:", "email:"),
-            (":secret", "secret"),
-        ] {
-            let only_id = SubjectArgs {
-                id: vec![id.to_owned()],
-                ..Default::default()
-            };
-            let only_hash = SubjectArgs {
-                sha256: vec![sha256.to_owned()],
-                ..Default::default()
-            };
+        for (id, sha256) in [("secret", "email:ab"), ("account:", "email:"), (":secret", "secret")]
+        {
+            let only_id = SubjectArgs { id: vec![id.to_owned()], ..Default::default() };
+            let only_hash = SubjectArgs { sha256: vec![sha256.to_owned()], ..Default::default() };
             for args in [only_id, only_hash] {
                 let failure = args.identifiers().unwrap_err();
                 assert_eq!(failure.status, 64);

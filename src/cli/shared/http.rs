@@ -20,11 +20,7 @@ impl HttpEndpoint {
     /// Parses a URL of the form `[http://|https://]HOST:PORT[/PATH]`. The error describes the
     /// problem with the URL.
     pub fn parse(url: &str) -> Result<Self, &'static str> {
-        let text = if url.contains("://") {
-            url.to_owned()
-        } else {
-            format!("http://{url}")
-        };
+        let text = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
         let uri: Uri = text.parse().map_err(|_| "invalid URL")?;
         let encrypted = match uri.scheme_str() {
             Some("http") => false,
@@ -70,16 +66,11 @@ impl HttpEndpoint {
             request = request.bearer_auth(token);
         }
         if let Some(json) = json {
-            request = request
-                .header(header::CONTENT_TYPE, "application/json")
-                .body(json);
+            request = request.header(header::CONTENT_TYPE, "application/json").body(json);
         }
         let exchange = async {
             let response = request.send().await.map_err(http::node_cause)?;
-            Ok((
-                response.status(),
-                http::read(response, max_bytes as u64).await?,
-            ))
+            Ok((response.status(), http::read(response, max_bytes as u64).await?))
         };
         let timed_out = |_| format!("no response within {} ms", time_limit.as_millis());
         timeout(time_limit, exchange).await.map_err(timed_out)?
@@ -95,18 +86,9 @@ mod tests {
         let parse = |url| HttpEndpoint::parse(url).map(|endpoint| (endpoint.host, endpoint.prefix));
         let expected = |host: &str, prefix: &str| Ok((host.to_owned(), prefix.to_owned()));
         assert_eq!(parse("127.0.0.1:7400"), expected("127.0.0.1:7400", ""));
-        assert_eq!(
-            parse("http://logs.example/refrain/"),
-            expected("logs.example:80", "/refrain")
-        );
-        assert_eq!(
-            parse("https://logs.example"),
-            expected("logs.example:443", "")
-        );
-        assert_eq!(
-            parse("HTTP://Node.Example"),
-            expected("node.example:80", "")
-        );
+        assert_eq!(parse("http://logs.example/refrain/"), expected("logs.example:80", "/refrain"));
+        assert_eq!(parse("https://logs.example"), expected("logs.example:443", ""));
+        assert_eq!(parse("HTTP://Node.Example"), expected("node.example:80", ""));
         for bad in ["ftp://a:1", "http://", "http://a:1/?x=1", "http://a b"] {
             assert!(HttpEndpoint::parse(bad).is_err(), "{bad}");
         }

@@ -56,9 +56,7 @@ impl TableArgs {
 }
 
 fn country(text: &str) -> Result<Region, String> {
-    let region = Region::parse(text)
-        .ok()
-        .filter(|region| region.is_country());
+    let region = Region::parse(text).ok().filter(|region| region.is_country());
     region.ok_or_else(|| "expected an ISO 3166-1 country code, such as US".to_owned())
 }
 
@@ -96,11 +94,7 @@ pub fn open_list(path: &Path, label: &str) -> io::Result<(Input, ProgressBar)> {
 
 /// Converts an error from reading the list at `path` for the subcommand `command`.
 pub fn list_failure(command: &str, path: &Path, error: &TableError) -> Failure {
-    let name = if is_pipe(path) {
-        "standard input".to_owned()
-    } else {
-        path.display().to_string()
-    };
+    let name = if is_pipe(path) { "standard input".to_owned() } else { path.display().to_string() };
     match error {
         TableError::Ambiguous(questions) if questions.len() == 1 => {
             let flags = questions.iter().flat_map(Question::flags);

@@ -27,15 +27,9 @@ pub async fn serve_metrics(
             .advise("choose another address with --metrics-listen")
     };
     let listener = TcpListener::bind(address).await.map_err(bind_failed)?;
-    output.note(format_args!(
-        "metrics at http://{}/metrics",
-        listener.local_addr()?
-    ));
+    output.note(format_args!("metrics at http://{}/metrics", listener.local_addr()?));
     let page = move || async move {
-        (
-            [(header::CONTENT_TYPE, MetricsPage::MEDIA_TYPE)],
-            page().text().unwrap_or_default(),
-        )
+        ([(header::CONTENT_TYPE, MetricsPage::MEDIA_TYPE)], page().text().unwrap_or_default())
     };
     let routes = routes.route("/metrics", get(page));
     Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {

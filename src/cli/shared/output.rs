@@ -33,11 +33,7 @@ pub struct Output {
 
 impl Output {
     pub fn new(format: Format) -> Self {
-        Self {
-            format,
-            paint: Paint::for_stream(&io::stdout()),
-            closed: Cell::new(false),
-        }
+        Self { format, paint: Paint::for_stream(&io::stdout()), closed: Cell::new(false) }
     }
 
     pub fn closed(&self) -> bool {
@@ -54,9 +50,7 @@ impl Output {
                 self.closed.set(true);
                 Ok(())
             }
-            Err(error) => Err(Failure::other(format!(
-                "cannot write to standard output: {error}"
-            ))),
+            Err(error) => Err(Failure::other(format!("cannot write to standard output: {error}"))),
             Ok(()) => Ok(()),
         }
     }
@@ -142,10 +136,7 @@ pub fn spinner() -> ProgressBar {
 /// caller sets a draw target.
 pub fn progress(label: &str, size: Option<u64>) -> ProgressBar {
     let (bar, template) = match size {
-        Some(size) => (
-            ProgressBar::new(size),
-            "{wide_bar} {bytes}/{total_bytes}  {msg}  {eta}",
-        ),
+        Some(size) => (ProgressBar::new(size), "{wide_bar} {bytes}/{total_bytes}  {msg}  {eta}"),
         None => (ProgressBar::new_spinner(), "{spinner} {bytes}  {msg}"),
     };
     if let Ok(style) = ProgressStyle::with_template(&format!("{label} {template}")) {

@@ -22,10 +22,7 @@ impl Tone {
         reason = "callers pass both strings and numbers by value"
     )]
     pub fn cell(self, text: impl ToString) -> Cell {
-        Cell {
-            tone: self,
-            text: sanitize_line(&text.to_string()),
-        }
+        Cell { tone: self, text: sanitize_line(&text.to_string()) }
     }
 }
 
@@ -62,10 +59,7 @@ impl Paint {
             sanitized += &escaped(&rest[..at]);
             rest = &rest[at..];
             let allowed = if self.0 { ALLOWED_ESCAPES } else { &[] };
-            let code = ["\n", "\t"]
-                .iter()
-                .chain(allowed)
-                .find(|code| rest.starts_with(**code));
+            let code = ["\n", "\t"].iter().chain(allowed).find(|code| rest.starts_with(**code));
             match code {
                 Some(code) => sanitized += code,
                 None => sanitized += &escaped(&rest[..1]),
@@ -83,11 +77,7 @@ impl Paint {
             Tone::Bold => "1",
             Tone::Plain => return text.to_string(),
         };
-        if self.0 {
-            format!("\x1b[{code}m{text}\x1b[0m")
-        } else {
-            text.to_string()
-        }
+        if self.0 { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_string() }
     }
 
     /// Formats an indented line with a label and a value.
@@ -176,10 +166,7 @@ mod tests {
         let malicious = "a\x1b[2K\x1b[31mred\x1b[8m\r\u{9b}0m\u{202e}txt.exe";
         for paint in [Paint(true), Paint(false)] {
             let sanitized = paint.sanitized(malicious);
-            assert!(
-                !sanitized.contains(['\x1b', '\r', '\u{9b}', '\u{202e}']),
-                "{sanitized}"
-            );
+            assert!(!sanitized.contains(['\x1b', '\r', '\u{9b}', '\u{202e}']), "{sanitized}");
             assert!(sanitized.starts_with('a') && sanitized.contains("txt.exe"));
         }
         let tones = [Tone::Plain, Tone::Good, Tone::Bad, Tone::Dim, Tone::Bold];
@@ -200,10 +187,7 @@ mod tests {
     fn columns_are_aligned_by_display_width() {
         let table = Paint(false).table(
             &[("日本語", "1"), ("é", "")],
-            [
-                ("A", &|row| Tone::Plain.cell(row.0)),
-                ("B", &|row| Tone::Plain.cell(row.1)),
-            ],
+            [("A", &|row| Tone::Plain.cell(row.0)), ("B", &|row| Tone::Plain.cell(row.1))],
         );
         assert_eq!(table, "A       B\n日本語  1\né");
     }
@@ -212,10 +196,7 @@ mod tests {
     fn output_has_no_color_without_terminal() {
         let table = Paint(false).table(
             &["x"],
-            [
-                ("A", &|item| Tone::Bad.cell(item)),
-                ("B", &|item| Tone::Good.cell(item)),
-            ],
+            [("A", &|item| Tone::Bad.cell(item)), ("B", &|item| Tone::Good.cell(item))],
         );
         assert_eq!(table, "A  B\nx  x");
         assert_eq!(Paint(false).text(Tone::Bad, "x"), "x");

@@ -69,11 +69,7 @@ impl Session {
         let client = builder.deadline(Duration::from_millis(500)).build().ok()?;
         let names: Vec<String> = if reason == "PURPOSE_UNKNOWN" {
             let response = client.purposes().await.ok()?;
-            response
-                .purposes
-                .into_iter()
-                .map(|purpose| purpose.name)
-                .collect()
+            response.purposes.into_iter().map(|purpose| purpose.name).collect()
         } else {
             client.namespaces().await.ok()?.namespaces
         };

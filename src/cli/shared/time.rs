@@ -98,16 +98,7 @@ mod tests {
         assert_eq!(parse_timeout("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_timeout("5"), Ok(Duration::from_secs(5)));
         assert_eq!(parse_timeout("2m"), Ok(Duration::from_secs(120)));
-        for bad in [
-            "",
-            "s",
-            "0s",
-            "2h",
-            "-1s",
-            "1.5s",
-            "99999m",
-            "18446744073709551615m",
-        ] {
+        for bad in ["", "s", "0s", "2h", "-1s", "1.5s", "99999m", "18446744073709551615m"] {
             assert!(parse_timeout(bad).is_err(), "{bad}");
         }
     }
@@ -117,17 +108,7 @@ mod tests {
         assert_eq!(parse_long_duration("30m"), Ok(Duration::from_secs(1_800)));
         assert_eq!(parse_long_duration("2h"), Ok(Duration::from_secs(7_200)));
         assert_eq!(parse_long_duration("1d"), Ok(Duration::from_secs(86_400)));
-        for bad in [
-            "",
-            "h",
-            "0h",
-            "2",
-            "2s",
-            "-1h",
-            "1.5h",
-            "367d",
-            "18446744073709551615d",
-        ] {
+        for bad in ["", "h", "0h", "2", "2s", "-1h", "1.5h", "367d", "18446744073709551615d"] {
             assert!(parse_long_duration(bad).is_err(), "{bad}");
         }
     }
@@ -136,14 +117,9 @@ mod tests {
     fn until_round_trips_rfc3339() {
         let end = parse_until("2030-01-31T12:00:00Z").unwrap();
         assert_eq!(end.to_string(), "2030-01-31T12:00:00Z");
-        for bad in [
-            "",
-            "tomorrow",
-            "12:00",
-            "2030-01-31",
-            "2030-01-31T12:00:00",
-            "2030-01-31 12:00:00Z",
-        ] {
+        for bad in
+            ["", "tomorrow", "12:00", "2030-01-31", "2030-01-31T12:00:00", "2030-01-31 12:00:00Z"]
+        {
             assert!(parse_until(bad).is_err(), "{bad}");
         }
     }

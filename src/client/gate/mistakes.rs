@@ -31,9 +31,7 @@ impl Mistakes {
             return Some(Vec::new());
         };
         let mistakes = mistakes.into_iter().take(MAX_IDENTIFIER_WARNINGS);
-        let warnings: Vec<_> = mistakes
-            .map(|one| self.count(naming, service, one))
-            .collect();
+        let warnings: Vec<_> = mistakes.map(|one| self.count(naming, service, one)).collect();
         client.warn_once(&warnings);
         (worst != MistakeKind::TypeUndeclared).then_some(warnings)
     }
@@ -51,10 +49,7 @@ impl Mistakes {
             report.calls += 1;
             return warning.clone();
         }
-        let Mistake {
-            kind,
-            identifier_type,
-        } = &key.2;
+        let Mistake { kind, identifier_type } = &key.2;
         let warning = naming.types.warning(*kind, identifier_type.as_str());
         if unreported.len() < MAX_MISTAKES_PER_CALL {
             let label = naming.types.label(identifier_type);

@@ -39,11 +39,7 @@ pub struct GateOptions {
 
 impl Default for GateOptions {
     fn default() -> Self {
-        Self {
-            namespaces: Vec::new(),
-            purposes: Vec::new(),
-            exact_up_to: 1_000_000,
-        }
+        Self { namespaces: Vec::new(), purposes: Vec::new(), exact_up_to: 1_000_000 }
     }
 }
 
@@ -103,9 +99,7 @@ impl Client {
             shared: Arc::clone(&shared),
         }));
         tokio::spawn(LeaseRenewer::new(shared, options)?.run(opened));
-        outcome
-            .await
-            .map_err(|_| Error::broken("the runtime has shut down"))??;
+        outcome.await.map_err(|_| Error::broken("the runtime has shut down"))??;
         *ignore_poison(self.0.gate.lock()) = Arc::downgrade(&gate.0);
         Ok(gate)
     }
@@ -129,11 +123,7 @@ impl Gate {
     /// Returns `None` if an identifier is invalid or the gate has no lease.
     pub fn person(&self, identifiers: &[Identifier]) -> Option<Person> {
         let (tokens, settings) = self.0.shared.tokens(identifiers)?;
-        Some(Person {
-            gate: self.0.shared.id,
-            tokens,
-            settings,
-        })
+        Some(Person { gate: self.0.shared.id, tokens, settings })
     }
 
     /// Like [`Self::check`], but uses subject tokens that this gate has precomputed.
@@ -162,28 +152,17 @@ impl Gate {
     pub async fn ask_all(&self, requests: Vec<CheckRequest>) -> Vec<Result<Allowed, Denied>> {
         let local: Vec<_> = requests
             .iter()
-            .map(|request| {
-                Some(evaluate_response(
-                    self.answer(request)?,
-                    request.min_revision,
-                ))
-            })
+            .map(|request| Some(evaluate_response(self.answer(request)?, request.min_revision)))
             .collect();
         let remote: Vec<_> = requests
             .into_iter()
             .zip(&local)
             .filter_map(|(request, local)| local.is_none().then_some(request))
             .collect();
-        let mut remote_results = if remote.is_empty() {
-            Vec::new()
-        } else {
-            self.client().batch_check(remote).await
-        }
-        .into_iter();
-        local
-            .into_iter()
-            .filter_map(|local| local.or_else(|| remote_results.next()))
-            .collect()
+        let mut remote_results =
+            if remote.is_empty() { Vec::new() } else { self.client().batch_check(remote).await }
+                .into_iter();
+        local.into_iter().filter_map(|local| local.or_else(|| remote_results.next())).collect()
     }
 
     /// Returns the remaining lease time, or the error that explains why the gate has no lease.
@@ -238,10 +217,7 @@ impl Gate {
         namespace: &str,
         identifiers: &[Identifier],
         revision: u64,
-    ) -> Option<(
-        Vec<refrain_domain::PurposeName>,
-        Arc<refrain_domain::Registry>,
-    )> {
+    ) -> Option<(Vec<refrain_domain::PurposeName>, Arc<refrain_domain::Registry>)> {
         self.0.shared.signal_scope(namespace, identifiers, revision)
     }
 

@@ -41,19 +41,12 @@ pub struct LeaseRenewer {
 
 impl LeaseRenewer {
     pub fn new(shared: Arc<Shared>, options: GateOptions) -> Result<Self, Error> {
-        let GateOptions {
-            mut namespaces,
-            purposes,
-            exact_up_to,
-        } = options;
+        let GateOptions { mut namespaces, purposes, exact_up_to } = options;
         let default_namespace = &shared.client.0.settings.namespace;
         if namespaces.is_empty() && !default_namespace.is_empty() {
             namespaces.push(default_namespace.clone());
         }
-        let subscription = Some(v1::GateSubscription {
-            namespaces,
-            purposes,
-        });
+        let subscription = Some(v1::GateSubscription { namespaces, purposes });
         Ok(Self {
             shared,
             subscription: Subscription::parse(subscription.as_ref())
@@ -76,8 +69,7 @@ impl LeaseRenewer {
             let started = self.shared.now();
             let run_session = Box::pin(self.run_session(&mut opened));
             let result = stop.run_until_cancelled(run_session).await;
-            self.shared
-                .update(|state| state.expires_at = Duration::ZERO);
+            self.shared.update(|state| state.expires_at = Duration::ZERO);
             // Releasing the lease is best-effort. If the request is lost, the lease simply expires.
             let _ = self.renew(true).await;
             if let Some(Err(error)) = result {
@@ -87,11 +79,8 @@ impl LeaseRenewer {
                 }
                 // Wait about as long as the failed session lasted. Each retry downloads a new
                 // snapshot, so this delay limits the load on the node when snapshots are large.
-                let pause = self
-                    .shared
-                    .now()
-                    .saturating_sub(started)
-                    .clamp(MIN_BACKOFF, MAX_BACKOFF);
+                let pause =
+                    self.shared.now().saturating_sub(started).clamp(MIN_BACKOFF, MAX_BACKOFF);
                 stop.run_until_cancelled(sleep(pause)).await;
             }
         }
@@ -117,9 +106,7 @@ impl LeaseRenewer {
             *lock(&self.shared.last_error) = response.as_ref().err().cloned();
             // `lease_ms` is zero while the gate is still catching up, because the leader does not
             // grant a lease until then.
-            let granted = response
-                .as_ref()
-                .is_ok_and(|response| response.lease_ms > 0);
+            let granted = response.as_ref().is_ok_and(|response| response.lease_ms > 0);
             match response {
                 Ok(response) if response.unknown => break,
                 Ok(response)
@@ -185,16 +172,12 @@ impl LeaseRenewer {
         let secret = recipient
             .open(response.encapsulated, &response.token_key)
             .ok_or_else(|| invalid("cannot decrypt the token key"))?;
-        let (key, _) = self
-            .shared
-            .keys
-            .get_or_init(|| (TokenKey::new(*secret), DecisionKey::derive(&secret)));
+        let (key, _) =
+            self.shared.keys.get_or_init(|| (TokenKey::new(*secret), DecisionKey::derive(&secret)));
         // Fail if the token key has changed. The gate would keep computing subject tokens with the
         // old key, and those tokens would not match any record.
         if *key.expose() != *secret {
-            return Err(invalid(
-                "the cluster's token key has changed: open a new gate",
-            ));
+            return Err(invalid("the cluster's token key has changed: open a new gate"));
         }
         Ok(())
     }
@@ -205,10 +188,8 @@ impl LeaseRenewer {
             subscription: self.renewal.subscription.clone(),
             exact_up_to: self.exact_up_to,
         };
-        let (mut chunks, mut replica) = (
-            ResumableStream::new(client, Effect::Read, client.backup_timeouts()),
-            None,
-        );
+        let (mut chunks, mut replica) =
+            (ResumableStream::new(client, Effect::Read, client.backup_timeouts()), None);
         loop {
             let chunk = chunks.next(&request).await?;
             let changes = chunk.changes.unwrap_or_default();
@@ -236,11 +217,7 @@ impl LeaseRenewer {
     async fn stay_registered(&self) {
         loop {
             sleep(MIN_BACKOFF).await;
-            if self
-                .renew(false)
-                .await
-                .is_ok_and(|response| response.unknown)
-            {
+            if self.renew(false).await.is_ok_and(|response| response.unknown) {
                 return;
             }
         }
@@ -250,10 +227,7 @@ impl LeaseRenewer {
         // Use a timeout short enough to fail over to another node before the lease expires.
         let timeout = (self.lease / 2).max(MIN_BACKOFF);
         let (timeouts, request) = (
-            CallTimeouts {
-                call: timeout,
-                attempt: timeout,
-            },
+            CallTimeouts { call: timeout, attempt: timeout },
             v1::RenewLeaseRequest {
                 leaving,
                 services: self.shared.take_callers(),
@@ -261,10 +235,7 @@ impl LeaseRenewer {
                 ..self.renewal.clone()
             },
         );
-        self.shared
-            .client
-            .call_with_timeouts(timeouts, Effect::Read, request)
-            .await
+        self.shared.client.call_with_timeouts(timeouts, Effect::Read, request).await
     }
 }
 

@@ -169,12 +169,9 @@ impl Shared {
 
     pub fn lease(&self) -> Result<Duration, Error> {
         let last_error = || {
-            lock(&self.last_error)
-                .clone()
-                .unwrap_or_else(|| Error::broken("the gate has no lease"))
+            lock(&self.last_error).clone().unwrap_or_else(|| Error::broken("the gate has no lease"))
         };
-        self.with_lease(|_, remaining| Some(remaining))
-            .ok_or_else(last_error)
+        self.with_lease(|_, remaining| Some(remaining)).ok_or_else(last_error)
     }
 
     fn record_caller(&self, service: &ServiceName, version: u32) {
@@ -182,9 +179,7 @@ impl Shared {
             let mut callers = lock(&self.callers);
             if callers
                 .get(service)
-                .map_or(callers.len() < MAX_GATE_SERVICES - 1, |lowest| {
-                    version < *lowest
-                })
+                .map_or(callers.len() < MAX_GATE_SERVICES - 1, |lowest| version < *lowest)
             {
                 callers.insert(service.clone(), version);
             }
@@ -203,38 +198,27 @@ impl Shared {
     }
 
     pub fn take_callers(&self) -> BTreeMap<String, u32> {
-        let (mut callers, own_version) = (
-            std::mem::take(&mut *lock(&self.callers)),
-            self.client.0.settings.schema_version,
-        );
+        let (mut callers, own_version) =
+            (std::mem::take(&mut *lock(&self.callers)), self.client.0.settings.schema_version);
         if self.own_service_seen.swap(false, Relaxed) {
             callers
                 .entry(self.service.clone())
                 .and_modify(|lowest| *lowest = own_version.min(*lowest))
                 .or_insert(own_version);
         }
-        callers
-            .into_iter()
-            .map(|(service, version)| (service.to_string(), version))
-            .collect()
+        callers.into_iter().map(|(service, version)| (service.to_string(), version)).collect()
     }
 
     fn naming<'a>(&'a self, replica: &'a PartialReplica, namespace: &str) -> Option<Tokenizer<'a>> {
-        let namespace = if namespace.is_empty() {
-            &self.client.0.settings.namespace
-        } else {
-            namespace
-        };
+        let namespace =
+            if namespace.is_empty() { &self.client.0.settings.namespace } else { namespace };
         replica.naming(&self.keys.get()?.0, namespace)
     }
 
     pub fn tokens(&self, identifiers: &[Identifier]) -> Option<(Vec<SubjectToken>, Derivation)> {
         self.with_lease(|replica, _| {
             let naming = self.naming(replica, "")?;
-            Some((
-                self.own_tokens(&naming, identifiers)?,
-                Derivation::of(&naming),
-            ))
+            Some((self.own_tokens(&naming, identifiers)?, Derivation::of(&naming)))
         })
     }
 
@@ -245,9 +229,7 @@ impl Shared {
         identifiers: &[Identifier],
     ) -> Option<Vec<SubjectToken>> {
         let tokens = naming.tokens(identifiers).ok()?;
-        self.mistakes
-            .review(&self.client, naming, &self.service, identifiers)
-            .map(|_| tokens)
+        self.mistakes.review(&self.client, naming, &self.service, identifiers).map(|_| tokens)
     }
 
     /// Evaluates a check against the replica. Avoids cloning the reference-counted names, because
@@ -262,13 +244,7 @@ impl Shared {
         self.with_lease(|replica, _| {
             let naming = self.naming(replica, "")?;
             let tokens = tokens(&naming)?;
-            replica.decision(
-                naming.namespace,
-                tokens.as_ref(),
-                purpose,
-                &self.service,
-                version,
-            )
+            replica.decision(naming.namespace, tokens.as_ref(), purpose, &self.service, version)
         })
     }
 
@@ -291,31 +267,18 @@ impl Shared {
         let own_version = self.client.0.settings.schema_version;
         self.with_lease(|replica, _| {
             let naming = self.naming(replica, namespace).filter(|_| !want_stamp)?;
-            let service = if service.is_empty() {
-                self.service.clone()
-            } else {
-                service.parse().ok()?
-            };
+            let service =
+                if service.is_empty() { self.service.clone() } else { service.parse().ok()? };
             Some(ResolvedCheck {
                 namespace: naming.namespace.clone(),
                 settings: Derivation::of(&naming),
                 tokens: naming.tokens(identifiers).ok()?,
                 purpose: replica.purpose(purpose)?.into_owned(),
-                warnings: self
-                    .mistakes
-                    .review(&self.client, &naming, &service, identifiers)?,
+                warnings: self.mistakes.review(&self.client, &naming, &service, identifiers)?,
                 service,
-                schema_version: if *schema_version == 0 {
-                    own_version
-                } else {
-                    *schema_version
-                },
+                schema_version: if *schema_version == 0 { own_version } else { *schema_version },
                 min_revision: *min_revision,
-                region: if region.is_empty() {
-                    None
-                } else {
-                    Some(Region::parse(region).ok()?)
-                },
+                region: if region.is_empty() { None } else { Some(Region::parse(region).ok()?) },
             })
         })
     }
@@ -330,24 +293,16 @@ impl Shared {
 
     pub fn respond(&self, check: &ResolvedCheck) -> Option<CheckResponse> {
         let at = self.client.0.settings.clock.now();
-        self.build_response(
-            check,
-            &self.with_lease(|replica, _| self.decide(check, replica, at))?,
-        )
+        self.build_response(check, &self.with_lease(|replica, _| self.decide(check, replica, at))?)
     }
 
     #[cfg(feature = "sidecar")]
     pub fn respond_all(&self, requests: &[CheckRequest]) -> Option<Vec<CheckResponse>> {
-        let checks: Vec<ResolvedCheck> = requests
-            .iter()
-            .map(|request| self.resolve(request))
-            .collect::<Option<_>>()?;
+        let checks: Vec<ResolvedCheck> =
+            requests.iter().map(|request| self.resolve(request)).collect::<Option<_>>()?;
         let at = self.client.0.settings.clock.now();
         let verdicts: Vec<Verdict> = self.with_lease(|replica, _| {
-            checks
-                .iter()
-                .map(|check| self.decide(check, replica, at))
-                .collect()
+            checks.iter().map(|check| self.decide(check, replica, at)).collect()
         })?;
         checks
             .iter()

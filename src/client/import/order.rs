@@ -38,12 +38,7 @@ impl StepOrder {
     /// Waits until all rows before `row` are committed.
     async fn reach(&self, row: u64) {
         // This cannot fail, because `self` owns the sender.
-        drop(
-            self.committed
-                .subscribe()
-                .wait_for(|next| *next >= row)
-                .await,
-        );
+        drop(self.committed.subscribe().wait_for(|next| *next >= row).await);
     }
 
     /// Sends the step that begins at `first_row`. If the previous step is still in flight, tries
@@ -56,8 +51,7 @@ impl StepOrder {
         in_turn: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         // Do not overtake a step that has not been sent.
-        self.reach(self.held_row.load(Ordering::Relaxed).min(first_row))
-            .await;
+        self.reach(self.held_row.load(Ordering::Relaxed).min(first_row)).await;
         let is_early = *self.committed.borrow() < first_row;
         let mut may_be_applied = false;
         if is_early

@@ -21,13 +21,7 @@ pub struct PendingSteps<'a, F> {
 
 impl<'a, F: FnMut(&ImportStep)> PendingSteps<'a, F> {
     pub fn new(client: &'a Client, header: &'a ImportHeader, on_step: F) -> Self {
-        Self {
-            client,
-            header,
-            on_step,
-            steps: VecDeque::new(),
-            barrier: None,
-        }
+        Self { client, header, on_step, steps: VecDeque::new(), barrier: None }
     }
 
     /// Queues a committed import step until the gates have applied it. Waits if the queue is full.

@@ -22,20 +22,14 @@ pub fn permit(gate: &Gate, request: &CheckRequest) -> Option<Result<Permit, Deni
         let inner = Arc::new(PermitInner {
             request: request.clone(),
             gate: Some(Box::new(move || {
-                owned_gate
-                    .shared()
-                    .allows_for(&check)
-                    .ok_or_else(|| denial(&owned_gate, &check))
+                owned_gate.shared().allows_for(&check).ok_or_else(|| denial(&owned_gate, &check))
             })),
             state: Mutex::new(Ok((allowed, Instant::now()))),
             ended: CancellationToken::new(),
         });
         let observed = Arc::downgrade(&inner);
-        gate.shared().observe(move || {
-            observed
-                .upgrade()
-                .is_some_and(|inner| inner.state().is_ok())
-        });
+        gate.shared()
+            .observe(move || observed.upgrade().is_some_and(|inner| inner.state().is_ok()));
         // Check again, in case an update arrived before the observer was registered.
         drop(inner.state());
         let permit = Permit(Arc::clone(&inner));
@@ -46,10 +40,8 @@ pub fn permit(gate: &Gate, request: &CheckRequest) -> Option<Result<Permit, Deni
 }
 
 fn denial(gate: &Gate, check: &ResolvedCheck) -> Denied {
-    let denied = gate
-        .shared()
-        .respond(check)
-        .and_then(|response| evaluate_response(response, 0).err());
+    let denied =
+        gate.shared().respond(check).and_then(|response| evaluate_response(response, 0).err());
     denied.unwrap_or_else(|| {
         Error::broken("the gate can no longer evaluate checks locally: request a new permit").into()
     })

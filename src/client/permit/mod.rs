@@ -61,9 +61,8 @@ impl Client {
     /// Like `permit`, but takes a full request, for example to specify a region.
     pub async fn permit_for(&self, request: CheckRequest) -> Result<Permit, Denied> {
         #[cfg(feature = "gate")]
-        if let Some(decided) = self
-            .current_gate()
-            .and_then(|gate| from_gate::permit(&gate, &request))
+        if let Some(decided) =
+            self.current_gate().and_then(|gate| from_gate::permit(&gate, &request))
         {
             return decided;
         }

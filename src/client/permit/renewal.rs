@@ -96,10 +96,8 @@ async fn renew(client: &Client) {
 }
 
 async fn renew_batch(client: &Client, batch: &[Arc<PermitInner>]) {
-    let (sent_at, requests) = (
-        Instant::now(),
-        batch.iter().map(|permit| permit.request.clone()).collect(),
-    );
+    let (sent_at, requests) =
+        (Instant::now(), batch.iter().map(|permit| permit.request.clone()).collect());
     let results = client.batch_check(requests).await;
     for (permit, result) in batch.iter().zip(results) {
         permit.renew(result, sent_at);
@@ -111,17 +109,10 @@ async fn watch_events(client: &Client) {
     // with watching only the client's namespace.
     let own_namespace =
         Some(&*client.0.settings.namespace).filter(|namespace| !namespace.is_empty());
-    for namespaces in [
-        Vec::new(),
-        vec![own_namespace.unwrap_or("default").to_owned()],
-    ]
-    .into_iter()
-    .cycle()
+    for namespaces in
+        [Vec::new(), vec![own_namespace.unwrap_or("default").to_owned()]].into_iter().cycle()
     {
-        let mut feed = client.watch(WatchRequest {
-            namespaces,
-            ..Default::default()
-        });
+        let mut feed = client.watch(WatchRequest { namespaces, ..Default::default() });
         while let Some(Ok(item)) = feed.next().await {
             if matches!(item, Seen::Event(_)) {
                 client.0.permits.due.notify_one();

@@ -95,10 +95,7 @@ mod tests {
 
     #[test]
     fn highest_ancestor_floor_applies() {
-        let floors = floors(
-            2,
-            &[("a", 5), ("a.b", 3), ("a.b.c", 0), ("ab", 0), ("z", 8)],
-        );
+        let floors = floors(2, &[("a", 5), ("a.b", 3), ("a.b.c", 0), ("ab", 0), ("z", 8)]);
         for (purpose, needed) in [("a", 5), ("a.b", 5), ("a.b.c", 5), ("ab", 2), ("z", 8)] {
             let built = needed - 1;
             let expected = NoGoAhead::SchemaTooOld { built, needed };
@@ -109,10 +106,7 @@ mod tests {
             let expected = Err(NoGoAhead::PurposeUnknown);
             assert_eq!(floors.check(unknown, 9), expected, "{unknown}");
         }
-        let expected = NoGoAhead::SchemaUnknown {
-            built: 10,
-            registry: 9,
-        };
+        let expected = NoGoAhead::SchemaUnknown { built: 10, registry: 9 };
         assert_eq!(floors.check("z", 10), Err(expected));
     }
 }

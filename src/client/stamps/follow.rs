@@ -52,16 +52,9 @@ async fn poll_cluster(shared: &Shared, with_registry: bool) -> PollResult {
         attempt: shared.options.max_staleness / client.0.endpoints.attempts_per_deadline(),
     };
     let keys = client.stamp_keys_with_timeouts(timeouts).await;
-    let registry = if with_registry {
-        Some(client.purposes_with_timeouts(timeouts).await)
-    } else {
-        None
-    };
-    PollResult {
-        sent_at,
-        keys,
-        registry,
-    }
+    let registry =
+        if with_registry { Some(client.purposes_with_timeouts(timeouts).await) } else { None };
+    PollResult { sent_at, keys, registry }
 }
 
 /// Stores the result of a poll and returns the cluster's revision. If the poll failed, the
@@ -86,9 +79,7 @@ fn is_different_cluster(shared: &Shared, result: &PollResult) -> bool {
     let view = shared.view();
     let watched = view.keys.as_ref().ok().map(|keys| keys.cluster_id());
     let responding = result.keys.as_ref().ok().map(|keys| &keys.cluster_id);
-    watched
-        .zip(responding)
-        .is_some_and(|(one, other)| one != *other)
+    watched.zip(responding).is_some_and(|(one, other)| one != *other)
 }
 
 /// Resets the ledger to start at the cluster's current revision.
@@ -167,8 +158,5 @@ fn changes_keys_or_floors(item: &Seen) -> bool {
     let Seen::Event(event) = item else {
         return false;
     };
-    matches!(
-        event.kind(),
-        EventKind::StampKey | EventKind::Purpose | EventKind::SchemaFloor
-    )
+    matches!(event.kind(), EventKind::StampKey | EventKind::Purpose | EventKind::SchemaFloor)
 }

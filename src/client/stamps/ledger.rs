@@ -29,9 +29,7 @@ impl Moment {
     /// Returns the time elapsed since `earlier`.
     pub(super) fn since(self, earlier: Self) -> Duration {
         let wall = Duration::from_millis(self.wall.0.saturating_sub(earlier.wall.0));
-        self.monotonic
-            .saturating_duration_since(earlier.monotonic)
-            .max(wall)
+        self.monotonic.saturating_duration_since(earlier.monotonic).max(wall)
     }
 }
 
@@ -119,10 +117,7 @@ impl Ledger {
 
     /// Clears the ledger because the watch ended or could not start.
     pub(super) fn invalidate(&mut self, reason: String) {
-        *self = Self {
-            began: Err(reason),
-            ..Self::new(self.options.clone())
-        };
+        *self = Self { began: Err(reason), ..Self::new(self.options.clone()) };
     }
 
     pub(super) fn seen(&self) -> u64 {
@@ -215,10 +210,7 @@ impl Ledger {
         now: Moment,
     ) -> Result<Duration, NoGoAhead> {
         let not_following = |reason: &str| NoGoAhead::NotFollowing(reason.to_owned());
-        let began = self
-            .began
-            .as_ref()
-            .map_err(|reason| not_following(reason))?;
+        let began = self.began.as_ref().map_err(|reason| not_following(reason))?;
         let (Some(last_item_at), Some(confirmed)) = (self.last_item_at, self.confirmed) else {
             let reason = "the watch has just started or reconnected, and the cluster has not \
                 responded yet";
@@ -228,10 +220,7 @@ impl Ledger {
             (self.options.max_staleness, self.seen, self.evicted_revision);
         let age = now.since(last_item_at).max(now.since(confirmed));
         if age > max_staleness {
-            return Err(NoGoAhead::Silent {
-                age,
-                bound: max_staleness,
-            });
+            return Err(NoGoAhead::Silent { age, bound: max_staleness });
         }
         if revision < *began {
             let began = *began;
@@ -245,10 +234,7 @@ impl Ledger {
             return Err(NoGoAhead::RulesChanged { revision, changed });
         }
         if revision < evicted_revision {
-            return Err(NoGoAhead::Forgotten {
-                revision,
-                forgotten: evicted_revision,
-            });
+            return Err(NoGoAhead::Forgotten { revision, forgotten: evicted_revision });
         }
         for token in tokens {
             // In a child namespace, the token has a suffix with the subject's token in the parent
@@ -276,9 +262,7 @@ impl Ledger {
     pub(super) fn time(&self, now: Moment) -> Millis {
         let node_clock = self.node_clock.map(|(sent, last_item_at)| {
             let since = u64::try_from(
-                now.monotonic
-                    .saturating_duration_since(last_item_at.monotonic)
-                    .as_millis(),
+                now.monotonic.saturating_duration_since(last_item_at.monotonic).as_millis(),
             );
             Millis(sent.0.saturating_add(since.unwrap_or(u64::MAX)))
         });
@@ -286,11 +270,8 @@ impl Ledger {
     }
 
     fn record(&mut self, event: &Event, now: Moment) {
-        let keys: Vec<Option<ParsedToken>> = event
-            .tokens
-            .iter()
-            .map(|entry| parse_token(&entry.token))
-            .collect();
+        let keys: Vec<Option<ParsedToken>> =
+            event.tokens.iter().map(|entry| parse_token(&entry.token)).collect();
         // A malformed token could belong to any subject, so treat the event as a global change.
         if keys.contains(&None) || affects_all_subjects(event) {
             self.rules_revision = event.revision;

@@ -127,10 +127,7 @@ impl LiveStampsBuilder {
         let shared = Arc::new(Shared::new(options, self.remembered));
         let task_shared = Arc::clone(&shared);
         let task = tokio::spawn(async move { follow::run(&task_shared).await });
-        Ok(LiveStamps(Arc::new(WatchHandle {
-            shared,
-            task: task.abort_handle(),
-        })))
+        Ok(LiveStamps(Arc::new(WatchHandle { shared, task: task.abort_handle() })))
     }
 }
 
@@ -189,9 +186,7 @@ impl Shared {
         }
         let view = self.view();
         let now = self.now();
-        let age = view
-            .ledger
-            .check(allowed.revision(), allowed.tokens(), now)?;
+        let age = view.ledger.check(allowed.revision(), allowed.tokens(), now)?;
         let built = self.options.client.0.settings.schema_version;
         view.floors()?.check(wanted.purpose, built)?;
         Ok(GoAhead { allowed, age })

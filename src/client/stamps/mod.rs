@@ -138,25 +138,20 @@ impl Client {
 
     /// Returns the public keys that verify stamps.
     pub async fn stamp_keys(&self) -> Result<ListStampKeysResponse, Error> {
-        self.stamp_keys_with_timeouts(self.0.settings.timeouts)
-            .await
+        self.stamp_keys_with_timeouts(self.0.settings.timeouts).await
     }
 
     async fn stamp_keys_with_timeouts(
         &self,
         timeouts: CallTimeouts,
     ) -> Result<ListStampKeysResponse, Error> {
-        self.call_with_timeouts(timeouts, Effect::Read, ListStampKeysRequest {})
-            .await
+        self.call_with_timeouts(timeouts, Effect::Read, ListStampKeysRequest {}).await
     }
 
     /// Substitutes the client's namespace if `wanted` does not specify one.
     fn with_default_namespace<'a>(&'a self, wanted: Wanted<'a>) -> Wanted<'a> {
         match wanted.namespace {
-            "" => Wanted {
-                namespace: &self.0.settings.namespace,
-                ..wanted
-            },
+            "" => Wanted { namespace: &self.0.settings.namespace, ..wanted },
             _ => wanted,
         }
     }

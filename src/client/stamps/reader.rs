@@ -43,10 +43,7 @@ type FetchResult = Result<Arc<CachedKeys>, NoGoAhead>;
 
 impl Stamps {
     pub(super) fn new(client: Client) -> Self {
-        Self {
-            client,
-            cache: Arc::default(),
-        }
+        Self { client, cache: Arc::default() }
     }
 
     /// Verifies a stamp for a namespace and purpose.
@@ -78,10 +75,7 @@ impl Stamps {
         wanted: Wanted<'_>,
     ) -> Result<AllowedAsOf, Denied> {
         let now = self.client.0.settings.clock.now().0 / 1_000;
-        match keys
-            .set
-            .judge(stamp, self.client.with_default_namespace(wanted), now)
-        {
+        match keys.set.judge(stamp, self.client.with_default_namespace(wanted), now) {
             Offline::AllowedAsOf(allowed) => Ok(allowed),
             Offline::Deny(denied) => Err(denied),
         }
@@ -171,22 +165,15 @@ mod tests {
             accepted_until: until.map(|seconds| prost_types::Timestamp { seconds, nanos: 0 }),
             ..StampKey::default()
         });
-        ListStampKeysResponse {
-            keys: keys.collect(),
-            revision: 1,
-            cluster_id: "ab".repeat(16),
-        }
+        ListStampKeysResponse { keys: keys.collect(), revision: 1, cluster_id: "ab".repeat(16) }
     }
 
     #[test]
     fn key_set_skips_expired_and_rejects_invalid_keys() {
         let key = |byte| SigningKey::new(&[byte; 32]).public();
         let bytes = |byte| key(byte).as_bytes().to_vec();
-        let all = keys_response(vec![
-            (bytes(1), None),
-            (bytes(2), Some(100)),
-            (bytes(3), Some(101)),
-        ]);
+        let all =
+            keys_response(vec![(bytes(1), None), (bytes(2), Some(100)), (bytes(3), Some(101))]);
         let set = key_set(&all, Millis(100_000)).unwrap();
         assert_eq!(set.keys(), [key(1), key(3)]);
         assert_eq!(set.cluster_id(), all.cluster_id);
@@ -194,17 +181,11 @@ mod tests {
         for bad in [vec![], vec![1; 31], vec![0; 32]] {
             assert!(key_set(&keys_response(vec![(bad, None)]), Millis(0)).is_err());
         }
-        let without_cluster_id = ListStampKeysResponse {
-            cluster_id: String::new(),
-            ..keys_response(vec![])
-        };
+        let without_cluster_id =
+            ListStampKeysResponse { cluster_id: String::new(), ..keys_response(vec![]) };
         assert!(key_set(&without_cluster_id, Millis(0)).is_err());
         assert!(
-            key_set(
-                &keys_response(vec![(bytes(1), None); MAX_STAMP_KEYS + 1]),
-                Millis(0)
-            )
-            .is_err()
+            key_set(&keys_response(vec![(bytes(1), None); MAX_STAMP_KEYS + 1]), Millis(0)).is_err()
         );
     }
 }

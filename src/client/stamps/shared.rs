@@ -71,10 +71,7 @@ impl Shared {
     }
 
     pub(super) fn now(&self) -> Moment {
-        Moment {
-            monotonic: Instant::now(),
-            wall: self.options.client.0.settings.clock.now(),
-        }
+        Moment { monotonic: Instant::now(), wall: self.options.client.0.settings.clock.now() }
     }
 
     /// Modifies the view and wakes all waiting checks.

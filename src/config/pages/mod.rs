@@ -76,13 +76,9 @@ impl TryFrom<String> for Color {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let bytes = text
-            .strip_prefix('#')
-            .and_then(|digits| hex::decode(digits).ok());
+        let bytes = text.strip_prefix('#').and_then(|digits| hex::decode(digits).ok());
         let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
-        bytes
-            .map(Self)
-            .ok_or("expected a color such as \"#1d4ed8\"")
+        bytes.map(Self).ok_or("expected a color such as \"#1d4ed8\"")
     }
 }
 
@@ -159,19 +155,14 @@ impl Pages {
             brand.resolve(dir)?;
         }
         for (name, form) in &self.forms {
-            let valid = form
-                .purposes
-                .iter()
-                .all(|purpose| PurposeName::parse(purpose).is_ok());
+            let valid = form.purposes.iter().all(|purpose| PurposeName::parse(purpose).is_ok());
             if !valid || !(1..=limits::MAX_PURPOSES_PER_REQUEST).contains(&form.purposes.len()) {
                 return Err(format!(
                     "forms.{name}: `purposes` must list 1 to 64 valid purpose names, or \"*\""
                 ));
             }
         }
-        self.mailer
-            .as_mut()
-            .map_or(Ok(()), |mailer| mailer.resolve(dir))
+        self.mailer.as_mut().map_or(Ok(()), |mailer| mailer.resolve(dir))
     }
 
     pub fn brand(&self, namespace: &str) -> &Brand {
@@ -189,20 +180,14 @@ impl Pages {
 /// Returns `true` if `text` is a plain origin that cannot inject other directives into a
 /// `Content-Security-Policy` header.
 fn is_origin(text: &str) -> bool {
-    let host = text
-        .strip_prefix("https://")
-        .or(text.strip_prefix("http://"));
+    let host = text.strip_prefix("https://").or(text.strip_prefix("http://"));
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-:*".contains(&byte);
     host.is_some_and(|host| !host.is_empty() && host.bytes().all(is_allowed))
 }
 
 impl Brand {
     fn resolve(&mut self, dir: &Path) -> Result<(), String> {
-        if self
-            .privacy_url
-            .as_ref()
-            .is_some_and(|url| !url.starts_with("https://"))
-        {
+        if self.privacy_url.as_ref().is_some_and(|url| !url.starts_with("https://")) {
             return Err("privacy_url: expected a URL that starts with https://".to_owned());
         }
         if !self.public_url.as_deref().is_none_or(is_issuer_url) {
@@ -215,20 +200,13 @@ impl Brand {
         let Some(logo) = &mut self.logo else {
             return Ok(());
         };
-        let kind = match &*logo
-            .rsplit('.')
-            .next()
-            .unwrap_or_default()
-            .to_ascii_lowercase()
-        {
+        let kind = match &*logo.rsplit('.').next().unwrap_or_default().to_ascii_lowercase() {
             "svg" => "svg+xml",
             "png" => "png",
             "webp" => "webp",
             "jpg" | "jpeg" => "jpeg",
             _ => {
-                return Err(format!(
-                    "logo {logo}: expected a .svg, .png, .webp or .jpg file"
-                ));
+                return Err(format!("logo {logo}: expected a .svg, .png, .webp or .jpg file"));
             }
         };
         let bytes = fs::read(dir.join(&logo)).map_err(|error| format!("logo {logo}: {error}"))?;

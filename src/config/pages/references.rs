@@ -44,11 +44,9 @@ impl Pages {
         let mut check = |setting: String, namespace: &str, purposes: &[String]| {
             problems.extend(known.check(&setting, namespace, purposes));
         };
-        for (table, lists) in [
-            ("shown", &self.shown),
-            ("hidden", &self.hidden),
-            ("published", &self.published),
-        ] {
+        for (table, lists) in
+            [("shown", &self.shown), ("hidden", &self.hidden), ("published", &self.published)]
+        {
             for (namespace, names) in lists {
                 check(format!("{table}.{namespace}"), namespace, names);
             }

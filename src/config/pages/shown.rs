@@ -41,9 +41,7 @@ fn check_list(namespace: &str, names: &[String]) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     for name in names {
         if name == "*" || PurposeName::parse(name).is_err() {
-            return Err(format!(
-                "invalid purpose `{name}`: list each purpose by name"
-            ));
+            return Err(format!("invalid purpose `{name}`: list each purpose by name"));
         }
         if !seen.insert(name) {
             return Err(format!("`{name}` is listed twice"));

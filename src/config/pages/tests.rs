@@ -11,11 +11,7 @@ fn read(text: &str) -> Result<Pages, ConfigError> {
     let path = dir.path().join("pages.toml");
     fs::write(&path, text).unwrap();
     fs::write(dir.path().join("logo.svg"), "<svg/>").unwrap();
-    fs::write(
-        dir.path().join("large.png"),
-        vec![0; limits::MAX_LOGO_BYTES + 1],
-    )
-    .unwrap();
+    fs::write(dir.path().join("large.png"), vec![0; limits::MAX_LOGO_BYTES + 1]).unwrap();
     fs::write(dir.path().join("mailer.secret"), STANDARD.encode([7; 32])).unwrap();
     Pages::read(&path)
 }
@@ -23,11 +19,7 @@ fn read(text: &str) -> Result<Pages, ConfigError> {
 #[test]
 fn built_in_languages_have_all_texts_and_purposes() {
     for language in ["en", "de", "fr", "es"] {
-        assert!(
-            BUILT_IN.texts[language]
-                .keys()
-                .eq(BUILT_IN.texts["en"].keys())
-        );
+        assert!(BUILT_IN.texts[language].keys().eq(BUILT_IN.texts["en"].keys()));
         for purpose in default_purposes() {
             assert!(BUILT_IN.purposes[language].contains_key(purpose.name.as_str()));
             assert!(BUILT_IN.titles[language].contains_key(purpose.name.as_str()));
@@ -62,14 +54,7 @@ fn example_loads_with_bom_and_crlf() {
         example = example.replace(&format!("\n# {start}"), &format!("\n{start}"));
     }
     let pages = read(&format!("\u{feff}{}", example.replace('\n', "\r\n"))).unwrap();
-    assert!(
-        pages
-            .brand("default")
-            .logo
-            .as_ref()
-            .unwrap()
-            .starts_with("data:image/svg+xml")
-    );
+    assert!(pages.brand("default").logo.as_ref().unwrap().starts_with("data:image/svg+xml"));
     assert_ne!(pages.brand("outlet").name, pages.brand("default").name);
 }
 
@@ -85,11 +70,7 @@ fn highest_weighted_available_language_is_chosen() {
         ("de;q=NaN", "fr"),
         ("", "fr"),
     ] {
-        assert_eq!(
-            pages.language_for(accept_language),
-            language,
-            "{accept_language}"
-        );
+        assert_eq!(pages.language_for(accept_language), language, "{accept_language}");
     }
     assert_eq!(pages.text("pt-br", "off"), "Off");
 }
@@ -105,10 +86,7 @@ fn changed_description_replaces_built_in_translation() {
         pages.purpose_description("de", "marketing.email", "Of partners too"),
         "Of partners too"
     );
-    assert_eq!(
-        pages.purpose_description("de", "sale", "whatever"),
-        "Verkauf"
-    );
+    assert_eq!(pages.purpose_description("de", "sale", "whatever"), "Verkauf");
 }
 
 #[test]
@@ -130,14 +108,8 @@ fn invalid_file_error_names_the_setting() {
         ("hidden.default = ['*']", "hidden.default: invalid purpose"),
         ("shown.'A B' = ['sale']", "shown.A B"),
         ("published.'A B' = ['sale']", "published.A B"),
-        (
-            "[mailer]\nurl = 'http://example.com'\nsecret_file = 'mailer.secret'",
-            "mailer.url",
-        ),
-        (
-            "[mailer]\nurl = 'https://example.com'\nsecret_file = 'logo.svg'",
-            "at least 24 bytes",
-        ),
+        ("[mailer]\nurl = 'http://example.com'\nsecret_file = 'mailer.secret'", "mailer.url"),
+        ("[mailer]\nurl = 'https://example.com'\nsecret_file = 'logo.svg'", "at least 24 bytes"),
     ] {
         let message = read(text).err().unwrap().to_string();
         assert!(message.contains(expected), "{message}");

@@ -9,10 +9,7 @@ use super::{Pages, Texts};
 
 const ENGLISH: &str = "en";
 
-#[allow(
-    clippy::expect_used,
-    reason = "a test verifies that the built-in texts parse"
-)]
+#[allow(clippy::expect_used, reason = "a test verifies that the built-in texts parse")]
 pub(super) static BUILT_IN: LazyLock<Pages> = LazyLock::new(|| {
     let all = concat!(
         include_str!("en.toml"),
@@ -31,9 +28,7 @@ fn find<'a>(texts: &'a Texts, language: &str, name: &str) -> Option<&'a str> {
 fn find_key(texts: &Texts, registry: &Registry, language: &str, name: &str) -> Option<String> {
     let aliases = registry.aliases(&PurposeName::parse(name).ok()?);
     let mut names = std::iter::once(name).chain(aliases.iter().map(PurposeName::as_str));
-    names
-        .find(|name| find(texts, language, name).is_some())
-        .map(str::to_owned)
+    names.find(|name| find(texts, language, name).is_some()).map(str::to_owned)
 }
 
 impl Pages {
@@ -55,9 +50,7 @@ impl Pages {
         });
         // Pick the highest weight. On a tie, the first entry wins.
         let best = accepted.min_by(|one, other| other.0.total_cmp(&one.0));
-        best.map(|best| best.1)
-            .or(self.language.as_deref())
-            .unwrap_or(ENGLISH)
+        best.map(|best| best.1).or(self.language.as_deref()).unwrap_or(ENGLISH)
     }
 
     pub fn text(&self, language: &str, name: &str) -> &str {
@@ -81,14 +74,8 @@ impl Pages {
             |purpose: &Purpose| purpose.name.as_str() == name && purpose.description == description;
         let built_in =
             find(&BUILT_IN.purposes, language, name).filter(|_| DEFAULTS.iter().any(is_unchanged));
-        let registered = if description.is_empty() {
-            name
-        } else {
-            description
-        };
-        find(&self.purposes, language, name)
-            .or(built_in)
-            .unwrap_or(registered)
+        let registered = if description.is_empty() { name } else { description };
+        find(&self.purposes, language, name).or(built_in).unwrap_or(registered)
     }
 
     /// Returns the localized title of a purpose. Without one, derives a title from the last part of
@@ -100,11 +87,7 @@ impl Pages {
         if let Some(title) = lookup(language).or_else(|| lookup(ENGLISH)) {
             return title.to_owned();
         }
-        let mut title = name
-            .rsplit('.')
-            .next()
-            .unwrap_or(name)
-            .replace(['_', '-'], " ");
+        let mut title = name.rsplit('.').next().unwrap_or(name).replace(['_', '-'], " ");
         if let Some(first) = title.get_mut(..1) {
             first.make_ascii_uppercase();
         }
@@ -114,9 +97,7 @@ impl Pages {
     /// Returns the name to pass to [`Self::purpose_title`], so that a title survives a rename.
     pub fn title_key(&self, registry: &Registry, language: &str, name: &str) -> String {
         let lookup = |language| find_key(&self.titles, registry, language, name);
-        lookup(language)
-            .or_else(|| lookup(ENGLISH))
-            .unwrap_or_else(|| name.to_owned())
+        lookup(language).or_else(|| lookup(ENGLISH)).unwrap_or_else(|| name.to_owned())
     }
 
     /// Like [`Self::title_key`], for [`Self::purpose_description`].
@@ -127,17 +108,14 @@ impl Pages {
     pub(super) fn check_texts(&self) -> Result<(), String> {
         for (language, texts) in &self.texts {
             if language.is_empty()
-                || !language
-                    .bytes()
-                    .all(|byte| byte.is_ascii_lowercase() || byte == b'-')
+                || !language.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
             {
                 return Err(format!(
                     "texts.{language}: expected a lowercase language tag, such as `it` or `pt-br`"
                 ));
             }
-            if let Some(name) = texts
-                .keys()
-                .find(|name| find(&BUILT_IN.texts, ENGLISH, name).is_none())
+            if let Some(name) =
+                texts.keys().find(|name| find(&BUILT_IN.texts, ENGLISH, name).is_none())
             {
                 return Err(format!("texts.{language}: unknown text `{name}`"));
             }
@@ -151,9 +129,9 @@ impl Pages {
         let named = self.purposes.keys().chain(self.titles.keys());
         let mut named = named.chain(&self.language);
         match named.find(|language| !self.languages().contains(language.as_str())) {
-            Some(language) => Err(format!(
-                "no translations for language `{language}`: add [texts.{language}]"
-            )),
+            Some(language) => {
+                Err(format!("no translations for language `{language}`: add [texts.{language}]"))
+            }
             None => Ok(()),
         }
     }

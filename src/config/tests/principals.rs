@@ -31,9 +31,8 @@ fn example_principals_are_parsed() {
         assert_eq!(config.principals.len(), 3);
         assert!(!config.principals.overrides_enabled());
         let bearer = Bearer::Token(token.as_bytes());
-        let caller = config
-            .principals
-            .authenticate(&PresentedCredentials::from_bearer(bearer), false);
+        let caller =
+            config.principals.authenticate(&PresentedCredentials::from_bearer(bearer), false);
         let caller = caller.expect("known");
         assert_eq!(caller.principal().as_str(), "operations");
         assert!(
@@ -96,11 +95,7 @@ fn invalid_principal_error_names_its_location() {
             "\"Default\"",
             " 1 (`newsletter`), grant 1, namespaces: invalid value `Default`; ",
         ),
-        (
-            "[\"default\"]",
-            "[]",
-            " 1 (`newsletter`), grant 1, namespaces: the list has 0 items; ",
-        ),
+        ("[\"default\"]", "[]", " 1 (`newsletter`), grant 1, namespaces: the list has 0 items; "),
         (
             "\"marketing\"",
             "[1]",
@@ -169,11 +164,7 @@ fn invalid_principal_error_names_its_location() {
             "\"local\"",
             " 1 (`local`): the names `local`, `anonymous`, `cluster` and `link` are reserved; ",
         ),
-        (
-            "token_sha256 = ",
-            "token_sha256s = ",
-            " 1 (`newsletter`), token_sha256s: not a list; ",
-        ),
+        ("token_sha256 = ", "token_sha256s = ", " 1 (`newsletter`), token_sha256s: not a list; "),
         (
             "token_sha256 = ",
             "token = ",
@@ -205,26 +196,17 @@ fn invalid_principal_error_names_its_location() {
     // The user may have pasted the access token instead of its hash, so the error must not echo the
     // value.
     let message = with("0f343b", "secret");
-    assert!(
-        message.starts_with(" 1 (`newsletter`), token_sha256: invalid hash; "),
-        "{message}"
-    );
+    assert!(message.starts_with(" 1 (`newsletter`), token_sha256: invalid hash; "), "{message}");
     assert!(!message.contains("secret"), "{message}");
     let twice = "second\"\n\
          token_sha256 = \"0f343b0931126a20f133d67c2b018a3b1e3b1bd9d0f8f1a6f5d6f2d4c1a9b8e7\"\n\
          [[principal]]\n\
          name = \"newsletter";
     let message = with("newsletter", twice);
-    assert!(
-        message.starts_with(" 2 (`newsletter`): duplicate token hash; "),
-        "{message}"
-    );
+    assert!(message.starts_with(" 2 (`newsletter`): duplicate token hash; "), "{message}");
     with_file("principal = \"newsletter\"", |file| {
         let error = load_error(&["--config", file], &[]);
-        assert!(
-            error.contains("key principal: not a list of tables; start each"),
-            "{error}"
-        );
+        assert!(error.contains("key principal: not a list of tables; start each"), "{error}");
     });
     with_file("[[principals]]\nname = \"x\"", |file| {
         let error = load_error(&["--config", file], &[]);

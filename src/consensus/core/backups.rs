@@ -13,10 +13,7 @@ use super::{
 use crate::limits::MAX_BACKUP_DESTINATIONS;
 
 const FILE: &str = "backup_reports";
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFLASTBACKUP",
-    format: 1,
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFLASTBACKUP", format: 1 };
 
 pub struct Backups {
     table: ConnectorTable,
@@ -49,10 +46,7 @@ impl Backups {
 impl Core {
     /// Records that a backup to `destination` has just succeeded.
     pub async fn report_backup(&self, destination: String) -> Result<(), ConnectorError> {
-        let status = ConnectorStatus {
-            name: destination,
-            ..ConnectorStatus::default()
-        };
+        let status = ConnectorStatus { name: destination, ..ConnectorStatus::default() };
         // A destination has no owner, so that another principal can take over the backups.
         self.backups.table.report("", status, self.now())?;
         self.backups.table.keep_newest(MAX_BACKUP_DESTINATIONS);

@@ -54,15 +54,13 @@ impl Clocks {
     /// The median advances with the monotonic clock, so a jump of the wall clock is detected
     /// immediately instead of at the next poll.
     pub fn is_ahead(&self, now: Millis) -> bool {
-        self.lower()
-            .is_some_and(|median| too_far_ahead(now, median))
+        self.lower().is_some_and(|median| too_far_ahead(now, median))
     }
 
     /// Returns whether `now` is so far behind the median of the members' clocks that this node
     /// should not be the leader.
     pub fn is_behind(&self, now: Millis) -> bool {
-        self.lower()
-            .is_some_and(|median| too_far_behind(now, median))
+        self.lower().is_some_and(|median| too_far_behind(now, median))
     }
 
     /// Clamps `now` to within `MAX_ID_CLOCK_SKEW_MS` of the median.
@@ -114,19 +112,13 @@ impl Clocks {
         let (lower, upper) = estimate.median.map_or((clock, clock), |median| {
             (median.lower.extrapolate(at), median.upper.extrapolate(at))
         });
-        let time = if too_far_ahead(clock, lower) {
-            lower
-        } else {
-            clock.max(lower)
-        };
+        let time = if too_far_ahead(clock, lower) { lower } else { clock.max(lower) };
         let last = estimate.confirmed.map(|last| last.extrapolate(at));
         // A new reading discards the fraction of a millisecond, so store one only if it is later.
         if last < Some(time) {
             estimate.confirmed = Some(Reading { time, at });
         }
-        time.max(upper)
-            .max(last.unwrap_or_default())
-            .min(Millis::MAX)
+        time.max(upper).max(last.unwrap_or_default()).min(Millis::MAX)
     }
 
     /// Returns the members' median time, or `own` if there is none.
@@ -136,9 +128,7 @@ impl Clocks {
 
     /// Returns the time that expiry checks use at least.
     pub fn confirmed(&self) -> Millis {
-        self.estimate()
-            .confirmed
-            .map_or(Millis(0), |last| last.extrapolate(Instant::now()))
+        self.estimate().confirmed.map_or(Millis(0), |last| last.extrapolate(Instant::now()))
     }
 
     /// Recomputes the median of the members' clocks, given this node's time (`own`) and the other
@@ -155,14 +145,10 @@ impl Clocks {
         let mut estimate = self.estimate();
         if !alone && estimate.median.is_none() {
             // Until now, nothing could contradict this node's clock.
-            estimate
-                .confirmed
-                .take_if(|last| too_far_ahead(last.extrapolate(at), lower));
+            estimate.confirmed.take_if(|last| too_far_ahead(last.extrapolate(at), lower));
         }
-        estimate.median = (!alone).then_some(Median {
-            lower: reading(lower),
-            upper: reading(upper),
-        });
+        estimate.median =
+            (!alone).then_some(Median { lower: reading(lower), upper: reading(upper) });
         lower
     }
 
@@ -225,14 +211,8 @@ mod tests {
 
     fn median_of(lower: u64, upper: u64) -> Median {
         let at = Instant::now();
-        let reading = |time| Reading {
-            time: Millis(time),
-            at,
-        };
-        Median {
-            lower: reading(lower),
-            upper: reading(upper),
-        }
+        let reading = |time| Reading { time: Millis(time), at };
+        Median { lower: reading(lower), upper: reading(upper) }
     }
 
     #[tokio::test(start_paused = true)]

@@ -48,9 +48,7 @@ impl ConnectorTable {
             version: previous.map_or(now.0, |previous| after(previous, now)),
             status: Some(status),
         };
-        insert(&mut reports, report)
-            .then_some(())
-            .ok_or(ConnectorError::TableFull)
+        insert(&mut reports, report).then_some(()).ok_or(ConnectorError::TableFull)
     }
 
     /// Removes a connector, if it belongs to `owner` or `owner` is `None`.

@@ -32,10 +32,7 @@ impl Core {
             // With a record of its own progress, this node would reject leadership transfers.
             if id != self.node_id()
                 && self.is_from(id, &node)
-                && self
-                    .loss_detector
-                    .observe_peer(id, node.start, node.heard)
-                    .is_ok()
+                && self.loss_detector.observe_peer(id, node.start, node.heard).is_ok()
             {
                 self.loss_detector.record_applied(id, node.durable_index);
             }
@@ -51,10 +48,8 @@ impl Core {
     ) -> Result<DescribeReply, Status> {
         let client = self.peers.client(address);
         let mut client = client.map_err(|e| Status::invalid_argument(e.to_string()))?;
-        let request = DescribeRequest {
-            envelope,
-            peer_address: self.parts.advertised.peer_address.clone(),
-        };
+        let request =
+            DescribeRequest { envelope, peer_address: self.parts.advertised.peer_address.clone() };
         let timed_out =
             |_| Status::deadline_exceeded(format!("no response within {DESCRIBE_TIMEOUT:?}"));
         let reply = timeout(DESCRIBE_TIMEOUT, client.describe(request)).await;
@@ -85,11 +80,8 @@ impl Core {
             self.connectors.merge(&node.connectors);
             self.backups.merge(&node.backups);
         }
-        let replies = results
-            .iter()
-            .map(|reply| reply.as_ref().map(|(node, _)| node));
-        self.peer_table
-            .update(others.iter().map(|(id, ..)| *id).zip(replies));
+        let replies = results.iter().map(|reply| reply.as_ref().map(|(node, _)| node));
+        self.peer_table.update(others.iter().map(|(id, ..)| *id).zip(replies));
         self.polled.notify_one();
         let now = Instant::now();
         let clocks: Vec<(Millis, DescribeReply)> = results

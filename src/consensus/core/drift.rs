@@ -30,16 +30,10 @@ pub struct Drift {
 impl Drift {
     /// Returns an alarm message that describes the drift and how to fix it.
     pub fn alarm(&self) -> String {
-        let Self {
-            node, name, value, ..
-        } = self;
+        let Self { node, name, value, .. } = self;
         let node = NodeId(*node);
         // Principals are the only setting that is reloaded without a restart.
-        let restart = if name == "principal" {
-            ""
-        } else {
-            ", and restart that node"
-        };
+        let restart = if name == "principal" { "" } else { ", and restart that node" };
         match &self.most_common {
             Some(most_common) => format!(
                 "configuration drift: {name} is `{value}` on {node} but `{most_common}` on most \
@@ -67,10 +61,8 @@ pub fn drift(nodes: &[NodeSettings<'_>]) -> Vec<Drift> {
         .filter(|node| !node.settings.is_empty())
         .map(|node| (node.node, common(node)))
         .collect();
-    let names: BTreeSet<&String> = reported
-        .iter()
-        .flat_map(|(_, settings)| settings.keys())
-        .collect();
+    let names: BTreeSet<&String> =
+        reported.iter().flat_map(|(_, settings)| settings.keys()).collect();
     let mut found = Vec::new();
     for name in names {
         // Skip nodes that do not report this setting, because they may be running a different
@@ -121,14 +113,10 @@ mod tests {
 
     fn found(nodes: &[&[(&str, &str)]]) -> Vec<(u64, String, Option<String>)> {
         let nodes: Vec<_> = nodes.iter().map(|pairs| settings(pairs)).collect();
-        let reported: Vec<NodeSettings<'_>> = (1..)
-            .zip(&nodes)
-            .map(|(node, settings)| NodeSettings { node, settings })
-            .collect();
+        let reported: Vec<NodeSettings<'_>> =
+            (1..).zip(&nodes).map(|(node, settings)| NodeSettings { node, settings }).collect();
         let found = drift(&reported).into_iter();
-        found
-            .map(|entry| (entry.node, entry.name, entry.most_common))
-            .collect()
+        found.map(|entry| (entry.node, entry.name, entry.most_common)).collect()
     }
 
     #[test]
@@ -145,11 +133,7 @@ mod tests {
     fn tie_reports_every_node() {
         let drifted = found(&[&[("log", "info")], &[("log", "debug")]]);
         assert_eq!(drifted.len(), 2);
-        assert!(
-            drifted
-                .iter()
-                .all(|(_, _, most_common)| most_common.is_none())
-        );
+        assert!(drifted.iter().all(|(_, _, most_common)| most_common.is_none()));
     }
 
     #[test]

@@ -195,11 +195,7 @@ impl Core {
         let response = Box::pin(response);
         let replaced = async move {
             let (metrics, mut changes) = (self.raft.server_metrics(), self.leader_changes.clone());
-            while metrics
-                .borrow_watched()
-                .current_leader
-                .is_none_or(|current| current == leader)
-            {
+            while metrics.borrow_watched().current_leader.is_none_or(|current| current == leader) {
                 changes.changed().await.ok()?;
             }
             sleep(grace).await;
@@ -224,10 +220,8 @@ impl Core {
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
-        let mut members: Vec<_> = membership
-            .nodes()
-            .map(|(id, peer)| (*id, peer.clone(), voters.contains(id)))
-            .collect();
+        let mut members: Vec<_> =
+            membership.nodes().map(|(id, peer)| (*id, peer.clone(), voters.contains(id))).collect();
         members.sort_by_key(|(id, ..)| *id);
         members
     }
@@ -241,11 +235,7 @@ impl Core {
 
     pub(super) fn has_other_voters(&self) -> bool {
         let metrics = self.raft.server_metrics();
-        metrics
-            .borrow_watched()
-            .membership_config
-            .voter_ids()
-            .any(|id| id != self.node_id())
+        metrics.borrow_watched().membership_config.voter_ids().any(|id| id != self.node_id())
     }
 
     /// Returns whether another running cluster has a member at this node's address.
@@ -422,10 +412,7 @@ impl Core {
         if identity.cluster_id.is_some_and(|own| own != cluster_id) {
             return Err(io::Error::other("the node belongs to another cluster"));
         }
-        let joined = Identity {
-            cluster_id: Some(cluster_id),
-            ..*identity
-        };
+        let joined = Identity { cluster_id: Some(cluster_id), ..*identity };
         joined.save(self.parts.files.as_ref())?;
         *identity = joined;
         self.peers.set_cluster_id(cluster_id);

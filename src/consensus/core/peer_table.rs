@@ -38,23 +38,15 @@ impl PeerTable {
     /// Returns the ID of each member and whether it responded to the last poll.
     pub fn reachability(&self) -> Vec<(u64, bool)> {
         let peers = self.peers();
-        peers
-            .iter()
-            .map(|(id, peer)| (*id, peer.reachable))
-            .collect()
+        peers.iter().map(|(id, peer)| (*id, peer.reachable)).collect()
     }
 
     /// Returns the settings whose value on this node differs from the most common value.
     pub fn drift(&self, id: u64, own: &[Setting]) -> Vec<Drift> {
         let peers = self.peers();
-        let others = peers.iter().map(|(id, peer)| NodeSettings {
-            node: *id,
-            settings: &peer.settings,
-        });
-        let this = NodeSettings {
-            node: id,
-            settings: own,
-        };
+        let others =
+            peers.iter().map(|(id, peer)| NodeSettings { node: *id, settings: &peer.settings });
+        let this = NodeSettings { node: id, settings: own };
         let nodes: Vec<NodeSettings<'_>> = others.chain([this]).collect();
         let mut drift = drift(&nodes);
         drift.retain(|entry| entry.node == id);

@@ -38,10 +38,7 @@ impl ReadQueue {
     /// Enqueues a read and waits for the result of the next round.
     pub async fn next_point(&self) -> Result<ReadPoint, Unavailable> {
         let (sender, reply) = oneshot::channel();
-        let read = WaitingRead {
-            reply: sender,
-            span: traces::current(),
-        };
+        let read = WaitingRead { reply: sender, span: traces::current() };
         self.0.try_send(read).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => Unavailable::Overloaded,
             mpsc::error::TrySendError::Closed(_) => Unavailable::Draining,

@@ -26,9 +26,7 @@ impl ReportFile {
         name: &'static str,
         envelope: &'static Envelope,
     ) -> (ConnectorTable, Self) {
-        let body = envelope
-            .load(files, name)
-            .map_err(|error| error.to_string());
+        let body = envelope.load(files, name).map_err(|error| error.to_string());
         let reports = body.and_then(|body| decode(&body.unwrap_or_default()));
         let reports = reports.unwrap_or_else(|error| {
             tracing::error!(%error, file = name, "cannot read the stored reports");
@@ -37,11 +35,7 @@ impl ReportFile {
         let table = ConnectorTable::default();
         table.merge(&reports);
         let saved = Arc::new(Mutex::new(reports));
-        let file = Self {
-            name,
-            envelope,
-            saved,
-        };
+        let file = Self { name, envelope, saved };
         (table, file)
     }
 
@@ -53,17 +47,11 @@ impl ReportFile {
         if *saved == reports {
             return;
         }
-        let body: Vec<u8> = reports
-            .iter()
-            .flat_map(ConnectorReport::encode_length_delimited_to_vec)
-            .collect();
+        let body: Vec<u8> =
+            reports.iter().flat_map(ConnectorReport::encode_length_delimited_to_vec).collect();
         let (name, envelope) = (self.name, self.envelope);
         // The closure owns the lock, because the write continues if the caller is canceled.
-        let save = move || {
-            envelope
-                .save(&*files, name, &body)
-                .map(|()| *saved = reports)
-        };
+        let save = move || envelope.save(&*files, name, &body).map(|()| *saved = reports);
         if let Ok(Err(error)) | Err(error) = off_thread(save).await {
             tracing::warn!(%error, file = name, "cannot save the reports");
         }

@@ -7,10 +7,7 @@ use refrain_storage::{envelope::Envelope, files::Files};
 use super::{Core, connectors::ConnectorTable, report_file::ReportFile};
 
 const FILE: &str = "site_audits";
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFSITEAUDITS",
-    format: 1,
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFSITEAUDITS", format: 1 };
 
 pub fn load(files: &dyn Files) -> (ConnectorTable, ReportFile) {
     ReportFile::load(files, FILE, &ENVELOPE)
@@ -24,10 +21,7 @@ impl Core {
             let mut reports = self.connectors.export(self.now());
             // Tombstones are kept too, so that a member that was down does not undo a removal.
             reports.retain(|report| {
-                report
-                    .status
-                    .as_ref()
-                    .is_none_or(|status| status.kind == SITE_AUDIT_KIND)
+                report.status.as_ref().is_none_or(|status| status.kind == SITE_AUDIT_KIND)
             });
             reports
         };

@@ -40,10 +40,7 @@ struct Counters {
 
 impl Usage {
     pub fn new(incarnation: u64) -> Self {
-        Self {
-            incarnation,
-            counters: Mutex::default(),
-        }
+        Self { incarnation, counters: Mutex::default() }
     }
 
     fn counters(&self) -> MutexGuard<'_, Counters> {
@@ -82,10 +79,7 @@ impl Usage {
     /// Returns the mistakes that are not yet known to be committed.
     pub fn unreported_mistakes(&self) -> Vec<MistakeCount> {
         let counters = self.counters();
-        let sent = counters
-            .unacknowledged
-            .iter()
-            .flat_map(|report| report.mistakes.clone());
+        let sent = counters.unacknowledged.iter().flat_map(|report| report.mistakes.clone());
         sent.chain(counters.mistakes.rows()).collect()
     }
 
@@ -191,10 +185,7 @@ mod tests {
         usage.count_override(id, &service("shop"));
         let first = usage.next_report(1, false).unwrap();
         assert_eq!(first.number, 1);
-        assert_eq!(
-            (first.services[0].calls, first.services[0].below_floor),
-            (2, 1)
-        );
+        assert_eq!((first.services[0].calls, first.services[0].below_floor), (2, 1));
         assert_eq!(first.lifted[0].count, 1);
         // An unacknowledged report is returned again unchanged, and new counts go into the next
         // one.
@@ -205,10 +196,7 @@ mod tests {
         assert_eq!((second.number, second.services[0].calls), (2, 1));
         usage.acknowledge();
         assert_eq!(usage.next_report(1, false), None);
-        assert_eq!(
-            usage.next_report(1, true).map(|report| report.number),
-            Some(3)
-        );
+        assert_eq!(usage.next_report(1, true).map(|report| report.number), Some(3));
     }
 
     #[test]
@@ -257,10 +245,6 @@ mod tests {
         assert_eq!(report.services.len(), MAX_USAGE_ENTRIES);
         let calls: u64 = report.services.iter().map(|entry| entry.calls).sum();
         assert_eq!(calls, 2_000);
-        assert!(
-            Proposal::internal(Body::ReportUsage(report))
-                .validate()
-                .is_ok()
-        );
+        assert!(Proposal::internal(Body::ReportUsage(report)).validate().is_ok());
     }
 }

@@ -20,9 +20,7 @@ pub async fn evict_silent(core: Arc<Core>) {
         let Ok(term) = core.leader_term().await else {
             continue;
         };
-        let due = core.with_leases(term, |leases, state, _, now| {
-            leases.due_evictions(state, now)
-        });
+        let due = core.with_leases(term, |leases, state, _, now| leases.due_evictions(state, now));
         if due == ChangeGates::default() {
             continue;
         }

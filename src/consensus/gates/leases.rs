@@ -76,11 +76,8 @@ impl Leases {
         let lease = self.gates.entry(gate.id).or_default();
         let caught_up = lease.applied >= lease.required_index;
         if caught_up {
-            (
-                lease.previous_expiry,
-                lease.expires_at,
-                lease.required_index,
-            ) = (lease.expires_at, now + gate.lease(), required_index);
+            (lease.previous_expiry, lease.expires_at, lease.required_index) =
+                (lease.expires_at, now + gate.lease(), required_index);
         }
         caught_up
     }
@@ -90,16 +87,9 @@ impl Leases {
     /// index is below `index`. This node must already have applied `index`.
     pub fn expiries_not_covering(&self, index: u64) -> Vec<(u64, Duration)> {
         let end = |lease: &Lease| {
-            if lease.required_index < index {
-                lease.expires_at
-            } else {
-                lease.previous_expiry
-            }
+            if lease.required_index < index { lease.expires_at } else { lease.previous_expiry }
         };
-        self.gates
-            .iter()
-            .map(|(id, lease)| (*id, end(lease)))
-            .collect()
+        self.gates.iter().map(|(id, lease)| (*id, end(lease))).collect()
     }
 
     pub fn set_backlogged(&mut self, gate: u64, backlogged: bool) {
@@ -131,9 +121,7 @@ impl Leases {
     }
 
     pub fn has_applied(&self, gate: u64, index: u64) -> bool {
-        self.gates
-            .get(&gate)
-            .is_none_or(|lease| lease.applied >= index)
+        self.gates.get(&gate).is_none_or(|lease| lease.applied >= index)
     }
 
     /// Returns the eviction steps that are due. Eviction has two steps: an unresponsive gate first
@@ -142,10 +130,8 @@ impl Leases {
         self.gates.retain(|id, _| state.gate(*id).is_some());
         let mut due_evictions = ChangeGates::default();
         for gate in state.gates() {
-            let lease = self.gates.entry(gate.id).or_insert(Lease {
-                last_seen: now,
-                ..Lease::default()
-            });
+            let lease =
+                self.gates.entry(gate.id).or_insert(Lease { last_seen: now, ..Lease::default() });
             if gate.ending && now >= *lease.ending_since.get_or_insert(now) + gate.lease() {
                 due_evictions.strike_off.push(gate.id);
             } else if !gate.ending && now >= lease.last_seen + gate.lease() * SILENT_LEASES {

@@ -43,35 +43,28 @@ impl Core {
         Box::pin(async move {
             self.ensure_joined()?;
             let (leader, peer) = self.leader().ok_or(Unavailable::NoQuorum)?;
-            let renewed =
-                async {
-                    if leader == self.node_id() {
-                        return self
-                            .renew_lease_as_leader(principal.as_str(), &request)
-                            .await;
-                    }
-                    let mut client = self
-                        .peers
-                        .client(&peer.peer_address)
-                        .map_err(|_| Unavailable::NoQuorum)?;
-                    let request = LeaseRequest {
-                        envelope: self.peers.envelope(leader),
-                        principal: principal.to_string(),
-                        request: Some(request),
-                    };
-                    let response = client.renew_lease(request);
-                    let response = self
-                        .unless_leader_changes(leader, Duration::ZERO, response)
-                        .await;
-                    match response.ok_or(Unavailable::NoQuorum)? {
-                        Ok(response) => Ok(response.into_inner()),
-                        Err(status) => Err(Unavailable::from_leader(status.message())
-                            .unwrap_or(Unavailable::NoQuorum)),
-                    }
+            let renewed = async {
+                if leader == self.node_id() {
+                    return self.renew_lease_as_leader(principal.as_str(), &request).await;
+                }
+                let mut client =
+                    self.peers.client(&peer.peer_address).map_err(|_| Unavailable::NoQuorum)?;
+                let request = LeaseRequest {
+                    envelope: self.peers.envelope(leader),
+                    principal: principal.to_string(),
+                    request: Some(request),
                 };
-            timeout_at(deadline, renewed)
-                .await
-                .unwrap_or(Err(Unavailable::Deadline))
+                let response = client.renew_lease(request);
+                let response = self.unless_leader_changes(leader, Duration::ZERO, response).await;
+                match response.ok_or(Unavailable::NoQuorum)? {
+                    Ok(response) => Ok(response.into_inner()),
+                    Err(status) => {
+                        Err(Unavailable::from_leader(status.message())
+                            .unwrap_or(Unavailable::NoQuorum))
+                    }
+                }
+            };
+            timeout_at(deadline, renewed).await.unwrap_or(Err(Unavailable::Deadline))
         })
     }
 
@@ -81,15 +74,11 @@ impl Core {
         principal: &str,
         request: &RenewLeaseRequest,
     ) -> Result<RenewLeaseResponse, Unavailable> {
-        let unknown = RenewLeaseResponse {
-            unknown: true,
-            ..Default::default()
-        };
+        let unknown = RenewLeaseResponse { unknown: true, ..Default::default() };
         let mut progress = self.replica.progress();
         // Record the gate's progress first, because writes are waiting for it.
-        let poll_wait = self.with_leases(
-            self.leader_term().await?,
-            |leases, state, change_log, now| {
+        let poll_wait =
+            self.with_leases(self.leader_term().await?, |leases, state, change_log, now| {
                 let gate = registered(state, principal, request)?;
                 let applied = request
                     .taken
@@ -104,13 +93,11 @@ impl Core {
                 let up_to_date = request.taken == change_log.last_position()
                     && leases.has_active_lease(gate.id, now);
                 Some(up_to_date.then(|| WAIT_MAX.min(gate.lease() / RENEWALS)))
-            },
-        );
+            });
         self.confirm_leadership().await?;
-        let (Some(wait), Ok(subscription)) = (
-            poll_wait,
-            Subscription::parse(request.subscription.as_ref()),
-        ) else {
+        let (Some(wait), Ok(subscription)) =
+            (poll_wait, Subscription::parse(request.subscription.as_ref()))
+        else {
             return Ok(unknown);
         };
         if request.leaving {
@@ -119,21 +106,16 @@ impl Core {
                 strike_off: vec![request.id],
                 ..Default::default()
             };
-            let evicted = self
-                .propose(&Proposal::internal(Body::ChangeGates(eviction)))
-                .await;
-            return evicted
-                .map(|_| unknown)
-                .map_err(|_| Unavailable::LeaderLost);
+            let evicted = self.propose(&Proposal::internal(Body::ChangeGates(eviction))).await;
+            return evicted.map(|_| unknown).map_err(|_| Unavailable::LeaderLost);
         }
         if let Some(wait) = wait {
             // Long poll: respond when the next entry is applied or the timeout elapses, whichever
             // comes first.
             let _ = timeout(wait, progress.changed()).await;
         }
-        let response = self.with_leases(
-            self.leader_term().await?,
-            |leases, state, change_log, now| {
+        let response =
+            self.with_leases(self.leader_term().await?, |leases, state, change_log, now| {
                 let gate = registered(state, principal, request).filter(|gate| {
                     !gate.ending && request.feature_level >= state.feature_level()
                 })?;
@@ -141,9 +123,7 @@ impl Core {
                     .taken
                     .as_ref()
                     .and_then(|applied| change_log.changes_since(state, &subscription, applied));
-                let reached = changes
-                    .as_ref()
-                    .and_then(|changes| changes.position.clone());
+                let reached = changes.as_ref().and_then(|changes| changes.position.clone());
                 let complete = reached
                     .filter(|position| Some(position) == change_log.last_position().as_ref());
                 let granted =
@@ -154,8 +134,7 @@ impl Core {
                     lease_ms: if granted { gate.lease_ms } else { 0 },
                     unknown: false,
                 })
-            },
-        );
+            });
         self.ensure_state_valid()?;
         Ok(response.unwrap_or(unknown))
     }
@@ -224,10 +203,7 @@ impl Core {
                 let mut client = client.map_err(|_| Unavailable::NoQuorum)?;
                 let envelope = self.peers.envelope(leader);
                 let reply = client.gate_statuses(GateStatusesRequest { envelope }).await;
-                Ok(reply
-                    .map_err(|_| Unavailable::LeaderLost)?
-                    .into_inner()
-                    .gates)
+                Ok(reply.map_err(|_| Unavailable::LeaderLost)?.into_inner().gates)
             };
             timeout_at(deadline.min(Instant::now() + DESCRIBE_TIMEOUT), statuses)
                 .await
@@ -238,22 +214,17 @@ impl Core {
     pub(crate) async fn local_gate_statuses(
         &self,
     ) -> Result<HashMap<u64, GateStatus>, Unavailable> {
-        Ok(
-            self.with_leases(self.leader_term().await?, |leases, state, _, now| {
-                let status = |gate: &RegisteredGate| Some((gate.id, leases.status(gate, now)?));
-                state.gates().filter_map(status).collect()
-            }),
-        )
+        Ok(self.with_leases(self.leader_term().await?, |leases, state, _, now| {
+            let status = |gate: &RegisteredGate| Some((gate.id, leases.status(gate, now)?));
+            state.gates().filter_map(status).collect()
+        }))
     }
 
     /// Waits until all committed entries are applied, and returns the term in which this node is
     /// the leader. Leadership is based on local state only and is not confirmed with a quorum.
     pub(crate) async fn leader_term(&self) -> Result<u64, Unavailable> {
-        let leadership = LeaderState::current(&self.raft)
-            .await?
-            .ok_or(Unavailable::NoQuorum)?;
-        self.await_applied(leadership.committed, Instant::now() + READ_ROUND_TIMEOUT)
-            .await?;
+        let leadership = LeaderState::current(&self.raft).await?.ok_or(Unavailable::NoQuorum)?;
+        self.await_applied(leadership.committed, Instant::now() + READ_ROUND_TIMEOUT).await?;
         Ok(leadership.term())
     }
 
@@ -293,7 +264,5 @@ fn registered<'a>(
     principal: &str,
     request: &RenewLeaseRequest,
 ) -> Option<&'a RegisteredGate> {
-    state
-        .gate(request.id)
-        .filter(|gate| gate.principal.as_str() == principal)
+    state.gate(request.id).filter(|gate| gate.principal.as_str() == principal)
 }

@@ -83,12 +83,8 @@ pub async fn erase(core: Arc<Core>) {
         if retire_orphan(&core, &mut adoptions, &mut absence).await {
             adoptions = Throttle::default();
         }
-        let has_rotated = |stale| {
-            core.wrapping_keys
-                .all()
-                .iter()
-                .all(|(_, key)| key.since >= Some(stale))
-        };
+        let has_rotated =
+            |stale| core.wrapping_keys.all().iter().all(|(_, key)| key.since >= Some(stale));
         let stale = core.with_state(State::stale_evidence_keys);
         if (rotations.due_for(pending.rotation, stale, has_rotated) || own_key_is_retired(&core))
             && let Err(error) = rotate(&core).await
@@ -106,8 +102,7 @@ pub async fn erase(core: Arc<Core>) {
 /// Returns the time for which erasures are batched, because each batch rewraps all `keys`.
 fn batch_delay(keys: u64, erasure_period_ms: u64) -> Duration {
     Duration::from_millis(
-        keys.saturating_mul(ERASURE_INTERVAL_PER_KEY_MS)
-            .min(erasure_period_ms / 2),
+        keys.saturating_mul(ERASURE_INTERVAL_PER_KEY_MS).min(erasure_period_ms / 2),
     )
 }
 
@@ -266,12 +261,8 @@ async fn retire(core: &Core, old: &[Sealer], since: u64) -> bool {
     }
     given_up.sort_unstable();
     let retired: Vec<WrappingId> = old.iter().map(Sealer::id).collect();
-    let rotate = RotateWrappingKey {
-        node_id: core.node_id(),
-        since,
-        retired: retired.clone(),
-        given_up,
-    };
+    let rotate =
+        RotateWrappingKey { node_id: core.node_id(), since, retired: retired.clone(), given_up };
     write(core, Body::RotateWrappingKey(rotate)).await && wait_until_retired(core, &retired).await
 }
 
@@ -312,9 +303,8 @@ async fn wait_until_retired(core: &Core, retired: &[WrappingId]) -> bool {
 async fn rewrap_all(core: &Core, old: &Sealer, new: &Sealer) -> Option<Vec<Revision>> {
     let (mut damaged, mut next) = (Vec::new(), Some(0));
     while let Some(from) = next {
-        let (found, rest) = core
-            .with_loaded_state(|state| state.evidence_keys_wrapped_by(old.id(), from))
-            .ok()?;
+        let (found, rest) =
+            core.with_loaded_state(|state| state.evidence_keys_wrapped_by(old.id(), from)).ok()?;
         next = rest;
         // A batch without matching keys writes nothing, so the loop would not otherwise yield.
         tokio::task::yield_now().await;
@@ -334,10 +324,7 @@ async fn rewrap_all(core: &Core, old: &Sealer, new: &Sealer) -> Option<Vec<Revis
                 }
             }
         }
-        let rewrap = RewrapEvidence {
-            from: old.id(),
-            keys,
-        };
+        let rewrap = RewrapEvidence { from: old.id(), keys };
         if !rewrap.keys.is_empty() && !write(core, Body::RewrapEvidence(rewrap)).await {
             return None;
         }
@@ -360,10 +347,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn costly_runs_are_batched_within_the_erasure_period() {
         let day = Duration::from_secs(86_400);
-        let mut throttle = Throttle {
-            delay: batch_delay(10_000_000, 2 * 86_400_000),
-            ..Throttle::default()
-        };
+        let mut throttle =
+            Throttle { delay: batch_delay(10_000_000, 2 * 86_400_000), ..Throttle::default() };
         assert!(throttle.due_for(true, 1, |_| false));
         // Another erasure arrives during the run.
         for wait in [REWRAP_TIMEOUT, day / 2] {
@@ -376,10 +361,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn costly_rewrap_waits_for_a_lasting_absence() {
-        let mut absence = Absence {
-            since: None,
-            is_costly: true,
-        };
+        let mut absence = Absence { since: None, is_costly: true };
         for key in [Some(1), None, Some(1)] {
             assert_eq!(absence.if_lasting(key), None);
             tokio::time::advance(ERASURE_INTERVAL).await;

@@ -41,27 +41,19 @@ impl Core {
     ) -> BoxFuture<'_, Result<Option<Evidence>, Unavailable>> {
         Box::pin(async move {
             let local = self.open_own_evidence(read_at, deadline).await;
-            if !matches!(
-                local,
-                Err(Unavailable::EvidenceKeyUnavailable | Unavailable::Replaying)
-            ) {
+            if !matches!(local, Err(Unavailable::EvidenceKeyUnavailable | Unavailable::Replaying)) {
                 return local;
             }
             for (id, peer, _) in self.other_members() {
                 let Ok(mut client) = self.peers.client(&peer.peer_address) else {
                     continue;
                 };
-                let request = OpenEvidenceRequest {
-                    envelope: self.peers.envelope(id),
-                    read_at,
-                };
+                let request = OpenEvidenceRequest { envelope: self.peers.envelope(id), read_at };
                 let until = deadline.min(Instant::now() + DESCRIBE_TIMEOUT);
                 if let Ok(Ok(reply)) = timeout_at(until, client.open_evidence(request)).await {
                     let opened = reply.into_inner().evidence;
                     let opened = opened.map(|bytes| Evidence::decode(&bytes));
-                    return opened
-                        .transpose()
-                        .map_err(|_| Unavailable::EvidenceKeyUnavailable);
+                    return opened.transpose().map_err(|_| Unavailable::EvidenceKeyUnavailable);
                 }
             }
             local
@@ -86,10 +78,7 @@ impl Core {
             return Ok(None);
         };
         let key = unwrap_key(&held, revision, &key).ok_or(Unavailable::EvidenceKeyUnavailable)?;
-        let sealed = self
-            .entry_at(revision)
-            .await?
-            .and_then(|entry| entry.evidence);
+        let sealed = self.entry_at(revision).await?.and_then(|entry| entry.evidence);
         let opened = sealed.and_then(|bytes| Evidence::decrypt(&bytes, &key).ok());
         opened.map(Some).ok_or_else(|| {
             tracing::error!(revision, "evidence is damaged and cannot be decrypted");
@@ -150,10 +139,7 @@ impl Core {
         }
         for (revision, key) in keys {
             match unwrap_key(&held, revision, &key) {
-                Some(key) => page.keys.push(EvidenceKey {
-                    revision,
-                    key: key.to_vec(),
-                }),
+                Some(key) => page.keys.push(EvidenceKey { revision, key: key.to_vec() }),
                 None => page.unavailable += 1,
             }
         }

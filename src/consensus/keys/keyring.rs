@@ -51,9 +51,7 @@ fn restore_cipher() -> Sealer {
 fn encrypt(cipher: &Sealer, key: &Sealer, entropy: &dyn Entropy) -> io::Result<Row> {
     let mut nonce = [0; WRAPPING_RANDOM_BYTES];
     entropy.fill(&mut nonce);
-    let wrapped = cipher
-        .wrap(key.secret(), &nonce)
-        .map_err(io::Error::other)?;
+    let wrapped = cipher.wrap(key.secret(), &nonce).map_err(io::Error::other)?;
     let row = [&key.id().0[..], &nonce, &wrapped.wrapped].concat();
     Row::try_from(&row[..]).map_err(io::Error::other)
 }
@@ -149,9 +147,7 @@ impl Keyring {
 
     pub fn is_confirmed(&self, key: WrappingId, node_id: u64) -> bool {
         let confirmed = lock(&self.confirmed);
-        confirmed
-            .as_ref()
-            .is_some_and(|(id, nodes)| *id == key && nodes.contains(&node_id))
+        confirmed.as_ref().is_some_and(|(id, nodes)| *id == key && nodes.contains(&node_id))
     }
 }
 

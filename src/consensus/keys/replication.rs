@@ -18,10 +18,7 @@ use crate::{
 };
 
 pub fn to_wire(key: &Sealer) -> peer::WrappingKey {
-    peer::WrappingKey {
-        node_id: key.id().node_id(),
-        secret: key.secret().to_vec().into(),
-    }
+    peer::WrappingKey { node_id: key.id().node_id(), secret: key.secret().to_vec().into() }
 }
 
 pub fn from_wire(key: &peer::WrappingKey) -> Option<Sealer> {
@@ -75,9 +72,7 @@ impl Core {
     /// does not include keys that this node has never received.
     pub(crate) fn held_keys(&self) -> Vec<Sealer> {
         let own = self.wrapping_keys.all().into_iter();
-        own.map(|(_, key)| key.sealer)
-            .chain(self.keyring.keys())
-            .collect()
+        own.map(|(_, key)| key.sealer).chain(self.keyring.keys()).collect()
     }
 
     /// Returns the wrapping keys that are in use but missing from this node.
@@ -86,8 +81,7 @@ impl Core {
             let held = self.held_keys();
             let used = state.wrapping_keys().keys().copied();
             let used = used.filter(|id| *id != WrappedKey::MISSING.under);
-            used.filter(|id| !held.iter().any(|key| key.id() == *id))
-                .collect()
+            used.filter(|id| !held.iter().any(|key| key.id() == *id)).collect()
         })
     }
 
@@ -98,9 +92,7 @@ impl Core {
         // During joint consensus, a majority of both voter sets is required.
         let sets = metrics.membership_config.membership().get_joint_config();
         !sets.is_empty()
-            && sets
-                .iter()
-                .all(|voters| voters.iter().filter(has_key).count() * 2 > voters.len())
+            && sets.iter().all(|voters| voters.iter().filter(has_key).count() * 2 > voters.len())
     }
 
     /// Sends this node's wrapping key to the members that have not yet confirmed that they stored
@@ -164,10 +156,7 @@ impl Core {
     /// Stores a copy of a wrapping key durably.
     pub(crate) async fn store_key(self: &Arc<Self>, key: Sealer) -> io::Result<()> {
         let core = Arc::clone(self);
-        let store = move || {
-            core.keyring
-                .add(&*core.parts.files, key, &*core.parts.entropy)
-        };
+        let store = move || core.keyring.add(&*core.parts.files, key, &*core.parts.entropy);
         off_thread(store).await.flatten()
     }
 
@@ -193,9 +182,7 @@ impl Core {
         self.with_state(|state| {
             let is_orphan = |(at, key): &(usize, &Sealer)| {
                 let (id, owner) = (key.id(), key.id().node_id());
-                let replaced = copies[at + 1..]
-                    .iter()
-                    .any(|newer| newer.id().node_id() == owner)
+                let replaced = copies[at + 1..].iter().any(|newer| newer.id().node_id() == owner)
                     && !state.must_rotate(owner)
                     && !state.wrapping_keys().contains_key(&id);
                 !state.is_retired(id)

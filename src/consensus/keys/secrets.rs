@@ -37,10 +37,7 @@ impl<K: Clone> SecretKeys<K> {
             let key = derive(&secret);
             (secret, key)
         });
-        Self {
-            file,
-            held: Mutex::new(held.collect()),
-        }
+        Self { file, held: Mutex::new(held.collect()) }
     }
 
     pub fn all(&self) -> Vec<(Secret, K)> {
@@ -127,10 +124,7 @@ impl SigningKind {
     /// Returns the command that retires a node's current key. If `public_key` is given, the command
     /// also registers it as the replacement.
     pub fn register(self, node_id: u64, public_key: Option<[u8; 32]>) -> Body {
-        let replace = ReplaceKey {
-            node_id,
-            public_key,
-        };
+        let replace = ReplaceKey { node_id, public_key };
         match self {
             Self::Stamps => Body::StampKey(replace),
             Self::Checkpoints => Body::JournalKey(replace),
@@ -141,9 +135,7 @@ impl SigningKind {
     pub fn retire_former_members(self, state: &State, members: &[u64]) -> Vec<Body> {
         let registered = self.registered(state).into_iter();
         let orphaned = registered.filter(|key| key.in_use && !members.contains(&key.node_id));
-        orphaned
-            .map(|key| self.register(key.node_id, None))
-            .collect()
+        orphaned.map(|key| self.register(key.node_id, None)).collect()
     }
 }
 
@@ -253,43 +245,25 @@ mod tests {
     #[test]
     fn retired_or_copied_key_is_replaced() {
         assert_eq!(next_step(&[1], None, &[1], true), Renewal::Generate);
-        assert_eq!(
-            next_step(&[2], Some((1, VALID)), &[2], true),
-            Renewal::Generate
-        );
+        assert_eq!(next_step(&[2], Some((1, VALID)), &[2], true), Renewal::Generate);
     }
 
     #[test]
     fn expired_key_is_rotated() {
-        assert_eq!(
-            next_step(&[1], Some((1, VALID)), &[], true),
-            Renewal::UpToDate
-        );
-        assert_eq!(
-            next_step(&[1], Some((1, EXPIRED)), &[], true),
-            Renewal::Generate
-        );
+        assert_eq!(next_step(&[1], Some((1, VALID)), &[], true), Renewal::UpToDate);
+        assert_eq!(next_step(&[1], Some((1, EXPIRED)), &[], true), Renewal::Generate);
         let next = next_step(&[1, 2], Some((1, EXPIRED)), &[], true);
         assert_eq!(next, Renewal::RegisterNewest);
         // Once the new key is registered, the old one is discarded.
         let registered = next_step(&[1, 2], Some((2, VALID)), &[1], true);
         assert_eq!(registered, Renewal::DiscardOlder);
         // An expired key is rotated even if no signature was requested.
-        assert_eq!(
-            next_step(&[1], Some((1, EXPIRED)), &[], false),
-            Renewal::Generate
-        );
+        assert_eq!(next_step(&[1], Some((1, EXPIRED)), &[], false), Renewal::Generate);
     }
 
     #[test]
     fn key_with_lost_secret_is_replaced() {
-        assert_eq!(
-            next_step(&[], Some((1, VALID)), &[], true),
-            Renewal::Generate
-        );
-        assert_eq!(
-            next_step(&[2], Some((1, VALID)), &[], true),
-            Renewal::RegisterNewest
-        );
+        assert_eq!(next_step(&[], Some((1, VALID)), &[], true), Renewal::Generate);
+        assert_eq!(next_step(&[2], Some((1, VALID)), &[], true), Renewal::RegisterNewest);
     }
 }

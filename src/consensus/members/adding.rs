@@ -108,12 +108,8 @@ struct Observation {
 }
 
 fn observe(status: &ClusterStatus, node_id: u64) -> Option<Observation> {
-    let reachable = || {
-        status
-            .members
-            .iter()
-            .filter_map(|member| Some((member, member.report.as_ref().ok()?)))
-    };
+    let reachable =
+        || status.members.iter().filter_map(|member| Some((member, member.report.as_ref().ok()?)));
     let newest = reachable().map(|(_, report)| report.revision).max()?;
     let (member, report) = reachable().find(|(member, _)| member.node_id == node_id)?;
     Some(Observation {

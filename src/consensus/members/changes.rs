@@ -120,10 +120,7 @@ pub async fn add_learner(core: &Core, address: &str) -> Result<MemberChange, Adm
         .await
         .map_err(|_| unreachable(Status::deadline_exceeded("no response")))?
         .map_err(unreachable)?;
-    let peer = Peer {
-        peer_address: node.peer_address,
-        client_address: node.client_address,
-    };
+    let peer = Peer { peer_address: node.peer_address, client_address: node.client_address };
     let learner = BTreeMap::from([(node.node_id, peer.clone())]);
     change(core, ChangeMembers::AddNodes(learner), true).await?;
     Ok(MemberChange::joined(node.node_id, peer, false))
@@ -144,9 +141,7 @@ pub fn accept_invitation(core: &Core, invitation: &InviteRequest) -> Result<(), 
             "the node's version is too old for the cluster's feature level"
         }
         None => {
-            return core
-                .join_cluster(cluster)
-                .map_err(|e| Status::internal(e.to_string()));
+            return core.join_cluster(cluster).map_err(|e| Status::internal(e.to_string()));
         }
     };
     Err(Status::failed_precondition(message))
@@ -227,11 +222,7 @@ pub async fn remove(core: &Arc<Core>, id: u64, force: bool) -> Result<MemberChan
             let node = core.describe_member(*id, peer).await;
             node.is_ok_and(|node| is_up_to_date(core, *id, &node))
         });
-        let complete = join_all(checks)
-            .await
-            .into_iter()
-            .filter(|complete| *complete)
-            .count();
+        let complete = join_all(checks).await.into_iter().filter(|complete| *complete).count();
         if complete * 2 <= remaining.len() {
             return Err(AdminError::JournalAtRisk);
         }
@@ -275,9 +266,7 @@ pub async fn transfer(core: &Core, to: Option<u64>) -> Result<u64, AdminError> {
         }
     };
     let new_leader = timeout(transfer_timeout, new_leader).await.ok().flatten();
-    new_leader.ok_or_else(|| AdminError::TransferFailed {
-        id: format_id(target),
-    })
+    new_leader.ok_or_else(|| AdminError::TransferFailed { id: format_id(target) })
 }
 
 /// Returns the most up-to-date `eligible` voter that responds. A transfer to a voter that is down
@@ -326,7 +315,5 @@ pub fn most_caught_up(core: &Core, eligible: impl Fn(u64) -> bool) -> Option<u64
         Some(replication.get(id)?.as_ref()?.index)
     };
     let voters = metrics.membership_config.membership().voter_ids();
-    voters
-        .filter(|id| *id != core.node_id() && eligible(*id))
-        .max_by_key(matched)
+    voters.filter(|id| *id != core.node_id() && eligible(*id)).max_by_key(matched)
 }

@@ -56,15 +56,10 @@ impl Core {
 
     /// Returns the cluster ID of the node at a peer address, which is empty if it has none.
     pub async fn probe_peer(&self, address: &str) -> Result<Vec<u8>, AdminError> {
-        let invalid = |_| AdminError::AddressInvalid {
-            address: address.to_owned(),
-        };
+        let invalid = |_| AdminError::AddressInvalid { address: address.to_owned() };
         self.peers.client(address).map_err(invalid)?;
         let node = self.describe_at(address, None).await;
-        Ok(node
-            .map_err(|status| AdminError::unreachable(address, &status))?
-            .cluster_id
-            .to_vec())
+        Ok(node.map_err(|status| AdminError::unreachable(address, &status))?.cluster_id.to_vec())
     }
 
     /// Removes a node from the cluster, and records the removal as an event attributed to
@@ -125,10 +120,7 @@ impl Core {
                 if result != Err(not_leader()) {
                     return result;
                 }
-                if timeout_at(deadline, sleep(LEADER_RETRY_DELAY))
-                    .await
-                    .is_err()
-                {
+                if timeout_at(deadline, sleep(LEADER_RETRY_DELAY)).await.is_err() {
                     return Err(Unavailable::NoQuorum.into());
                 }
             }
@@ -173,8 +165,7 @@ impl Core {
             Ok(changed.node_id)
         });
         // Joining the task fails only if the node is shutting down.
-        task.await
-            .unwrap_or_else(|_| Err(unknown(Unavailable::LeaderLost)))
+        task.await.unwrap_or_else(|_| Err(unknown(Unavailable::LeaderLost)))
     }
 }
 
@@ -185,10 +176,7 @@ async fn forward(
     act: Act,
     principal: &Principal,
 ) -> Result<u64, AdminError> {
-    let mut client = core
-        .peers
-        .client(&peer.peer_address)
-        .map_err(|_| not_leader())?;
+    let mut client = core.peers.client(&peer.peer_address).map_err(|_| not_leader())?;
     let request = AdministerRequest {
         envelope: core.peers.envelope(leader),
         act: Some(act),
@@ -250,10 +238,7 @@ mod tests {
     #[test]
     fn rejection_by_wiped_leader_means_no_quorum() {
         let causes = ["WAITING_FOR_CLUSTER", "REMOVED"].map(Unavailable::from_leader);
-        assert_eq!(
-            causes,
-            [Unavailable::NoQuorum, Unavailable::Removed].map(Some)
-        );
+        assert_eq!(causes, [Unavailable::NoQuorum, Unavailable::Removed].map(Some));
     }
 
     #[test]
@@ -263,14 +248,8 @@ mod tests {
             Err(not_leader()),
             Err(unknown(Unavailable::Deadline)),
             Err(AdminError::LastVoter),
-            Err(AdminError::NodeUnknown {
-                id: "0a".to_owned(),
-            }),
-            Err(AdminError::FeatureLevelTooLow {
-                address: "x:1".to_owned(),
-                known: 1,
-                needed: 2,
-            }),
+            Err(AdminError::NodeUnknown { id: "0a".to_owned() }),
+            Err(AdminError::FeatureLevelTooLow { address: "x:1".to_owned(), known: 1, needed: 2 }),
         ];
         for result in results {
             assert_eq!(from_wire(Some(to_wire(result.clone()))), result);

@@ -24,12 +24,7 @@ pub struct MemberChange {
 impl MemberChange {
     /// Creates the change for a node that has become a voter or a learner.
     pub fn joined(node_id: u64, peer: Peer, voter: bool) -> Self {
-        Self {
-            node_id,
-            peer,
-            previous: None,
-            became: role_of(voter),
-        }
+        Self { node_id, peer, previous: None, became: role_of(voter) }
     }
 
     /// Describes the removal of a voter or a learner.
@@ -52,11 +47,7 @@ impl MemberChange {
 }
 
 fn role_of(voter: bool) -> MembershipChange {
-    if voter {
-        MembershipChange::Voter
-    } else {
-        MembershipChange::Learner
-    }
+    if voter { MembershipChange::Voter } else { MembershipChange::Learner }
 }
 
 /// Records a completed membership change as an event.
@@ -70,14 +61,9 @@ pub async fn record(core: &Core, change: &MemberChange, principal: Principal) {
     let known = core.with_state(|state| state.member(change.node_id).is_some());
     let missed = change.previous.filter(|_| !known);
     let missed = missed.map(|role| (change.record(role), Principal::cluster()));
-    let records = missed
-        .into_iter()
-        .chain([(change.record(change.became), principal)]);
+    let records = missed.into_iter().chain([(change.record(change.became), principal)]);
     for (record, principal) in records {
-        let proposal = Proposal {
-            principal,
-            body: Body::RecordMembership(record),
-        };
+        let proposal = Proposal { principal, body: Body::RecordMembership(record) };
         if let Err(error) = core.write(proposal, deadline).await {
             tracing::warn!(%error, node = %NodeId(change.node_id), "cannot record a membership \
                 change in the journal yet; the leader will record the change later");

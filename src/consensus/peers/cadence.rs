@@ -21,11 +21,7 @@ pub struct Cadence {
 
 impl Cadence {
     pub fn new() -> Self {
-        Self {
-            shortest: [None; 2],
-            window_started_at: Instant::now(),
-            sent_at: Instant::now(),
-        }
+        Self { shortest: [None; 2], window_started_at: Instant::now(), sent_at: Instant::now() }
     }
 
     pub fn record_request(&mut self) {

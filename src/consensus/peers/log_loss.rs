@@ -94,9 +94,7 @@ impl LossDetector {
             incarnations.accepted = incarnations.latest().number + 1;
         }
         incarnations.begin(random_nonce(&*entropy));
-        incarnations
-            .save(&*files)
-            .map_err(|error| OpenError::io(INCARNATIONS_FILE, error))?;
+        incarnations.save(&*files).map_err(|error| OpenError::io(INCARNATIONS_FILE, error))?;
         let state = DetectorState {
             version: 0,
             saved_at: Instant::now(),
@@ -140,14 +138,10 @@ impl LossDetector {
     /// Returns this node's record of a peer's incarnation and applied index.
     pub fn peer_record(&self, node_id: u64) -> Option<peer::Heard> {
         let state = self.state();
-        state
-            .incarnations
-            .others
-            .get(&node_id)
-            .map(|peer_record| peer::Heard {
-                start: Some(to_wire(peer_record.start)),
-                applied: peer_record.applied,
-            })
+        state.incarnations.others.get(&node_id).map(|peer_record| peer::Heard {
+            start: Some(to_wire(peer_record.start)),
+            applied: peer_record.applied,
+        })
     }
 
     /// Processes the log-loss detection fields in a peer's request or reply. `incarnation` is the
@@ -168,22 +162,14 @@ impl LossDetector {
         };
         let incarnation = from_wire(reported);
         let mut state = self.state();
-        let previous = state
-            .incarnations
-            .others
-            .get(&from)
-            .copied()
-            .unwrap_or_default();
+        let previous = state.incarnations.others.get(&from).copied().unwrap_or_default();
         if previous.start == incarnation {
             return Ok(());
         }
         if incarnation.number <= previous.start.number {
             return Err(Unavailable::Recovering);
         }
-        let mut record = PeerRecord {
-            start: incarnation,
-            ..previous
-        };
+        let mut record = PeerRecord { start: incarnation, ..previous };
         if reported.accepted > previous.start.number {
             record.applied = 0;
             state.acknowledged.remove(&from);
@@ -350,20 +336,15 @@ impl LossDetector {
     /// Returns the log position that a follower has acknowledged to this leader in `term`.
     pub fn acknowledged(&self, node_id: u64, term: u64) -> Option<peer::LogPosition> {
         let state = self.state();
-        let (_, (term, index)) = *state
-            .acknowledged
-            .get(&node_id)
-            .filter(|entry| entry.0 == term)?;
+        let (_, (term, index)) =
+            *state.acknowledged.get(&node_id).filter(|entry| entry.0 == term)?;
         Some(peer::LogPosition { term, index })
     }
 
     /// Records the log position that a follower has acknowledged to this leader.
     pub fn record_acknowledged(&self, node_id: u64, term: u64, position: Position) {
         let mut state = self.state();
-        let latest = state
-            .acknowledged
-            .entry(node_id)
-            .or_insert((term, position));
+        let latest = state.acknowledged.entry(node_id).or_insert((term, position));
         // Keep the maximum, because a delayed response from an earlier term may arrive after a
         // newer one.
         *latest = (*latest).max((term, position));
@@ -474,16 +455,9 @@ fn random_nonce(entropy: &dyn Entropy) -> u64 {
 }
 
 fn to_wire(incarnation: Incarnation) -> peer::Start {
-    peer::Start {
-        number: incarnation.number,
-        mark: incarnation.mark,
-        accepted: 0,
-    }
+    peer::Start { number: incarnation.number, mark: incarnation.mark, accepted: 0 }
 }
 
 fn from_wire(incarnation: peer::Start) -> Incarnation {
-    Incarnation {
-        number: incarnation.number,
-        mark: incarnation.mark,
-    }
+    Incarnation { number: incarnation.number, mark: incarnation.mark }
 }

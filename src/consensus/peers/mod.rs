@@ -154,12 +154,10 @@ impl Peers {
             .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(true);
         let (connector, target) = (self.0.connector.clone(), address.to_owned());
-        Ok(
-            endpoint.connect_with_connector_lazy(tower::service_fn(move |_uri| {
-                let (connector, target) = (connector.clone(), target.clone());
-                async move { connector.connect(target).await.map(TokioIo::new) }
-            })),
-        )
+        Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_uri| {
+            let (connector, target) = (connector.clone(), target.clone());
+            async move { connector.connect(target).await.map(TokioIo::new) }
+        })))
     }
 }
 

@@ -70,11 +70,7 @@ fn snapshot_chunks(
         }
         deadline.send_replace(Instant::now() + SNAPSHOT_STALL_TIMEOUT);
         let data = piece.split_to(piece.len().min(SNAPSHOT_CHUNK_BYTES));
-        Some(SnapshotChunk {
-            header: None,
-            crc32c: crc32c::crc32c(&data),
-            data,
-        })
+        Some(SnapshotChunk { header: None, crc32c: crc32c::crc32c(&data), data })
     })
 }
 
@@ -87,9 +83,7 @@ impl RaftNetworkV2<Types> for PeerLink {
         _option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let response = self.append(&rpc).await?;
-        response
-            .into_result(rpc.prev_log_id, rpc.last_log_id())
-            .map_err(network)
+        response.into_result(rpc.prev_log_id, rpc.last_log_id()).map_err(network)
     }
 
     fn stream_append<S>(
@@ -113,12 +107,7 @@ impl RaftNetworkV2<Types> for PeerLink {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let response: VoteResponse<Types> = self
-            .call(
-                RaftKind::Vote,
-                &wire::VoteRequest::new(&rpc),
-                option.hard_ttl(),
-                None,
-            )
+            .call(RaftKind::Vote, &wire::VoteRequest::new(&rpc), option.hard_ttl(), None)
             .await?;
         if response.vote_granted {
             let term = rpc.vote.leader_id.term;
@@ -132,13 +121,7 @@ impl RaftNetworkV2<Types> for PeerLink {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(
-            RaftKind::PreVote,
-            &wire::VoteRequest::new(&rpc),
-            option.hard_ttl(),
-            None,
-        )
-        .await
+        self.call(RaftKind::PreVote, &wire::VoteRequest::new(&rpc), option.hard_ttl(), None).await
     }
 
     async fn full_snapshot(
@@ -188,7 +171,6 @@ impl RaftNetworkV2<Types> for PeerLink {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        self.call(RaftKind::TransferLeader, &req, option.hard_ttl(), None)
-            .await
+        self.call(RaftKind::TransferLeader, &req, option.hard_ttl(), None).await
     }
 }

@@ -39,12 +39,7 @@ pub(super) struct OpenStream {
 
 impl Pipe {
     pub fn new(peers: &Peers, address: &str) -> Self {
-        Self {
-            peers: peers.clone(),
-            address: address.to_owned(),
-            idle: None,
-            unary_until: None,
-        }
+        Self { peers: peers.clone(), address: address.to_owned(), idle: None, unary_until: None }
     }
 
     pub fn address(&self) -> &str {
@@ -53,16 +48,10 @@ impl Pipe {
 
     /// Sends a Raft request, and returns the payload of the reply.
     pub async fn raft(&mut self, message: RaftMessage) -> Result<Bytes, Status> {
-        match self
-            .exchange(pipe_request::Request::Raft(message.clone()))
-            .await?
-        {
+        match self.exchange(pipe_request::Request::Raft(message.clone())).await? {
             Some(pipe_reply::Reply::Raft(reply)) => Ok(reply.payload),
             Some(_) => Err(mismatch()),
-            None => Ok(Box::pin(self.client()?.raft(message))
-                .await?
-                .into_inner()
-                .payload),
+            None => Ok(Box::pin(self.client()?.raft(message)).await?.into_inner().payload),
         }
     }
 
@@ -70,15 +59,10 @@ impl Pipe {
         &mut self,
         request: ReadIndexRequest,
     ) -> Result<ReadIndexReply, Status> {
-        match self
-            .exchange(pipe_request::Request::ReadIndex(request.clone()))
-            .await?
-        {
+        match self.exchange(pipe_request::Request::ReadIndex(request.clone())).await? {
             Some(pipe_reply::Reply::ReadIndex(reply)) => Ok(reply),
             Some(_) => Err(mismatch()),
-            None => Ok(Box::pin(self.client()?.read_index(request))
-                .await?
-                .into_inner()),
+            None => Ok(Box::pin(self.client()?.read_index(request)).await?.into_inner()),
         }
     }
 
@@ -96,9 +80,7 @@ impl Pipe {
         if self.unary_until.is_some_and(|until| Instant::now() < until) {
             return Ok(None);
         }
-        let request = PipeRequest {
-            request: Some(request),
-        };
+        let request = PipeRequest { request: Some(request) };
         if let Some(mut stream) = self.idle.take()
             && stream.requests.try_send(request.clone()).is_ok()
         {
@@ -142,9 +124,7 @@ impl OpenStream {
     /// Sends a Raft request without waiting for its reply.
     pub fn send_raft(&self, message: RaftMessage) -> Result<(), Status> {
         let request = Some(pipe_request::Request::Raft(message));
-        self.requests
-            .try_send(PipeRequest { request })
-            .map_err(|_| closed())
+        self.requests.try_send(PipeRequest { request }).map_err(|_| closed())
     }
 
     /// Returns the payload of the next reply. This method is cancel safe.

@@ -34,11 +34,7 @@ impl LogStore {
 
     fn read(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let (start, end) = bounds(&range);
-        self.0
-            .read(start..end, max_bytes)?
-            .into_iter()
-            .map(from_stored)
-            .collect()
+        self.0.read(start..end, max_bytes)?.into_iter().map(from_stored).collect()
     }
 }
 
@@ -66,9 +62,7 @@ fn completion(pending: PendingSync) -> (Done, impl Future<Output = io::Result<()
         let _ = sender.send(result);
     });
     let wait = async move {
-        receiver
-            .await
-            .unwrap_or_else(|_| Err(io::Error::other("the storage thread has stopped")))
+        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the storage thread has stopped")))
     };
     (done, wait)
 }
@@ -113,10 +107,7 @@ impl RaftLogReader<Types> for LogStore {
             return Ok(None);
         };
         let vote = wire::from_json(&bytes).map_err(|e| {
-            io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("invalid stored vote: {e}"),
-            )
+            io::Error::new(io::ErrorKind::InvalidData, format!("invalid stored vote: {e}"))
         })?;
         Ok(Some(vote))
     }
@@ -150,10 +141,7 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries = entries
-            .into_iter()
-            .map(to_stored)
-            .collect::<io::Result<Vec<_>>>()?;
+        let entries = entries.into_iter().map(to_stored).collect::<io::Result<Vec<_>>>()?;
         let pending = self.2.begin();
         self.0.append(
             entries,
@@ -218,10 +206,7 @@ mod tests {
 
     fn entry(index: u64) -> Entry {
         let command = Bytes::from(vec![7; BYTES]);
-        Entry {
-            log_id: log_id(1, index),
-            payload: EntryPayload::Normal(EncodedCommand(command)),
-        }
+        Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(EncodedCommand(command)) }
     }
 
     fn replaced() -> ReplacedStore {
@@ -272,9 +257,6 @@ mod tests {
         log.truncate_after(Some(1), done);
         truncated.await.unwrap();
         let rest = indices(stream.collect().await);
-        assert!(
-            !rest.is_empty() && rest.len() * BYTES <= APPEND_BYTES,
-            "{rest:?}"
-        );
+        assert!(!rest.is_empty() && rest.len() * BYTES <= APPEND_BYTES, "{rest:?}");
     }
 }

@@ -28,11 +28,7 @@ impl ReplacedStore {
     pub fn open(files: Arc<dyn Files>, journal: Arc<Journal>) -> io::Result<Self> {
         let entries = ReplacedEntries::new(files);
         let count = AtomicU64::new(entries.load()?.len() as u64);
-        Ok(Self {
-            entries,
-            journal,
-            count: Arc::new(count),
-        })
+        Ok(Self { entries, journal, count: Arc::new(count) })
     }
 
     /// Returns the number of saved entries.
@@ -44,8 +40,7 @@ impl ReplacedStore {
     /// caller must not truncate the log.
     pub fn save(&self, truncated: &[LogEntry]) -> io::Result<()> {
         self.entries.save(truncated)?;
-        self.count
-            .fetch_add(truncated.len() as u64, Ordering::Relaxed);
+        self.count.fetch_add(truncated.len() as u64, Ordering::Relaxed);
         // The journal may still contain events that the truncated entries produced before this node
         // restarted. Remove those events, because the new entries will produce different events at
         // the same revisions.
@@ -78,9 +73,7 @@ impl ReplacedStore {
         })?;
         let subtract = |count: u64| Some(count.saturating_sub(dropped));
         // The closure never declines the update.
-        let _ = self
-            .count
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+        let _ = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
         Ok(())
     }
 
@@ -127,22 +120,13 @@ mod tests {
         });
         let entries = (1..).zip(&commands).map(|(index, command)| {
             let payload = EntryPayload::Normal(EncodedCommand(command.encode()));
-            to_stored(Entry {
-                log_id: log_id(1, index),
-                payload,
-            })
-            .unwrap()
+            to_stored(Entry { log_id: log_id(1, index), payload }).unwrap()
         });
         let store = open();
         store.save(&entries.collect::<Vec<_>>()).unwrap();
         driven.erase(&[1]).unwrap();
-        store
-            .remove_erased(&driven.state.erased_subjects())
-            .unwrap();
+        store.remove_erased(&driven.state.erased_subjects()).unwrap();
         files.crash();
-        assert_eq!(
-            (store.count(), open().commands().unwrap()),
-            (1, commands[1..].to_vec())
-        );
+        assert_eq!((store.count(), open().commands().unwrap()), (1, commands[1..].to_vec()));
     }
 }

@@ -47,10 +47,7 @@ impl Replica {
     /// applied again, the anomaly events that they produce are not logged as warnings a second
     /// time.
     pub fn new(state: State, journal: Arc<Journal>, index: u64, startup_commit_index: u64) -> Self {
-        let progress = Progress {
-            index,
-            revision: state.revision(),
-        };
+        let progress = Progress { index, revision: state.revision() };
         // If any evidence has been erased, assume that the log entries up to `index` may still
         // contain the key for that evidence, because those entries may not have been purged yet.
         let has_stale = state.stale_evidence_keys() > 0;
@@ -102,8 +99,7 @@ impl Replica {
     ///
     /// The caller must not change the state in any other way until this returns.
     pub async fn apply(&self, index: u64, command: Bytes) -> io::Result<Reply> {
-        self.applied_bytes
-            .fetch_add(command.len() as u64, Ordering::Relaxed);
+        self.applied_bytes.fetch_add(command.len() as u64, Ordering::Relaxed);
         let command = Command::decode_shared(command).map_err(|e| decode_error(index, &e))?;
         let mut copy = {
             let mut state = self.state.write().map_err(|_| poisoned_error())?;
@@ -182,8 +178,7 @@ impl Replica {
 
     fn publish_progress(&self, index: u64, revision: Revision) {
         self.progress.send_replace(Progress { index, revision });
-        self.committed
-            .send_if_modified(|current| std::mem::replace(current, revision) != revision);
+        self.committed.send_if_modified(|current| std::mem::replace(current, revision) != revision);
     }
 
     /// Returns the highest log index whose entry may still contain the encryption key of erased

@@ -151,11 +151,7 @@ mod tests {
         let (own, (first, second)) = run().await;
         assert!(own != first && first != second);
         assert_eq!(run().await, (own, (first, second)));
-        assert_ne!(
-            draw(),
-            draw(),
-            "outside the scope, system entropy must be used"
-        );
+        assert_ne!(draw(), draw(), "outside the scope, system entropy must be used");
     }
 
     #[test]

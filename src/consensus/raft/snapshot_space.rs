@@ -39,10 +39,7 @@ struct Deferred {
 
 impl SnapshotSpace {
     pub fn new(space: Arc<DiskSpace>) -> Self {
-        Self {
-            space,
-            waiting: Mutex::default(),
-        }
+        Self { space, waiting: Mutex::default() }
     }
 
     /// Returns whether a snapshot of about `bytes` bytes fits on the disk. If the snapshot does not
@@ -73,10 +70,7 @@ impl SnapshotSpace {
     /// Records that the snapshot operation has completed.
     pub fn done(&self, operation: SnapshotOperation) {
         if self.waiting()[operation as usize].take().is_some() {
-            tracing::info!(
-                "there is now enough disk space for {}",
-                operation.describe().0
-            );
+            tracing::info!("there is now enough disk space for {}", operation.describe().0);
         }
     }
 

@@ -176,9 +176,9 @@ impl Snapshots {
     pub fn pieces(data: &SnapshotData) -> io::Result<SnapshotPieces> {
         match data {
             SnapshotData::Stored(dir, position) => dir.pieces(*position),
-            SnapshotData::Received(_) => Err(damaged(
-                "cannot forward a received snapshot that has not been installed yet",
-            )),
+            SnapshotData::Received(_) => {
+                Err(damaged("cannot forward a received snapshot that has not been installed yet"))
+            }
         }
     }
 
@@ -212,20 +212,16 @@ fn read(
     on_frontier(&meta, &frontier);
     // Build the state incrementally, so that only one chunk is in memory at a time.
     let rest = std::iter::from_fn(|| reader.next_chunk().transpose());
-    let chunks = first
-        .map(Ok)
-        .into_iter()
-        .chain(rest)
-        .map(|chunk| match chunk {
-            Ok((Section::State, chunk)) => {
-                progress.fetch_add(chunk.len() as u64, Ordering::Relaxed);
-                Ok(chunk.to_vec())
-            }
-            Ok((Section::Journal, _)) => Err(damaged(
-                "the snapshot has a journal section after a state section",
-            )),
-            Err(error) => Err(error),
-        });
+    let chunks = first.map(Ok).into_iter().chain(rest).map(|chunk| match chunk {
+        Ok((Section::State, chunk)) => {
+            progress.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+            Ok(chunk.to_vec())
+        }
+        Ok((Section::Journal, _)) => {
+            Err(damaged("the snapshot has a journal section after a state section"))
+        }
+        Err(error) => Err(error),
+    });
     let state = State::from_chunks(chunks).map_err(|error| match error {
         RestoreError::Source(error) => error,
         other => damaged(other),
@@ -235,11 +231,7 @@ fn read(
             "the snapshot's state revision does not match the size of its journal Merkle tree",
         ));
     }
-    Ok(SnapshotContent {
-        meta,
-        frontier,
-        state,
-    })
+    Ok(SnapshotContent { meta, frontier, state })
 }
 
 /// Checks that the snapshot covers every purged log entry. Without this check, the node could start

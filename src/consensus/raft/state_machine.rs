@@ -60,10 +60,7 @@ impl StateMachine {
     }
 
     fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta {
-            last_log_id: self.applied,
-            last_membership: self.membership.clone(),
-        }
+        SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 }
 
@@ -87,9 +84,7 @@ impl RaftStateMachine<Types> for StateMachine {
                 EntryPayload::Normal(command) => {
                     let reply = self.replica.apply(index, command.0).await?;
                     // Only the leader has a caller to reply to.
-                    responder
-                        .as_ref()
-                        .map_or_else(Bytes::new, |_| encode_reply(&reply))
+                    responder.as_ref().map_or_else(Bytes::new, |_| encode_reply(&reply))
                 }
                 EntryPayload::Blank => {
                     if let Some((node_id, _)) = self.unverified.take_if(|(_, last)| index > *last)
@@ -123,12 +118,7 @@ impl RaftStateMachine<Types> for StateMachine {
         // If the snapshot does not fit, skip the build and let the log grow until there is enough
         // disk space. A failed build would stop the node, and the same failure would recur after
         // every restart.
-        if !force
-            && !self
-                .snapshots
-                .space()
-                .admit(SnapshotOperation::Build, bytes)
-        {
+        if !force && !self.snapshots.space().admit(SnapshotOperation::Build, bytes) {
             return None;
         }
         Some(self.get_snapshot_builder().await)
@@ -138,11 +128,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let (state, frontier) = self.replica.freeze();
         Builder {
             guard: Some(self.building.clone().read_owned().await),
-            content: Some(SnapshotContent {
-                meta: self.meta(),
-                frontier,
-                state,
-            }),
+            content: Some(SnapshotContent { meta: self.meta(), frontier, state }),
             replica: self.replica.clone(),
             snapshots: self.snapshots.clone(),
         }
@@ -163,9 +149,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let content = off_thread(move || snapshots.adopt(&expected_meta, file)).await??;
         let index = meta.last_log_id.map_or(0, |id| id.index);
         let revision = content.state.revision();
-        let previous = self
-            .replica
-            .install(content.state, &content.frontier, index)?;
+        let previous = self.replica.install(content.state, &content.frontier, index)?;
         tracing::info!(revision, "installed a snapshot");
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -221,9 +205,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
                 // treats every error as fatal. Return the existing snapshot instead, which openraft
                 // ignores because it is not new.
                 let bytes = self.replica.with_state(State::snapshot_bytes);
-                self.snapshots
-                    .space()
-                    .record_disk_full(SnapshotOperation::Build, bytes);
+                self.snapshots.space().record_disk_full(SnapshotOperation::Build, bytes);
                 let (meta, snapshot) = self.snapshots.current();
                 Ok(Snapshot { meta, snapshot })
             }

@@ -26,17 +26,11 @@ impl Syncs {
     }
 
     pub fn oldest(&self) -> Duration {
-        ignore_poison(self.0.lock())
-            .front()
-            .map_or(Duration::ZERO, Instant::elapsed)
+        ignore_poison(self.0.lock()).front().map_or(Duration::ZERO, Instant::elapsed)
     }
 
     pub fn ensure_progress(&self) -> Result<(), Unavailable> {
-        if self.oldest() < DISK_STALL_TIMEOUT {
-            Ok(())
-        } else {
-            Err(Unavailable::DiskStalled)
-        }
+        if self.oldest() < DISK_STALL_TIMEOUT { Ok(()) } else { Err(Unavailable::DiskStalled) }
     }
 }
 

@@ -99,25 +99,14 @@ pub fn to_stored(entry: Entry) -> io::Result<LogEntry> {
         EntryPayload::Membership(members) => encode(Kind::Membership(wire::to_json(&members)?)),
     };
     let payload = payload.into();
-    Ok(LogEntry {
-        term,
-        index,
-        payload,
-    })
+    Ok(LogEntry { term, index, payload })
 }
 
 /// Decodes a stored log entry.
 pub fn from_stored(stored: LogEntry) -> io::Result<Entry> {
-    let LogEntry {
-        term,
-        index,
-        payload,
-    } = stored;
+    let LogEntry { term, index, payload } = stored;
     let damaged = |reason: String| {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("log entry {index}: {reason}"),
-        )
+        io::Error::new(io::ErrorKind::InvalidData, format!("log entry {index}: {reason}"))
     };
     let payload = LogPayload::decode(payload).map_err(|e| damaged(e.to_string()))?;
     let payload = match payload.kind {
@@ -132,8 +121,5 @@ pub fn from_stored(stored: LogEntry) -> io::Result<Entry> {
             ));
         }
     };
-    Ok(Entry {
-        log_id: log_id(term, index),
-        payload,
-    })
+    Ok(Entry { log_id: log_id(term, index), payload })
 }

@@ -162,11 +162,8 @@ pub async fn store_reports(core: Arc<Core>) {
         }
         // After a restart, every segment needs a filter. Use at most a tenth of one CPU.
         while started_at.elapsed() < REPORT_FLUSH_INTERVAL {
-            let (store, now, read_at) = (
-                Arc::clone(&core.report_store),
-                core.report_time(),
-                Instant::now(),
-            );
+            let (store, now, read_at) =
+                (Arc::clone(&core.report_store), core.report_time(), Instant::now());
             if !matches!(off_thread(move || store.index_segment(now)).await, Ok(true)) {
                 break;
             }

@@ -20,8 +20,7 @@ impl Core {
         principal: &Principal,
         evaluated: impl Iterator<Item = (&'a ProcessingReport, ReportVerdict)>,
     ) {
-        self.report_store
-            .insert(principal, evaluated, self.report_time());
+        self.report_store.insert(principal, evaluated, self.report_time());
     }
 
     /// Returns the merged reports from all members, and the number of members that did not respond.
@@ -35,19 +34,14 @@ impl Core {
         Box::pin(async move {
             let request = ReportedRequest {
                 envelope: None,
-                tokens: tokens
-                    .iter()
-                    .map(|token| token.bytes.to_vec().into())
-                    .collect(),
+                tokens: tokens.iter().map(|token| token.bytes.to_vec().into()).collect(),
                 namespace: namespace.to_string(),
                 limit: u32::try_from(limit).unwrap_or(u32::MAX),
             };
             let deadline = deadline.min(Instant::now() + limits::DESCRIBE_TIMEOUT);
             let others = self.other_members().into_iter().map(|(id, peer, _)| {
-                let request = ReportedRequest {
-                    envelope: self.peers.envelope(id),
-                    ..request.clone()
-                };
+                let request =
+                    ReportedRequest { envelope: self.peers.envelope(id), ..request.clone() };
                 let client = self.peers.client(&peer.peer_address).ok();
                 async move {
                     let reply = timeout_at(deadline, client?.reported(request)).await;
@@ -70,9 +64,7 @@ impl Core {
                 .map(|token| Some(erased.get(namespace, *token)?.at.0))
                 .min()
                 .flatten();
-            merged
-                .reports
-                .retain(|report| Some(report.at_ms) > erased_at);
+            merged.reports.retain(|report| Some(report.at_ms) > erased_at);
             merged.reports.sort_by_key(|report| Reverse(report.at_ms));
             merged.reports.truncate(limit);
             (merged, missing)
@@ -84,20 +76,14 @@ impl Core {
         &self,
         request: ReportedRequest,
     ) -> Option<ReportedReply> {
-        let tokens = request
-            .tokens
-            .iter()
-            .filter_map(|token| token[..].try_into().ok());
+        let tokens = request.tokens.iter().filter_map(|token| token[..].try_into().ok());
         let tokens: Vec<[u8; 16]> = tokens.collect();
         let limit = match request.limit as usize {
             0 => limits::MAX_LISTED_REPORTS,
             limit => limit.min(limits::MAX_DOSSIER_ENTRIES),
         };
         // A lookup continues after its caller has given up, so limit the number that run at once.
-        let permit = Arc::clone(&self.report_lookups)
-            .acquire_owned()
-            .await
-            .ok()?;
+        let permit = Arc::clone(&self.report_lookups).acquire_owned().await.ok()?;
         let (store, now) = (Arc::clone(&self.report_store), self.report_time());
         store.observe_members(self.member_ids(), now);
         let erased = self.with_state(State::erased_subjects);

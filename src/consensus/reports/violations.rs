@@ -21,13 +21,7 @@ use crate::{
 };
 
 /// Violations with the same key are merged.
-type GroupKey = (
-    Namespace,
-    ServiceName,
-    PurposeName,
-    ViolationKind,
-    Principal,
-);
+type GroupKey = (Namespace, ServiceName, PurposeName, ViolationKind, Principal);
 
 /// Notifies a caller once its violations are committed.
 type Waiter = oneshot::Sender<()>;
@@ -56,10 +50,7 @@ struct Pending {
 
 impl ViolationBuffer {
     pub fn new(incarnation: u64) -> Self {
-        Self {
-            incarnation,
-            pending: Mutex::default(),
-        }
+        Self { incarnation, pending: Mutex::default() }
     }
 
     /// Buffers the violations found in a batch of processing reports from one service. `evaluated`
@@ -190,11 +181,7 @@ mod tests {
         let found = ViolationBuffer::new(7);
         assert_eq!(found.next_report(1, true), None);
         assert!(found.add(&mailer(), 5, Vec::new(), true).unwrap().is_none());
-        assert_eq!(
-            found.next_report(1, false),
-            None,
-            "counts without violations are held back"
-        );
+        assert_eq!(found.next_report(1, false), None, "counts without violations are held back");
         let one = || violation_report(1, 1).found;
         let mut first = found.add(&mailer(), 2, one(), true).unwrap().unwrap();
         let mut second = found.add(&mailer(), 2, one(), true).unwrap().unwrap();
@@ -235,9 +222,7 @@ mod tests {
         for (names_all, named, events) in [(true, 200, 4), (false, 4, 1)] {
             let found = ViolationBuffer::new(7);
             for n in (0..200).chain(0..9) {
-                found
-                    .add(&mailer(), 1, vec![violation(n)], names_all)
-                    .unwrap();
+                found.add(&mailer(), 1, vec![violation(n)], names_all).unwrap();
             }
             let report = found.next_report(1, false).unwrap();
             assert_eq!(report.found.len(), events);
@@ -270,24 +255,14 @@ mod tests {
 
         for n in 0..MAX_MONITORED_SERVICES / 2 {
             assert_eq!(found.next_report(1, false), None, "counts of {n} services");
-            assert!(
-                found
-                    .add(&violation(n).service, 1, Vec::new(), true)
-                    .unwrap()
-                    .is_none()
-            );
+            assert!(found.add(&violation(n).service, 1, Vec::new(), true).unwrap().is_none());
         }
         assert!(found.next_report(1, false).is_some());
         found.acknowledge();
 
         let many = (0..MAX_PENDING_VIOLATION_GROUPS).map(violation).collect();
         assert!(found.add(&mailer(), 1, many, true).is_ok());
-        let full = found.add(
-            &mailer(),
-            1,
-            vec![violation(MAX_PENDING_VIOLATION_GROUPS)],
-            true,
-        );
+        let full = found.add(&mailer(), 1, vec![violation(MAX_PENDING_VIOLATION_GROUPS)], true);
         assert_eq!(full.err(), Some(Unavailable::Overloaded));
         assert!(found.add(&mailer(), 1, Vec::new(), true).is_ok());
     }

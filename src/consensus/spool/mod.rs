@@ -40,10 +40,7 @@ pub const SPOOL_FILE: &str = "kept_opt_outs";
 /// The name of the file that holds a copy of the most recent damaged spool. The damage is reported
 /// until the operator deletes this file.
 pub const DAMAGED_FILE: &str = "kept_opt_outs.damaged";
-const HEADER: Envelope = Envelope {
-    kind: b"RFKO",
-    format: 1,
-};
+const HEADER: Envelope = Envelope { kind: b"RFKO", format: 1 };
 const HEADER_BYTES: usize = 10;
 /// The size of the length and checksum that precede each proposal.
 const RECORD_HEADER_BYTES: usize = 8;
@@ -82,10 +79,8 @@ impl Spool {
         let bytes = read.map_err(|error| OpenError::io(SPOOL_FILE, error))?;
         let parsed = bytes.as_deref().map(read_all).transpose()?;
         let parsed = parsed.unwrap_or_default();
-        let mut content = Content {
-            needs_rewrite: bytes.is_none() || parsed.damaged,
-            ..Content::default()
-        };
+        let mut content =
+            Content { needs_rewrite: bytes.is_none() || parsed.damaged, ..Content::default() };
         // Do not use the loaded records for deduplication. A loaded opt-out may have been committed
         // before the restart and then revoked by an opt-in. An identical opt-out that arrives now
         // must still be stored.
@@ -158,9 +153,8 @@ impl Spool {
         let next_batch = content.proposals.iter().take(max);
         // Decoding cannot fail: each record was either encoded by this process or validated when
         // the file was read.
-        let next_batch: Vec<Proposal> = next_batch
-            .filter_map(|encoded| Proposal::decode(encoded).ok())
-            .collect();
+        let next_batch: Vec<Proposal> =
+            next_batch.filter_map(|encoded| Proposal::decode(encoded).ok()).collect();
         for proposal in &next_batch {
             content.dedup_keys.remove(&dedup_key(proposal));
         }

@@ -34,9 +34,7 @@ impl Core {
     /// Durably spools an opt-out that could not be committed, to be replayed later.
     pub async fn spool_opt_out(&self, proposal: Proposal) -> Result<(), WriteError> {
         self.ensure_replayable().map_err(WriteError::not_applied)?;
-        self.syncs
-            .ensure_progress()
-            .map_err(WriteError::not_applied)?;
+        self.syncs.ensure_progress().map_err(WriteError::not_applied)?;
         let (spool, sync) = (self.spool.clone(), self.syncs.begin());
         let append = move || {
             let _sync = sync;
@@ -72,10 +70,7 @@ impl Core {
         // After a restart, the state machine may not have the token key's fingerprint yet, because
         // log entries are not applied until there is a quorum. In that case, use the fingerprint
         // from the `Create` command at the start of the log.
-        match self
-            .with_state(State::key_fingerprint)
-            .or(self.initial_key_fingerprint)
-        {
+        match self.with_state(State::key_fingerprint).or(self.initial_key_fingerprint) {
             None => Err(Unavailable::Starting),
             Some(key) if key == self.parts.key_fingerprint => Ok(()),
             Some(_) => Err(Unavailable::TokenKeyMismatch),
@@ -85,11 +80,7 @@ impl Core {
     /// Replays a spooled opt-out. Returns true if the opt-out was committed or permanently
     /// rejected, and false if it must be retried.
     async fn replay_opt_out(&self, proposal: Proposal) -> bool {
-        if self
-            .read(Instant::now() + SPOOL_REPLAY_TIMEOUT)
-            .await
-            .is_err()
-        {
+        if self.read(Instant::now() + SPOOL_REPLAY_TIMEOUT).await.is_err() {
             return false;
         }
         // The original write may have been committed even though this node got no response. If so,
@@ -173,10 +164,7 @@ impl Core {
             }),
             _ => return None,
         };
-        let refreshed = Proposal {
-            body,
-            ..proposal.clone()
-        };
+        let refreshed = Proposal { body, ..proposal.clone() };
         refreshed.validate().is_ok().then_some(refreshed)
     }
 }
@@ -224,10 +212,7 @@ async fn replay_batch(core: &Core) -> io::Result<usize> {
 pub fn initial_key_fingerprint(log: &dyn Log) -> io::Result<Option<KeyFingerprint>> {
     for entry in log.read(0..FIRST_ENTRIES, APPEND_BYTES)? {
         if let EntryPayload::Normal(EncodedCommand(bytes)) = from_stored(entry)?.payload
-            && let Ok(Command {
-                body: Body::Create(create),
-                ..
-            }) = Command::decode(&bytes)
+            && let Ok(Command { body: Body::Create(create), .. }) = Command::decode(&bytes)
         {
             return Ok(Some(create.key_fingerprint));
         }

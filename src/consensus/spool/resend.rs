@@ -52,14 +52,9 @@ impl Core {
         };
         let (mut sent, mut rejected) = (0, false);
         for opt_out in self.replaced().map_err(storage_failed)?.0 {
-            let proposal = Proposal {
-                principal: principal.clone(),
-                body: opt_out.body,
-            };
+            let proposal = Proposal { principal: principal.clone(), body: opt_out.body };
             match self.write(proposal, deadline).await {
-                Ok(CommandOutcome::OptOuts {
-                    refusal: rejection, ..
-                })
+                Ok(CommandOutcome::OptOuts { refusal: rejection, .. })
                 | Err(WriteError::Rejected(rejection)) => {
                     tracing::warn!(
                         refusal = %rejection,
@@ -102,12 +97,9 @@ pub fn opt_outs(command: &Command, mut new_request_id: impl FnMut() -> RequestId
         Body::AppendRows(_) => vec![command.body.clone()],
         Body::ImportChunk(chunk) => {
             let rows = chunk.rows.iter().filter_map(|row| match row {
-                ImportRow::OptOut {
-                    tokens,
-                    purposes,
-                    children,
-                    ..
-                } => Some((tokens, purposes, children)),
+                ImportRow::OptOut { tokens, purposes, children, .. } => {
+                    Some((tokens, purposes, children))
+                }
                 ImportRow::Refused => None,
             });
             rows.map(|(tokens, purposes, children)| {

@@ -10,10 +10,7 @@ use super::*;
 fn opt_out(subject: u8) -> Proposal {
     let token = SubjectToken::new(
         IdentifierType::parse("email").unwrap(),
-        Token {
-            generation: 1,
-            bytes: [subject; 16],
-        },
+        Token { generation: 1, bytes: [subject; 16] },
     );
     Proposal {
         principal: Principal::parse("link").unwrap(),
@@ -130,9 +127,7 @@ fn corruption_is_detected_and_loses_at_most_one_record() {
         let lost = 3 - found.proposals.len();
         assert_eq!(lost, usize::from(offset >= HEADER_BYTES), "byte {offset}");
         let files = MemoryFiles::new();
-        files
-            .write_durably(Path::new(SPOOL_FILE), &damaged)
-            .unwrap();
+        files.write_durably(Path::new(SPOOL_FILE), &damaged).unwrap();
         let spool = open(&files);
         assert!(spool.append(&opt_out(4)).unwrap());
         assert_eq!(spool.next_batch(9).len(), 4 - lost);
@@ -147,9 +142,7 @@ fn corruption_is_detected_and_loses_at_most_one_record() {
 fn damaged_spool_is_not_repaired_before_its_copy_is_durable() {
     let files = MemoryFiles::new();
     let damaged = [bytes(&disk_with(&[1, 2])), vec![0; 40]].concat();
-    files
-        .write_durably(Path::new(SPOOL_FILE), &damaged)
-        .unwrap();
+    files.write_durably(Path::new(SPOOL_FILE), &damaged).unwrap();
     files.fail(|operation, _| (operation == Operation::Sync).then_some(io::ErrorKind::Other));
     assert!(open(&files).is_damaged());
     files.heal();
@@ -167,9 +160,7 @@ fn damaged_spool_is_not_repaired_before_its_copy_is_durable() {
 fn damaged_spool_is_copied_once_the_disk_has_space_again() {
     let files = MemoryFiles::new();
     let damaged = [bytes(&disk_with(&[1, 2])), vec![0; 40]].concat();
-    files
-        .write_durably(Path::new(SPOOL_FILE), &damaged)
-        .unwrap();
+    files.write_durably(Path::new(SPOOL_FILE), &damaged).unwrap();
     let full = io::ErrorKind::StorageFull;
     files.fail(move |operation, _| (operation == Operation::Sync).then_some(full));
     let spool = open(&files);
@@ -182,11 +173,7 @@ fn damaged_spool_is_copied_once_the_disk_has_space_again() {
 
 #[test]
 fn failed_sync_returns_error_and_later_appends_succeed() {
-    for fate in [
-        CrashOutcome::Lost,
-        CrashOutcome::Kept,
-        CrashOutcome::Torn(150),
-    ] {
+    for fate in [CrashOutcome::Lost, CrashOutcome::Kept, CrashOutcome::Torn(150)] {
         let files = disk_with(&[1]);
         let spool = open(&files);
         files.fail(|operation, _| (operation == Operation::Sync).then_some(io::ErrorKind::Other));
@@ -214,10 +201,7 @@ fn full_spool_rejects_new_opt_outs() {
     assert!(spool.append(&opt_out(1)).unwrap());
     assert!(spool.is_full());
     assert!(!spool.append(&opt_out(2)).unwrap());
-    assert!(
-        spool.append(&opt_out(1)).unwrap(),
-        "a full spool must accept a duplicate"
-    );
+    assert!(spool.append(&opt_out(1)).unwrap(), "a full spool must accept a duplicate");
     spool.settle(&[true]).unwrap();
     assert!(!spool.is_full());
     assert!(spool.append(&opt_out(2)).unwrap());
@@ -226,10 +210,7 @@ fn full_spool_rejects_new_opt_outs() {
 #[test]
 fn newer_format_is_not_reported_as_damage() {
     let files = MemoryFiles::new();
-    let newer = Envelope {
-        format: 2,
-        ..HEADER
-    };
+    let newer = Envelope { format: 2, ..HEADER };
     let bytes = [newer.wrap(&[]), vec![7; 100]].concat();
     files.write_durably(Path::new(SPOOL_FILE), &bytes).unwrap();
     let error = Spool::open(Arc::new(files)).err().unwrap();

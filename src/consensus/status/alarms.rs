@@ -34,10 +34,8 @@ pub fn alarms(quorum: Option<String>, nodes: &[&DescribeReply]) -> Vec<String> {
     alarms.extend(low_disk_space(nodes));
     alarms.extend(expiring_certificates(nodes));
     alarms.extend(config_problems(nodes));
-    let node_settings = nodes.iter().map(|node| NodeSettings {
-        node: node.node_id,
-        settings: &node.settings,
-    });
+    let node_settings =
+        nodes.iter().map(|node| NodeSettings { node: node.node_id, settings: &node.settings });
     let node_settings: Vec<_> = node_settings.collect();
     alarms.extend(drift(&node_settings).iter().map(Drift::alarm));
     alarms
@@ -127,9 +125,7 @@ fn damaged_spools<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = Strin
 }
 
 fn damaged_journals<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = String> + 'a {
-    let damaged = nodes
-        .iter()
-        .filter(|node| !node.damaged_journal_files.is_empty());
+    let damaged = nodes.iter().filter(|node| !node.damaged_journal_files.is_empty());
     damaged.map(|node| {
         format!(
             "DAMAGED JOURNAL: node {} cannot read {} and will fail to restart. Copy each file from \
@@ -275,17 +271,12 @@ mod tests {
 
     #[test]
     fn hash_mismatch_is_reported_at_newest_common_revision() {
-        let (a, b) = (
-            node(1, &[(1024, 1), (2048, 2), (2050, 3)]),
-            node(2, &[(1024, 1), (2048, 9)]),
-        );
+        let (a, b) =
+            (node(1, &[(1024, 1), (2048, 2), (2050, 3)]), node(2, &[(1024, 1), (2048, 9)]));
         let mut alarms = Vec::new();
         divergence(&[&a, &b], &mut alarms);
         assert_eq!(alarms.len(), 1);
-        assert!(
-            alarms[0].starts_with("STATE DIFFERS") && alarms[0].contains("2048"),
-            "{alarms:?}"
-        );
+        assert!(alarms[0].starts_with("STATE DIFFERS") && alarms[0].contains("2048"), "{alarms:?}");
     }
 
     #[test]
@@ -312,10 +303,7 @@ mod tests {
 
     #[test]
     fn hashes_at_different_revisions_are_not_compared() {
-        let (a, b) = (
-            node(1, &[(1024, 1), (1025, 2)]),
-            node(2, &[(1024, 1), (1026, 3)]),
-        );
+        let (a, b) = (node(1, &[(1024, 1), (1025, 2)]), node(2, &[(1024, 1), (1026, 3)]));
         let mut alarms = Vec::new();
         divergence(&[&a, &b], &mut alarms);
         assert!(alarms.is_empty(), "{alarms:?}");
@@ -323,11 +311,8 @@ mod tests {
 
     #[test]
     fn clock_skew_raises_alarm() {
-        let node = |node_id, clock_ms| DescribeReply {
-            node_id,
-            clock_ms,
-            ..DescribeReply::default()
-        };
+        let node =
+            |node_id, clock_ms| DescribeReply { node_id, clock_ms, ..DescribeReply::default() };
         let nodes = [
             node(1, 1_000_000),
             node(2, 1_010_001),
@@ -337,14 +322,8 @@ mod tests {
         ];
         let alarms = clock_skew(&nodes.each_ref());
         assert_eq!(alarms.len(), 2, "{alarms:?}");
-        assert!(
-            alarms[0].contains("0000000000000002 is 10 s ahead"),
-            "{alarms:?}"
-        );
-        assert!(
-            alarms[1].contains("0000000000000003 is 20 s behind"),
-            "{alarms:?}"
-        );
+        assert!(alarms[0].contains("0000000000000002 is 10 s ahead"), "{alarms:?}");
+        assert!(alarms[1].contains("0000000000000003 is 20 s behind"), "{alarms:?}");
         assert!(clock_skew(&[&node(5, 0)]).is_empty());
     }
 }

@@ -22,12 +22,7 @@ pub async fn log_alarms(core: Arc<Core>) {
 }
 
 fn nearly_full(capacity: &Capacity) -> Option<String> {
-    let Capacity {
-        name,
-        used,
-        limit,
-        remedy,
-    } = capacity;
+    let Capacity { name, used, limit, remedy } = capacity;
     let percent = used.saturating_mul(100).checked_div(*limit)?;
     (percent >= CAPACITY_ALARM_PERCENT)
         .then(|| format!("the capacity `{name}` is {percent}% full ({used} of {limit}): {remedy}"))
@@ -48,9 +43,7 @@ impl Core {
 
     /// Returns the milliseconds by which expiry checks are ahead of the members' clocks.
     pub(super) fn time_ahead_ms(&self) -> u64 {
-        let time = self
-            .with_state(State::log_time)
-            .max(self.clocks.confirmed());
+        let time = self.with_state(State::log_time).max(self.clocks.confirmed());
         time.0.saturating_sub(self.clocks.median_or(self.now()).0)
     }
 
@@ -58,11 +51,8 @@ impl Core {
     pub(super) fn state_alarms(&self) -> Vec<String> {
         let now = self.clocks.median_or(self.now());
         let log_time = self.with_state(State::log_time);
-        let upgrade = if self.supports(Feature::ClockRepair) {
-            ""
-        } else {
-            "`refrain cluster upgrade` and "
-        };
+        let upgrade =
+            if self.supports(Feature::ClockRepair) { "" } else { "`refrain cluster upgrade` and " };
         let time = too_far_ahead(log_time, now).then(|| {
             format!(
                 "LOG TIME IS {} s AHEAD of the clocks, so consents expire early, opt-ins can be \
@@ -71,9 +61,7 @@ impl Core {
                 (log_time.0 - now.0) / 1_000
             )
         });
-        time.into_iter()
-            .chain(self.table_capacities().iter().filter_map(nearly_full))
-            .collect()
+        time.into_iter().chain(self.table_capacities().iter().filter_map(nearly_full)).collect()
     }
 
     /// Returns the alarms about this node.

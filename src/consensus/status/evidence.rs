@@ -32,14 +32,8 @@ pub fn assess(state: &State, members: &mut [Member]) -> u64 {
     }
     // A lagging member may still hold a wrapping key that the cluster has retired. It cannot detect
     // this itself, so mark its key rotation as pending here.
-    for node in members
-        .iter_mut()
-        .filter_map(|member| member.report.as_mut().ok())
-    {
-        let mut held = node
-            .wrapping_keys
-            .iter()
-            .filter_map(|id| id[..].try_into().ok());
+    for node in members.iter_mut().filter_map(|member| member.report.as_mut().ok()) {
+        let mut held = node.wrapping_keys.iter().filter_map(|id| id[..].try_into().ok());
         if state.stale_evidence_keys() > 0 && held.any(|id| state.is_retired(WrappingId(id))) {
             node.pending_erasure.get_or_insert_default().rotation = true;
         }

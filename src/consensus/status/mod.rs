@@ -91,10 +91,7 @@ pub fn describe(core: &Core) -> DescribeReply {
     });
     let hashes = hashes
         .into_iter()
-        .map(|(revision, hash)| StateHash {
-            revision,
-            hash: hash.to_vec().into(),
-        })
+        .map(|(revision, hash)| StateHash { revision, hash: hash.to_vec().into() })
         .collect();
     DescribeReply {
         node_id: core.node_id(),
@@ -141,11 +138,7 @@ pub fn describe(core: &Core) -> DescribeReply {
         durable_index: applied_index.min(core.parts.log.durable()),
         connectors: core.connectors.export(core.now()),
         backups: core.backups.export(core.now()),
-        wrapping_keys: core
-            .held_keys()
-            .iter()
-            .map(|key| key.id().0.to_vec().into())
-            .collect(),
+        wrapping_keys: core.held_keys().iter().map(|key| key.id().0.to_vec().into()).collect(),
     }
 }
 
@@ -217,14 +210,11 @@ impl Core {
         let mut reports = Vec::new();
         for ((id, peer, is_voter), response) in members.into_iter().zip(responses) {
             let report = match response {
-                Ok(node) if node.node_id == id => Ok(with_pending_removal(
-                    with_pending_erasure(node, stale),
-                    removals,
-                )),
+                Ok(node) if node.node_id == id => {
+                    Ok(with_pending_removal(with_pending_erasure(node, stale), removals))
+                }
                 Ok(node) if !node.cluster_id.is_empty() && !self.is_from(node.node_id, &node) => {
-                    Err(two_clusters(
-                        "the node at this address belongs to another cluster",
-                    ))
+                    Err(two_clusters("the node at this address belongs to another cluster"))
                 }
                 // Membership changes need a quorum.
                 Ok(_) if !has_quorum => Err("a different node uses this address".to_owned()),
@@ -281,16 +271,9 @@ fn with_pending_erasure(node: DescribeReply, stale: u64) -> DescribeReply {
     if node.evidence_stale >= stale {
         return node;
     }
-    let pending_erasure = Some(PendingErasure {
-        snapshot: true,
-        purge: true,
-        rotation: true,
-        removal: false,
-    });
-    DescribeReply {
-        pending_erasure,
-        ..node
-    }
+    let pending_erasure =
+        Some(PendingErasure { snapshot: true, purge: true, rotation: true, removal: false });
+    DescribeReply { pending_erasure, ..node }
 }
 
 /// Marks the removal as pending if the node has not finished the latest one.
@@ -308,9 +291,7 @@ fn member(
     report: Result<DescribeReply, String>,
     last_index: u64,
 ) -> Member {
-    let applied = report
-        .as_ref()
-        .map_or(last_index, |node| node.applied_index);
+    let applied = report.as_ref().map_or(last_index, |node| node.applied_index);
     Member {
         node_id,
         role,
@@ -328,10 +309,7 @@ mod tests {
 
     #[test]
     fn unapplied_erasure_marks_all_steps_pending() {
-        let node = |evidence_stale| DescribeReply {
-            evidence_stale,
-            ..DescribeReply::default()
-        };
+        let node = |evidence_stale| DescribeReply { evidence_stale, ..DescribeReply::default() };
         let pending = |node, stale| with_pending_erasure(node, stale).pending_erasure;
         assert_eq!(pending(node(0), 0), None);
         let all = pending(node(0), 1).unwrap();

@@ -88,10 +88,7 @@ impl Core {
             self.with_state(|state: &State| {
                 (
                     state.feature_level(),
-                    state
-                        .overrides()
-                        .filter(|entry| entry.is_active(now))
-                        .count(),
+                    state.overrides().filter(|entry| entry.is_active(now)).count(),
                     state.subjects(),
                     state.violation_counts(),
                     state.anomaly_counts(),
@@ -125,10 +122,7 @@ impl Core {
                 .into_iter()
                 .chain(super::memory::usage("/".as_ref()))
                 .collect(),
-            drift: self
-                .peer_table
-                .drift(self.node_id(), &(self.parts.settings)())
-                .len(),
+            drift: self.peer_table.drift(self.node_id(), &(self.parts.settings)()).len(),
             feature_level,
             waits_for_upgrade: pending_features(feature_level.max(1)).count(),
             replaced: self.replaced.count(),

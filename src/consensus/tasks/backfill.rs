@@ -65,9 +65,7 @@ async fn backfill_types(core: &Core, scan: JournalScan) -> Result<Revision, Stri
     let read = off_thread(move || read_types(&journal, scan)).await;
     let batch = read.map_err(|error| error.to_string())??;
     let to = batch.to;
-    let done = core
-        .propose(&Proposal::internal(Body::BackfillTypes(batch)))
-        .await;
+    let done = core.propose(&Proposal::internal(Body::BackfillTypes(batch))).await;
     done.map(|_| to).map_err(|error| error.to_string())
 }
 
@@ -114,10 +112,7 @@ fn events(
     }
     let events = leaves.into_iter().map(|(revision, leaf)| {
         let event = (!is_marker(&leaf)).then(|| Event::decode(&leaf));
-        Ok((
-            revision,
-            event.transpose().map_err(|error| error.to_string())?,
-        ))
+        Ok((revision, event.transpose().map_err(|error| error.to_string())?))
     });
     events.collect()
 }
@@ -140,11 +135,9 @@ async fn backfill_links(core: &Core, scan: JournalScan) -> Result<Revision, Stri
         same.then_some((purpose.name, at))
     };
     let dated: Vec<_> = purposes.into_iter().filter_map(current).collect();
-    let dated = dated.chunks(MAX_PURPOSES_PER_REQUEST).map(|chunk| {
-        Body::DatePurposes(DatePurposes {
-            purposes: chunk.to_vec(),
-        })
-    });
+    let dated = dated
+        .chunks(MAX_PURPOSES_PER_REQUEST)
+        .map(|chunk| Body::DatePurposes(DatePurposes { purposes: chunk.to_vec() }));
     for body in dated.chain([Body::BackfillLinks(links)]) {
         let done = core.propose(&Proposal::internal(body)).await;
         done.map_err(|error| error.to_string())?;
@@ -176,21 +169,12 @@ fn read_links(
         }
         match event.detail {
             Detail::Created(create) => {
-                purposes.extend(
-                    create
-                        .purposes
-                        .into_iter()
-                        .map(|purpose| (purpose, revision)),
-                );
+                purposes.extend(create.purposes.into_iter().map(|purpose| (purpose, revision)));
             }
             Detail::Purpose(purpose) => purposes.push((*purpose, revision)),
             _ => {}
         }
     }
-    let links = BackfillLinks {
-        after,
-        to,
-        persons: persons.into_iter().collect(),
-    };
+    let links = BackfillLinks { after, to, persons: persons.into_iter().collect() };
     Ok((links, purposes))
 }

@@ -52,11 +52,7 @@ pub async fn compact(core: Arc<Core>) {
             continue;
         }
         let applied = core.replica.applied_bytes();
-        let max_bytes = core
-            .parts
-            .timing
-            .snapshot_log_bytes
-            .max(core.snapshots.bytes() / 4);
+        let max_bytes = core.parts.timing.snapshot_log_bytes.max(core.snapshots.bytes() / 4);
         let threshold = if cooldown.poll(applied, Instant::now()) {
             max_bytes.min(SNAPSHOT_MIN_LOG_BYTES)
         } else {
@@ -97,10 +93,7 @@ impl Cooldown {
     }
 
     fn record_snapshot(&mut self, now: Instant) {
-        self.took = self
-            .started_at
-            .take()
-            .map_or(self.took, |start| now - start);
+        self.took = self.started_at.take().map_or(self.took, |start| now - start);
         self.busy_since = now;
     }
 
@@ -151,27 +144,15 @@ impl RecentEntries {
 /// Returns the index up to which the log should be purged, if a purge is due.
 fn purge_target(core: &Core, recent_after: u64) -> Option<u64> {
     let kept = core.parts.timing.log_entries_kept;
-    let first = core
-        .parts
-        .log
-        .ends()
-        .purged
-        .map_or(0, |(_, index)| index + 1);
+    let first = core.parts.log.ends().purged.map_or(0, |(_, index)| index + 1);
     // Purge in batches, because each purge syncs the log.
     let is_due = |index: &u64| *index > 0 && index + 1 >= first.saturating_add(kept.max(1));
     let covered = core.snapshots.position().checked_sub(kept).filter(is_due)?;
     let members = core.member_ids();
-    let held = core
-        .peers
-        .log_holds()
-        .purgeable(&members)
-        .filter(|_| core.is_leader());
+    let held = core.peers.log_holds().purgeable(&members).filter(|_| core.is_leader());
     // The second condition bounds the log of a node that restarts often.
     let keeps_recent = members.len() > 1 && core.parts.log.bytes() / 8 < retained_bytes(core);
-    let held = held
-        .into_iter()
-        .chain(keeps_recent.then_some(recent_after))
-        .min();
+    let held = held.into_iter().chain(keeps_recent.then_some(recent_after)).min();
     match held {
         Some(held) if held < covered && may_hold_log(core) => Some(held).filter(is_due),
         _ => Some(covered),
@@ -214,10 +195,7 @@ async fn fetch(core: &Core, bundle: u64, links: &mut BTreeMap<u64, BulkLink>) ->
         let Ok(mut client) = client else {
             continue;
         };
-        let request = FetchJournalRequest {
-            envelope: core.peers.envelope(id),
-            bundle,
-        };
+        let request = FetchJournalRequest { envelope: core.peers.envelope(id), bundle };
         let (started, time_limit) = (Instant::now(), BACKFILL_TIMEOUT + link.extra_time());
         let reply = timeout(time_limit, client.fetch_journal(request)).await;
         link.record(started.elapsed(), matches!(reply, Ok(Ok(_))));

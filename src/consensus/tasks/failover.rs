@@ -66,16 +66,12 @@ fn failover_rank(core: &Core) -> Option<(Vote, String, u32)> {
         && core.supports(Feature::QuorumChecks);
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let leader = metrics
-        .current_leader
-        .filter(|leader| eligible && *leader != own)?;
+    let leader = metrics.current_leader.filter(|leader| eligible && *leader != own)?;
     let members = metrics.membership_config.membership();
     let address = members.get_node(&leader)?.peer_address.clone();
     let voters: Vec<u64> = members.voter_ids().filter(|id| *id != leader).collect();
     let before = voters.iter().filter(|id| **id < own).count();
-    let rank = voters
-        .contains(&own)
-        .then(|| u32::try_from(before).ok())??;
+    let rank = voters.contains(&own).then(|| u32::try_from(before).ok())??;
     Some((metrics.vote, address, rank))
 }
 

@@ -46,10 +46,7 @@ pub async fn hand_over_when_unfit(core: Arc<Core>) {
             Some(_) => hand_over(&core, &others).await.err(),
             None => None,
         };
-        if let Some(error) = transfer_error
-            .as_ref()
-            .filter(|_| transfer_error != last_error)
-        {
+        if let Some(error) = transfer_error.as_ref().filter(|_| transfer_error != last_error) {
             tracing::warn!("cannot transfer leadership; retrying: {error}");
         }
         last_error = transfer_error;
@@ -104,11 +101,7 @@ async fn hand_over(core: &Core, others: &[DescribeReply]) -> Result<(), AdminErr
         let key = cluster.is_none_or(|key| node.key_fingerprint[..] == key.0[..]);
         node.ready && key && node.disk_free_bytes >= ACCEPT_FROM
     };
-    let may_lead = |id| {
-        others
-            .iter()
-            .any(|node| node.node_id == id && is_healthy(node))
-    };
+    let may_lead = |id| others.iter().any(|node| node.node_id == id && is_healthy(node));
     let to = changes::most_caught_up(core, may_lead).ok_or(AdminError::NoOtherVoter)?;
     let leader = changes::transfer(core, Some(to)).await?;
     tracing::warn!(

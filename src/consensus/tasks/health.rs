@@ -59,11 +59,7 @@ pub async fn watch(core: Arc<Core>) {
         });
         let leader = metrics.borrow_watched().current_leader;
         // Probe more often while the node is not ready.
-        let interval = if ready {
-            HEALTH_INTERVAL
-        } else {
-            HEALTH_INTERVAL / 10
-        };
+        let interval = if ready { HEALTH_INTERVAL } else { HEALTH_INTERVAL / 10 };
         let _ = timeout(interval, async {
             while leader_changes.changed().await.is_ok() {
                 if metrics.borrow_watched().current_leader != leader {
@@ -102,14 +98,9 @@ async fn was_removed(core: &Core) -> bool {
     let request = others.iter().map(|(id, peer, _)| async {
         let mut client = core.peers.client(&peer.peer_address).ok()?;
         let envelope = core.peers.envelope(*id);
-        let request = client.read_index(ReadIndexRequest {
-            envelope,
-            term: None,
-        });
+        let request = client.read_index(ReadIndexRequest { envelope, term: None });
         let status = timeout(HEALTH_PROBE_TIMEOUT, request).await.ok()?.err()?;
         Unavailable::from_reason(status.message())
     });
-    join_all(request)
-        .await
-        .contains(&Some(Unavailable::Removed))
+    join_all(request).await.contains(&Some(Unavailable::Removed))
 }

@@ -106,10 +106,7 @@ fn read(
             if tokens.len() + named > MAX_UNDO_IDENTIFIERS || work >= MAX_UNDO_WORK {
                 return Ok((to, tokens));
             }
-            let of_list = event
-                .list
-                .as_ref()
-                .is_some_and(|source| source.name == *list);
+            let of_list = event.list.as_ref().is_some_and(|source| source.name == *list);
             // A restated entry replaces a row that an erasure has removed.
             let is_row = event.follows.is_none() || event.derivation == Some(Derivation::Restated);
             if of_list && is_row && event.namespace.as_ref() == Some(namespace) {

@@ -93,12 +93,7 @@ impl<T: PartialEq> Debounce<T> {
 
 /// Completes a membership change that is stuck in joint consensus.
 async fn finish_change(core: &Core) {
-    match timeout(
-        JOINT_CONSENSUS_TIMEOUT,
-        changes::leave_joint_consensus(core),
-    )
-    .await
-    {
+    match timeout(JOINT_CONSENSUS_TIMEOUT, changes::leave_joint_consensus(core)).await {
         Ok(Ok(())) => tracing::info!("completed an interrupted membership change"),
         Ok(Err(error)) => {
             tracing::warn!(%error, "cannot complete an interrupted membership change; retrying");
@@ -149,10 +144,9 @@ async fn record_missing(
         Ok(_) if core.is_leader() => recorded::missing(core),
         Ok(_) | Err(_) => Vec::new(),
     };
-    if !unrecorded.stayed_stable(
-        Some(found).filter(|records| !records.is_empty()),
-        UNRECORDED_CHANGE_DELAY,
-    ) {
+    if !unrecorded
+        .stayed_stable(Some(found).filter(|records| !records.is_empty()), UNRECORDED_CHANGE_DELAY)
+    {
         return Ok(());
     }
     // Perform a linearizable read first, to bring the local state up to date. The missing

@@ -34,11 +34,7 @@ pub async fn enforce(core: Arc<Core>) {
         if !core.supports(Feature::PeerEncryption) {
             continue;
         }
-        match core
-            .parts
-            .files
-            .write_durably(Path::new(MARKER), MARKER.as_bytes())
-        {
+        match core.parts.files.write_durably(Path::new(MARKER), MARKER.as_bytes()) {
             Ok(()) => require_encryption.store(true, Ordering::Relaxed),
             Err(error) => {
                 tracing::warn!(%error, "cannot write the marker file that makes peer encryption \

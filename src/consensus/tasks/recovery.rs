@@ -81,14 +81,11 @@ async fn catch_up(core: &Core) {
             upto = entry.index,
             "recovering lost log entries from the leader"
         );
-        core.loss_detector
-            .set_recovery_target((entry.term, entry.index));
+        core.loss_detector.set_recovery_target((entry.term, entry.index));
         let mut lost = core.loss_detector.lost();
         let recovered = lost.wait_for(|lost| !lost);
         // After a timeout, the caller starts over because the leader may have changed.
-        let _ = timeout(RECOVERY_CATCH_UP_TIMEOUT, recovered)
-            .await
-            .map(|result| result.map(drop));
+        let _ = timeout(RECOVERY_CATCH_UP_TIMEOUT, recovered).await.map(|result| result.map(drop));
         return;
     }
     sleep(TASK_INTERVAL).await;
@@ -118,10 +115,8 @@ pub async fn readmit(core: &Core, node: u64) -> Result<Position, Unavailable> {
     let level = core.with_state(State::feature_level).max(1);
     let noop = Proposal::internal(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }));
     let committed = core.commit(&noop.into()).await;
-    committed
-        .map(|(entry, _)| term_and_index(&entry))
-        .map_err(|error| match error {
-            WriteError::NotApplied { cause } => cause,
-            WriteError::Unknown { .. } | WriteError::Rejected(_) => Unavailable::LeaderLost,
-        })
+    committed.map(|(entry, _)| term_and_index(&entry)).map_err(|error| match error {
+        WriteError::NotApplied { cause } => cause,
+        WriteError::Unknown { .. } | WriteError::Rejected(_) => Unavailable::LeaderLost,
+    })
 }

@@ -27,10 +27,7 @@ use crate::{
 
 /// Stores the revision of the last authorization whose removal this node has finished.
 const FILE: &str = "removal";
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFRM",
-    format: 1,
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFRM", format: 1 };
 
 /// The number of bundles that are redacted between two pauses.
 const BUNDLES_PER_STEP: usize = 16;
@@ -41,8 +38,7 @@ pub fn load_progress(files: &dyn Files) -> Revision {
         tracing::warn!(%error, "repeating the removal of erased events");
         None
     });
-    body.and_then(|body| body.try_into().ok())
-        .map_or(0, u64::from_be_bytes)
+    body.and_then(|body| body.try_into().ok()).map_or(0, u64::from_be_bytes)
 }
 
 impl Core {
@@ -99,18 +95,10 @@ async fn remove(core: &Arc<Core>, authorized: Revision, scrubbed: &mut Revision)
     }
     // One damaged file must not keep erased data in the others.
     let mut result = Ok(());
-    for bundles in core
-        .journal()
-        .bundles_with_removals()
-        .chunks(BUNDLES_PER_STEP)
-    {
+    for bundles in core.journal().bundles_with_removals().chunks(BUNDLES_PER_STEP) {
         let (journal, bundles, started_at) = (core.journal(), bundles.to_vec(), Instant::now());
-        let redact = move || {
-            bundles
-                .iter()
-                .map(|bundle| journal.redact_bundle(*bundle))
-                .collect::<Vec<_>>()
-        };
+        let redact =
+            move || bundles.iter().map(|bundle| journal.redact_bundle(*bundle)).collect::<Vec<_>>();
         for redacted in off_thread(redact).await? {
             result = result.and(redacted.map_err(io::Error::from));
         }
@@ -121,9 +109,7 @@ async fn remove(core: &Arc<Core>, authorized: Revision, scrubbed: &mut Revision)
     let finish = move || {
         node.replica.journal().save_checksums();
         let reports = node.report_store.remove_erased(&erased, node.now());
-        result
-            .and(reports)
-            .and(node.replaced.remove_erased(&erased))?;
+        result.and(reports).and(node.replaced.remove_erased(&erased))?;
         ENVELOPE.save(&*node.parts.files, FILE, &authorized.to_be_bytes())
     };
     off_thread(finish).await??;
@@ -136,11 +122,7 @@ async fn remove(core: &Arc<Core>, authorized: Revision, scrubbed: &mut Revision)
 async fn scrub_log(core: &Core) -> io::Result<()> {
     let (index, log) = (snapshot(core).await?, &core.parts.log);
     while log.ends().purged.is_none_or(|(_, purged)| purged < index) {
-        core.raft
-            .trigger()
-            .purge_log(index)
-            .await
-            .map_err(io::Error::other)?;
+        core.raft.trigger().purge_log(index).await.map_err(io::Error::other)?;
         sleep(TASK_INTERVAL).await;
     }
     let (done, scrubbed) = oneshot::channel();
@@ -158,11 +140,7 @@ async fn snapshot(core: &Core) -> io::Result<u64> {
         // Raft ignores the request while it builds another snapshot, and so does a full disk.
         if attempted_at.is_none_or(|at| at.elapsed() >= REMOVAL_RETRY_DELAY) {
             attempted_at = Some(Instant::now());
-            core.raft
-                .trigger()
-                .snapshot()
-                .await
-                .map_err(io::Error::other)?;
+            core.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         }
         sleep(TASK_INTERVAL).await;
     }

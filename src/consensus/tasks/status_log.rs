@@ -87,9 +87,7 @@ mod tests {
     async fn each_peer_transition_is_reported_once() {
         let mut peers = PeerLiveness::default();
         let mut after = |ago: &[(u64, Option<u64>)]| {
-            let ages = ago
-                .iter()
-                .map(|(id, ms)| (*id, ms.map(Duration::from_millis)));
+            let ages = ago.iter().map(|(id, ms)| (*id, ms.map(Duration::from_millis)));
             peers.changes(&ages.collect(), TIMEOUT)
         };
         assert_eq!(after(&[(1, Some(10)), (2, None)]), []);
@@ -97,10 +95,7 @@ mod tests {
         // Peer 2 has never responded and has timed out. Peer 3 is new and has not timed out yet.
         assert_eq!(after(&[(1, Some(10)), (2, None), (3, None)]), [(2, true)]);
         assert_eq!(after(&[(1, Some(10)), (2, None), (3, Some(0))]), []);
-        assert_eq!(
-            after(&[(1, Some(1_001)), (2, Some(5))]),
-            [(1, true), (2, false)]
-        );
+        assert_eq!(after(&[(1, Some(1_001)), (2, Some(5))]), [(1, true), (2, false)]);
         assert_eq!(after(&[(1, Some(1_201)), (2, Some(5))]), []);
         // After losing leadership, this node has no heartbeat times.
         assert_eq!(after(&[]), []);

@@ -23,8 +23,7 @@ pub struct OffsetClock(Arc<AtomicU64>);
 
 impl OffsetClock {
     pub fn set_ahead(&self, by: Duration) {
-        self.0
-            .store(by.as_millis().try_into().unwrap(), Ordering::SeqCst);
+        self.0.store(by.as_millis().try_into().unwrap(), Ordering::SeqCst);
     }
 }
 
@@ -39,10 +38,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 fn leader_and_follower(nodes: &[Node]) -> (&Node, &Node) {
     let (leader, _) = nodes[0].consensus.leader().unwrap();
     let find_node = |is_leader: bool| {
-        nodes
-            .iter()
-            .find(|node| (node.consensus.node_id() == leader) == is_leader)
-            .unwrap()
+        nodes.iter().find(|node| (node.consensus.node_id() == leader) == is_leader).unwrap()
     };
     (find_node(true), find_node(false))
 }
@@ -58,10 +54,7 @@ async fn leader_with_fast_clock_transfers_leadership() {
     let Ok(CommandOutcome::Preference(Recorded { received_at, .. })) = leader.write(1).await else {
         panic!("no other node took over as leader");
     };
-    assert!(
-        received_at < leader.clock.now(),
-        "the timestamp came from the skewed clock"
-    );
+    assert!(received_at < leader.clock.now(), "the timestamp came from the skewed clock");
     let log_time_limit = Millis(SystemClock.now().0 + 60_000);
     assert!(received_at < log_time_limit, "{received_at:?}");
     let (new, _) = follower.consensus.leader().unwrap();
@@ -69,9 +62,7 @@ async fn leader_with_fast_clock_transfers_leadership() {
     assert_eq!(leader.decide(1).await, Ok(Decision::Deny));
     let alarms = follower.consensus.status(default_deadline()).await.alarms;
     assert!(
-        alarms
-            .iter()
-            .any(|alarm| alarm.contains("3600 s ahead") || alarm.contains("3599 s ahead")),
+        alarms.iter().any(|alarm| alarm.contains("3600 s ahead") || alarm.contains("3599 s ahead")),
         "{alarms:?}"
     );
 }
@@ -119,34 +110,22 @@ async fn read_uses_later_of_leader_and_local_clock() {
     leader.clock.set_ahead(Duration::from_secs(8));
     let before = leader.clock.now();
     let at = follower.consensus.read(default_deadline()).await.unwrap();
-    assert!(
-        before <= at && at <= leader.clock.now(),
-        "{at:?} is not the leader's time"
-    );
+    assert!(before <= at && at <= leader.clock.now(), "{at:?} is not the leader's time");
 
     follower.clock.set_ahead(HOUR);
     let before = follower.clock.now();
     let at = follower.consensus.read(default_deadline()).await.unwrap();
-    assert!(
-        before <= at && at <= follower.clock.now(),
-        "{at:?} is not the follower's time"
-    );
+    assert!(before <= at && at <= follower.clock.now(), "{at:?} is not the follower's time");
 
     let before = leader.clock.now();
     let at = leader.consensus.read(default_deadline()).await.unwrap();
-    assert!(
-        before <= at && at <= leader.clock.now(),
-        "{at:?} is not the leader's time"
-    );
+    assert!(before <= at && at <= leader.clock.now(), "{at:?} is not the leader's time");
 }
 
 async fn write(node: &Node, principal: &str, body: Body) -> CommandOutcome {
     let principal = Principal::parse(principal).unwrap();
     let proposal = Proposal { principal, body };
-    node.consensus
-        .write(proposal, default_deadline())
-        .await
-        .unwrap()
+    node.consensus.write(proposal, default_deadline()).await.unwrap()
 }
 
 /// Opts subject 1 out of `analytics`, then overrides the opt-out for an hour.

@@ -69,14 +69,7 @@ async fn listen(address: SocketAddr) -> Listener {
 
 impl Node {
     pub async fn start(key: u8) -> Self {
-        Self::start_on(
-            "127.0.0.1:0",
-            MemoryLog::new(),
-            MemoryFiles::new(),
-            key,
-            64 << 20,
-        )
-        .await
+        Self::start_on("127.0.0.1:0", MemoryLog::new(), MemoryFiles::new(), key, 64 << 20).await
     }
 
     pub async fn start_on(
@@ -152,23 +145,13 @@ impl Node {
             meters: Meters::default(),
             settings: Arc::new(Vec::new),
             accept_loss: None,
-            report_retention: crate::Retention {
-                max_age_ms: 0,
-                max_bytes: 0,
-            },
+            report_retention: crate::Retention { max_age_ms: 0, max_bytes: 0 },
         };
         let start = async move {
             let listener = listen(listener).await;
             let address = listener.address.to_string();
-            let own = Peer {
-                peer_address: address,
-                client_address: String::new(),
-            };
-            let consensus = Consensus::start(Parts {
-                advertised: own,
-                ..parts
-            })
-            .await?;
+            let own = Peer { peer_address: address, client_address: String::new() };
+            let consensus = Consensus::start(Parts { advertised: own, ..parts }).await?;
             let server = Server::builder().add_routes(consensus.peer_service());
             tokio::spawn(server.serve_with_incoming(listener.incoming()));
             Ok::<_, StartError>(consensus)
@@ -181,14 +164,7 @@ impl Node {
             }
         };
         let peer = consensus.parts.advertised.peer_address.clone();
-        Ok(Self {
-            consensus,
-            peer,
-            clock,
-            log,
-            files,
-            runtime: Some(runtime),
-        })
+        Ok(Self { consensus, peer, clock, log, files, runtime: Some(runtime) })
     }
 
     /// Simulates a crash that discards unsynced writes, then restarts the node at the same address.
@@ -228,16 +204,12 @@ impl Node {
     }
 
     pub async fn write(&self, subject: u8) -> Result<CommandOutcome, WriteError> {
-        self.consensus
-            .write(opt_out(subject), default_deadline())
-            .await
+        self.consensus.write(opt_out(subject), default_deadline()).await
     }
 
     /// Performs a linearizable read and returns the decision for `subject`.
     pub async fn decide(&self, subject: u8) -> Result<Decision, Unavailable> {
-        self.consensus
-            .read(Instant::now() + Duration::from_secs(5))
-            .await?;
+        self.consensus.read(Instant::now() + Duration::from_secs(5)).await?;
         let verdict = self.consensus.with_state(|state| {
             state.decide(&DecisionQuery {
                 namespace: &Namespace::default_namespace(),
@@ -308,17 +280,9 @@ async fn write_is_immediately_visible_on_every_node() {
 async fn node_without_cluster_rejects_reads_and_writes() {
     let node = Node::start(7).await;
     let deadline = Instant::now() + Duration::from_millis(200);
-    assert_eq!(
-        node.consensus.read(deadline).await,
-        Err(Unavailable::WaitingForCluster)
-    );
+    assert_eq!(node.consensus.read(deadline).await, Err(Unavailable::WaitingForCluster));
     let result = node.consensus.write(opt_out(1), deadline).await;
-    assert_eq!(
-        result,
-        Err(WriteError::NotApplied {
-            cause: Unavailable::WaitingForCluster
-        })
-    );
+    assert_eq!(result, Err(WriteError::NotApplied { cause: Unavailable::WaitingForCluster }));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -328,27 +292,15 @@ async fn node_without_quorum_fails_requests_and_becomes_unready() {
     let last = nodes.pop().unwrap();
     drop(nodes);
     let deadline = Instant::now() + Duration::from_millis(1_500);
-    assert_eq!(
-        last.consensus.read(deadline).await,
-        Err(Unavailable::NoQuorum)
-    );
-    let outcome = last
-        .consensus
-        .write(opt_out(2), Instant::now() + Duration::from_secs(2))
-        .await;
+    assert_eq!(last.consensus.read(deadline).await, Err(Unavailable::NoQuorum));
+    let outcome = last.consensus.write(opt_out(2), Instant::now() + Duration::from_secs(2)).await;
     assert!(
-        matches!(
-            outcome,
-            Err(WriteError::NotApplied { .. } | WriteError::Unknown { .. })
-        ),
+        matches!(outcome, Err(WriteError::NotApplied { .. } | WriteError::Unknown { .. })),
         "{outcome:?}"
     );
     let mut health = last.consensus.health();
     let unready = tokio::time::timeout(TIMEOUT, health.wait_for(|health| !health.ready));
-    unready
-        .await
-        .expect("node stayed ready without a quorum")
-        .unwrap();
+    unready.await.expect("node stayed ready without a quorum").unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -373,10 +325,7 @@ async fn adding_node_from_another_cluster_fails() {
     let error = add(&first, &other).await.unwrap_err().to_string();
     assert!(error.contains("another cluster"), "{error}");
     let again = first.consensus.init(default_deadline()).await.unwrap_err();
-    assert_eq!(
-        again,
-        WriteError::Rejected(Rejection::ClusterAlreadyInitialised).into()
-    );
+    assert_eq!(again, WriteError::Rejected(Rejection::ClusterAlreadyInitialised).into());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -405,15 +354,8 @@ async fn leadership_transfer_elects_new_leader() {
     let (old, _) = nodes[0].consensus.leader().unwrap();
     // Request the transfer through a follower. Without a target, the most up-to-date voter becomes
     // leader.
-    let follower = nodes
-        .iter()
-        .find(|node| node.consensus.node_id() != old)
-        .unwrap();
-    let new = follower
-        .consensus
-        .transfer_leader(None, default_deadline())
-        .await
-        .unwrap();
+    let follower = nodes.iter().find(|node| node.consensus.node_id() != old).unwrap();
+    let new = follower.consensus.transfer_leader(None, default_deadline()).await.unwrap();
     assert_ne!(new, old);
     nodes[0].write(1).await.unwrap();
     assert_eq!(nodes[2].decide(1).await, Ok(Decision::Deny));

@@ -51,10 +51,7 @@ fn open(dir: &Path) -> (LogStore, StateMachine) {
 #[test]
 #[ignore = "slow: .ci/run full cluster"]
 fn store_passes_openraft_conformance_suite() {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .unwrap();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(Suite::test_all(Disk)).unwrap();
 }

@@ -40,10 +40,7 @@ async fn write(node: &Node, names: std::ops::Range<u32>) {
             namespace: Namespace::parse(&format!("n{n}")).unwrap(),
         };
         let body = proposal(Body::AddNamespace(body));
-        node.consensus
-            .write(body, default_deadline())
-            .await
-            .unwrap();
+        node.consensus.write(body, default_deadline()).await.unwrap();
     }
 }
 
@@ -81,10 +78,7 @@ async fn node_keeps_serving_while_snapshot_waits_for_space() {
         names += 200;
         wait_for_health(&node, true, "disk_nearly_full").await;
         let alarms = node.consensus.status(default_deadline()).await.alarms;
-        assert!(
-            alarms.iter().any(|alarm| alarm.contains("nearly full")),
-            "{alarms:?}"
-        );
+        assert!(alarms.iter().any(|alarm| alarm.contains("nearly full")), "{alarms:?}");
         assert_eq!(snapshots(&files), 0);
         node = node.crash_and_restart(SNAPSHOT_LOG_BYTES).await;
         node.ready().await;
@@ -120,9 +114,7 @@ async fn follower_without_space_for_snapshot_keeps_its_state() {
     let (leader_files, follower_files) = (MemoryFiles::new(), MemoryFiles::new());
     let leader = start_cluster(&leader_files).await;
     let follower = start(&follower_files).await;
-    let mut adding = leader
-        .consensus
-        .add(follower.peer.clone(), true, operator());
+    let mut adding = leader.consensus.add(follower.peer.clone(), true, operator());
     while let Some(step) = futures::StreamExt::next(&mut adding).await {
         step.unwrap();
     }
@@ -135,10 +127,7 @@ async fn follower_without_space_for_snapshot_keeps_its_state() {
     drop(follower);
     write(&leader, 5..1_500).await;
     let purged = async {
-        while refrain_storage::log::Log::ends(&leader.log)
-            .purged
-            .is_none()
-        {
+        while refrain_storage::log::Log::ends(&leader.log).purged.is_none() {
             write(&leader, 0..0).await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

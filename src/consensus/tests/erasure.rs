@@ -21,10 +21,8 @@ use crate::limits::TASK_INTERVAL;
 
 /// Opts `subject` in through `node`. Returns the sealed evidence and the revision of the opt-in.
 pub async fn opt_in(node: &Node, subject: u8) -> (SealedEvidence, Revision) {
-    let evidence = Evidence {
-        statement: format!("ticked the box {subject}"),
-        ..Evidence::default()
-    };
+    let evidence =
+        Evidence { statement: format!("ticked the box {subject}"), ..Evidence::default() };
     let random = [subject; SEALING_RANDOM_BYTES];
     let sealer = node.consensus.sealer(default_deadline()).await.unwrap();
     let encrypted = sealer.seal(&evidence, &random).unwrap();
@@ -35,12 +33,7 @@ pub async fn opt_in(node: &Node, subject: u8) -> (SealedEvidence, Revision) {
         let last = |state: &State| state.last_revision_of(&set.namespace, &set.tokens);
         set.if_last_revision = Some(node.consensus.with_state(last));
     }
-    match node
-        .consensus
-        .write(change, default_deadline())
-        .await
-        .unwrap()
-    {
+    match node.consensus.write(change, default_deadline()).await.unwrap() {
         CommandOutcome::Preference(Recorded { revision, .. }) => (encrypted, revision),
         other => panic!("{other:?}"),
     }
@@ -52,15 +45,8 @@ async fn erase(node: &Node, subject: u8) {
         namespace: Namespace::default_namespace(),
         tokens: vec![token(subject)],
     });
-    let outcome = node
-        .consensus
-        .write(proposal(body), default_deadline())
-        .await
-        .unwrap();
-    assert!(
-        matches!(outcome, CommandOutcome::Erased { erased: 1, .. }),
-        "{outcome:?}"
-    );
+    let outcome = node.consensus.write(proposal(body), default_deadline()).await.unwrap();
+    assert!(matches!(outcome, CommandOutcome::Erased { erased: 1, .. }), "{outcome:?}");
 }
 
 /// Waits until all `nodes` have applied an erasure and finished the cleanup.
@@ -74,10 +60,8 @@ async fn wait_for_erasure(nodes: &[Node]) {
             !ids.any(|id| id == member.node_id)
                 || report.is_ok_and(|report| report.pending_erasure.is_none())
         };
-        let reached = |node: &Node| {
-            node.consensus
-                .with_state(|state| state.evidence_erased_at() > 0)
-        };
+        let reached =
+            |node: &Node| node.consensus.with_state(|state| state.evidence_erased_at() > 0);
         if status.members.iter().all(is_done) && nodes.iter().all(reached) {
             return;
         }
@@ -106,15 +90,12 @@ fn contains_bytes(node: &Node, bytes: &[u8]) -> bool {
 }
 
 fn can_decrypt(node: &Node, (sealed, revision): &(SealedEvidence, Revision)) -> bool {
-    let key = node
-        .consensus
-        .with_state(|state| state.evidence_key(*revision));
+    let key = node.consensus.with_state(|state| state.evidence_key(*revision));
     key.is_some_and(|key| decrypts(&node.consensus.held_keys(), sealed, &key))
 }
 
 fn decrypts(keys: &[Sealer], sealed: &SealedEvidence, key: &WrappedKey) -> bool {
-    keys.iter()
-        .any(|sealer| sealer.unseal(&sealed.bytes, key).is_ok())
+    keys.iter().any(|sealer| sealer.unseal(&sealed.bytes, key).is_ok())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,19 +117,12 @@ async fn erased_evidence_is_unrecoverable_on_every_node() {
     for (index, node) in nodes.iter().enumerate() {
         assert!(!contains_bytes(node, &erased.0.key.wrapped), "node {index}");
         assert!(!can_decrypt(node, &erased));
-        assert!(!decrypts(
-            &node.consensus.held_keys(),
-            &erased.0,
-            &erased.0.key
-        ));
+        assert!(!decrypts(&node.consensus.held_keys(), &erased.0, &erased.0.key));
         // The wrapping key was rotated, so a leftover copy of the wrapped key is useless.
         let now = secrets(node);
         assert_eq!(now.len(), 1);
         assert_ne!(now, before[index]);
-        assert!(
-            can_decrypt(node, &retained[index]),
-            "node {index} lost unrelated evidence"
-        );
+        assert!(can_decrypt(node, &retained[index]), "node {index} lost unrelated evidence");
     }
 
     // After a power loss, the erased evidence is still gone and the other evidence is still
@@ -166,10 +140,7 @@ async fn erased_evidence_is_unrecoverable_on_every_node() {
     wait_for_erasure(&nodes).await;
     for (index, node) in nodes.iter().enumerate() {
         assert!(!contains_bytes(node, &erased.0.key.wrapped) && !can_decrypt(node, &erased));
-        assert!(
-            can_decrypt(node, &retained[index]),
-            "node {index} lost unrelated evidence"
-        );
+        assert!(can_decrypt(node, &retained[index]), "node {index} lost unrelated evidence");
     }
 }
 
@@ -184,37 +155,22 @@ async fn any_node_can_read_evidence_sealed_by_another() {
         revision,
         reason: "the person asked for it".to_owned(),
     });
-    let outcome = nodes[1]
-        .consensus
-        .write(proposal(read), default_deadline())
-        .await;
-    let CommandOutcome::Registry {
-        revision: read_at, ..
-    } = outcome.unwrap()
-    else {
+    let outcome = nodes[1].consensus.write(proposal(read), default_deadline()).await;
+    let CommandOutcome::Registry { revision: read_at, .. } = outcome.unwrap() else {
         panic!("the read did not record an event");
     };
     for node in &nodes {
-        let opened = node
-            .consensus
-            .open_evidence(read_at, default_deadline())
-            .await;
+        let opened = node.consensus.open_evidence(read_at, default_deadline()).await;
         let opened = opened.unwrap().expect("evidence");
         assert_eq!(opened.statement, "ticked the box 1");
         // `open_evidence` requires the revision of a `ReadEvidence` event. The revision of the
         // opt-in itself returns nothing.
-        let unread = node
-            .consensus
-            .open_evidence(revision, default_deadline())
-            .await;
+        let unread = node.consensus.open_evidence(revision, default_deadline()).await;
         assert_eq!(unread, Ok(None));
     }
     erase(&nodes[2], 1).await;
     for node in &nodes {
-        let opened = node
-            .consensus
-            .open_evidence(read_at, default_deadline())
-            .await;
+        let opened = node.consensus.open_evidence(read_at, default_deadline()).await;
         assert_eq!(opened, Ok(None), "erased evidence must be unreadable");
     }
 }
@@ -253,19 +209,12 @@ async fn erase_without_the_owner(remove: bool) {
     let lost = nodes.pop().unwrap().consensus.node_id();
     if remove {
         let (first, operator) = (&nodes[0].consensus, operator());
-        first
-            .remove(lost, false, &operator, default_deadline())
-            .await
-            .unwrap();
+        first.remove(lost, false, &operator, default_deadline()).await.unwrap();
     }
     erase(&nodes[0], 2).await;
     wait_for_erasure(&nodes).await;
     for node in &nodes {
-        assert!(!decrypts(
-            &node.consensus.held_keys(),
-            &erased.0,
-            &erased.0.key
-        ));
+        assert!(!decrypts(&node.consensus.held_keys(), &erased.0, &erased.0.key));
     }
     assert!(nodes.iter().any(|node| can_decrypt(node, &retained)));
 }
@@ -282,17 +231,9 @@ async fn second_erasure_is_reported_as_pending() {
     let status = nodes[0].consensus.status(default_deadline()).await;
     let report = status.members[0].report.as_ref().unwrap();
     let pending = report.pending_erasure.unwrap();
-    assert!(
-        pending.snapshot && pending.purge && pending.rotation,
-        "{pending:?}"
-    );
+    assert!(pending.snapshot && pending.purge && pending.rotation, "{pending:?}");
     // The evidence is already unreadable, even though the cleanup is pending.
-    assert_eq!(
-        nodes[0]
-            .consensus
-            .with_state(refrain_domain::State::evidence_key_count),
-        0
-    );
+    assert_eq!(nodes[0].consensus.with_state(refrain_domain::State::evidence_key_count), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -17,9 +17,7 @@ const FULL: Option<u64> = Some(10 << 20);
 fn current_leader(nodes: &[Node]) -> &Node {
     let (leader, _) = nodes[0].consensus.leader().unwrap();
     let mut nodes = nodes.iter();
-    nodes
-        .find(|node| node.consensus.node_id() == leader)
-        .unwrap()
+    nodes.find(|node| node.consensus.node_id() == leader).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -33,15 +31,9 @@ async fn writes_continue_when_leader_disk_is_nearly_full() {
         via.write(subject).await.unwrap();
         assert_eq!(full.decide(subject).await, Ok(Decision::Deny));
     }
-    assert_ne!(
-        current_leader(&nodes).consensus.node_id(),
-        full.consensus.node_id()
-    );
+    assert_ne!(current_leader(&nodes).consensus.node_id(), full.consensus.node_id());
     let alarms = nodes[0].consensus.status(default_deadline()).await.alarms;
-    assert!(
-        alarms.len() == 1 && alarms[0].contains("nearly full"),
-        "{alarms:?}"
-    );
+    assert!(alarms.len() == 1 && alarms[0].contains("nearly full"), "{alarms:?}");
     full.files.set_free_bytes(None);
     wait_for_health(full, true, "ok").await;
 }
@@ -57,10 +49,7 @@ async fn nearly_full_disks_reject_writes_but_serve_reads() {
     }
     let why = Unavailable::DiskNearlyFull;
     for node in &nodes {
-        assert_eq!(
-            node.write(2).await,
-            Err(WriteError::NotApplied { cause: why })
-        );
+        assert_eq!(node.write(2).await, Err(WriteError::NotApplied { cause: why }));
         assert_eq!(node.decide(1).await, Ok(Decision::Deny));
         assert_eq!(node.decide(2).await, Ok(Decision::Allow));
     }
@@ -83,10 +72,7 @@ async fn leader_with_wrong_token_key_transfers_leadership() {
     wait_for_health(&wrong, false, "token_key_mismatch").await;
     let id = wrong.consensus.node_id();
     // An explicit transfer makes the node leader despite its wrong token key.
-    let transferred = nodes[0]
-        .consensus
-        .transfer_leader(Some(id), default_deadline())
-        .await;
+    let transferred = nodes[0].consensus.transfer_leader(Some(id), default_deadline()).await;
     assert_eq!(transferred, Ok(id));
     for subject in 2..20 {
         let via = &nodes[usize::from(subject) % 2];
@@ -97,10 +83,7 @@ async fn leader_with_wrong_token_key_transfers_leadership() {
     // This node has the wrong token key and would compute incorrect subject tokens, so writes sent
     // directly to it must fail.
     let why = Unavailable::TokenKeyMismatch;
-    assert_eq!(
-        wrong.write(1).await,
-        Err(WriteError::NotApplied { cause: why })
-    );
+    assert_eq!(wrong.write(1).await, Err(WriteError::NotApplied { cause: why }));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,11 +91,8 @@ async fn slow_leader_clock_does_not_block_correct_clients() {
     let nodes = cluster(3).await;
     let behind = current_leader(&nodes);
     let minute = Duration::from_secs(60);
-    let others = || {
-        nodes
-            .iter()
-            .filter(|node| node.consensus.node_id() != behind.consensus.node_id())
-    };
+    let others =
+        || nodes.iter().filter(|node| node.consensus.node_id() != behind.consensus.node_id());
     others().for_each(|node| node.clock.set_ahead(minute));
     // Use `AddNamespace`, because opt-outs are accepted regardless of the timestamp in their
     // request ID.
@@ -140,11 +120,7 @@ async fn slow_leader_clock_does_not_block_correct_clients() {
     // The slow leader uses the median, so it can accept the write before it steps down.
     let mut metrics = good.consensus.core.raft.metrics();
     let replaced = async {
-        while good
-            .consensus
-            .leader()
-            .is_none_or(|(id, _)| id == behind.consensus.node_id())
-        {
+        while good.consensus.leader().is_none_or(|(id, _)| id == behind.consensus.node_id()) {
             metrics.changed().await.unwrap();
         }
     };
@@ -164,13 +140,8 @@ async fn leader_never_reports_itself_as_silent() {
     let core = &follower.unwrap().consensus.core;
     let vote = core.raft.metrics().borrow_watched().vote;
     let mut link = PeerLink::new(&core.peers, leader, &peer);
-    assert!(
-        link.confirm_leader(vote).await,
-        "the leader should confirm its own vote"
-    );
-    let last = link
-        .probe_leader_silence(vote, Duration::from_millis(100))
-        .await;
+    assert!(link.confirm_leader(vote).await, "the leader should confirm its own vote");
+    let last = link.probe_leader_silence(vote, Duration::from_millis(100)).await;
     assert_eq!(last, None);
 }
 
@@ -188,10 +159,7 @@ async fn transfer_avoids_a_stopped_voter() {
 
     let named = leader.transfer_leader(Some(stopped_id), default_deadline());
     let named = named.await;
-    assert!(
-        matches!(named, Err(AdminError::Unreachable { .. })),
-        "{named:?}"
-    );
+    assert!(matches!(named, Err(AdminError::Unreachable { .. })), "{named:?}");
     assert_eq!(term(), before);
 
     let chosen = leader.transfer_leader(None, default_deadline()).await;

@@ -45,9 +45,7 @@ async fn membership_change_is_recorded_once_with_principal() {
     let olga = |at, became| ("olga".to_owned(), id(at), became);
     // Adding an existing member again, through a follower, records no new event.
     let leader = nodes[0].consensus.leader().unwrap().0;
-    let follower = nodes
-        .iter()
-        .position(|node| node.consensus.node_id() != leader);
+    let follower = nodes.iter().position(|node| node.consensus.node_id() != leader);
     let follower = follower.unwrap();
     add(&nodes[follower], &nodes[2]).await.unwrap();
     let before = [
@@ -60,13 +58,8 @@ async fn membership_change_is_recorded_once_with_principal() {
 
     // Rejected changes record no events.
     let principal = operator();
-    let unknown_node = nodes[0]
-        .consensus
-        .remove(77, true, &principal, default_deadline());
-    assert!(matches!(
-        unknown_node.await,
-        Err(AdminError::NodeUnknown { .. })
-    ));
+    let unknown_node = nodes[0].consensus.remove(77, true, &principal, default_deadline());
+    assert!(matches!(unknown_node.await, Err(AdminError::NodeUnknown { .. })));
     let result = add(&nodes[0], &Node::start(8).await).await;
     assert!(matches!(result, Err(AdminError::TokenKeyDiffers { .. })));
     assert_eq!(recorded(&nodes[0], 4).await, before);
@@ -74,23 +67,17 @@ async fn membership_change_is_recorded_once_with_principal() {
     // A different principal asks the leader to remove the leader's own node from the cluster. The
     // next leader carries out the removal.
     let leader = nodes[0].consensus.leader().unwrap().0;
-    let gone = nodes
-        .iter()
-        .position(|node| node.consensus.node_id() == leader);
+    let gone = nodes.iter().position(|node| node.consensus.node_id() == leader);
     let gone = gone.unwrap();
     let eve = Principal::parse("eve").unwrap();
-    let request = nodes[gone]
-        .consensus
-        .remove(id(gone), false, &eve, default_deadline());
+    let request = nodes[gone].consensus.remove(id(gone), false, &eve, default_deadline());
     request.await.unwrap();
     let stays = (gone + 1) % 3;
     let removed = MembershipChange::Removed { forced: false };
     let mut all = before.to_vec();
     all.push(("eve".to_owned(), id(gone), removed));
     assert_eq!(recorded(&nodes[stays], 5).await, all);
-    let again = nodes[stays]
-        .consensus
-        .remove(id(gone), false, &eve, default_deadline());
+    let again = nodes[stays].consensus.remove(id(gone), false, &eve, default_deadline());
     assert!(matches!(again.await, Err(AdminError::NodeUnknown { .. })));
     assert_eq!(recorded(&nodes[stays], 5).await, all);
 }
@@ -102,11 +89,7 @@ async fn membership_change_is_recorded_after_caller_disconnects() {
     let mut adding = first.consensus.add(second.peer.clone(), true, operator());
     let request = tokio::time::timeout(Duration::from_millis(1), adding.next()).await;
     drop((request, adding));
-    let expected = (
-        "olga".to_owned(),
-        second.consensus.node_id(),
-        MembershipChange::Learner,
-    );
+    let expected = ("olga".to_owned(), second.consensus.node_id(), MembershipChange::Learner);
     assert_eq!(recorded(first, 1).await, [expected]);
 }
 
@@ -119,10 +102,7 @@ async fn unrecorded_membership_change_is_attributed_to_cluster() {
     let done = changes::add_learner(core, &second.peer).await.unwrap();
     let started = Instant::now();
     let event_by = |by: &str, became| (by.to_owned(), done.node_id, became);
-    assert_eq!(
-        recorded(first, 1).await,
-        [event_by("cluster", MembershipChange::Learner)]
-    );
+    assert_eq!(recorded(first, 1).await, [event_by("cluster", MembershipChange::Learner)]);
     assert!(
         started.elapsed() > Duration::from_secs(4),
         "the cluster recorded the change before the grace period ended"
@@ -130,18 +110,10 @@ async fn unrecorded_membership_change_is_attributed_to_cluster() {
 
     // If a node is removed before the event for its addition has been recorded, both the addition
     // and the removal are still recorded.
-    first
-        .consensus
-        .remove(done.node_id, true, &operator(), default_deadline())
-        .await
-        .unwrap();
+    first.consensus.remove(done.node_id, true, &operator(), default_deadline()).await.unwrap();
     changes::add_learner(core, &second.peer).await.unwrap();
     let eve = Principal::parse("eve").unwrap();
-    first
-        .consensus
-        .remove(done.node_id, false, &eve, default_deadline())
-        .await
-        .unwrap();
+    first.consensus.remove(done.node_id, false, &eve, default_deadline()).await.unwrap();
     let all = [
         event_by("cluster", MembershipChange::Learner),
         event_by("olga", MembershipChange::Removed { forced: true }),

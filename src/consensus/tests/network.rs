@@ -19,13 +19,7 @@ use crate::{
 pub fn non_member(node: &Node) -> Peers {
     let loss_detector = node.consensus.core.loss_detector.clone();
     let cluster_id = node.consensus.cluster_id();
-    Peers::new(
-        Connector::tcp(),
-        99,
-        cluster_id,
-        loss_detector,
-        Meters::default(),
-    )
+    Peers::new(Connector::tcp(), 99, cluster_id, loss_detector, Meters::default())
 }
 
 async fn link(
@@ -34,10 +28,7 @@ async fn link(
 ) -> <Network as openraft::network::RaftNetworkFactory<crate::raft::types::Types>>::Network {
     let peers = non_member(node);
     let mut network = Network { peers };
-    let target = Peer {
-        peer_address: node.peer.clone(),
-        client_address: String::new(),
-    };
+    let target = Peer { peer_address: node.peer.clone(), client_address: String::new() };
     network.new_client(to, &target).await
 }
 
@@ -51,10 +42,7 @@ fn option() -> RPCOption {
 async fn pre_vote_is_denied_while_leader_is_active() {
     let nodes = cluster(3).await;
     let (leader, _) = nodes[0].consensus.leader().unwrap();
-    let follower = nodes
-        .iter()
-        .find(|node| node.consensus.node_id() != leader)
-        .unwrap();
+    let follower = nodes.iter().find(|node| node.consensus.node_id() != leader).unwrap();
     let mut link = link(follower, follower.consensus.node_id()).await;
     let request = VoteRequest::new(Vote::new(1_000, 99), None);
     let response = link.pre_vote(request, option()).await.unwrap();
@@ -68,10 +56,7 @@ async fn leadership_transfer_request_is_delivered() {
     let nodes = cluster(1).await;
     let mut link = link(&nodes[0], nodes[0].consensus.node_id()).await;
     let request = TransferLeaderRequest::new(Vote::new(0, 99), 98, None);
-    link.transfer_leader(request, option())
-        .await
-        .unwrap()
-        .unwrap();
+    link.transfer_leader(request, option()).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,21 +64,11 @@ async fn message_for_wrong_node_or_cluster_is_rejected() {
     let nodes = cluster(1).await;
     let mut wrong_node = link(&nodes[0], 12_345).await;
     let request = VoteRequest::new(Vote::new(1, 99), None);
-    let error = wrong_node
-        .vote(request.clone(), option())
-        .await
-        .unwrap_err()
-        .to_string();
+    let error = wrong_node.vote(request.clone(), option()).await.unwrap_err().to_string();
     assert!(error.contains("previously used this address"), "{error}");
 
     let recall = nodes[0].consensus.core.loss_detector.clone();
-    let peers = Peers::new(
-        Connector::tcp(),
-        99,
-        Some([1; 16]),
-        recall,
-        Meters::default(),
-    );
+    let peers = Peers::new(Connector::tcp(), 99, Some([1; 16]), recall, Meters::default());
     let mut client = peers.client(&nodes[0].peer).unwrap();
     let envelope = Some(Envelope {
         cluster_id: vec![1; 16].into(),
@@ -101,13 +76,7 @@ async fn message_for_wrong_node_or_cluster_is_rejected() {
         from: 99,
         ..Envelope::default()
     });
-    let error = client
-        .read_index(ReadIndexRequest {
-            envelope,
-            term: None,
-        })
-        .await
-        .unwrap_err();
+    let error = client.read_index(ReadIndexRequest { envelope, term: None }).await.unwrap_err();
     assert!(error.message().contains("another cluster"), "{error}");
 
     let envelope = Some(Envelope {
@@ -116,18 +85,8 @@ async fn message_for_wrong_node_or_cluster_is_rejected() {
         from: 99,
         ..Envelope::default()
     });
-    let error = client
-        .read_index(ReadIndexRequest {
-            envelope,
-            term: None,
-        })
-        .await
-        .unwrap_err();
-    assert_eq!(
-        error.message(),
-        "REMOVED",
-        "a non-member must not get a read index"
-    );
+    let error = client.read_index(ReadIndexRequest { envelope, term: None }).await.unwrap_err();
+    assert_eq!(error.message(), "REMOVED", "a non-member must not get a read index");
 }
 
 /// Operators wipe a node that is reported as removed. A removal may therefore be reported only by a
@@ -141,12 +100,7 @@ async fn only_leader_with_quorum_reports_node_as_removed() {
         let peers = non_member(node);
         let envelope = peers.envelope(id);
         let mut client = peers.client(&node.peer).unwrap();
-        let result = client
-            .read_index(ReadIndexRequest {
-                envelope,
-                term: None,
-            })
-            .await;
+        let result = client.read_index(ReadIndexRequest { envelope, term: None }).await;
         let status = result.unwrap_err();
         let expected = if id == leader { "REMOVED" } else { "NO_QUORUM" };
         assert_eq!(status.message(), expected);

@@ -35,10 +35,7 @@ struct Member {
 }
 
 fn echo(request: &ReadIndexRequest) -> ReadIndexReply {
-    ReadIndexReply {
-        index: request.term.unwrap(),
-        ..ReadIndexReply::default()
-    }
+    ReadIndexReply { index: request.term.unwrap(), ..ReadIndexReply::default() }
 }
 
 impl Member {
@@ -97,10 +94,7 @@ impl Member {
 }
 
 async fn assert_echoes(pipe: &mut Pipe, term: u64) {
-    let request = ReadIndexRequest {
-        envelope: None,
-        term: Some(term),
-    };
+    let request = ReadIndexRequest { envelope: None, term: Some(term) };
     assert_eq!(pipe.read_index(request).await.unwrap().index, term);
 }
 
@@ -131,10 +125,7 @@ async fn reply_to_canceled_request_is_not_given_to_the_next() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn older_member_receives_unary_calls() {
-    let member = Arc::new(Member {
-        is_older_version: true,
-        ..Member::default()
-    });
+    let member = Arc::new(Member { is_older_version: true, ..Member::default() });
     let (mut pipe, _node) = member.start().await;
     for term in 1..4 {
         assert_echoes(&mut pipe, term).await;

@@ -9,10 +9,7 @@ use refrain_domain::{
 pub fn token(subject: u8) -> SubjectToken {
     SubjectToken::new(
         IdentifierType::parse("email").unwrap(),
-        Token {
-            generation: 1,
-            bytes: [subject; 16],
-        },
+        Token { generation: 1, bytes: [subject; 16] },
     )
 }
 
@@ -23,10 +20,7 @@ pub fn request_id() -> RequestId {
 }
 
 pub fn proposal(body: Body) -> Proposal {
-    Proposal {
-        principal: Principal::parse("test").unwrap(),
-        body,
-    }
+    Proposal { principal: Principal::parse("test").unwrap(), body }
 }
 
 pub fn opt_out(subject: u8) -> Proposal {

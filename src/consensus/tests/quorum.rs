@@ -19,24 +19,17 @@ async fn removal_without_quorum_fails_and_raises_alarm() {
     let mut nodes = cluster(3).await;
     nodes[0].write(1).await.unwrap();
     let (leader, _) = nodes[0].consensus.leader().unwrap();
-    let at = nodes
-        .iter()
-        .position(|node| node.consensus.node_id() == leader);
+    let at = nodes.iter().position(|node| node.consensus.node_id() == leader);
     let last = nodes.swap_remove(at.unwrap());
     let stopped_id = nodes[0].consensus.node_id();
     drop(nodes);
     for force in [false, true] {
         let deadline = Instant::now() + Duration::from_secs(4);
-        let result = last
-            .consensus
-            .remove(stopped_id, force, &operator(), deadline)
-            .await;
+        let result = last.consensus.remove(stopped_id, force, &operator(), deadline).await;
         let expected = AdminError::from(Unavailable::NoQuorum);
         assert_eq!(result, Err(expected), "forced: {force}");
     }
-    let status = last
-        .consensus
-        .status(Instant::now() + Duration::from_secs(5));
+    let status = last.consensus.status(Instant::now() + Duration::from_secs(5));
     let alarms = status.await.alarms;
     let has_alarm = alarms
         .iter()

@@ -13,15 +13,7 @@ use super::proposals::{proposal, request_id};
 use crate::StartError;
 
 async fn start(log: MemoryLog, files: MemoryFiles) -> Result<Node, StartError> {
-    Node::try_start(
-        "127.0.0.1:0",
-        log,
-        files,
-        (7, 7),
-        64 << 20,
-        Connector::tcp(),
-    )
-    .await
+    Node::try_start("127.0.0.1:0", log, files, (7, 7), 64 << 20, Connector::tcp()).await
 }
 
 /// Commits enough events to complete a journal bundle.
@@ -42,10 +34,7 @@ pub async fn snapshot(node: &Node) {
     let index = core.replica.progress().borrow().index;
     core.raft.trigger().snapshot().await.unwrap();
     let wait = core.raft.wait(Some(TIMEOUT));
-    let built = wait.metrics(
-        |now| now.snapshot.is_some_and(|id| id.index >= index),
-        "snapshot",
-    );
+    let built = wait.metrics(|now| now.snapshot.is_some_and(|id| id.index >= index), "snapshot");
     built.await.unwrap();
 }
 

@@ -76,11 +76,7 @@ fn slow(bytes_per_second: Arc<AtomicU32>) -> Connector {
         let bytes_per_second = Arc::clone(&bytes_per_second);
         Box::pin(async move {
             let io = Connector::tcp().connect(address).await?;
-            let slow = Throttled {
-                io,
-                bytes_per_second,
-                busy: None,
-            };
+            let slow = Throttled { io, bytes_per_second, busy: None };
             Ok(Connection::new(slow, None))
         })
     })
@@ -91,10 +87,7 @@ fn rows(chunk: u64) -> Vec<ImportRow> {
     let row = |n: u64| ImportRow::OptOut {
         tokens: vec![SubjectToken::new(
             IdentifierType::parse("email").unwrap(),
-            Token {
-                generation: 1,
-                bytes: u128::from(chunk << 32 | n << 1 | 1).to_be_bytes(),
-            },
+            Token { generation: 1, bytes: u128::from(chunk << 32 | n << 1 | 1).to_be_bytes() },
         )],
         purposes: ["analytics", "marketing", "sharing", "profiling"]
             .map(|name| PurposeName::parse(name).unwrap())
@@ -135,11 +128,7 @@ async fn slow_leader(
             list: None,
         };
         let imported = proposal(Body::ImportChunk(chunk));
-        leader
-            .consensus
-            .write(imported, default_deadline())
-            .await
-            .unwrap();
+        leader.consensus.write(imported, default_deadline()).await.unwrap();
     }
     leader
 }
@@ -180,9 +169,7 @@ async fn entries_after_a_snapshot_in_transit_are_not_purged() {
     until(|| purged() > 0).await;
     let sent = leader.consensus.snapshots.position();
     let follower = Node::start(7).await;
-    let mut adding = leader
-        .consensus
-        .add(follower.peer.clone(), true, operator());
+    let mut adding = leader.consensus.add(follower.peer.clone(), true, operator());
     adding.next().await.unwrap().unwrap();
     let members = [follower.consensus.node_id()];
     let holds = leader.consensus.peers.log_holds();
@@ -215,22 +202,15 @@ async fn lagging_follower_catches_up_over_slow_link() {
     assert!(log > 2 << 20, "a log of {log} bytes fits in one message");
     let follower = Node::start(7).await;
     let catch_up = async {
-        let mut adding = leader
-            .consensus
-            .add(follower.peer.clone(), true, operator());
+        let mut adding = leader.consensus.add(follower.peer.clone(), true, operator());
         while let Some(step) = adding.next().await {
             step.unwrap();
         }
         let behind = *leader.consensus.committed().borrow();
         let mut committed = follower.consensus.committed();
-        committed
-            .wait_for(|revision| *revision >= behind)
-            .await
-            .unwrap();
+        committed.wait_for(|revision| *revision >= behind).await.unwrap();
     };
-    tokio::time::timeout(TIMEOUT, catch_up)
-        .await
-        .expect("the follower did not catch up");
+    tokio::time::timeout(TIMEOUT, catch_up).await.expect("the follower did not catch up");
     leader.write(1).await.unwrap();
     assert_eq!(follower.decide(1).await, Ok(Decision::Deny));
 }

@@ -11,23 +11,14 @@ use super::proposals::{proposal, request_id};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_survives_restart_from_snapshot() {
-    let mut node = Node::start_on(
-        "127.0.0.1:0",
-        MemoryLog::new(),
-        MemoryFiles::new(),
-        7,
-        4_096,
-    )
-    .await;
+    let mut node =
+        Node::start_on("127.0.0.1:0", MemoryLog::new(), MemoryFiles::new(), 7, 4_096).await;
     node.consensus.init(default_deadline()).await.unwrap();
     node.ready().await;
     for round in 0..3 {
         for n in 0..200_u8 {
             let name = Namespace::parse(&format!("n{round}-{n}")).unwrap();
-            let body = AddNamespace {
-                request_id: request_id(),
-                namespace: name,
-            };
+            let body = AddNamespace { request_id: request_id(), namespace: name };
             node.consensus
                 .write(proposal(Body::AddNamespace(body)), default_deadline())
                 .await
@@ -46,9 +37,7 @@ async fn state_survives_restart_from_snapshot() {
         }
         node = node.crash_and_restart(4_096).await;
         node.ready().await;
-        let count = node
-            .consensus
-            .with_state(|state| state.namespaces().count());
+        let count = node.consensus.with_state(|state| state.namespaces().count());
         assert_eq!(count, 1 + (round + 1) * 200);
     }
     let status = node.consensus.status(default_deadline()).await;

@@ -16,10 +16,7 @@ fn link(subject: u8, purposes: &[&str]) -> Proposal {
     Proposal {
         principal: Principal::parse("link").unwrap(),
         body: Body::SetPreference(SetPreference {
-            denied: purposes
-                .iter()
-                .map(|name| PurposeName::parse(name).unwrap())
-                .collect(),
+            denied: purposes.iter().map(|name| PurposeName::parse(name).unwrap()).collect(),
             signal: Signal::ListUnsubscribe,
             ..set
         }),
@@ -29,10 +26,7 @@ fn link(subject: u8, purposes: &[&str]) -> Proposal {
 async fn wait_for_replay(node: &Node) {
     let mut count = node.consensus.spooled_count();
     let emptied = timeout(TIMEOUT, count.wait_for(|count| *count == 0));
-    emptied
-        .await
-        .expect("spooled opt-outs were not replayed")
-        .unwrap();
+    emptied.await.expect("spooled opt-outs were not replayed").unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,31 +39,18 @@ async fn spooled_opt_outs_survive_crash_and_are_replayed() {
         stopped.push(node.stop().await);
     }
     let mut health = last.consensus.health();
-    let alone = timeout(
-        TIMEOUT,
-        health.wait_for(|health| !health.ready && health.accepts_opt_outs),
-    );
-    alone
-        .await
-        .expect("node did not start spooling opt-outs")
-        .unwrap();
-    last.consensus
-        .spool_opt_out(link(2, &["analytics"]))
-        .await
-        .unwrap();
+    let alone =
+        timeout(TIMEOUT, health.wait_for(|health| !health.ready && health.accepts_opt_outs));
+    alone.await.expect("node did not start spooling opt-outs").unwrap();
+    last.consensus.spool_opt_out(link(2, &["analytics"])).await.unwrap();
 
     // After a restart without a quorum, the node cannot apply its log. It can still spool opt-outs,
     // because it reads the cluster's token key fingerprint directly from the log.
     let last = last.crash_and_restart(64 << 20).await;
-    last.consensus
-        .spool_opt_out(link(3, &["analytics"]))
-        .await
-        .unwrap();
+    last.consensus.spool_opt_out(link(3, &["analytics"])).await.unwrap();
     assert_eq!(*last.consensus.spooled_count().borrow(), 2);
     let alarms = last.consensus.status(default_deadline()).await.alarms;
-    let has_alarm = alarms
-        .iter()
-        .any(|alarm| alarm.starts_with("2 OPT-OUTS ARE NOT IN EFFECT"));
+    let has_alarm = alarms.iter().any(|alarm| alarm.starts_with("2 OPT-OUTS ARE NOT IN EFFECT"));
     assert!(has_alarm, "{alarms:?}");
 
     let mut restarted = Vec::new();
@@ -90,10 +71,7 @@ async fn replaying_committed_opt_out_has_no_effect() {
     let node = cluster(1).await.remove(0);
     // Simulate a write that was committed but whose response was lost.
     let proposal = opt_out(1);
-    node.consensus
-        .write(proposal.clone(), default_deadline())
-        .await
-        .unwrap();
+    node.consensus.write(proposal.clone(), default_deadline()).await.unwrap();
     opt_in(&node, 1).await;
     let revision = *node.consensus.committed().borrow();
     node.consensus.spool_opt_out(proposal).await.unwrap();
@@ -139,18 +117,9 @@ async fn stalled_disk_spools_nothing() {
     let nodes = cluster(1).await;
     let consensus = &nodes[0].consensus;
     let mut health = consensus.health();
-    health
-        .wait_for(|health| health.accepts_opt_outs)
-        .await
-        .unwrap();
+    health.wait_for(|health| health.accepts_opt_outs).await.unwrap();
     let _sync = consensus.core.syncs.begin();
-    health
-        .wait_for(|health| !health.accepts_opt_outs)
-        .await
-        .unwrap();
+    health.wait_for(|health| !health.accepts_opt_outs).await.unwrap();
     let cause = Unavailable::DiskStalled;
-    assert_eq!(
-        consensus.spool_opt_out(opt_out(1)).await,
-        Err(WriteError::NotApplied { cause })
-    );
+    assert_eq!(consensus.spool_opt_out(opt_out(1)).await, Err(WriteError::NotApplied { cause }));
 }

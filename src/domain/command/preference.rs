@@ -94,10 +94,7 @@ impl SetPreference {
     /// Returns the tokens under which the change is recorded. `tokens` may end with tokens derived
     /// from only the last digits of a phone number, and those are excluded.
     pub fn recorded_tokens(&self) -> &[SubjectToken] {
-        let last = self
-            .tokens
-            .iter()
-            .rposition(|token| token.role != TokenRole::PhoneSuffix);
+        let last = self.tokens.iter().rposition(|token| token.role != TokenRole::PhoneSuffix);
         &self.tokens[..last.map_or(0, |index| index + 1)]
     }
 
@@ -125,20 +122,12 @@ impl SetPreference {
     }
 
     pub fn opt_outs(&self) -> &[PurposeName] {
-        if self.awaits_confirmation() {
-            &[]
-        } else {
-            &self.denied
-        }
+        if self.awaits_confirmation() { &[] } else { &self.denied }
     }
 
     /// Returns the purposes of a double opt-in, which are denied until the person confirms.
     pub fn unconfirmed_opt_ins(&self) -> &[PurposeName] {
-        if self.awaits_confirmation() {
-            &self.denied
-        } else {
-            &[]
-        }
+        if self.awaits_confirmation() { &self.denied } else { &[] }
     }
 
     pub fn has_opt_out(&self) -> bool {

@@ -20,10 +20,7 @@ use crate::{
 impl Proposal {
     /// Creates a proposal on behalf of the cluster itself.
     pub fn internal(body: Body) -> Self {
-        Self {
-            principal: Principal::cluster(),
-            body,
-        }
+        Self { principal: Principal::cluster(), body }
     }
 
     /// Converts the proposal to a command with the leader's timestamp and event ID.
@@ -77,10 +74,7 @@ impl From<Proposal> for EncodedProposal {
 impl EncodedProposal {
     /// Encodes a proposal together with its [`Command::settings_digest`].
     pub fn new(proposal: Proposal, settings_digest: Option<u64>) -> Self {
-        let stored = persisted::Proposal {
-            settings_digest,
-            ..proposal.store()
-        };
+        let stored = persisted::Proposal { settings_digest, ..proposal.store() };
         let encoded = stored.encode_to_vec().into();
         let proposal = Box::new(proposal);
         Self { proposal, encoded }

@@ -31,13 +31,7 @@ impl ImportRow {
     /// Estimates the cost of applying the row. In each namespace, every token gets a record per
     /// purpose and may be linked to every other token.
     fn work(&self) -> usize {
-        let Self::OptOut {
-            tokens,
-            purposes,
-            children,
-            ..
-        } = self
-        else {
+        let Self::OptOut { tokens, purposes, children, .. } = self else {
             return 0;
         };
         let namespaces = iter::once(tokens).chain(children.iter().map(|(_, tokens)| tokens));

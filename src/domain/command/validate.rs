@@ -82,16 +82,8 @@ impl Create {
     fn validate(&self) -> Result<(), Rejection> {
         check_level(self.feature_level)?;
         let counts = [
-            (
-                "purposes",
-                self.purposes.len(),
-                limits::PURPOSES_AT_CREATION,
-            ),
-            (
-                "namespaces",
-                self.namespaces.len(),
-                limits::NAMESPACES_AT_CREATION,
-            ),
+            ("purposes", self.purposes.len(), limits::PURPOSES_AT_CREATION),
+            ("namespaces", self.namespaces.len(), limits::NAMESPACES_AT_CREATION),
         ];
         for (what, count, limit) in counts {
             if count > limit {
@@ -100,11 +92,7 @@ impl Create {
         }
         // Require an empty `also_denied_by` on every initial purpose. Otherwise, the cluster
         // creation event might exceed the size limit of a journal leaf.
-        fits(
-            self.purposes
-                .iter()
-                .all(|purpose| purpose.also_denied_by.is_empty()),
-        )?;
+        fits(self.purposes.iter().all(|purpose| purpose.also_denied_by.is_empty()))?;
         self.purposes.iter().try_for_each(Purpose::validate)
     }
 }
@@ -177,27 +165,21 @@ fn check_sealed(sealed: &SealedEvidence) -> Result<(), Rejection> {
     if (1..=limits::MAX_SEALED_EVIDENCE_BYTES).contains(&sealed.bytes.len()) {
         return Ok(());
     }
-    Err(Rejection::EvidenceInvalid {
-        why: "the encrypted evidence is empty or too large",
-    })
+    Err(Rejection::EvidenceInvalid { why: "the encrypted evidence is empty or too large" })
 }
 
 /// Validates the subject's tokens for other namespaces. These tokens are added by the node that
 /// received the request, not by the caller.
 fn check_tokens_by_namespace(by_namespace: &TokensByNamespace) -> Result<(), Rejection> {
     fits(by_namespace.len() <= limits::MAX_CHILD_NAMESPACES)?;
-    by_namespace
-        .iter()
-        .try_for_each(|(_, tokens)| check_tokens(tokens))
+    by_namespace.iter().try_for_each(|(_, tokens)| check_tokens(tokens))
 }
 
 impl LinkIdentifiers {
     fn validate(&self) -> Result<(), Rejection> {
         check_tokens(&self.tokens)?;
         if self.tokens.len() == 1 {
-            return Err(Rejection::LinkInvalid {
-                why: "at least two identifiers are required",
-            });
+            return Err(Rejection::LinkInvalid { why: "at least two identifiers are required" });
         }
         check_tokens_by_namespace(&self.children)
     }
@@ -240,12 +222,7 @@ impl ImportRow {
     /// invalid row does not fail the whole chunk.
     pub fn validate(&self) -> Result<(), Rejection> {
         match self {
-            Self::OptOut {
-                tokens,
-                purposes,
-                children,
-                ..
-            } => {
+            Self::OptOut { tokens, purposes, children, .. } => {
                 check_tokens(tokens)?;
                 check_tokens_by_namespace(children)?;
                 check_purposes(purposes)

@@ -202,9 +202,8 @@ pub(super) fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
         identifier_type: fields.delimited(1).name()?,
         token: Token::from_bytes(fields.delimited(2).array()?),
         above: fields.unless_empty(3, Value::array)?,
-        suffix: fields.unless_empty(5, |value| {
-            Stored::load(&Bytes::copy_from_slice(value.bytes()?)).ok()
-        })?,
+        suffix: fields
+            .unless_empty(5, |value| Stored::load(&Bytes::copy_from_slice(value.bytes()?)).ok())?,
         role: TokenRole::load(&fields.varint(4).number::<u32>()?).ok()?,
     })
 }
@@ -220,13 +219,7 @@ pub(super) fn read_region(value: Value<'_>) -> Option<Region> {
 /// Appends a row as a `persisted::ImportRow`.
 pub fn write_row(row: &ImportRow, buffer: &mut Vec<u8>) {
     let message = &mut Writer(buffer);
-    let ImportRow::OptOut {
-        tokens,
-        purposes,
-        expressed_at,
-        children,
-    } = row
-    else {
+    let ImportRow::OptOut { tokens, purposes, expressed_at, children } = row else {
         return message.number(3, true);
     };
     for token in tokens {
@@ -267,12 +260,7 @@ impl Stored<Bytes> for ImportRow {
         Ok(if refused {
             Self::Refused
         } else {
-            Self::OptOut {
-                tokens,
-                purposes,
-                expressed_at,
-                children,
-            }
+            Self::OptOut { tokens, purposes, expressed_at, children }
         })
     }
 }

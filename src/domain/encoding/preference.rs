@@ -90,10 +90,7 @@ fn read(message: &[u8]) -> Option<SetPreference> {
         Change::OptIn if extra_opt_ins.is_empty() => (extra_opt_ins, purposes),
         Change::OptIn => return None,
     };
-    let evidence = match (
-        fields.delimited(9).bytes()?,
-        fields.unless_empty(10, Value::array)?,
-    ) {
+    let evidence = match (fields.delimited(9).bytes()?, fields.unless_empty(10, Value::array)?) {
         ([], None) => None,
         (bytes, digest) => Some(SealedEvidence {
             digest: digest?,

@@ -18,18 +18,14 @@ impl Stored<persisted::Reply> for Reply {
             Ok(outcome) => ReplyResult::Outcome(outcome.store()),
             Err(rejection) => ReplyResult::Refusal(rejection.store()),
         };
-        persisted::Reply {
-            result: Some(result),
-        }
+        persisted::Reply { result: Some(result) }
     }
 
     fn load(stored: &persisted::Reply) -> Result<Self, DecodeError> {
         match &stored.result {
             Some(ReplyResult::Outcome(outcome)) => Stored::load(outcome).map(Ok),
             Some(ReplyResult::Refusal(rejection)) => Stored::load(rejection).map(Err),
-            None => Err(DecodeError::Damaged(
-                "the reply is missing its `result` field",
-            )),
+            None => Err(DecodeError::Damaged("the reply is missing its `result` field")),
         }
     }
 }

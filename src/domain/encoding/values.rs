@@ -53,16 +53,7 @@ macro_rules! names {
     )*};
 }
 
-names!(
-    IdentifierType,
-    ListName,
-    Namespace,
-    Parent,
-    Principal,
-    PurposeName,
-    ServiceName,
-    TypeLabel
-);
+names!(IdentifierType, ListName, Namespace, Parent, Principal, PurposeName, ServiceName, TypeLabel);
 
 impl Stored<String> for Region {
     fn store(&self) -> String {
@@ -172,11 +163,7 @@ impl Stored<Bytes> for Token {
 
 impl Stored<Bytes> for Suffix {
     fn store(&self) -> Bytes {
-        let own = self
-            .calling_code
-            .to_be_bytes()
-            .into_iter()
-            .chain(self.token);
+        let own = self.calling_code.to_be_bytes().into_iter().chain(self.token);
         own.chain(self.above.into_iter().flatten()).collect()
     }
 
@@ -187,10 +174,7 @@ impl Stored<Bytes> for Suffix {
             Some(Self {
                 calling_code: u16::from_be_bytes(*code),
                 token: *token,
-                above: (!above.is_empty())
-                    .then(|| above.try_into())
-                    .transpose()
-                    .ok()?,
+                above: (!above.is_empty()).then(|| above.try_into()).transpose().ok()?,
             })
         };
         read().ok_or(DecodeError::Damaged("Suffix"))
@@ -214,11 +198,7 @@ impl Stored<bool> for ChangeKind {
     }
 
     fn load(is_override: &bool) -> Result<Self, DecodeError> {
-        Ok(if *is_override {
-            Self::Override
-        } else {
-            Self::Registry
-        })
+        Ok(if *is_override { Self::Override } else { Self::Registry })
     }
 }
 

@@ -17,20 +17,12 @@ fn test_sealer(operator_secret: u8, node_secret: u8) -> Sealer {
 #[test]
 fn unseal_requires_matching_key_and_intact_ciphertext() {
     let wrapper = test_sealer(1, 1);
-    let sealed = wrapper
-        .seal(&evidence(), &[5; SEALING_RANDOM_BYTES])
-        .unwrap();
-    assert_eq!(
-        wrapper.unseal(&sealed.bytes, &sealed.key).unwrap(),
-        evidence()
-    );
+    let sealed = wrapper.seal(&evidence(), &[5; SEALING_RANDOM_BYTES]).unwrap();
+    assert_eq!(wrapper.unseal(&sealed.bytes, &sealed.key).unwrap(), evidence());
     // Unsealing requires both the operator's secret and the node's secret.
     for other in [test_sealer(2, 1), test_sealer(1, 2)] {
         assert_eq!(other.unseal(&sealed.bytes, &sealed.key), Err(UnsealError));
-        let claimed = WrappedKey {
-            under: other.id(),
-            ..sealed.key
-        };
+        let claimed = WrappedKey { under: other.id(), ..sealed.key };
         assert_eq!(other.unseal(&sealed.bytes, &claimed), Err(UnsealError));
     }
     for damaged in 0..sealed.bytes.len() {
@@ -66,16 +58,9 @@ fn rewrapped_key_opens_only_under_new_wrapping_key() {
 #[test]
 fn ciphertext_and_debug_output_hide_secrets() {
     let wrapper = test_sealer(1, 1);
-    let sealed = wrapper
-        .seal(&evidence(), &[5; SEALING_RANDOM_BYTES])
-        .unwrap();
+    let sealed = wrapper.seal(&evidence(), &[5; SEALING_RANDOM_BYTES]).unwrap();
     let plaintext = b"ticked";
-    assert!(
-        !sealed
-            .bytes
-            .windows(plaintext.len())
-            .any(|w| w == plaintext)
-    );
+    assert!(!sealed.bytes.windows(plaintext.len()).any(|w| w == plaintext));
     for output in [
         format!("{:?}", evidence()),
         format!("{sealed:?}"),
@@ -83,30 +68,21 @@ fn ciphertext_and_debug_output_hide_secrets() {
         format!("{:?}", sealed.key),
         format!("{:?}", SealingKey::new(&[1; 32])),
     ] {
-        assert!(
-            !output.contains("ticked") && !output.contains('['),
-            "{output}"
-        );
+        assert!(!output.contains("ticked") && !output.contains('['), "{output}");
     }
 }
 
 #[test]
 fn retry_has_same_digest() {
     let wrapper = test_sealer(1, 1);
-    let first = wrapper
-        .seal(&evidence(), &[5; SEALING_RANDOM_BYTES])
-        .unwrap();
-    let again = wrapper
-        .seal(&evidence(), &[6; SEALING_RANDOM_BYTES])
-        .unwrap();
+    let first = wrapper.seal(&evidence(), &[5; SEALING_RANDOM_BYTES]).unwrap();
+    let again = wrapper.seal(&evidence(), &[6; SEALING_RANDOM_BYTES]).unwrap();
     assert_ne!(first.bytes, again.bytes);
     assert_eq!(first.digest, again.digest);
     let node = |secret| {
         let key = SealingKey::new(&[secret; 32]).with_token_key(&TokenKey::new([9; 32]));
         let wrapper = key.sealer(7, &[secret; 32]);
-        wrapper
-            .seal(&evidence(), &[8; SEALING_RANDOM_BYTES])
-            .unwrap()
+        wrapper.seal(&evidence(), &[8; SEALING_RANDOM_BYTES]).unwrap()
     };
     assert_ne!(node(1).key, node(2).key);
     assert_eq!(node(1).digest, node(2).digest);
@@ -128,9 +104,7 @@ fn oversized_or_empty_evidence_is_rejected() {
     let sealed = wrapper.seal(&largest, &[5; SEALING_RANDOM_BYTES]).unwrap();
     assert!(sealed.bytes.len() <= limits::MAX_SEALED_EVIDENCE_BYTES);
     largest.user_agent.push('u');
-    let rejection = wrapper
-        .seal(&largest, &[5; SEALING_RANDOM_BYTES])
-        .unwrap_err();
+    let rejection = wrapper.seal(&largest, &[5; SEALING_RANDOM_BYTES]).unwrap_err();
     assert_eq!(rejection.reason(), "EVIDENCE_INVALID");
     let empty = wrapper.seal(&Evidence::default(), &[5; SEALING_RANDOM_BYTES]);
     assert_eq!(empty.unwrap_err().reason(), "EVIDENCE_REQUIRED");

@@ -25,11 +25,7 @@ pub struct TypeLabel(SmolStr);
 
 impl TypeLabel {
     pub fn of(name: &str) -> Self {
-        if is_type_name(name) {
-            Self(name.into())
-        } else {
-            Self::checksum(name)
-        }
+        if is_type_name(name) { Self(name.into()) } else { Self::checksum(name) }
     }
 
     /// Keeps a name that is known not to be an identifier.
@@ -71,9 +67,7 @@ fn is_type_name(name: &str) -> bool {
     let is_listed = |word: &str| TYPE_WORDS.split(' ').any(|listed| listed == word);
     let has_number = |word: &str| word.contains(|c: char| c.is_ascii_digit()) && !is_listed(word);
     let last = name.rsplit('_').next().unwrap_or(name);
-    let mut rests = TYPE_WORDS
-        .split(' ')
-        .filter_map(|word| last.strip_prefix(word));
+    let mut rests = TYPE_WORDS.split(' ').filter_map(|word| last.strip_prefix(word));
     let is_typo = |known: &&str| known.len() > 3 && strsim::osa_distance(known, name) == 1;
     !name.split('_').any(has_number)
         && (rests.any(|rest| rest.is_empty() || is_listed(rest)) || BUILT_IN.iter().any(is_typo))
@@ -85,24 +79,12 @@ mod tests {
 
     #[test]
     fn only_plausible_type_names_are_kept() {
-        for name in [
-            "email_address",
-            "emial",
-            "userid",
-            "shop_customer",
-            "sha256_email",
-        ] {
+        for name in ["email_address", "emial", "userid", "shop_customer", "sha256_email"] {
             assert_eq!(TypeLabel::of(name).as_str(), name);
         }
-        for name in [
-            "ada_lovelace",
-            "david",
-            "ada_gmail",
-            "emily",
-            "user_ada",
-            "u4711_id",
-            "cus_9f8e7d",
-        ] {
+        for name in
+            ["ada_lovelace", "david", "ada_gmail", "emily", "user_ada", "u4711_id", "cus_9f8e7d"]
+        {
             let label = TypeLabel::of(name);
             assert!(label.is_checksum(), "{name}");
             assert_eq!(TypeLabel::parse(label.as_str()).unwrap(), label);

@@ -20,6 +20,5 @@ pub(crate) const BUILT_IN: [&str; 5] = ["email", "phone", "account", "device", "
 
 /// Returns `email` for `sha256_email` or `email_sha256`, and `None` for a type that is no hash.
 pub fn hashed_type(name: &str) -> Option<&str> {
-    name.strip_prefix("sha256_")
-        .or_else(|| name.strip_suffix("_sha256"))
+    name.strip_prefix("sha256_").or_else(|| name.strip_suffix("_sha256"))
 }

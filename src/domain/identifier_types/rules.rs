@@ -49,9 +49,7 @@ impl NamespaceTypes {
     }
 
     pub fn insert(&mut self, label: TypeLabel) {
-        let similar = BUILT_IN
-            .iter()
-            .filter(|name| is_similar(name, label.as_str()));
+        let similar = BUILT_IN.iter().filter(|name| is_similar(name, label.as_str()));
         self.resembled.extend(similar);
         self.written.push(label);
         self.written.sort_unstable();
@@ -83,13 +81,8 @@ impl TypeRules {
             }
             None => true,
         };
-        let mut rules = Self {
-            own,
-            parent,
-            is_complete,
-            has_aliases: false,
-            questions_email: false,
-        };
+        let mut rules =
+            Self { own, parent, is_complete, has_aliases: false, questions_email: false };
         if !(is_plain(&rules.own) && is_plain(&rules.parent)) {
             let has_aliases = rules.aliases().next().is_some();
             rules.has_aliases = has_aliases;
@@ -101,11 +94,7 @@ impl TypeRules {
     /// Returns the custom type under which an earlier version stored hashes of `name`, if any.
     pub(crate) fn earlier_hash_type(&self, name: &str) -> Option<IdentifierType> {
         let mut labels = self.tables().flat_map(|table| &table.written);
-        labels
-            .find(|label| hashed_type(label.as_str()) == Some(name))?
-            .as_str()
-            .parse()
-            .ok()
+        labels.find(|label| hashed_type(label.as_str()) == Some(name))?.as_str().parse().ok()
     }
 
     /// Returns whether the namespace has certainly never had a parent other than its current one.
@@ -114,10 +103,7 @@ impl TypeRules {
     }
 
     fn tables(&self) -> impl Iterator<Item = &NamespaceTypes> + Clone {
-        self.own
-            .as_deref()
-            .into_iter()
-            .chain(self.parent.as_deref())
+        self.own.as_deref().into_iter().chain(self.parent.as_deref())
     }
 
     pub(crate) fn declared(&self) -> &[IdentifierType] {
@@ -155,18 +141,12 @@ impl TypeRules {
     /// Returns whether `test` holds for a type, the type that it is a hash of, or their aliases.
     fn any_name(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
         iter::once(name).chain(hashed_type(name)).any(|name| {
-            test(name)
-                || self
-                    .other_names(name)
-                    .iter()
-                    .any(|other| test(other.as_str()))
+            test(name) || self.other_names(name).iter().any(|other| test(other.as_str()))
         })
     }
 
     fn is_declared(&self, name: &str) -> bool {
-        self.any_name(name, |name| {
-            self.declared().iter().any(|one| one.as_str() == name)
-        })
+        self.any_name(name, |name| self.declared().iter().any(|one| one.as_str() == name))
     }
 
     /// Returns whether checks and opt-ins may use a type.
@@ -175,25 +155,19 @@ impl TypeRules {
     }
 
     pub(crate) fn is_written(&self, name: &str) -> bool {
-        self.any_name(name, |name| {
-            self.tables().any(|table| table.is_written(name))
-        })
+        self.any_name(name, |name| self.tables().any(|table| table.is_written(name)))
     }
 
     /// Returns the types that a setting names.
     pub(super) fn configured(&self) -> impl Iterator<Item = &str> + Clone {
-        let listed = self
-            .tables()
-            .flat_map(|table| table.declared.iter().chain(&table.linked));
+        let listed = self.tables().flat_map(|table| table.declared.iter().chain(&table.linked));
         let joined = self.aliases().flat_map(|one| [&one.target, &one.alias]);
         listed.chain(joined).map(IdentifierType::as_str)
     }
 
     fn written_names(&self) -> impl Iterator<Item = &str> + Clone {
         let labels = self.tables().flat_map(|table| &table.written);
-        labels
-            .filter(|label| !label.is_checksum())
-            .map(TypeLabel::as_str)
+        labels.filter(|label| !label.is_checksum()).map(TypeLabel::as_str)
     }
 
     /// Returns whether a type has certainly never been written, and no setting names it.
@@ -236,23 +210,15 @@ impl TypeRules {
     /// Returns the aliases that would join similar written types, unless they are joined or both
     /// declared. A pair within the parent is left to the parent.
     pub(crate) fn missing_aliases(&self) -> Vec<String> {
-        let stems = self
-            .written_names()
-            .map(stem)
-            .filter(|stem| self.is_written(stem));
+        let stems = self.written_names().map(stem).filter(|stem| self.is_written(stem));
         let mut names: Vec<&str> = self.written_names().chain(stems).collect();
         names.sort_unstable_by_key(|name| (!BUILT_IN.contains(name), name.len(), *name));
         names.dedup();
         let is_listed = |name: &str| self.declared().iter().any(|one| one.as_str() == name);
         let in_parent = |name: &str| self.parent.iter().any(|parent| parent.is_written(name));
         let pairs = names.iter().enumerate().filter_map(|(at, alias)| {
-            let target = names[..at]
-                .iter()
-                .find(|target| is_similar(alias, target))?;
-            let is_settled = self
-                .other_names(alias)
-                .iter()
-                .any(|one| one.as_str() == *target)
+            let target = names[..at].iter().find(|target| is_similar(alias, target))?;
+            let is_settled = self.other_names(alias).iter().any(|one| one.as_str() == *target)
                 || is_listed(alias) && is_listed(target)
                 || in_parent(alias) && in_parent(target);
             (!is_settled).then(|| format!("{alias}={target}"))

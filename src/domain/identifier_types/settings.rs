@@ -29,10 +29,7 @@ impl TypeAlias {
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         let why = "each entry of `type_aliases` must be `ALIAS=TYPE`, such as `account_id=account`";
         let (alias, target) = text.split_once('=').ok_or(invalid(why))?;
-        Ok(Self {
-            alias: IdentifierType::parse(alias)?,
-            target: IdentifierType::parse(target)?,
-        })
+        Ok(Self { alias: IdentifierType::parse(alias)?, target: IdentifierType::parse(target)? })
     }
 }
 
@@ -84,33 +81,26 @@ impl TypeSettings {
             hashed_type(one.target.as_str()).is_some()
                 || hashed_type(one.alias.as_str()).is_some_and(|name| name != one.target.as_str())
         };
-        Err(invalid(
-            if declared.iter().any(|name| name.as_str() == ANY_TYPE) {
-                "`any` must be the only entry of `identifier_types`"
-            } else if has_duplicates(declared, IdentifierType::as_str) {
-                "`identifier_types` contains a duplicate; list each type once"
-            } else if aliases.len() > limits::MAX_TYPE_ALIASES
-                || aliases
-                    .iter()
-                    .any(|one| count(&one.target) > limits::MAX_ALIASES_PER_TYPE)
-            {
-                "`type_aliases` must have at most 16 entries, and at most 4 for each type"
-            } else if aliases
-                .iter()
-                .any(|one| BUILT_IN.contains(&one.alias.as_str()))
-            {
-                "a built-in type cannot be an alias; put it after the `=`, as in `account_id=account`"
-            } else if has_duplicates(aliases, |one| &one.alias)
-                || aliases.iter().any(|one| count(&one.alias) > 0)
-            {
-                "an alias can appear only once in `type_aliases`; give all names of a type the same \
+        Err(invalid(if declared.iter().any(|name| name.as_str() == ANY_TYPE) {
+            "`any` must be the only entry of `identifier_types`"
+        } else if has_duplicates(declared, IdentifierType::as_str) {
+            "`identifier_types` contains a duplicate; list each type once"
+        } else if aliases.len() > limits::MAX_TYPE_ALIASES
+            || aliases.iter().any(|one| count(&one.target) > limits::MAX_ALIASES_PER_TYPE)
+        {
+            "`type_aliases` must have at most 16 entries, and at most 4 for each type"
+        } else if aliases.iter().any(|one| BUILT_IN.contains(&one.alias.as_str())) {
+            "a built-in type cannot be an alias; put it after the `=`, as in `account_id=account`"
+        } else if has_duplicates(aliases, |one| &one.alias)
+            || aliases.iter().any(|one| count(&one.alias) > 0)
+        {
+            "an alias can appear only once in `type_aliases`; give all names of a type the same \
              target"
-            } else if aliases.iter().any(is_misplaced_hash) {
-                "a `sha256_` type can only be an alias of the hashed type, as in `sha256_email=email`"
-            } else {
-                return Ok(());
-            },
-        ))
+        } else if aliases.iter().any(is_misplaced_hash) {
+            "a `sha256_` type can only be an alias of the hashed type, as in `sha256_email=email`"
+        } else {
+            return Ok(());
+        }))
     }
 }
 
@@ -142,12 +132,7 @@ fn parse_list<T>(
     Ok(match entries {
         [] => None,
         [only] if only == empty => Some(Vec::new()),
-        _ => Some(
-            entries
-                .iter()
-                .map(|entry| parse(entry))
-                .collect::<Result<_, _>>()?,
-        ),
+        _ => Some(entries.iter().map(|entry| parse(entry)).collect::<Result<_, _>>()?),
     })
 }
 

@@ -3,34 +3,12 @@
 use super::hashed_type;
 
 /// Endings that do not change the meaning of a name, longest first.
-const ENDINGS: [&str; 11] = [
-    "identifier",
-    "address",
-    "number",
-    "addr",
-    "uuid",
-    "guid",
-    "key",
-    "num",
-    "_no",
-    "_nr",
-    "id",
-];
+const ENDINGS: [&str; 11] =
+    ["identifier", "address", "number", "addr", "uuid", "guid", "key", "num", "_no", "_nr", "id"];
 
 const SYNONYMS: [&[&str]; 2] = [
-    &[
-        "account", "user", "customer", "member", "client", "uid", "id",
-    ],
-    &[
-        "device",
-        "advertising",
-        "idfa",
-        "gaid",
-        "aaid",
-        "adid",
-        "maid",
-        "ifa",
-    ],
+    &["account", "user", "customer", "member", "client", "uid", "id"],
+    &["device", "advertising", "idfa", "gaid", "aaid", "adid", "maid", "ifa"],
 ];
 
 /// Returns the significant part of a name, such as `account` for `account_id`.
@@ -39,13 +17,7 @@ pub fn stem(name: &str) -> &str {
     let short = ENDINGS.iter().find_map(|ending| name.strip_suffix(ending));
     let short = short.filter(|short| short.len() > 2).unwrap_or(name);
     match short.trim_end_matches('_') {
-        hashed
-            if ["hash", "md5", "sha1"]
-                .iter()
-                .any(|word| hashed.contains(word)) =>
-        {
-            hashed
-        }
+        hashed if ["hash", "md5", "sha1"].iter().any(|word| hashed.contains(word)) => hashed,
         "mail" | "e_mail" => "email",
         "mobile" | "cell" | "sms" | "tel" | "telephone" | "msisdn" => "phone",
         "acct" | "accnt" => "account",
@@ -72,9 +44,7 @@ pub fn is_similar(one: &str, other: &str) -> bool {
 /// Returns whether two names are often, but not always, used for the same identifier.
 pub fn is_synonym(name: &str, known: &str) -> bool {
     let (first, second) = (stem(name), stem(known));
-    SYNONYMS
-        .iter()
-        .any(|stems| stems.contains(&first) && stems.contains(&second))
+    SYNONYMS.iter().any(|stems| stems.contains(&first) && stems.contains(&second))
         || name.contains("hash") && name.split('_').any(|word| word == known)
 }
 

@@ -15,11 +15,7 @@ pub fn normalize(trimmed: &str) -> String {
 pub fn normalize_ctv(trimmed: &str) -> String {
     let filtered = trimmed.chars().filter(char::is_ascii_alphanumeric);
     let filtered: String = filtered.map(|c| c.to_ascii_lowercase()).collect();
-    if filtered.is_empty() {
-        nfc(trimmed)
-    } else {
-        filtered
-    }
+    if filtered.is_empty() { nfc(trimmed) } else { filtered }
 }
 
 /// Returns whether `text` is a UUID, with or without hyphens or braces.
@@ -71,10 +67,7 @@ mod tests {
             let alternates = alternates(ID, form);
             assert!(alternates.contains(&"a3f1c2d4-5678-90ab-cdef-1234567890ab".to_owned()));
             assert!(alternates.contains(&"A3F1C2D4-5678-90AB-CDEF-1234567890AB".to_owned()));
-            assert!(
-                alternates.contains(&form.to_owned()),
-                "the legacy spelling must be included"
-            );
+            assert!(alternates.contains(&form.to_owned()), "the legacy spelling must be included");
         }
     }
 
@@ -86,11 +79,9 @@ mod tests {
 
     #[test]
     fn non_uuid_id_is_unchanged() {
-        for other in [
-            "AbC",
-            "a3f1c2d4-567890abcdef1234567890ab-0",
-            "G3F1C2D4567890ABCDEF1234567890AB",
-        ] {
+        for other in
+            ["AbC", "a3f1c2d4-567890abcdef1234567890ab-0", "G3F1C2D4567890ABCDEF1234567890AB"]
+        {
             assert_eq!(normalize(other), other);
             assert!(alternates(other, other).is_empty());
         }

@@ -13,9 +13,7 @@ const ENCLOSING: &[char] = &[
 ];
 
 /// The plain apostrophe, and the characters with which keyboards and word processors replace it.
-pub const APOSTROPHES: &[char] = &[
-    '\'', '\u{2019}', '\u{2018}', '\u{2bc}', '\u{b4}', '\u{2032}',
-];
+pub const APOSTROPHES: &[char] = &['\'', '\u{2019}', '\u{2018}', '\u{2bc}', '\u{b4}', '\u{2032}'];
 
 /// Punctuation that may follow an address in a sentence or list.
 const TRAILING: &[char] = &['.', ',', ';', ':', '/', '!', '?'];
@@ -30,9 +28,7 @@ const DECORATIONS: &[char] = &[
 ];
 
 /// Labels that commonly precede an address.
-const LABELS: &[&str] = &[
-    "smtp:", "email:", "e-mail:", "mail:", "email=", "e-mail=", "mail=",
-];
+const LABELS: &[&str] = &["smtp:", "email:", "e-mail:", "mail:", "email=", "e-mail=", "mail="];
 
 pub fn normalize(trimmed: &str) -> Result<String, Rejection> {
     if is_plain(trimmed) {
@@ -74,10 +70,7 @@ pub fn is_canonical(trimmed: &str) -> bool {
 fn is_plain_with(trimmed: &str, domain_bytes: &[bool; 256]) -> bool {
     let is_domain_byte = |byte: u8| domain_bytes[usize::from(byte)];
     let is_user_byte = |byte: u8| is_domain_byte(byte) || matches!(byte, b'+' | b'_');
-    let user_bytes = trimmed
-        .bytes()
-        .take_while(|byte| is_user_byte(*byte))
-        .count();
+    let user_bytes = trimmed.bytes().take_while(|byte| is_user_byte(*byte)).count();
     let Some((b'@', domain)) = trimmed.as_bytes()[user_bytes..].split_first() else {
         return false;
     };
@@ -109,14 +102,9 @@ fn strip_decorations(trimmed: &str) -> String {
             let rest = text.strip_prefix(['b', 'u'])?.strip_prefix(quote)?;
             rest.strip_suffix(quote)
         });
-        let stripped = strip_enclosing(bytes.unwrap_or(&text))
-            .trim_matches(DECORATIONS)
-            .trim();
-        let stripped = strip_label(
-            stripped
-                .trim_start_matches(['/', '='])
-                .trim_end_matches(['-', ' ']),
-        );
+        let stripped = strip_enclosing(bytes.unwrap_or(&text)).trim_matches(DECORATIONS).trim();
+        let stripped =
+            strip_label(stripped.trim_start_matches(['/', '=']).trim_end_matches(['-', ' ']));
         if stripped.len() == text.len() {
             return text;
         }
@@ -187,10 +175,8 @@ fn ascii_domain(domain: &str) -> Cow<'_, str> {
     if domain.is_ascii() {
         return domain.into();
     }
-    let is_host = |host: &String| {
-        host.bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b".-_".contains(&b))
-    };
+    let is_host =
+        |host: &String| host.bytes().all(|b| b.is_ascii_alphanumeric() || b".-_".contains(&b));
     let ascii_domain = idna::domain_to_ascii(domain).ok().filter(is_host);
     ascii_domain.map_or(domain.into(), Cow::from)
 }
@@ -213,13 +199,9 @@ fn strip_enclosing(text: &str) -> &str {
     // Do not strip `mailto:` from a percent-encoded link. The link is not decoded here, so
     // stripping the prefix would yield the wrong address. Keep the prefix so that the caller
     // rejects the value.
-    let text = link
-        .filter(|(_, address)| !address.contains('%'))
-        .map_or(text, |(_, address)| {
-            address
-                .split_once('?')
-                .map_or(address, |(address, _)| address)
-        });
+    let text = link.filter(|(_, address)| !address.contains('%')).map_or(text, |(_, address)| {
+        address.split_once('?').map_or(address, |(address, _)| address)
+    });
     text.trim_matches(ENCLOSING)
         .trim_end_matches(|c| ENCLOSING.contains(&c) || TRAILING.contains(&c))
 }
@@ -229,9 +211,8 @@ fn strip_enclosing(text: &str) -> &str {
 /// part of the address. Also returns the address with the two most common apostrophes.
 pub fn alternates(value: &str, trimmed: &str) -> Vec<String> {
     let mut alternates = Vec::new();
-    if let Some((user, domain)) = value
-        .split_once('@')
-        .filter(|(_, domain)| domain.contains("xn--"))
+    if let Some((user, domain)) =
+        value.split_once('@').filter(|(_, domain)| domain.contains("xn--"))
     {
         let (domain, result) = idna::domain_to_unicode(domain);
         if result.is_ok() {
@@ -276,10 +257,7 @@ mod tests {
     #[test]
     fn address_is_lowercased_and_composed() {
         let normalized = |raw| normalize(raw).ok();
-        assert_eq!(
-            normalized("Ada@Example.COM").as_deref(),
-            Some("ada@example.com")
-        );
+        assert_eq!(normalized("Ada@Example.COM").as_deref(), Some("ada@example.com"));
         // `E` followed by a combining acute accent matches the precomposed character.
         assert_eq!(normalized("E\u{301}@x.y"), normalized("\u{e9}@x.y"));
         assert_eq!(normalized("a.b+c@d.e").as_deref(), Some("a.b+c@d.e"));
@@ -291,11 +269,7 @@ mod tests {
     #[test]
     fn unicode_and_punycode_domains_match() {
         let punycode = "ada@xn--bcher-kva.example";
-        for form in [
-            punycode,
-            "Ada@B\u{fc}cher.example",
-            "ada@bu\u{308}cher\u{3002}example",
-        ] {
+        for form in [punycode, "Ada@B\u{fc}cher.example", "ada@bu\u{308}cher\u{3002}example"] {
             assert_eq!(normalize(form).as_deref(), Ok(punycode), "{form}");
             let alternates = alternates(punycode, form);
             assert!(
@@ -304,10 +278,7 @@ mod tests {
             );
         }
         // A domain that is not valid IDNA is kept unchanged.
-        assert_eq!(
-            normalize("ada@b\u{fc}_\u{378}.x").as_deref(),
-            Ok("ada@b\u{fc}_\u{378}.x")
-        );
+        assert_eq!(normalize("ada@b\u{fc}_\u{378}.x").as_deref(), Ok("ada@b\u{fc}_\u{378}.x"));
     }
 
     #[test]

@@ -127,11 +127,7 @@ pub fn spellings(
 
 /// Converts text to Unicode Normalization Form C, which leaves ASCII unchanged.
 fn nfc(text: &str) -> String {
-    if text.is_ascii() {
-        text.to_owned()
-    } else {
-        text.nfc().collect()
-    }
+    if text.is_ascii() { text.to_owned() } else { text.nfc().collect() }
 }
 
 /// Trims whitespace, and rejects values that are empty, too long, or contain control or invisible
@@ -197,29 +193,19 @@ mod tests {
     fn value_over_limit_after_nfc_is_rejected() {
         // NFC decomposes this 3-byte character into 6 bytes.
         let many = |count| "\u{958}".repeat(count);
-        assert_eq!(
-            try_normalize("account", &many(85)).map(|value| value.len()),
-            Some(510)
-        );
+        assert_eq!(try_normalize("account", &many(85)).map(|value| value.len()), Some(510));
         assert_eq!(try_normalize("account", &many(86)), None);
         assert_eq!(try_normalize("email", &format!("{}@x.org", many(86))), None);
     }
 
     #[test]
     fn invisible_characters_are_rejected() {
-        for invisible in [
-            '\u{200b}', '\u{feff}', '\u{ad}', '\u{200d}', '\u{2060}', '\u{fe0f}',
-        ] {
+        for invisible in ['\u{200b}', '\u{feff}', '\u{ad}', '\u{200d}', '\u{2060}', '\u{fe0f}'] {
             for kind in ["email", "account"] {
                 let kind = IdentifierType::parse(kind).unwrap();
                 let raw = format!("ada{invisible}@example.com");
                 let rejection = normalize(&kind, &raw, None).unwrap_err();
-                assert_eq!(
-                    rejection.reason(),
-                    "IDENTIFIER_INVALID",
-                    "{:x}",
-                    u32::from(invisible)
-                );
+                assert_eq!(rejection.reason(), "IDENTIFIER_INVALID", "{:x}", u32::from(invisible));
                 assert!(!rejection.to_string().contains("ada"));
             }
         }
@@ -252,17 +238,10 @@ mod tests {
         ];
         // Arabic, Kaithi and Egyptian format characters, which were missing from the original
         // table.
-        let missed = [
-            0x890..=0x891,
-            0x8e2..=0x8e2,
-            0x110bd..=0x110bd,
-            0x110cd..=0x110cd,
-            0x13430..=0x1343f,
-        ];
-        let rejected: BTreeSet<u32> = ('\0'..=char::MAX)
-            .filter(|c| is_invisible(*c))
-            .map(u32::from)
-            .collect();
+        let missed =
+            [0x890..=0x891, 0x8e2..=0x8e2, 0x110bd..=0x110bd, 0x110cd..=0x110cd, 0x13430..=0x1343f];
+        let rejected: BTreeSet<u32> =
+            ('\0'..=char::MAX).filter(|c| is_invisible(*c)).map(u32::from).collect();
         let listed: BTreeSet<u32> = before.into_iter().chain(missed).flatten().collect();
         let passed: Vec<_> = listed.difference(&rejected).collect();
         assert!(passed.is_empty(), "{passed:x?}");
@@ -283,10 +262,7 @@ mod tests {
     #[test]
     fn opaque_device_id_keeps_case() {
         assert_eq!(try_normalize("device", " AbC "), Some("AbC".to_owned()));
-        assert_eq!(
-            try_normalize("device", &"x".repeat(512)).map(|s| s.len()),
-            Some(512)
-        );
+        assert_eq!(try_normalize("device", &"x".repeat(512)).map(|s| s.len()), Some(512));
         assert_eq!(try_normalize("device", &"x".repeat(513)), None);
     }
 

@@ -71,12 +71,8 @@ pub fn normalize(trimmed: &str, country: Option<Region>) -> Result<String, Rejec
 /// Strips the `.0` that is appended when a tool such as a spreadsheet treats a phone number as a
 /// float.
 fn strip_fraction(text: &str) -> &str {
-    let is_integer = |number: &&str| {
-        number
-            .trim_start_matches('+')
-            .bytes()
-            .all(|b| b.is_ascii_digit())
-    };
+    let is_integer =
+        |number: &&str| number.trim_start_matches('+').bytes().all(|b| b.is_ascii_digit());
     [".0", ".00"]
         .iter()
         .find_map(|fraction| text.strip_suffix(fraction))
@@ -307,9 +303,7 @@ pub fn national_suffix(raw: &str) -> Option<String> {
         None if stripped.len() == SUFFIX_DIGITS => Some(stripped),
         Some(rest) if rest.len() == SUFFIX_DIGITS && !rest.starts_with('0') => {
             let mut plans = PHONE_NUMBER_UTIL.get_supported_regions();
-            plans
-                .any(|plan| parse_valid(&stripped, Some(plan)).is_some())
-                .then(|| rest.to_owned())
+            plans.any(|plan| parse_valid(&stripped, Some(plan)).is_some()).then(|| rest.to_owned())
         }
         Some(rest) if !rest.starts_with('0') => None,
         _ => {
@@ -381,31 +375,12 @@ mod tests {
     fn national_number_is_accepted_with_default_country() {
         let try_normalize =
             |raw, country| normalize(raw, Some(Region::parse(country).unwrap())).ok();
-        assert_eq!(
-            try_normalize("(202) 555-0101", "US").as_deref(),
-            Some("+12025550101")
-        );
-        assert_eq!(
-            try_normalize("020 7946 0958", "GB").as_deref(),
-            Some("+442079460958")
-        );
-        assert_eq!(
-            try_normalize("+49 30 123456", "US-CA").as_deref(),
-            Some("+4930123456")
-        );
-        assert_eq!(
-            try_normalize("01 23 45 67 89", "FR").as_deref(),
-            Some("+33123456789")
-        );
-        assert_eq!(
-            try_normalize("202,5550101", "US").as_deref(),
-            Some("+12025550101")
-        );
-        assert_eq!(
-            try_normalize("555-0101", "US"),
-            None,
-            "the area code is missing"
-        );
+        assert_eq!(try_normalize("(202) 555-0101", "US").as_deref(), Some("+12025550101"));
+        assert_eq!(try_normalize("020 7946 0958", "GB").as_deref(), Some("+442079460958"));
+        assert_eq!(try_normalize("+49 30 123456", "US-CA").as_deref(), Some("+4930123456"));
+        assert_eq!(try_normalize("01 23 45 67 89", "FR").as_deref(), Some("+33123456789"));
+        assert_eq!(try_normalize("202,5550101", "US").as_deref(), Some("+12025550101"));
+        assert_eq!(try_normalize("555-0101", "US"), None, "the area code is missing");
         assert_eq!(try_normalize("01 23 45 67 89", "EU"), None);
     }
 
@@ -439,11 +414,7 @@ mod tests {
             // Ambiguous: either a digit is missing or the number is unusually long.
             ("491511234567", "DE", None),
         ] {
-            assert_eq!(
-                try_normalize(raw, country).as_deref(),
-                number,
-                "{raw} {country}"
-            );
+            assert_eq!(try_normalize(raw, country).as_deref(), number, "{raw} {country}");
         }
     }
 
@@ -453,9 +424,8 @@ mod tests {
         let plans = &*PHONE_NUMBER_UTIL;
         let kinds = [PhoneNumberType::FixedLine, PhoneNumberType::Mobile];
         let (mut total, mut rejected) = (0, 0);
-        for (plan, kind) in plans
-            .get_supported_regions()
-            .flat_map(|plan| kinds.map(|kind| (plan, kind)))
+        for (plan, kind) in
+            plans.get_supported_regions().flat_map(|plan| kinds.map(|kind| (plan, kind)))
         {
             let example = plans.get_example_number_for_type_and_region(plan, kind);
             let (Ok(region), Ok(example)) = (Region::parse(&format!("{plan:?}")), example) else {
@@ -464,11 +434,7 @@ mod tests {
             let number = plans.format(&example, PhoneNumberFormat::E164);
             let national_format = plans.format(&example, PhoneNumberFormat::National);
             let without_plus = number.trim_start_matches('+');
-            for form in [
-                &*national_format,
-                without_plus,
-                &format!("00{without_plus}"),
-            ] {
+            for form in [&*national_format, without_plus, &format!("00{without_plus}")] {
                 match normalize(form, Some(region)) {
                     Ok(normalized) => assert_eq!(normalized, number, "{form} {region:?}"),
                     Err(_) => rejected += 1,
@@ -482,18 +448,13 @@ mod tests {
     #[test]
     fn slash_after_complete_number_is_rejected() {
         let try_normalize = |raw, country| normalize(raw, Some(Region::parse(country).unwrap()));
-        for (raw, country) in [
-            ("030 1234567/68", "DE"),
-            ("030/1234567/68", "DE"),
-            ("202-555-0101/0102", "US"),
-        ] {
+        for (raw, country) in
+            [("030 1234567/68", "DE"), ("030/1234567/68", "DE"), ("202-555-0101/0102", "US")]
+        {
             let message = try_normalize(raw, country).unwrap_err().to_string();
             assert!(message.contains("`/`"), "{raw}: {message}");
         }
-        for (raw, number) in [
-            ("030/1234567", "+49301234567"),
-            ("0171/1234567", "+491711234567"),
-        ] {
+        for (raw, number) in [("030/1234567", "+49301234567"), ("0171/1234567", "+491711234567")] {
             assert_eq!(try_normalize(raw, "DE").as_deref(), Ok(number), "{raw}");
         }
     }
@@ -526,11 +487,7 @@ mod tests {
             ["12025550101", "+12025550101"]
         );
         assert_eq!(suffix("+12025550101").as_deref(), Some("2025550101"));
-        assert_eq!(
-            suffix("+4791234567"),
-            None,
-            "a ten-digit number has no separate suffix"
-        );
+        assert_eq!(suffix("+4791234567"), None, "a ten-digit number has no separate suffix");
     }
 
     #[test]

@@ -17,9 +17,8 @@ impl Registry {
             return own.cloned().collect();
         };
         let names = self.names(*parent).into_iter().flat_map(|parent_name| {
-            let moved = own
-                .clone()
-                .filter_map(|name| name.renamed(&parent_purpose.name, &parent_name));
+            let moved =
+                own.clone().filter_map(|name| name.renamed(&parent_purpose.name, &parent_name));
             moved.collect::<Vec<_>>()
         });
         names.take(limits::MAX_NAMES_PER_PURPOSE).collect()
@@ -54,14 +53,9 @@ impl Registry {
     /// Returns whether a preference recorded for the purpose `stated` affects decisions for
     /// `purpose`, either through the purpose tree or through `also_denied_by`.
     pub fn decides(&self, stated: &PurposeName, purpose: &PurposeName) -> bool {
-        let others = self
-            .id(purpose)
-            .map_or(&[][..], |id| self.also_denied_by(id));
-        let denies = |stated| {
-            others
-                .iter()
-                .any(|other| self.path(*other).any(|step| step == stated))
-        };
+        let others = self.id(purpose).map_or(&[][..], |id| self.also_denied_by(id));
+        let denies =
+            |stated| others.iter().any(|other| self.path(*other).any(|step| step == stated));
         self.is_within(purpose, stated) || self.id(stated).is_some_and(denies)
     }
 
@@ -86,10 +80,7 @@ impl Registry {
         if to == purpose.name {
             return Ok(None);
         }
-        let taken = self
-            .by_name
-            .get(&to)
-            .is_some_and(|owner| Some(*owner) != id);
+        let taken = self.by_name.get(&to).is_some_and(|owner| Some(*owner) != id);
         if taken || self.removed(&to).is_some() {
             let name = to.to_string();
             return Err(Rejection::NameTaken { name });
@@ -110,20 +101,13 @@ impl Registry {
                 limit: limits::MAX_FORMER_NAMES,
             });
         }
-        Ok(Some(Purpose {
-            name: to,
-            former_names,
-            ..purpose.clone()
-        }))
+        Ok(Some(Purpose { name: to, former_names, ..purpose.clone() }))
     }
 
     /// Resolves a purpose name that starts with the former name of a renamed ancestor. Such names
     /// are not stored in the `by_name` index.
     pub(super) fn id_by_path(&self, name: &PurposeName) -> Option<PurposeId> {
-        let renamed = self
-            .renamed
-            .then(|| self.canonical_name(name).ok())
-            .flatten()?;
+        let renamed = self.renamed.then(|| self.canonical_name(name).ok()).flatten()?;
         self.by_name.get(&renamed).copied()
     }
 
@@ -150,10 +134,7 @@ impl Registry {
     /// Applies a rename to the purpose's descendants and to all references in `also_denied_by`.
     pub(super) fn propagate_rename(&mut self, from: &PurposeName, to: &PurposeName) {
         for Registered { purpose, .. } in &mut self.purposes {
-            let old = purpose
-                .former_names
-                .iter_mut()
-                .filter(|former| *former != from);
+            let old = purpose.former_names.iter_mut().filter(|former| *former != from);
             let names = iter::once(&mut purpose.name).chain(old);
             for name in names.chain(&mut purpose.also_denied_by) {
                 name.apply_rename(from, to);

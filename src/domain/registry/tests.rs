@@ -39,10 +39,7 @@ fn path_ends_at_root() {
     let registry = built_in_registry();
     let id = |name: &str| registry.id(&PurposeName::parse(name).unwrap()).unwrap();
     let path: Vec<_> = registry.path(id("marketing.email")).collect();
-    assert_eq!(
-        path,
-        [id("marketing.email"), id("marketing"), PurposeId::ROOT]
-    );
+    assert_eq!(path, [id("marketing.email"), id("marketing"), PurposeId::ROOT]);
     assert_eq!(registry.path(PurposeId::ROOT).count(), 1);
     assert!(registry.is_descendant(id("marketing.email"), id("marketing")));
     assert!(registry.is_descendant(id("marketing"), PurposeId::ROOT));
@@ -62,24 +59,12 @@ fn purposes_are_sorted_by_name() {
 fn new_purpose_bumps_version_and_requires_parent() {
     let mut registry = built_in_registry();
     assert_eq!(reason(&registry, &new_purpose("a.b")), "PARENT_UNKNOWN");
-    let planned = registry
-        .plan(&new_purpose("a"), (0, Millis(0)))
-        .unwrap()
-        .unwrap()
-        .purpose;
+    let planned = registry.plan(&new_purpose("a"), (0, Millis(0))).unwrap().unwrap().purpose;
     assert_eq!(planned.schema_version, 2);
     registry.put(planned).unwrap();
     assert_eq!(registry.schema_version(), 2);
-    assert_eq!(
-        registry.plan(&new_purpose("a"), (0, Millis(0))).unwrap(),
-        None
-    );
-    assert!(
-        registry
-            .plan(&new_purpose("a.b"), (0, Millis(0)))
-            .unwrap()
-            .is_some()
-    );
+    assert_eq!(registry.plan(&new_purpose("a"), (0, Millis(0))).unwrap(), None);
+    assert!(registry.plan(&new_purpose("a.b"), (0, Millis(0))).unwrap().is_some());
 }
 
 #[test]
@@ -114,10 +99,7 @@ fn plan_flags_changes_that_allow_more() {
     // A default-allow purpose under any default-deny ancestor requires approval.
     let mut registry = registry.clone();
     let mut put = |name: &str, default_deny| {
-        let purpose = Purpose {
-            default_deny,
-            ..new_purpose(name)
-        };
+        let purpose = Purpose { default_deny, ..new_purpose(name) };
         let plan = registry.plan(&purpose, (0, Millis(0))).unwrap().unwrap();
         registry.put(plan.purpose).unwrap();
         plan.widens
@@ -139,10 +121,7 @@ fn essential_purpose_requires_essential_parent() {
     assert!(registry.plan(&put, (0, Millis(0))).unwrap().is_some());
     put.name = PurposeName::parse("more").unwrap();
     assert!(registry.plan(&put, (0, Millis(0))).unwrap().is_some());
-    assert_eq!(
-        reason(&registry, &new_purpose("service")),
-        "ESSENTIAL_MISPLACED"
-    );
+    assert_eq!(reason(&registry, &new_purpose("service")), "ESSENTIAL_MISPLACED");
 }
 
 #[test]
@@ -151,19 +130,13 @@ fn essential_and_unknown_purposes_reject_preferences() {
     let resolve = |name| registry.resolve_for_preference(&PurposeName::parse(name).unwrap());
     assert_eq!(resolve("*").unwrap(), PurposeId::ROOT);
     assert!(resolve("marketing").is_ok());
-    assert_eq!(
-        resolve("service.legal").unwrap_err().reason(),
-        "PURPOSE_ESSENTIAL"
-    );
+    assert_eq!(resolve("service.legal").unwrap_err().reason(), "PURPOSE_ESSENTIAL");
     assert_eq!(resolve("nothing").unwrap_err().reason(), "PURPOSE_UNKNOWN");
 }
 
 fn denied_by(name: &str, others: &[&str]) -> Purpose {
     let others = others.iter().map(|name| PurposeName::parse(name).unwrap());
-    Purpose {
-        also_denied_by: others.collect(),
-        ..new_purpose(name)
-    }
+    Purpose { also_denied_by: others.collect(), ..new_purpose(name) }
 }
 
 /// Returns the built-in registry with `purposes` applied in order.
@@ -204,13 +177,7 @@ fn also_denied_by_is_transitive_and_inherited() {
         ("marketing", &[]),
         (
             "profiling",
-            &[
-                "sale",
-                "sharing",
-                "marketing.sms",
-                "marketing.phone",
-                "marketing.phone.surveys",
-            ],
+            &["sale", "sharing", "marketing.sms", "marketing.phone", "marketing.phone.surveys"],
         ),
     ] {
         let found = others(&registry, purpose);
@@ -222,10 +189,8 @@ fn also_denied_by_is_transitive_and_inherited() {
 
 #[test]
 fn essential_purpose_is_dropped_from_closure() {
-    let mut registry = registry_with(&[
-        denied_by("analytics", &["sale"]),
-        denied_by("sale", &["sharing"]),
-    ]);
+    let mut registry =
+        registry_with(&[denied_by("analytics", &["sale"]), denied_by("sale", &["sharing"])]);
     assert_eq!(others(&registry, "analytics"), ["sale", "sharing"]);
     let mut essential = new_purpose("sale");
     essential.essential = true;
@@ -234,31 +199,16 @@ fn essential_purpose_is_dropped_from_closure() {
     // An existing reference to an essential purpose remains valid, but a new one is rejected.
     let mut reworded = denied_by("analytics", &["sale"]);
     reworded.description = "Reworded.".to_owned();
-    assert!(
-        !registry
-            .plan(&reworded, (0, Millis(0)))
-            .unwrap()
-            .unwrap()
-            .widens
-    );
-    assert_eq!(
-        reason(&registry, &denied_by("sharing", &["sale"])),
-        "PURPOSE_ESSENTIAL"
-    );
-    assert_eq!(
-        reason(&registry, &denied_by("sharing", &["nothing"])),
-        "PURPOSE_UNKNOWN"
-    );
+    assert!(!registry.plan(&reworded, (0, Millis(0))).unwrap().unwrap().widens);
+    assert_eq!(reason(&registry, &denied_by("sharing", &["sale"])), "PURPOSE_ESSENTIAL");
+    assert_eq!(reason(&registry, &denied_by("sharing", &["nothing"])), "PURPOSE_UNKNOWN");
 }
 
 #[test]
 fn only_removing_also_denied_by_entry_widens() {
     let registry = registry_with(&[denied_by("analytics", &["sale", "sharing"])]);
-    let plan = |others: &[&str]| {
-        registry
-            .plan(&denied_by("analytics", others), (7, Millis(0)))
-            .unwrap()
-    };
+    let plan =
+        |others: &[&str]| registry.plan(&denied_by("analytics", others), (7, Millis(0))).unwrap();
     assert_eq!(plan(&["sharing", "sale"]).map(|plan| plan.widens), None);
     let more = plan(&["sale", "sharing", "marketing"]).unwrap();
     assert!(!more.widens);

@@ -16,14 +16,8 @@ impl Apply<'_> {
         let namespace = &append.namespace;
         self.state.namespaces.id(namespace)?;
         // Import number 0 makes an entry permanent, even if an import of the same list is undone.
-        let list = ListRef {
-            name: append.list.clone(),
-            import_id: None,
-            number: 0,
-        };
-        let capacity = self
-            .state
-            .check_list_capacity(namespace, &append.list, &append.rows);
+        let list = ListRef { name: append.list.clone(), import_id: None, number: 0 };
+        let capacity = self.state.check_list_capacity(namespace, &append.list, &append.rows);
         let (mut changed, mut unchanged, mut refusals, mut plans) = (0, 0, Vec::new(), Vec::new());
         for (number, row) in (0..).zip(&append.rows) {
             let Some(row) = self.resolve_row(number, row) else {

@@ -29,19 +29,12 @@ impl State {
     /// overrides and imports that have expired by that time.
     pub fn apply(&mut self, command: &Command) -> Applied {
         self.observe_clock(command.received_at);
-        let mut apply = Apply {
-            state: self,
-            command,
-            events: Vec::with_capacity(1),
-        };
+        let mut apply = Apply { state: self, command, events: Vec::with_capacity(1) };
         apply.end_overrides();
         apply.end_idle_imports();
         let reply = apply.apply_once();
         let reply = apply.record_repeats().and(reply);
-        Applied {
-            reply,
-            events: apply.events,
-        }
+        Applied { reply, events: apply.events }
     }
 }
 
@@ -158,11 +151,8 @@ impl Apply<'_> {
         let id = event.id;
         let tokens = event.tokens.iter().map(|token| token.subject.clone());
         let tokens: Vec<_> = tokens.collect();
-        let event = if tokens.is_empty() {
-            event
-        } else {
-            self.state.with_decisions(event, &tokens)
-        };
+        let event =
+            if tokens.is_empty() { event } else { self.state.with_decisions(event, &tokens) };
         self.events.push((event, None));
         Ok(id)
     }
@@ -180,9 +170,7 @@ impl Apply<'_> {
     }
 
     pub fn done(&self) -> CommandOutcome {
-        CommandOutcome::Done {
-            revision: self.state.revision,
-        }
+        CommandOutcome::Done { revision: self.state.revision }
     }
 }
 

@@ -114,10 +114,7 @@ impl Apply<'_> {
                 Event {
                     namespace: Some(terms.namespace.clone()),
                     purposes: terms.purposes.clone(),
-                    ..self.event(
-                        EventKind::OverrideBegan,
-                        self.approved_detail(&pending.change),
-                    )
+                    ..self.event(EventKind::OverrideBegan, self.approved_detail(&pending.change))
                 }
             }
         })
@@ -169,9 +166,7 @@ impl Apply<'_> {
             |expired: Millis| expired.0.saturating_add(limits::OVERRIDE_REPORT_GRACE_MS);
         let now = self.state.log_time.0;
         let expired = self.state.overrides.values();
-        let expired = expired
-            .filter(|entry| reported_by(entry.ends_at()) <= now)
-            .cloned();
+        let expired = expired.filter(|entry| reported_by(entry.ends_at()) <= now).cloned();
         let expired: Vec<Override> = expired.collect();
         // Derive the event IDs from ordinals that count down from `u64::MAX`. Import rows use low
         // ordinals, so the IDs cannot collide.
@@ -231,11 +226,7 @@ impl State {
     /// Validates a change against the state. Runs when the change is proposed and again when it is
     /// approved.
     fn check_proposed(&self, change: &ProposedChange) -> Result<(), Rejection> {
-        if self.widens(change)? {
-            Ok(())
-        } else {
-            Err(Rejection::ChangeWidensNothing)
-        }
+        if self.widens(change)? { Ok(()) } else { Err(Rejection::ChangeWidensNothing) }
     }
 
     /// Returns whether a change can turn a DENY into an ALLOW.
@@ -328,8 +319,7 @@ impl State {
             proposed_at: event.received_at,
             basis: event.basis.clone(),
         };
-        self.pending
-            .retain(|_, pending| !pending.has_expired(event.received_at));
+        self.pending.retain(|_, pending| !pending.has_expired(event.received_at));
         self.pending.insert(event.id, pending);
     }
 
@@ -345,12 +335,7 @@ impl State {
         else {
             return inconsistent("the approved override has no matching proposal");
         };
-        let current = |name| {
-            self.registry
-                .get(name)
-                .map_or(name, |purpose| &purpose.name)
-                .clone()
-        };
+        let current = |name| self.registry.get(name).map_or(name, |purpose| &purpose.name).clone();
         let approved = Override {
             id: *id,
             terms: OverrideTerms {
@@ -389,11 +374,7 @@ impl State {
                 not exist",
             );
         };
-        let totals = if self.supports(Feature::DetailedEvents) {
-            totals
-        } else {
-            &[]
-        };
+        let totals = if self.supports(Feature::DetailedEvents) { totals } else { &[] };
         Arc::make_mut(&mut self.monitor).override_ended(ended, totals.to_vec());
         Ok(())
     }

@@ -23,12 +23,7 @@ impl Capacity {
         remedy: &'static str,
     ) -> Self {
         let [used, limit] = [used, limit].map(|count| count.try_into().unwrap_or(u64::MAX));
-        Self {
-            name,
-            used,
-            limit,
-            remedy,
-        }
+        Self { name, used, limit, remedy }
     }
 }
 
@@ -45,18 +40,12 @@ impl State {
     /// Returns the usage of each table. A limit per namespace or list reports the fullest one.
     pub fn capacities(&self) -> Vec<Capacity> {
         let namespaces = &self.namespaces;
-        let lists = || {
-            namespaces
-                .all_lists()
-                .filter(|(slot, _)| self.records.is_occupied(*slot))
-        };
-        let owners = lists()
-            .filter(|(_, list)| !list.name.is_qualified())
-            .map(|(_, list)| list.owner);
+        let lists = || namespaces.all_lists().filter(|(slot, _)| self.records.is_occupied(*slot));
+        let owners =
+            lists().filter(|(_, list)| !list.name.is_qualified()).map(|(_, list)| list.owner);
         let imports = lists().map(|(_, list)| list.imports).max().unwrap_or(0);
-        let parents = self
-            .namespaces()
-            .filter_map(|name| namespaces.parent(namespaces.id(name).ok()?));
+        let parents =
+            self.namespaces().filter_map(|name| namespaces.parent(namespaces.id(name).ok()?));
         let slots = namespaces.slot_count() - self.vacant_slots().count();
         let reuse = "import into existing lists";
         vec![

@@ -69,8 +69,7 @@ impl State {
         }
         let namespaces = Namespaces::initial(&create.namespaces)?;
         let founder = create.founder.iter().cloned();
-        self.members
-            .extend(founder.map(|member| (member.node_id, member)));
+        self.members.extend(founder.map(|member| (member.node_id, member)));
         self.registry = Arc::new(registry);
         self.namespaces = Arc::new(namespaces);
         self.cluster = Some(Cluster {
@@ -101,10 +100,7 @@ impl Apply<'_> {
         if self.state.cluster.is_some() {
             return Err(Rejection::ClusterAlreadyInitialised);
         }
-        let create = Create {
-            purposes: initial_purposes(create)?,
-            ..create.clone()
-        };
+        let create = Create { purposes: initial_purposes(create)?, ..create.clone() };
         let detail = Detail::Created(Box::new(create));
         self.record(self.event(EventKind::Created, detail))?;
         Ok(self.done())
@@ -136,10 +132,7 @@ fn initial_purposes(create: &Create) -> Result<Vec<Purpose>, Rejection> {
             return Err(Rejection::DuplicatePurpose);
         }
         if let Some(plan) = registry.plan(purpose, at)? {
-            registry.put(Purpose {
-                schema_version: FIRST_SCHEMA_VERSION,
-                ..plan.purpose
-            })?;
+            registry.put(Purpose { schema_version: FIRST_SCHEMA_VERSION, ..plan.purpose })?;
         }
     }
     Ok(registry.in_order().cloned().collect())
@@ -148,9 +141,5 @@ fn initial_purposes(create: &Create) -> Result<Vec<Purpose>, Rejection> {
 /// Rejects a feature level that this binary does not support. At such a level, this node's state
 /// would diverge from the other nodes' state.
 fn check_level(level: u32) -> Result<(), Rejection> {
-    if level <= FEATURE_LEVEL {
-        Ok(())
-    } else {
-        Err(Rejection::FeatureLevelUnknown { level })
-    }
+    if level <= FEATURE_LEVEL { Ok(()) } else { Err(Rejection::FeatureLevelUnknown { level }) }
 }

@@ -34,11 +34,7 @@ impl PartHasher {
     /// Adds `part` unless it is empty. This way, introducing an optional field does not change the
     /// digest of requests that omit the field.
     fn optional_part(self, part: &str) -> Self {
-        if part.is_empty() {
-            self
-        } else {
-            self.part(part)
-        }
+        if part.is_empty() { self } else { self.part(part) }
     }
 
     fn subject(self, namespace: &Namespace, tokens: &[SubjectToken]) -> Self {
@@ -92,8 +88,7 @@ impl PartHasher {
 
     /// Adds the ID and kind of a proposed change.
     fn reference(self, id: EventId, kind: ChangeKind) -> Self {
-        self.part(id.0.as_bytes())
-            .part([u8::from(kind == ChangeKind::Override)])
+        self.part(id.0.as_bytes()).part([u8::from(kind == ChangeKind::Override)])
     }
 }
 
@@ -180,16 +175,9 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
 fn preference(set: &SetPreference, parts: impl Fn(u8) -> PartHasher) -> PartHasher {
     let both = !set.denied.is_empty() && !set.opt_in.is_empty();
     let parts = parts(if both { 4 } else { 1 }).subject(&set.namespace, set.recorded_tokens());
-    let parts = if both {
-        parts.purposes(&set.denied)
-    } else {
-        parts
-    };
-    let (change, purposes) = if set.opt_in.is_empty() {
-        (1, &set.denied)
-    } else {
-        (2, &set.opt_in)
-    };
+    let parts = if both { parts.purposes(&set.denied) } else { parts };
+    let (change, purposes) =
+        if set.opt_in.is_empty() { (1, &set.denied) } else { (2, &set.opt_in) };
     let parts = parts.purposes(purposes).part([change, set.signal as u8]);
     let days = (set.valid_for_days > 0).then(|| set.valid_for_days.to_string());
     let parts = parts

@@ -27,11 +27,7 @@ pub struct IdempotencyTable<E> {
 
 impl<E: Entry> Default for IdempotencyTable<E> {
     fn default() -> Self {
-        Self {
-            entries: SharedMap::default(),
-            capacity: E::CAPACITY,
-            floor: None,
-        }
+        Self { entries: SharedMap::default(), capacity: E::CAPACITY, floor: None }
     }
 }
 

@@ -48,9 +48,7 @@ impl State {
     /// Returns the row at which an import resumes, or 0 if the ID is unknown in this namespace.
     pub fn import_next_row(&self, namespace: &Namespace, import_id: &RequestId) -> u64 {
         let import = self.imports.get(*import_id);
-        import
-            .filter(|import| import.namespace == *namespace)
-            .map_or(0, |import| import.next_row)
+        import.filter(|import| import.namespace == *namespace).map_or(0, |import| import.next_row)
     }
 
     /// Returns the imports into a namespace, each with a flag that indicates whether the import was
@@ -60,10 +58,7 @@ impl State {
         namespace: &Namespace,
     ) -> Result<Vec<(RequestId, Import, bool)>, Rejection> {
         let namespace_id = self.namespaces.id(namespace)?;
-        let imports = self
-            .imports
-            .iter()
-            .filter(|(_, import)| import.namespace == *namespace);
+        let imports = self.imports.iter().filter(|(_, import)| import.namespace == *namespace);
         let imports =
             imports.map(|(id, import)| (id, import.clone(), self.is_undone(namespace_id, import)));
         Ok(imports.collect())
@@ -111,10 +106,9 @@ impl Apply<'_> {
             };
             for SubjectToken { token, suffix, .. } in tokens {
                 all.push(*token);
-                all.extend(suffix.as_ref().map(|digits| crate::Token {
-                    bytes: digits.token,
-                    ..*token
-                }));
+                all.extend(
+                    suffix.as_ref().map(|digits| crate::Token { bytes: digits.token, ..*token }),
+                );
             }
         }
         self.state.records.prefetch(&all);
@@ -194,9 +188,7 @@ impl Apply<'_> {
             let is_same = import.namespace == chunk.namespace
                 && import.principal == *principal
                 && import.matches_list(chunk.list.as_ref());
-            return is_same
-                .then(|| import.clone())
-                .ok_or(Rejection::RequestIdReused);
+            return is_same.then(|| import.clone()).ok_or(Rejection::RequestIdReused);
         }
         let now = self.state.log_time;
         self.state.imports.check_new(chunk.import_id, now)?;
@@ -235,18 +227,10 @@ impl Apply<'_> {
         number: u64,
         row: &'r ImportRow,
     ) -> Option<Result<ValidRow<'r>, Rejection>> {
-        let ImportRow::OptOut {
-            tokens,
-            purposes,
-            expressed_at,
-            children,
-        } = row
-        else {
+        let ImportRow::OptOut { tokens, purposes, expressed_at, children } = row else {
             return None;
         };
-        let purposes = row
-            .validate()
-            .and_then(|()| self.state.preferable(purposes));
+        let purposes = row.validate().and_then(|()| self.state.preferable(purposes));
         Some(purposes.map(|purposes| ValidRow {
             event_id: self.command.event_id.derive(number),
             tokens,
@@ -291,9 +275,7 @@ impl Apply<'_> {
     ) -> u64 {
         let before = import.next_row;
         let next_row = before.max(chunk.first_row + chunk.rows.len() as u64);
-        self.state
-            .imports
-            .insert(chunk.import_id, Import { next_row, ..import });
+        self.state.imports.insert(chunk.import_id, Import { next_row, ..import });
         if next_row > before && !chunk.namespace.is_probe() {
             self.measure_import(chunk.import_id, namespace, next_row);
         }
@@ -348,11 +330,7 @@ impl Apply<'_> {
         name: &ListName,
         number: u32,
     ) -> Result<(NamespaceId, ListRef), Rejection> {
-        let mut list = ListRef {
-            name: name.clone(),
-            import_id: Some(chunk.import_id),
-            number,
-        };
+        let mut list = ListRef { name: name.clone(), import_id: Some(chunk.import_id), number };
         let partition = self.ensure_list_partition(&chunk.namespace, &list)?;
         let number = (number > 0).then_some(number);
         list.number = self.state.assign_import_number(partition, number);
@@ -386,13 +364,9 @@ impl Apply<'_> {
             if !self.state.child(parent, child).is_some_and(needs_row) {
                 continue;
             }
-            let list = ListRef {
-                name: row.list.name.qualified(row.namespace),
-                ..row.list.clone()
-            };
+            let list = ListRef { name: row.list.name.qualified(row.namespace), ..row.list.clone() };
             let partition = self.ensure_list_partition(child, &list)?;
-            self.state
-                .assign_import_number(partition, Some(list.number));
+            self.state.assign_import_number(partition, Some(list.number));
             self.apply_list_row(&ListRow {
                 event_id: self.derived_id(),
                 namespace: child,

@@ -37,13 +37,8 @@ impl State {
     pub(super) fn observe_clock(&mut self, clock: Millis) {
         self.log_time = self.log_time.max(clock.min(Millis::MAX));
         if self.is_ahead_of(clock) && self.supports(Feature::ClockRepair) {
-            let since = self
-                .skewed_dates()
-                .map_or(clock, |dates| dates.since.min(clock));
-            self.skewed = SkewedDates {
-                since,
-                until: self.log_time,
-            };
+            let since = self.skewed_dates().map_or(clock, |dates| dates.since.min(clock));
+            self.skewed = SkewedDates { since, until: self.log_time };
         }
     }
 
@@ -71,15 +66,12 @@ impl State {
         for time in stamp_keys.chain(times) {
             *time = now.min(*time);
         }
-        self.records
-            .reset_time(now, event.expressed_at.unwrap_or_default());
+        self.records.reset_time(now, event.expressed_at.unwrap_or_default());
         self.cancel_changes(now);
         self.erasures.reset_time(now);
         self.requests.reset_time(now);
         self.imports.reset_time(now);
-        self.opaque_keys = self
-            .opaque_keys
-            .only(self.requests.iter().map(|(id, _)| id));
+        self.opaque_keys = self.opaque_keys.only(self.requests.iter().map(|(id, _)| id));
         self.usage.reset_time(now);
         self.anomalies.reset_counters();
         self.mistakes = Arc::default();

@@ -31,12 +31,7 @@ impl<const CAPACITY: usize> Mistakes<CAPACITY> {
         *row = (row.0.saturating_add(calls), at);
         if self.0.len() > CAPACITY {
             let least = self.0.iter().min_by_key(|(source, (calls, last_seen))| {
-                (
-                    is_recent(*last_seen, at),
-                    !source.label.is_checksum(),
-                    *last_seen,
-                    *calls,
-                )
+                (is_recent(*last_seen, at), !source.label.is_checksum(), *last_seen, *calls)
             });
             if let Some(source) = least.map(|(source, _)| source.clone()) {
                 self.0.remove(&source);
@@ -45,19 +40,15 @@ impl<const CAPACITY: usize> Mistakes<CAPACITY> {
     }
 
     pub fn rows(&self) -> impl Iterator<Item = MistakeCount> + '_ {
-        self.0
-            .iter()
-            .map(|(source, (calls, last_seen))| MistakeCount {
-                source: source.clone(),
-                calls: *calls,
-                last_seen: *last_seen,
-            })
+        self.0.iter().map(|(source, (calls, last_seen))| MistakeCount {
+            source: source.clone(),
+            calls: *calls,
+            last_seen: *last_seen,
+        })
     }
 
     pub(super) fn sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
-        unhashed_sections(self.rows().map(|row| row.store()), |section| {
-            &mut section.mistakes
-        })
+        unhashed_sections(self.rows().map(|row| row.store()), |section| &mut section.mistakes)
     }
 
     pub(super) fn restore(&mut self, section: &UsageSection) -> Result<(), DecodeError> {
@@ -85,25 +76,17 @@ impl State {
             all.add(row.source, row.calls, now);
         }
         let recent = all.rows().filter(|row| is_recent(row.last_seen, now));
-        let described = recent.filter_map(
-            |MistakeCount {
-                 source,
-                 calls,
-                 last_seen,
-             }| {
-                self.namespaces.id(&source.namespace).ok()?;
-                let rules = self.read_settings(&source.namespace).types;
-                rules
-                    .still_applies(source.kind, &source.label)
-                    .then(|| v1::IdentifierMistake {
-                        namespace: source.namespace.to_string(),
-                        service: source.service.to_string(),
-                        warning: Some(rules.warning(source.kind, source.label.as_str())),
-                        calls,
-                        last_seen: Some(last_seen.timestamp()),
-                    })
-            },
-        );
+        let described = recent.filter_map(|MistakeCount { source, calls, last_seen }| {
+            self.namespaces.id(&source.namespace).ok()?;
+            let rules = self.read_settings(&source.namespace).types;
+            rules.still_applies(source.kind, &source.label).then(|| v1::IdentifierMistake {
+                namespace: source.namespace.to_string(),
+                service: source.service.to_string(),
+                warning: Some(rules.warning(source.kind, source.label.as_str())),
+                calls,
+                last_seen: Some(last_seen.timestamp()),
+            })
+        });
         described.collect()
     }
 }

@@ -190,10 +190,7 @@ impl State {
         if requested <= self.revision {
             Ok(())
         } else {
-            Err(Rejection::RevisionAhead {
-                asked: requested,
-                reached: self.revision,
-            })
+            Err(Rejection::RevisionAhead { asked: requested, reached: self.revision })
         }
     }
 }

@@ -136,19 +136,13 @@ impl State {
             retired_at: key.ends_at.unwrap_or_default(),
         });
         rule_sections(stamp_keys, |section| &mut section.stamp_keys)
-            .chain(rule_sections(journal_keys, |section| {
-                &mut section.journal_keys
-            }))
+            .chain(rule_sections(journal_keys, |section| &mut section.journal_keys))
     }
 
     pub fn restore_node_keys(&mut self, section: &RuleSection) -> Result<(), DecodeError> {
         for row in &section.stamp_keys {
             let (added_at, ends_at) = (row.added_at_ms, row.accepted_until_ms);
-            let key = decode_key(
-                Stored::load(&row.key)?,
-                Millis(added_at),
-                ends_at.map(Millis),
-            )?;
+            let key = decode_key(Stored::load(&row.key)?, Millis(added_at), ends_at.map(Millis))?;
             self.stamp_keys.push(key);
         }
         for row in &section.journal_keys {
@@ -163,9 +157,7 @@ impl State {
 impl Apply<'_> {
     pub fn replace_stamp_key(&mut self, new: ReplaceKey) -> Reply {
         let keys = &self.state.stamp_keys;
-        let accepted = keys
-            .iter()
-            .filter(|key| key.is_accepted(self.state.log_time));
+        let accepted = keys.iter().filter(|key| key.is_accepted(self.state.log_time));
         let full = (accepted.count() >= limits::MAX_STAMP_KEYS)
             .then_some("the limit of 256 valid keys has been reached");
         let changed = is_change(keys, new, full)
@@ -230,10 +222,7 @@ fn replace<Point: Copy>(
 }
 
 fn encode_key<Point>(key: &NodeKey<Point>) -> Option<leaf::NodeKey> {
-    let key = ReplaceKey {
-        node_id: key.node_id,
-        public_key: Some(key.public_key),
-    };
+    let key = ReplaceKey { node_id: key.node_id, public_key: Some(key.public_key) };
     key.store()
 }
 
@@ -244,9 +233,7 @@ fn decode_key<Point>(
 ) -> Result<NodeKey<Point>, DecodeError> {
     Ok(NodeKey {
         node_id: key.node_id,
-        public_key: key
-            .public_key
-            .ok_or(DecodeError::Damaged("a node's public key is missing"))?,
+        public_key: key.public_key.ok_or(DecodeError::Damaged("a node's public key is missing"))?,
         added_at,
         ends_at,
     })

@@ -78,21 +78,15 @@ impl State {
                 CommandOutcome::Preference(recorded)
                 | CommandOutcome::OptOuts { recorded, .. }
                 | CommandOutcome::Signal { recorded, .. } => recorded.revision,
-                CommandOutcome::Registry {
-                    event_id: Some(_),
-                    revision,
-                    ..
-                } => revision,
+                CommandOutcome::Registry { event_id: Some(_), revision, .. } => revision,
                 _ => return false,
             };
             revisions.binary_search(&revision).is_ok()
         };
         let removed = self.requests.iter().filter(|(_, reply)| is_removed(reply));
         for id in removed.map(|(id, _)| id).collect::<Vec<_>>() {
-            self.requests.insert(
-                id,
-                CachedReply::new([0; 16], &CommandOutcome::Done { revision: 0 }),
-            );
+            self.requests
+                .insert(id, CachedReply::new([0; 16], &CommandOutcome::Done { revision: 0 }));
         }
     }
 
@@ -110,9 +104,7 @@ impl State {
             let id = Stored::load(&row.id)?;
             let reply = CachedReply::new(Stored::load(&row.digest)?, &Stored::load(&row.outcome)?);
             if !self.requests.restore(id, reply) {
-                return Err(DecodeError::Damaged(
-                    "the idempotency table entries are out of order",
-                ));
+                return Err(DecodeError::Damaged("the idempotency table entries are out of order"));
             }
             if let Some(key) = Stored::load(&row.opaque_key)? {
                 self.opaque_keys.insert(key, id);
@@ -145,9 +137,7 @@ mod tests {
     }
 
     fn outcome(n: u16) -> CommandOutcome {
-        CommandOutcome::Done {
-            revision: u64::from(n),
-        }
+        CommandOutcome::Done { revision: u64::from(n) }
     }
 
     fn cached_reply(n: u16) -> CachedReply {

@@ -82,19 +82,14 @@ impl State {
         }
         // For each opt-out that the person has repeated, copy the time of the latest repeat. Below
         // feature level 9, that time is stored only in snapshots, not in events.
-        let latest = if discard_later {
-            self.log_time
-        } else {
-            Millis::MAX
-        };
+        let latest = if discard_later { self.log_time } else { Millis::MAX };
         for (key, record) in later.records.repeated() {
             let own = self.records.get(&key).selected(record.selector());
             if own.is_some_and(|own| own.revision() == record.revision())
                 && record.repeated_at() <= latest
                 && self.namespaces.list_info(key.namespace()).is_none()
             {
-                self.records
-                    .repeat_selected(&key, record.selector(), record.repeated_at());
+                self.records.repeat_selected(&key, record.selector(), record.repeated_at());
             }
         }
         self.gates = later.gates.clone();
@@ -112,13 +107,8 @@ impl State {
         for ended in mem::take(&mut self.overrides).into_values() {
             self.usage.take_totals(ended.id);
             let revoked_at = ended.revoked_at.or(Some(at));
-            Arc::make_mut(&mut self.monitor).override_ended(
-                Override {
-                    revoked_at,
-                    ..ended
-                },
-                Vec::new(),
-            );
+            Arc::make_mut(&mut self.monitor)
+                .override_ended(Override { revoked_at, ..ended }, Vec::new());
         }
     }
 

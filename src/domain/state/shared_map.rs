@@ -20,10 +20,7 @@ pub struct SharedMap<K, V> {
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        Self {
-            chunks: VecDeque::new(),
-            len: 0,
-        }
+        Self { chunks: VecDeque::new(), len: 0 }
     }
 }
 
@@ -57,9 +54,7 @@ impl<K: Ord + Copy, V: Clone> SharedMap<K, V> {
     pub fn range(&self, from: K) -> impl Iterator<Item = (K, &V)> {
         let (chunk, _) = self.locate(from);
         let entries = self.chunks.iter().skip(chunk).flat_map(|chunk| &**chunk);
-        entries
-            .skip_while(move |(key, _)| *key < from)
-            .map(|(key, value)| (*key, value))
+        entries.skip_while(move |(key, _)| *key < from).map(|(key, value)| (*key, value))
     }
 
     /// Returns all entries in key order.
@@ -108,10 +103,9 @@ impl<K: Ord + Copy, V: Clone> SharedMap<K, V> {
             |chunk: &Arc<Chunk<K, V>>| chunk.front().is_some_and(|entry| entry.0 > key);
         // Most new keys are larger than all existing ones, so try the last chunk first.
         let chunk = match self.chunks.back() {
-            Some(last) if begins_after(last) => self
-                .chunks
-                .partition_point(|chunk| !begins_after(chunk))
-                .saturating_sub(1),
+            Some(last) if begins_after(last) => {
+                self.chunks.partition_point(|chunk| !begins_after(chunk)).saturating_sub(1)
+            }
             _ => self.chunks.len().saturating_sub(1),
         };
         let Some(entries) = self.chunks.get(chunk) else {

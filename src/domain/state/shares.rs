@@ -76,9 +76,8 @@ impl SharedTable {
         principal: &Principal,
         owners: impl Iterator<Item = &'a Principal>,
     ) -> Result<(), Rejection> {
-        let (held, used) = owners.fold((0, 0), |(held, used), owner| {
-            (held + usize::from(owner == principal), used + 1)
-        });
+        let (held, used) = owners
+            .fold((0, 0), |(held, used), owner| (held + usize::from(owner == principal), used + 1));
         self.check(held, used)
     }
 }
@@ -161,9 +160,7 @@ mod tests {
     use crate::{AddNamespace, AppendRows, ChangeGates, ImportChunk, ImportRow, fixtures::*};
 
     fn check(harness: &StateHarness, body: &Body, name: &Principal) -> Result<(), Rejection> {
-        harness
-            .state
-            .check_share(body, name, |_| false, Millis(harness.now))
+        harness.state.check_share(body, name, |_| false, Millis(harness.now))
     }
 
     /// Sends commands until the share is used up. Returns how many were accepted.
@@ -181,12 +178,8 @@ mod tests {
 
     #[test]
     fn gates_of_one_principal_leave_room_for_others() {
-        let register = |id| {
-            Body::ChangeGates(ChangeGates {
-                register: Some(id),
-                ..ChangeGates::default()
-            })
-        };
+        let register =
+            |id| Body::ChangeGates(ChangeGates { register: Some(id), ..ChangeGates::default() });
         assert_eq!(fill(&mut StateHarness::new(), register), 768);
     }
 

@@ -135,16 +135,9 @@ impl State {
 
     /// Decodes the output of `rules` into a state without preference records.
     pub(super) fn from_rules(chunks: &[Vec<u8>]) -> Result<Self, DecodeError> {
-        let (mut state, mut cursor) = (
-            Self {
-                records: Records::small(),
-                ..Self::default()
-            },
-            RestoreCursor::default(),
-        );
-        chunks
-            .iter()
-            .try_for_each(|chunk| state.restore(chunk, &mut cursor))?;
+        let (mut state, mut cursor) =
+            (Self { records: Records::small(), ..Self::default() }, RestoreCursor::default());
+        chunks.iter().try_for_each(|chunk| state.restore(chunk, &mut cursor))?;
         state.restore_slots(&mut cursor)?;
         Ok(state)
     }
@@ -162,10 +155,7 @@ impl State {
     }
 
     fn header(&self) -> StateHeader {
-        let point = |(revision, hash): (u64, [u8; 32])| HashPoint {
-            revision,
-            hash: hash.store(),
-        };
+        let point = |(revision, hash): (u64, [u8; 32])| HashPoint { revision, hash: hash.store() };
         StateHeader {
             format: FORMAT,
             revision: self.revision,
@@ -324,18 +314,14 @@ impl State {
         self.time_resets.clone_from(&header.time_resets);
         self.repeat_count = header.repeats;
         self.repeats_tracked_since = Millis(header.repeats_from_ms);
-        self.link_backfill = JournalScan {
-            scanned_to: header.recalled_to,
-            scan_until: header.recall_until,
-        };
+        self.link_backfill =
+            JournalScan { scanned_to: header.recalled_to, scan_until: header.recall_until };
         self.type_backfill = JournalScan {
             scanned_to: header.types_scanned_to,
             scan_until: header.types_scan_until,
         };
-        self.requests
-            .restore_floor(Stored::load(&header.request_floor)?);
-        self.imports
-            .restore_floor(Stored::load(&header.import_floor)?);
+        self.requests.restore_floor(Stored::load(&header.request_floor)?);
+        self.imports.restore_floor(Stored::load(&header.import_floor)?);
         Arc::make_mut(&mut self.registry).restore_schema_version(header.schema_version);
         if !header.cluster_id.is_empty() {
             self.cluster = Some(Cluster {

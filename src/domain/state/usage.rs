@@ -88,9 +88,7 @@ impl Apply<'_> {
     pub fn report_usage(&mut self, report: &ReportUsage) -> CommandOutcome {
         let state = &mut *self.state;
         let override_exists = |id| state.overrides.contains_key(&id);
-        let is_new = state
-            .usage
-            .merge_report(report, state.log_time, override_exists);
+        let is_new = state.usage.merge_report(report, state.log_time, override_exists);
         if is_new && state.supports(Feature::IdentifierTypes) {
             for row in &report.mistakes {
                 Arc::make_mut(&mut state.mistakes).add(
@@ -113,20 +111,13 @@ impl Usage {
         at: Millis,
         override_exists: impl Fn(EventId) -> bool,
     ) -> bool {
-        if !self
-            .reports
-            .register(report.node_id, report.start, report.number)
-        {
+        if !self.reports.register(report.node_id, report.start, report.number) {
             return false;
         }
         for usage in &report.services {
             self.count(usage, at);
         }
-        for overridden in report
-            .lifted
-            .iter()
-            .filter(|entry| override_exists(entry.override_id))
-        {
+        for overridden in report.lifted.iter().filter(|entry| override_exists(entry.override_id)) {
             let key = (overridden.override_id, overridden.service.clone());
             let count = self.overridden.entry(key).or_default();
             *count = count.saturating_add(overridden.count);
@@ -150,26 +141,17 @@ impl Usage {
     /// Removes and returns the number of decisions that an override allowed, by service.
     pub fn take_totals(&mut self, id: EventId) -> Vec<(ServiceName, u64)> {
         let totals = self.override_counts(id);
-        let totals = totals
-            .map(|(service, count)| (service.clone(), count))
-            .collect();
+        let totals = totals.map(|(service, count)| (service.clone(), count)).collect();
         self.overridden.retain(|(by, _), _| *by != id);
         totals
     }
 
     pub fn sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
         let services = self.services.values().map(Stored::store);
-        let overridden = self
-            .overridden
-            .iter()
-            .map(|((override_id, service), count)| {
-                OverrideUsage {
-                    override_id: *override_id,
-                    service: service.clone(),
-                    count: *count,
-                }
+        let overridden = self.overridden.iter().map(|((override_id, service), count)| {
+            OverrideUsage { override_id: *override_id, service: service.clone(), count: *count }
                 .store()
-            });
+        });
         let reports = self.reports.rows();
         let reports = reports.map(|(node_id, incarnation, number)| persisted::ReportUsage {
             node_id,
@@ -193,11 +175,7 @@ impl Usage {
         }
         for row in &section.lifted {
             let row = OverrideUsage::load(row)?;
-            append(
-                &mut self.overridden,
-                (row.override_id, row.service),
-                row.count,
-            )?;
+            append(&mut self.overridden, (row.override_id, row.service), row.count)?;
         }
         for row in &section.reports {
             self.reports.restore(row.node_id, row.start, row.number)?;
@@ -228,14 +206,8 @@ impl Usage {
                 self.services.remove(&key);
             }
         }
-        self.services.insert(
-            key,
-            ServiceSeen {
-                usage: usage.clone(),
-                first_seen: at,
-                last_seen: at,
-            },
-        );
+        self.services
+            .insert(key, ServiceSeen { usage: usage.clone(), first_seen: at, last_seen: at });
     }
 }
 
@@ -269,18 +241,12 @@ mod tests {
         usage.merge_report(&report(1, &["a"]), Millis(2), |_| true);
         usage.merge_report(&report(2, &["a"]), Millis(3), |_| true);
         usage.merge_report(&report(1, &["a"]), Millis(4), |_| true);
-        let restarted = ReportUsage {
-            start: 8,
-            ..report(1, &["a"])
-        };
+        let restarted = ReportUsage { start: 8, ..report(1, &["a"]) };
         usage.merge_report(&restarted, Millis(5), |_| true);
         let seen: Vec<_> = usage.services.values().collect();
         assert_eq!(seen.len(), 1);
         assert_eq!((seen[0].usage.calls, seen[0].usage.below_floor), (6, 3));
-        assert_eq!(
-            (seen[0].first_seen, seen[0].last_seen),
-            (Millis(1), Millis(5))
-        );
+        assert_eq!((seen[0].first_seen, seen[0].last_seen), (Millis(1), Millis(5)));
     }
 
     #[test]
@@ -298,11 +264,8 @@ mod tests {
         for n in 0..2 * limits::MAX_TRACKED_SERVICES as u64 {
             usage.merge_report(&report(n + 3, &[&format!("m{n}")]), now, |_| true);
         }
-        let names: Vec<_> = usage
-            .services
-            .values()
-            .map(|seen| seen.usage.service.as_str())
-            .collect();
+        let names: Vec<_> =
+            usage.services.values().map(|seen| seen.usage.service.as_str()).collect();
         assert_eq!(names.len(), limits::MAX_TRACKED_SERVICES);
         assert!(names.contains(&"shop") && !names.contains(&"gone"));
     }
@@ -316,11 +279,8 @@ mod tests {
         let last = limits::MAX_TRACKED_SERVICES as u64;
         usage.merge_report(&report(last + 1, &["s0"]), Millis(last), |_| true);
         usage.merge_report(&report(last + 2, &["new"]), Millis(last), |_| true);
-        let names: Vec<_> = usage
-            .services
-            .values()
-            .map(|seen| seen.usage.service.as_str())
-            .collect();
+        let names: Vec<_> =
+            usage.services.values().map(|seen| seen.usage.service.as_str()).collect();
         assert_eq!(names.len(), limits::MAX_TRACKED_SERVICES);
         assert!(names.contains(&"s0") && names.contains(&"new") && !names.contains(&"s1"));
     }

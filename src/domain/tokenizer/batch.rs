@@ -72,10 +72,7 @@ impl Tokenizer<'_> {
     /// Replaces the placeholders in `tokens`.
     fn complete(&self, pending: &[Pending], tokens: &mut [SubjectToken]) {
         let token = |tag: Digest| Token::current(first_half(&tag));
-        for ((at, _), tag) in pending
-            .iter()
-            .zip(self.tags(self.namespace, pending, tokens))
-        {
+        for ((at, _), tag) in pending.iter().zip(self.tags(self.namespace, pending, tokens)) {
             tokens[*at].token = token(tag);
         }
         if let Some((index, parent)) = self.parent {
@@ -115,23 +112,14 @@ mod tests {
     fn identifiers() -> impl Strategy<Value = Identifier> {
         let hash = |text: String| Form::Sha256(value_sha256(&text).to_vec());
         let forms = prop_oneof![
-            (
-                "email",
-                " ?[aAé]{1,2}(x{90})?@b\\.de\\.?".prop_map(Form::Value)
-            ),
+            ("email", " ?[aAé]{1,2}(x{90})?@b\\.de\\.?".prop_map(Form::Value)),
             ("phone", "(\\+1)?202555010[01]".prop_map(Form::Value)),
             ("phone", "(\\+?1)?202555010[01]".prop_map(hash)),
-            (
-                "device|sha256_email",
-                "null|0{32}|[aA]{32}|a{64}".prop_map(Form::Value)
-            ),
+            ("device|sha256_email", "null|0{32}|[aA]{32}|a{64}".prop_map(Form::Value)),
             ("email|account|t{32}|X", ".{0,3}".prop_map(Form::Value)),
             ("email", "[12]:0{31}[01](\\.A1{32})?".prop_map(Form::Token)),
         ];
-        forms.prop_map(|(r#type, form)| Identifier {
-            r#type,
-            form: Some(form),
-        })
+        forms.prop_map(|(r#type, form)| Identifier { r#type, form: Some(form) })
     }
 
     proptest! {

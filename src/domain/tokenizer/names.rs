@@ -25,10 +25,7 @@ pub fn parse_sha256(text: &str) -> Option<[u8; 32]> {
     let text = text.trim();
     let digits = text.strip_prefix("0x").or(text.strip_prefix("\\x"));
     let bytes = hex::decode(digits.unwrap_or(text)).ok();
-    bytes
-        .or_else(|| BASE64_STANDARD.decode(text).ok())?
-        .try_into()
-        .ok()
+    bytes.or_else(|| BASE64_STANDARD.decode(text).ok())?.try_into().ok()
 }
 
 /// Like [`hashed_type`], but also for names that leave the algorithm open.
@@ -80,11 +77,7 @@ impl Tokenizer<'_> {
             Input::Value(raw) => {
                 let spellings = spellings(name, raw, self.country)?;
                 visit(name, Source::Text(role, &spellings.value));
-                let role = if role == TokenRole::Alias {
-                    role
-                } else {
-                    TokenRole::Alternate
-                };
+                let role = if role == TokenRole::Alias { role } else { TokenRole::Alternate };
                 for alternate in &spellings.alternates {
                     visit(name, Source::Text(role, alternate));
                 }
@@ -105,8 +98,7 @@ impl Tokenizer<'_> {
     ) -> bool {
         match (identifier.unwrapped(), identifier.input()) {
             (Some((name, input)), _) => {
-                self.visit_spellings(&name, input, TokenRole::Alternate, visit)
-                    .is_ok()
+                self.visit_spellings(&name, input, TokenRole::Alternate, visit).is_ok()
                     && self.visit_aliases(name.as_str(), input, visit)
             }
             (None, Some(input)) => {
@@ -119,9 +111,7 @@ impl Tokenizer<'_> {
 
     fn visit_aliases(&self, name: &str, input: Input<'_>, visit: Visit<'_>) -> bool {
         let is_hash = matches!(input, Input::Hash(_));
-        let earlier = is_hash
-            .then(|| self.types.earlier_hash_type(name))
-            .flatten();
+        let earlier = is_hash.then(|| self.types.earlier_hash_type(name)).flatten();
         let mut others = self.types.other_names(name);
         others.extend(&earlier);
         if others.is_empty() {
@@ -143,15 +133,10 @@ impl Tokenizer<'_> {
                     Input::Value(raw) => value_sha256(canonical.unwrap_or(raw.trim())),
                 });
                 visit(other, Source::Text(TokenRole::Alias, &digits));
-                visit(
-                    other,
-                    Source::Text(TokenRole::Alias, &digits.to_ascii_uppercase()),
-                );
+                visit(other, Source::Text(TokenRole::Alias, &digits.to_ascii_uppercase()));
                 continue;
             }
-            is_valid &= self
-                .visit_spellings(other, input, TokenRole::Alias, visit)
-                .is_ok();
+            is_valid &= self.visit_spellings(other, input, TokenRole::Alias, visit).is_ok();
             if let Some(canonical) = canonical {
                 visit(other, Source::Text(TokenRole::Alias, canonical));
             }

@@ -46,26 +46,18 @@ impl Placeholder {
 
     pub fn of(value: &str) -> Option<Self> {
         let value = value.trim();
-        VALUES
-            .iter()
-            .find_map(|(text, kind)| (*text == value).then_some(*kind))
+        VALUES.iter().find_map(|(text, kind)| (*text == value).then_some(*kind))
     }
 
     fn by_hash(matches: impl Fn(&[u8; 32]) -> bool) -> Option<Self> {
-        HASHES
-            .iter()
-            .find_map(|(hash, kind)| matches(hash).then_some(*kind))
+        HASHES.iter().find_map(|(hash, kind)| matches(hash).then_some(*kind))
     }
 }
 
 impl IdentifierRef<'_> {
     /// Recognizes a placeholder that is given by value or hash.
     pub fn placeholder(&self) -> Option<Placeholder> {
-        match self
-            .unwrapped()
-            .map(|(_, input)| input)
-            .or_else(|| self.input())?
-        {
+        match self.unwrapped().map(|(_, input)| input).or_else(|| self.input())? {
             Input::Value(raw) => Placeholder::of(raw),
             Input::Hash(hash) => Placeholder::by_hash(|known| *known == hash),
         }
@@ -87,11 +79,7 @@ impl Tokenizer<'_> {
             return;
         }
         let kinds = SubjectToken::identifiers(tokens).flat_map(|group| {
-            let SubjectToken {
-                identifier_type,
-                token,
-                ..
-            } = &group[0];
+            let SubjectToken { identifier_type, token, .. } = &group[0];
             let kind = match identifiers.next() {
                 Some(named) if !matches!(named.form, Some(FormRef::Token(_))) => {
                     named.placeholder()

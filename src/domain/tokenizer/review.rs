@@ -42,10 +42,7 @@ impl Tokenizer<'_> {
         if self.types.is_beyond_doubt(identifiers) {
             return Vec::new();
         }
-        let subject = identifiers
-            .iter()
-            .take(limits::MAX_IDENTIFIERS)
-            .map(Into::into);
+        let subject = identifiers.iter().take(limits::MAX_IDENTIFIERS).map(Into::into);
         let (subject, mut mistakes): (SmallVec<[_; 4]>, _) = (subject.collect(), Vec::new());
         for identifier in &subject {
             self.review_one(*identifier, access, &subject, &mut mistakes);
@@ -72,16 +69,9 @@ impl Tokenizer<'_> {
             None if self.visit_other_names(identifier, &mut |_, _| {}) => None,
             None => Some(MistakeKind::ValueMalformed),
         };
-        for kind in self
-            .review_type(identifier, access, subject)
-            .into_iter()
-            .chain(of_value)
-        {
+        for kind in self.review_type(identifier, access, subject).into_iter().chain(of_value) {
             if let Ok(identifier_type) = IdentifierType::parse(identifier.r#type) {
-                let mistake = Mistake {
-                    kind,
-                    identifier_type,
-                };
+                let mistake = Mistake { kind, identifier_type };
                 if let Err(at) = mistakes.binary_search(&mistake) {
                     mistakes.insert(at, mistake);
                 }

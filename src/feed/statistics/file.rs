@@ -21,10 +21,7 @@ use super::index::{
 };
 
 pub const FILE: &str = "statistics";
-pub const ENVELOPE: Envelope = Envelope {
-    kind: b"RFST",
-    format: 2,
-};
+pub const ENVELOPE: Envelope = Envelope { kind: b"RFST", format: 2 };
 
 /// A namespace and its purposes.
 type StoredScope = (String, Vec<String>);
@@ -88,10 +85,7 @@ fn store_source(signal: Signal, channel: Option<Channel>) -> Source {
 }
 
 fn load_source((signal, channel): Source) -> Option<(Signal, Option<Channel>)> {
-    Some((
-        signal.try_into().ok()?,
-        channel.map(Channel::try_from).transpose().ok()?,
-    ))
+    Some((signal.try_into().ok()?, channel.map(Channel::try_from).transpose().ok()?))
 }
 
 fn load_request_id(id: u128) -> RequestId {
@@ -108,38 +102,20 @@ fn store_day(day: &Day) -> StoredDay {
         delay_sum: tally.delay_sum,
     });
     let violated = day.violated.iter().map(|(id, request)| {
-        (
-            id.0.as_u128(),
-            store_scope(&request.scope),
-            store_source(request.signal, request.channel),
-        )
+        (id.0.as_u128(), store_scope(&request.scope), store_source(request.signal, request.channel))
     });
-    let imports = day
-        .imports
-        .iter()
-        .map(|((scope, (list, id, principal)), (rows, at))| {
-            let import = (
-                list.as_ref().map(ListName::to_string),
-                id.map(|id| id.0.as_u128()),
-                principal.to_string(),
-            );
-            (store_scope(scope), import, (*rows, at.0))
-        });
-    let violations = day
-        .violations
-        .iter()
-        .map(|((scope, service, kind), (count, at))| {
-            (
-                store_scope(scope),
-                service.to_string(),
-                i32::from(*kind),
-                (*count, at.0),
-            )
-        });
-    let erasures = day
-        .erasures
-        .iter()
-        .map(|(scope, count)| (store_scope(scope), *count));
+    let imports = day.imports.iter().map(|((scope, (list, id, principal)), (rows, at))| {
+        let import = (
+            list.as_ref().map(ListName::to_string),
+            id.map(|id| id.0.as_u128()),
+            principal.to_string(),
+        );
+        (store_scope(scope), import, (*rows, at.0))
+    });
+    let violations = day.violations.iter().map(|((scope, service, kind), (count, at))| {
+        (store_scope(scope), service.to_string(), i32::from(*kind), (*count, at.0))
+    });
+    let erasures = day.erasures.iter().map(|(scope, count)| (store_scope(scope), *count));
     StoredDay {
         requests: requests.collect(),
         violated: violated.collect(),
@@ -166,18 +142,9 @@ impl Index {
             revision: self.revision,
             leaf_hash,
             first_day: self.first_day,
-            days: self
-                .days
-                .iter()
-                .map(|(number, day)| (*number, store_day(day)))
-                .collect(),
+            days: self.days.iter().map(|(number, day)| (*number, store_day(day))).collect(),
             overrides: overrides.collect(),
-            id_ranges: self
-                .id_ranges
-                .0
-                .iter()
-                .map(|(first, last)| (first.0, last.0))
-                .collect(),
+            id_ranges: self.id_ranges.0.iter().map(|(first, last)| (first.0, last.0)).collect(),
             mentions: self.mentions.0.clone(),
             skipped: self.skipped.iter().copied().collect(),
             time_resets: self.time_resets.clone(),
@@ -200,14 +167,10 @@ impl Index {
                 ends_at: Millis(entry.ends_at),
                 checks_allowed: entry.checks_allowed,
             };
-            index
-                .overrides
-                .insert(EventId(Uuid::from_u128(entry.id)), approved);
+            index.overrides.insert(EventId(Uuid::from_u128(entry.id)), approved);
         }
         let ranges = stored.id_ranges.into_iter();
-        index.id_ranges.0 = ranges
-            .map(|(first, last)| (Millis(first), Millis(last)))
-            .collect();
+        index.id_ranges.0 = ranges.map(|(first, last)| (Millis(first), Millis(last))).collect();
         (index.mentions.0, index.skipped) = (stored.mentions, stored.skipped.into_iter().collect());
         index.time_resets = stored.time_resets;
         Some((index, stored.leaf_hash))
@@ -215,10 +178,7 @@ impl Index {
 
     fn load_scope(&mut self, (namespace, purposes): &StoredScope) -> Option<Arc<Scope>> {
         let purposes = purposes.iter().map(|name| PurposeName::parse(name).ok());
-        Some(self.scope(
-            &Namespace::parse(namespace).ok()?,
-            purposes.collect::<Option<_>>()?,
-        ))
+        Some(self.scope(&Namespace::parse(namespace).ok()?, purposes.collect::<Option<_>>()?))
     }
 
     fn load_day(&mut self, stored: StoredDay) -> Option<Day> {
@@ -230,56 +190,24 @@ impl Index {
         for row in stored.requests {
             let (scope, (signal, channel)) =
                 (self.load_scope(&row.scope)?, load_source(row.source)?);
-            let change = if row.is_opt_in {
-                Change::OptIn
-            } else {
-                Change::OptOut
-            };
-            let key = RequestKey {
-                scope,
-                change,
-                signal,
-                channel,
-                delay: row.delay,
-            };
-            day.requests.insert(
-                key,
-                RequestTally {
-                    count: row.count,
-                    delay_sum: row.delay_sum,
-                },
-            );
+            let change = if row.is_opt_in { Change::OptIn } else { Change::OptOut };
+            let key = RequestKey { scope, change, signal, channel, delay: row.delay };
+            day.requests.insert(key, RequestTally { count: row.count, delay_sum: row.delay_sum });
         }
         for (id, scope, source) in stored.violated {
             let (scope, (signal, channel)) = (self.load_scope(&scope)?, load_source(source)?);
-            day.violated.insert(
-                EventId(Uuid::from_u128(id)),
-                ViolatedRequest {
-                    scope,
-                    signal,
-                    channel,
-                },
-            );
+            day.violated
+                .insert(EventId(Uuid::from_u128(id)), ViolatedRequest { scope, signal, channel });
         }
         for (scope, (list, id, principal), (rows, at)) in stored.imports {
             let list = list.as_deref().map(ListName::parse).transpose().ok()?;
-            let import = (
-                list,
-                id.map(load_request_id),
-                Principal::parse(&principal).ok()?,
-            );
-            day.imports
-                .insert((self.load_scope(&scope)?, import), (rows, Millis(at)));
+            let import = (list, id.map(load_request_id), Principal::parse(&principal).ok()?);
+            day.imports.insert((self.load_scope(&scope)?, import), (rows, Millis(at)));
         }
         for (scope, service, kind, (count, at)) in stored.violations {
-            let (service, kind) = (
-                ServiceName::parse(&service).ok()?,
-                ViolationKind::try_from(kind).ok()?,
-            );
-            day.violations.insert(
-                (self.load_scope(&scope)?, service, kind),
-                (count, Millis(at)),
-            );
+            let (service, kind) =
+                (ServiceName::parse(&service).ok()?, ViolationKind::try_from(kind).ok()?);
+            day.violations.insert((self.load_scope(&scope)?, service, kind), (count, Millis(at)));
         }
         for (scope, count) in stored.erasures {
             day.erasures.insert(self.load_scope(&scope)?, count);

@@ -182,15 +182,10 @@ fn is_original(event: &Event) -> bool {
 
 /// Returns an event's contribution to the request counts, or `None` if it is not a request.
 fn tally(event: &Event) -> Option<Tally> {
-    let is_preference = matches!(
-        event.kind,
-        EventKind::OptOut | EventKind::OptIn | EventKind::Preferences
-    );
+    let is_preference =
+        matches!(event.kind, EventKind::OptOut | EventKind::OptIn | EventKind::Preferences);
     let is_request = is_preference && !event.is_erasure() && is_original(event);
-    let namespace = event
-        .namespace
-        .as_ref()
-        .filter(|name| is_request && !name.is_probe())?;
+    let namespace = event.namespace.as_ref().filter(|name| is_request && !name.is_probe())?;
     let is_row = event.signal == Signal::Import;
     let purposes = |wanted: Change| {
         let matching = event.iter_changes().filter(|(_, change)| *change == wanted);
@@ -288,8 +283,7 @@ impl Index {
                     began_at: event.received_at,
                     checks_allowed: None,
                 };
-                self.overrides
-                    .insert(event.change_id.unwrap_or(event.id), approved);
+                self.overrides.insert(event.change_id.unwrap_or(event.id), approved);
                 self.update(day_of(event.received_at), |_| {});
             }
             _ => {}
@@ -321,9 +315,8 @@ impl Index {
             (Change::OptOut, &request.opt_outs, request.delay_ms),
             (Change::OptIn, &request.opt_ins, 0),
         ];
-        for (change, purposes, delay) in changes
-            .into_iter()
-            .filter(|(_, purposes, _)| !purposes.is_empty())
+        for (change, purposes, delay) in
+            changes.into_iter().filter(|(_, purposes, _)| !purposes.is_empty())
         {
             let scope = self.scope(&request.namespace, purposes.clone());
             self.update(self.day_of_request(request), |day| {
@@ -393,17 +386,8 @@ impl Index {
         let Some(mut request) = tally(event).filter(is_violable) else {
             return;
         };
-        let related = request
-            .opt_outs
-            .iter()
-            .filter(|name| overlaps(name, purpose));
-        let narrower = related.map(|name| {
-            if purpose.is_within(name) {
-                purpose
-            } else {
-                name
-            }
-        });
+        let related = request.opt_outs.iter().filter(|name| overlaps(name, purpose));
+        let narrower = related.map(|name| if purpose.is_within(name) { purpose } else { name });
         request.violated = narrower.cloned().collect();
         // The purpose was renamed, or is denied through `also_denied_by`.
         if request.violated.is_empty() {
@@ -418,10 +402,8 @@ impl Index {
             return;
         };
         let mut purposes = request.violated.clone();
-        if let Some(known) = self
-            .days
-            .get(&self.day_of_request(request))
-            .and_then(|day| day.violated.get(&id))
+        if let Some(known) =
+            self.days.get(&self.day_of_request(request)).and_then(|day| day.violated.get(&id))
         {
             purposes.extend_from_slice(&known.scope.purposes);
         }
@@ -444,10 +426,7 @@ impl Index {
 
     fn end_override(&mut self, event: &Event) {
         let approved = event.change_id.and_then(|id| self.overrides.get_mut(&id));
-        let ends = matches!(
-            event.kind,
-            EventKind::OverrideRevoked | EventKind::OverrideEnded
-        );
+        let ends = matches!(event.kind, EventKind::OverrideRevoked | EventKind::OverrideEnded);
         if let Some(approved) = approved.filter(|_| ends) {
             approved.ends_at = approved.ends_at.min(event.received_at);
             if let Detail::Lifted(services) = &event.detail {
@@ -464,10 +443,7 @@ impl Index {
         mut purposes: Vec<PurposeName>,
     ) -> Arc<Scope> {
         purposes.sort_unstable();
-        let scope = Scope {
-            namespace: namespace.clone(),
-            purposes,
-        };
+        let scope = Scope { namespace: namespace.clone(), purposes };
         if let Some(shared) = self.scopes.get(&scope) {
             return Arc::clone(shared);
         }
@@ -502,9 +478,7 @@ impl Index {
         }
         let start = Millis(self.first_day * DAY_MS);
         self.overrides.retain(|_, entry| entry.ends_at >= start);
-        let unused = self
-            .scopes
-            .extract_if(|scope| Arc::strong_count(scope) == 1);
+        let unused = self.scopes.extract_if(|scope| Arc::strong_count(scope) == 1);
         self.entries -= unused.map(|scope| scope.purposes.len()).sum::<usize>();
     }
 }

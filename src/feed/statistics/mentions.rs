@@ -60,29 +60,23 @@ impl Mentions {
             .map(Fingerprint::from)
             .chain(event.change_id.map(Fingerprint::from))
             .chain((event.kind == EventKind::Restored).then_some(Fingerprint::RESTORE));
-        self.0
-            .extend(keys.map(|key| key.0 << REVISION_BITS | revision(event.revision)));
+        self.0.extend(keys.map(|key| key.0 << REVISION_BITS | revision(event.revision)));
     }
 
     /// Forgets the events at the sorted `revisions`.
     pub fn remove(&mut self, revisions: &[Revision]) {
         let is_indexed = |wanted: &Revision| {
-            self.0
-                .binary_search_by_key(wanted, |entry| revision(*entry))
-                .is_ok()
+            self.0.binary_search_by_key(wanted, |entry| revision(*entry)).is_ok()
         };
         if revisions.iter().any(is_indexed) {
-            self.0
-                .retain(|entry| revisions.binary_search(&revision(*entry)).is_err());
+            self.0.retain(|entry| revisions.binary_search(&revision(*entry)).is_err());
         }
     }
 
     /// Returns the revisions of the events that may mention any of the keys.
     pub fn find(&self, keys: &[Fingerprint]) -> Vec<Revision> {
-        let found = self
-            .0
-            .iter()
-            .filter(|entry| keys.contains(&Fingerprint(*entry >> REVISION_BITS)));
+        let found =
+            self.0.iter().filter(|entry| keys.contains(&Fingerprint(*entry >> REVISION_BITS)));
         let mut found: Vec<_> = found.map(|entry| revision(*entry)).collect();
         found.dedup();
         found

@@ -56,13 +56,8 @@ impl Feed {
         let mut shared = Arc::clone(&self.statistics).lock_owned().await;
         let source = Arc::clone(&files);
         shared.loaded = off_thread(move || load(&*source)).await.unwrap_or_default();
-        let mut saved = (
-            shared
-                .loaded
-                .as_ref()
-                .map_or(0, |(index, _)| index.revision),
-            Instant::now(),
-        );
+        let mut saved =
+            (shared.loaded.as_ref().map_or(0, |(index, _)| index.revision), Instant::now());
         drop(shared);
         loop {
             let mut shared = Arc::clone(&self.statistics).lock_owned().await;
@@ -112,10 +107,7 @@ impl Feed {
         query: StatisticsQuery,
         deadline: Instant,
     ) -> Result<(GetStatisticsResponse, Hash), FeedError> {
-        self.with_index(deadline, move |index, _, root| {
-            Ok((index.summarize(&query), root))
-        })
-        .await
+        self.with_index(deadline, move |index, _, root| Ok((index.summarize(&query), root))).await
     }
 
     /// Pairs each event with the tally of its request, which for a copied opt-out is the original.
@@ -137,11 +129,7 @@ impl Feed {
                     expects_tallies: false,
                     reads: 0,
                 };
-                let request = if has_violated {
-                    trace.original(event.clone())?
-                } else {
-                    None
-                };
+                let request = if has_violated { trace.original(event.clone())? } else { None };
                 let tally = index.tally_with_violations(request.as_ref().unwrap_or(&event));
                 Ok((event, tally))
             };
@@ -162,9 +150,7 @@ impl Feed {
         self.read(move |journal| {
             let (index, (size, root)) = (shared.index(journal)?, journal.head());
             if size.saturating_sub(index.revision) > limits::MAX_STATISTICS_LAG {
-                return Err(FeedError::StatisticsNotReady {
-                    percent: index.revision * 100 / size,
-                });
+                return Err(FeedError::StatisticsNotReady { percent: index.revision * 100 / size });
             }
             while index.revision < size {
                 if Instant::now() >= deadline {
@@ -188,10 +174,7 @@ pub struct Statistics {
 
 impl Statistics {
     fn revision(&self) -> Revision {
-        self.loaded
-            .as_ref()
-            .map_or(&self.index, |(index, _)| index)
-            .revision
+        self.loaded.as_ref().map_or(&self.index, |(index, _)| index).revision
     }
 
     /// Returns the index, which is the saved one if that matches the journal.
@@ -217,9 +200,8 @@ fn load(files: &dyn Files) -> Option<(Index, Hash)> {
 }
 
 fn leaf_hash(journal: &Journal, revision: Revision) -> Result<Option<Hash>, FeedError> {
-    let leaves = journal
-        .read(revision, revision, 0)
-        .map_err(|error| feed_error(&error, revision))?;
+    let leaves =
+        journal.read(revision, revision, 0).map_err(|error| feed_error(&error, revision))?;
     Ok(leaves.first().map(|(_, leaf)| entry_hash(leaf)))
 }
 

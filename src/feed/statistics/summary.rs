@@ -99,10 +99,7 @@ impl Matcher<'_> {
 }
 
 fn named(name: &impl ToString, group: &Group) -> v1::NamedCounts {
-    v1::NamedCounts {
-        name: name.to_string(),
-        counts: Some(group.counts()),
-    }
+    v1::NamedCounts { name: name.to_string(), counts: Some(group.counts()) }
 }
 
 /// Cuts a list to the maximum length, and returns whether it was longer.
@@ -163,17 +160,15 @@ impl Index {
         imports.sort_by_key(|(_, (_, first_at))| Reverse(*first_at));
         let imports = imports.into_iter().take(MAX_STATISTICS_ROWS + 1);
         let summaries =
-            imports.map(
-                |((namespace, (list, id, principal)), (rows, at))| v1::ImportSummary {
-                    namespace: namespace.to_string(),
-                    list: text(list.as_ref()),
-                    import_id: text(id.as_ref()),
-                    principal: principal.to_string(),
-                    first_at: Some(at.timestamp()),
-                    rows,
-                    undone: id.is_some_and(|id| undone.contains(&id)),
-                },
-            );
+            imports.map(|((namespace, (list, id, principal)), (rows, at))| v1::ImportSummary {
+                namespace: namespace.to_string(),
+                list: text(list.as_ref()),
+                import_id: text(id.as_ref()),
+                principal: principal.to_string(),
+                first_at: Some(at.timestamp()),
+                rows,
+                undone: id.is_some_and(|id| undone.contains(&id)),
+            });
         summaries.collect()
     }
 
@@ -274,10 +269,7 @@ fn requests(days: &[(&u64, &Day)], matcher: &mut Matcher<'_>) -> v1::GetStatisti
 
 fn erasures(days: &[(&u64, &Day)], matcher: &mut Matcher<'_>) -> u64 {
     let counts = days.iter().flat_map(|(_, day)| &day.erasures);
-    counts
-        .filter(|(scope, _)| matcher.get(scope).is_some())
-        .map(|(_, count)| count)
-        .sum()
+    counts.filter(|(scope, _)| matcher.get(scope).is_some()).map(|(_, count)| count).sum()
 }
 
 fn violations(days: &[(&u64, &Day)], matcher: &mut Matcher<'_>) -> Vec<v1::ViolationSummary> {

@@ -96,11 +96,7 @@ fn clock_jump(days: u8) -> StateHarness {
     harness.now = START;
     let last = harness.events.pop().unwrap();
     harness.events.push(time_reset(last.revision, START));
-    harness.events.push(Event {
-        revision: last.revision + 1,
-        received_at: Millis(START),
-        ..last
-    });
+    harness.events.push(Event { revision: last.revision + 1, received_at: Millis(START), ..last });
     harness
 }
 
@@ -115,10 +111,7 @@ fn future_requests_count_on_the_day_of_the_time_reset() {
     assert_eq!(index.days.len(), 1);
     let statistics = summarize(&harness, index, &[]);
     let total = statistics.total.unwrap();
-    assert_eq!(
-        (total.opt_outs, total.violated, statistics.truncated),
-        (4, 1, false)
-    );
+    assert_eq!((total.opt_outs, total.violated, statistics.truncated), (4, 1, false));
 }
 
 #[test]
@@ -132,20 +125,12 @@ fn index_filled_by_future_days_counts_today_after_time_reset() {
 #[test]
 fn saved_index_gives_the_same_statistics() {
     let mut harness = StateHarness::new();
-    harness
-        .opt_out_and_in(&[1], &["sale"], &["analytics"])
-        .unwrap();
+    harness.opt_out_and_in(&[1], &["sale"], &["analytics"]).unwrap();
     let request = harness.events.last().unwrap().clone();
-    harness
-        .send(Body::ReportViolations(violation_report(1, 1)))
-        .unwrap();
-    let proposed = harness.propose(
-        "ann",
-        ProposedChange::Override(terms(harness.now, 5, &["sale"])),
-    );
-    harness
-        .approve("bob", registry_event_id(&proposed), ChangeKind::Override)
-        .unwrap();
+    harness.send(Body::ReportViolations(violation_report(1, 1))).unwrap();
+    let proposed =
+        harness.propose("ann", ProposedChange::Override(terms(harness.now, 5, &["sale"])));
+    harness.approve("bob", registry_event_id(&proposed), ChangeKind::Override).unwrap();
     harness.erase(&[2]).unwrap();
     let list = ListRef {
         name: ListName::unnamed(),
@@ -160,10 +145,7 @@ fn saved_index_gives_the_same_statistics() {
         ..request.clone()
     });
     let mut index = Index::default();
-    harness
-        .events
-        .iter()
-        .for_each(|event| index.add(event, None));
+    harness.events.iter().for_each(|event| index.add(event, None));
     index.mark_violated(&request, &name("sale"));
     let (loaded, hash) = Index::decode(&index.encode([7; 32]).unwrap()).unwrap();
     assert_eq!(
@@ -171,19 +153,9 @@ fn saved_index_gives_the_same_statistics() {
         ([7; 32], &index.skipped, &index.mentions.0)
     );
     let statistics = summarize(&harness, index, &[]);
-    let lengths = [
-        statistics.imports.len(),
-        statistics.overrides.len(),
-        statistics.violations.len(),
-    ];
-    assert_eq!(
-        (
-            lengths,
-            statistics.erasures,
-            statistics.total.unwrap().violated
-        ),
-        ([1; 3], 1, 1)
-    );
+    let lengths =
+        [statistics.imports.len(), statistics.overrides.len(), statistics.violations.len()];
+    assert_eq!((lengths, statistics.erasures, statistics.total.unwrap().violated), ([1; 3], 1, 1));
     assert_eq!(summarize(&harness, loaded, &[]), statistics);
 }
 
@@ -199,21 +171,11 @@ async fn saved_index_is_used_only_with_its_own_journal() {
         (Arc::new(journal), files)
     };
     let (journal, files) = journal_of(1);
-    let feed = Feed::new(
-        journal.clone(),
-        watch::channel(0).1,
-        CancellationToken::new(),
-    );
-    let task = timeout(
-        2 * STATISTICS_SAVE_INTERVAL,
-        feed.maintain_statistics(files.clone()),
-    );
+    let feed = Feed::new(journal.clone(), watch::channel(0).1, CancellationToken::new());
+    let task = timeout(2 * STATISTICS_SAVE_INTERVAL, feed.maintain_statistics(files.clone()));
     task.await.unwrap_err();
     for (journal, revision) in [(journal, 2), (journal_of(2).0, 0)] {
-        let mut statistics = Statistics {
-            loaded: load(&*files),
-            ..Statistics::default()
-        };
+        let mut statistics = Statistics { loaded: load(&*files), ..Statistics::default() };
         assert_eq!(statistics.index(&journal).unwrap().revision, revision);
     }
 }

@@ -137,10 +137,7 @@ impl Trace<'_> {
                     return Ok(None);
                 }
                 self.reads += 1;
-                let Batch {
-                    events,
-                    next: following,
-                } = events(self.journal, next, last)?;
+                let Batch { events, next: following } = events(self.journal, next, last)?;
                 next = following;
                 if self.revisions.len() >= MAX_TRACE_CACHE_EVENTS {
                     self.revisions.clear();

@@ -27,10 +27,7 @@ pub fn as_json(event: &Event) -> Value {
 
 /// Returns the event's violations as JSON, merged with event metadata such as the ID and revision.
 pub fn violations(event: &Event) -> Value {
-    let details = value(
-        &event.violations.clone().unwrap_or_default(),
-        JsonStyle::Cli,
-    );
+    let details = value(&event.violations.clone().unwrap_or_default(), JsonStyle::Cli);
     let metadata = json!({
         "event_id": event.id,
         "revision": event.revision,

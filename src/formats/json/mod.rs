@@ -40,10 +40,7 @@ pub struct Json {
 impl Json {
     /// Wraps `message` for serialization in the given style.
     pub fn new<M: Message + Name>(message: &M, style: JsonStyle) -> Self {
-        Self {
-            message: dynamic(message),
-            style,
-        }
+        Self { message: dynamic(message), style }
     }
 }
 
@@ -140,9 +137,7 @@ fn is_empty(value: &Value, kind: &Kind) -> bool {
 pub fn enum_value_name(kind: &EnumDescriptor, number: i32, style: JsonStyle) -> String {
     let unspecified = kind.default_value();
     let prefix = unspecified.name().trim_end_matches("UNSPECIFIED");
-    let value = kind
-        .get_value(number)
-        .unwrap_or_else(|| unspecified.clone());
+    let value = kind.get_value(number).unwrap_or_else(|| unspecified.clone());
     let enum_value_name = value.name().trim_start_matches(prefix);
     match style {
         JsonStyle::Rest => enum_value_name.to_ascii_lowercase(),
@@ -154,8 +149,7 @@ pub fn enum_value_name(kind: &EnumDescriptor, number: i32, style: JsonStyle) -> 
 pub fn enum_value_names(kind: &EnumDescriptor) -> Vec<(i32, String)> {
     let numbers = kind.values().map(|value| value.number());
     let set = numbers.filter(|number| *number != 0);
-    set.map(|number| (number, enum_value_name(kind, number, JsonStyle::Rest)))
-        .collect()
+    set.map(|number| (number, enum_value_name(kind, number, JsonStyle::Rest))).collect()
 }
 
 impl Serialize for Json {
@@ -230,9 +224,7 @@ impl Serialize for Member<'_> {
                 serializer.collect_seq(items.iter().map(|item| Member(item, kind, style)))
             }
             // The API uses no other field types.
-            _ => Err(S::Error::custom(format_args!(
-                "no JSON representation for {kind:?}"
-            ))),
+            _ => Err(S::Error::custom(format_args!("no JSON representation for {kind:?}"))),
         }
     }
 }
@@ -255,10 +247,7 @@ mod tests {
             decision: v1::Decision::Deny.into(),
             reason: v1::Reason::DefaultDeny.into(),
             revision: u64::MAX,
-            evaluated_at: Some(Timestamp {
-                seconds: 1_700_000_000,
-                nanos: 123_000_000,
-            }),
+            evaluated_at: Some(Timestamp { seconds: 1_700_000_000, nanos: 123_000_000 }),
             ..v1::CheckResponse::default()
         };
         let expected = json!({
@@ -278,14 +267,9 @@ mod tests {
             "service": "", "score": null, "score_before": null, "judged": 0, "violations": [],
         });
         assert_eq!(value(&score, JsonStyle::Cli), expected);
-        let anomaly = v1::Anomaly {
-            kind: v1::AnomalyKind::ManyChanges.into(),
-            ..v1::Anomaly::default()
-        };
-        let event = v1::Event {
-            anomaly: Some(anomaly),
-            ..v1::Event::default()
-        };
+        let anomaly =
+            v1::Anomaly { kind: v1::AnomalyKind::ManyChanges.into(), ..v1::Anomaly::default() };
+        let event = v1::Event { anomaly: Some(anomaly), ..v1::Event::default() };
         let event = value(&event, JsonStyle::Cli);
         assert_eq!(event["received_at"], "");
         assert_eq!(event["evidence_sha256"], "");
@@ -295,10 +279,7 @@ mod tests {
 
     #[test]
     fn unknown_decision_serializes_as_unspecified() {
-        let response = v1::CheckResponse {
-            decision: 99,
-            ..v1::CheckResponse::default()
-        };
+        let response = v1::CheckResponse { decision: 99, ..v1::CheckResponse::default() };
         assert_eq!(value(&response, JsonStyle::Rest)["decision"], "unspecified");
     }
 }

@@ -70,9 +70,7 @@ impl<'de> Visitor<'de> for Duplicates {
         while let Some(name) = map.next_key::<String>()? {
             let value = map.next_value_seed(self)?;
             if self == Self::Reject && fields.contains_key(&name) {
-                return Err(de::Error::custom(format_args!(
-                    "key `{name}` appears twice"
-                )));
+                return Err(de::Error::custom(format_args!("key `{name}` appears twice")));
             }
             insert(&mut fields, name, value)?;
         }

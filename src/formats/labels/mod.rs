@@ -134,11 +134,7 @@ fn identifier_counts(types: &[String]) -> Vec<String> {
 pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
     let with_rest = |covered: &[String], others: u32, noun: &str| match others {
         0 => covered.join(", "),
-        _ => format!(
-            "{} (not covered: {})",
-            covered.join(", "),
-            pluralize(others.into(), noun)
-        ),
+        _ => format!("{} (not covered: {})", covered.join(", "), pluralize(others.into(), noun)),
     };
     let due = utc_minute(&erasure.removed_by.unwrap_or_default());
     let (removed, kept) = match erasure.events {
@@ -146,10 +142,9 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
             format!("{}, by {due}", group_digits(counts.removed)),
             match counts.kept {
                 0 => "0".to_owned(),
-                kept => format!(
-                    "{} (shared with other identifiers or the cluster)",
-                    group_digits(kept)
-                ),
+                kept => {
+                    format!("{} (shared with other identifiers or the cluster)", group_digits(kept))
+                }
             },
         ),
         None => (format!("not counted; by {due}"), "not counted".to_owned()),
@@ -165,11 +160,7 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
         ),
         (
             "Namespaces",
-            with_rest(
-                &erasure.namespaces,
-                erasure.other_namespaces,
-                "related namespace",
-            ),
+            with_rest(&erasure.namespaces, erasure.other_namespaces, "related namespace"),
         ),
         ("Events to remove", removed),
         ("Events that stay", kept),
@@ -185,24 +176,12 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
             format!("linked identifiers in {names}, where their link is not recorded"),
         ));
     }
-    let count = |name: &str| {
-        erasure
-            .identifier_types
-            .iter()
-            .filter(|one| *one == name)
-            .count()
-    };
-    let counts = [
-        (count("account"), "accounts"),
-        (count("email"), "addresses"),
-    ];
+    let count = |name: &str| erasure.identifier_types.iter().filter(|one| *one == name).count();
+    let counts = [(count("account"), "accounts"), (count("email"), "addresses")];
     if let Some((count, noun)) = counts.iter().find(|(count, _)| *count > 1)
         && erasure.revision == 0
     {
-        fields.push((
-            "Warning",
-            format!("these {count} {noun} may belong to different people"),
-        ));
+        fields.push(("Warning", format!("these {count} {noun} may belong to different people")));
     } else if erasure.needs_several_accounts {
         let warning = "several accounts share these identifiers; also name the person's account";
         fields.push(("Warning", warning.to_owned()));
@@ -222,40 +201,21 @@ pub fn describe_event(event: &Event) -> String {
             let times = pluralize(found.count, "time");
             format!("{} {} ({times})", found.service, violation(found.kind()))
         }),
-        event
-            .anomaly
-            .as_ref()
-            .map(|found| anomaly(found.kind()).to_owned()),
+        event.anomaly.as_ref().map(|found| anomaly(found.kind()).to_owned()),
         event
             .membership
             .as_ref()
             .map(|node| format!("{} {}", membership_action(node.act()), node.node_id)),
-        event
-            .schema_floor
-            .as_ref()
-            .map(|floor| format!("version {}", floor.version)),
-        event
-            .purpose_rule
-            .as_ref()
-            .map(|rule| purpose_rule(rule).to_owned()),
+        event.schema_floor.as_ref().map(|floor| format!("version {}", floor.version)),
+        event.purpose_rule.as_ref().map(|rule| purpose_rule(rule).to_owned()),
         new_parent(event),
         event.removed_events.map(|count| pluralize(count, "event")),
         event.override_terms.as_ref().map(|terms| {
-            let scope = if terms.subject.is_some() {
-                "one person"
-            } else {
-                "everyone"
-            };
-            format!(
-                "applies to {scope} until {}",
-                rfc3339(terms.expires_at.as_ref())
-            )
+            let scope = if terms.subject.is_some() { "one person" } else { "everyone" };
+            format!("applies to {scope} until {}", rfc3339(terms.expires_at.as_ref()))
         }),
     ];
-    let parts: Vec<_> = [text]
-        .into_iter()
-        .chain(details.into_iter().flatten())
-        .collect();
+    let parts: Vec<_> = [text].into_iter().chain(details.into_iter().flatten()).collect();
     parts.join("; ")
 }
 
@@ -272,12 +232,8 @@ pub fn new_parent(event: &Event) -> Option<String> {
 pub fn purpose_rule(rule: &PurposeRule) -> &'static str {
     match rule {
         PurposeRule { removed: true, .. } => "removed",
-        PurposeRule {
-            essential: true, ..
-        } => "essential",
-        PurposeRule {
-            default_deny: true, ..
-        } => "denied by default",
+        PurposeRule { essential: true, .. } => "essential",
+        PurposeRule { default_deny: true, .. } => "denied by default",
         _ => "allowed by default",
     }
 }

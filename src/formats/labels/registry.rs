@@ -7,11 +7,7 @@ use refrain_proto::v1::{
 
 /// Summarizes a change that is awaiting approval.
 pub fn describe_pending(pending: &Pending) -> String {
-    match pending
-        .change
-        .as_ref()
-        .and_then(|wrapper| wrapper.change.as_ref())
-    {
+    match pending.change.as_ref().and_then(|wrapper| wrapper.change.as_ref()) {
         Some(Change::Purpose(purpose)) => format!(
             "purpose {}: {}{}",
             purpose.name,
@@ -26,11 +22,7 @@ pub fn describe_pending(pending: &Pending) -> String {
         }
         Some(Change::Settings(change)) => {
             let settings = change.settings.clone().unwrap_or_default();
-            format!(
-                "settings for {}: {}",
-                change.namespace,
-                self::settings(&settings)
-            )
+            format!("settings for {}: {}", change.namespace, self::settings(&settings))
         }
         Some(Change::Unlink(unlink)) => {
             let tokens = unlink.identifiers.iter().map(describe_identifier);
@@ -41,17 +33,10 @@ pub fn describe_pending(pending: &Pending) -> String {
             let mut parts: Vec<_> = unlink.identifiers.iter().map(describe_identifier).collect();
             parts.extend(unlink.together.then(|| "together".to_owned()));
             parts.extend(unlink.keep_opt_outs.then(|| "keeping opt-outs".to_owned()));
-            format!(
-                "namespace {}: unlink {}",
-                unlink.namespace,
-                parts.join(", ")
-            )
+            format!("namespace {}: unlink {}", unlink.namespace, parts.join(", "))
         }
         Some(Change::UndoImport(undo)) => {
-            format!(
-                "namespace {}: undo import {}",
-                undo.namespace, undo.import_id
-            )
+            format!("namespace {}: undo import {}", undo.namespace, undo.import_id)
         }
         None => "unknown change type; upgrade Refrain so that you can review this change before \
             you approve it"
@@ -94,10 +79,7 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
         .unknown_types
         .iter()
         .map(|name| format!("A named {name} identifier has no links here; check its spelling."));
-    unknown
-        .chain(ended)
-        .chain(notes.into_iter().flatten().map(String::from))
-        .collect()
+    unknown.chain(ended).chain(notes.into_iter().flatten().map(String::from)).collect()
 }
 
 /// Returns the warning for an override's unseen services, or `None` if there are none.
@@ -163,10 +145,7 @@ pub fn settings(settings: &NamespaceSettings) -> String {
             format!("Global Privacy Control applies only to {purposes}")
         }),
         (!linked_types.is_empty()).then(|| {
-            format!(
-                "the following identifier types can be linked: {}",
-                linked_types.join(", ")
-            )
+            format!("the following identifier types can be linked: {}", linked_types.join(", "))
         }),
         ask_again_after_days.map(|days| {
             format!(
@@ -177,18 +156,14 @@ pub fn settings(settings: &NamespaceSettings) -> String {
         match &**parent {
             "" => None,
             "-" => Some("the namespace has no parent".to_owned()),
-            parent => Some(format!(
-                "opt-outs in the parent namespace {parent} also apply"
-            )),
+            parent => Some(format!("opt-outs in the parent namespace {parent} also apply")),
         },
         (!phone_country.is_empty())
             .then(|| format!("the default country for phone numbers is {phone_country}")),
         match &*identifier_types.join(", ") {
             "" => None,
             "any" => Some("any identifier type is accepted".to_owned()),
-            types => Some(format!(
-                "checks and opt-ins accept only the identifier types {types}"
-            )),
+            types => Some(format!("checks and opt-ins accept only the identifier types {types}")),
         },
         match &*type_aliases.join(", ") {
             "" => None,

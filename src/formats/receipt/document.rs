@@ -110,11 +110,7 @@ pub(super) fn matches_receipt(
     receipt: &v1::Receipt,
 ) -> Result<bool, ReceiptInvalid> {
     let is_v1 = document["dct:conformsTo"] == DocumentVersion::V1.name();
-    let version = if is_v1 {
-        DocumentVersion::V1
-    } else {
-        DocumentVersion::V2
-    };
+    let version = if is_v1 { DocumentVersion::V1 } else { DocumentVersion::V2 };
     Ok(render(receipt, version)? == *document)
 }
 
@@ -184,11 +180,7 @@ pub(super) fn read(json: &[u8]) -> Result<(Value, v1::Receipt), ReceiptInvalid> 
     let event = to_proto::event(Event::decode(&leaf)?);
     let receipt = v1::Receipt {
         leaf,
-        inclusion_proof: proof
-            .inclusion
-            .iter()
-            .map(bytes)
-            .collect::<Result<_, _>>()?,
+        inclusion_proof: proof.inclusion.iter().map(bytes).collect::<Result<_, _>>()?,
         checkpoint: proof.checkpoint,
         event: Some(event),
     };

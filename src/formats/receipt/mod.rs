@@ -83,15 +83,10 @@ pub fn verify(
 ) -> Result<VerifiedReceipt, ReceiptInvalid> {
     let malformed = |reason: &str| ReceiptInvalid::Malformed(reason.to_owned());
     if receipt.inclusion_proof.len() > 64 || receipt.leaf.len() > limits::MAX_LEAF_BYTES {
-        return Err(malformed(
-            "the leaf or inclusion proof exceeds the maximum size",
-        ));
+        return Err(malformed("the leaf or inclusion proof exceeds the maximum size"));
     }
-    let proof: Option<Vec<Hash>> = receipt
-        .inclusion_proof
-        .iter()
-        .map(|hash| hash[..].try_into().ok())
-        .collect();
+    let proof: Option<Vec<Hash>> =
+        receipt.inclusion_proof.iter().map(|hash| hash[..].try_into().ok()).collect();
     let proof =
         proof.ok_or_else(|| malformed("each hash in the inclusion proof must be 32 bytes"))?;
     let (checkpoint, key) = Checkpoint::verify(&receipt.checkpoint, keys)?;
@@ -108,11 +103,7 @@ pub fn verify(
     {
         return Err(ReceiptInvalid::ContentMismatch);
     }
-    Ok(VerifiedReceipt {
-        event,
-        checkpoint,
-        key,
-    })
+    Ok(VerifiedReceipt { event, checkpoint, key })
 }
 
 /// Encodes a receipt as a JSON-LD document with the fields of ISO/IEC TS 27560.
@@ -130,10 +121,7 @@ pub fn to_json(receipt: &v1::Receipt) -> Result<serde_json::Value, ReceiptInvali
 /// missing, duplicate or modified member.
 pub fn verify_json(json: &[u8], keys: &VerifierKeys) -> Result<VerifiedReceipt, ReceiptInvalid> {
     if json.len() > limits::MAX_RECEIPT_BYTES {
-        let reason = format!(
-            "the document is larger than {} bytes",
-            limits::MAX_RECEIPT_BYTES
-        );
+        let reason = format!("the document is larger than {} bytes", limits::MAX_RECEIPT_BYTES);
         return Err(ReceiptInvalid::Malformed(reason));
     }
     let (document, receipt) = document::read(json)?;

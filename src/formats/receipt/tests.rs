@@ -41,10 +41,8 @@ pub fn events() -> Vec<Event> {
         tokens: subjects(&[1]),
     };
     driven.send(Body::EraseEvidence(erase)).unwrap();
-    let configure = ConfigureAnomalies {
-        request_id: driven.next_request_id(),
-        settings: thresholds(2),
-    };
+    let configure =
+        ConfigureAnomalies { request_id: driven.next_request_id(), settings: thresholds(2) };
     driven.send(Body::ConfigureAnomalies(configure)).unwrap();
     driven.opt_in(&[3], &["sale"]).unwrap();
     driven.opt_out(&[3], &["sale"]).unwrap();
@@ -59,14 +57,9 @@ fn event_json_includes_each_detail_type() {
         let event = json::value(&to_proto::event(event), JsonStyle::Rest);
         members.extend(event.as_object().unwrap().clone());
     }
-    for detail in [
-        "service",
-        "anomaly",
-        "anomaly_settings",
-        "membership",
-        "violations",
-        "erased_evidence",
-    ] {
+    for detail in
+        ["service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence"]
+    {
         assert!(members.contains_key(detail), "{detail}");
     }
 }
@@ -98,11 +91,7 @@ fn events_with_receipts() -> (Vec<Event>, Vec<v1::Receipt>) {
         peaks.extend(&hashes);
         peaks.root()
     };
-    let checkpoint = Checkpoint {
-        origin: origin(CLUSTER),
-        size,
-        root: root_of(&(0..size)),
-    };
+    let checkpoint = Checkpoint { origin: origin(CLUSTER), size, root: root_of(&(0..size)) };
     let receipts = (0..size).zip(&leaves).map(|(index, leaf)| {
         let proof: Vec<_> = inclusion(index, size).iter().map(root_of).collect();
         create(leaf, &proof, &checkpoint, &signer()).unwrap()
@@ -127,9 +116,7 @@ fn receipt_verifies_for_every_event() {
 #[test]
 fn document_has_iso_27560_fields() {
     let (events, receipts) = events_with_receipts();
-    let position = events
-        .iter()
-        .position(|event| event.kind == EventKind::OptOut);
+    let position = events.iter().position(|event| event.kind == EventKind::OptOut);
     let (event, receipt) = (&events[position.unwrap()], &receipts[position.unwrap()]);
     let document = to_json(receipt).unwrap();
     assert_eq!(document["@type"], "dpv:ConsentReceipt");
@@ -140,9 +127,7 @@ fn document_has_iso_27560_fields() {
     assert_eq!(first["dpv:hasPurpose"], "analytics");
     assert_eq!(first["dpv:hasConsentStatus"], "dpv:ConsentWithdrawn");
     assert_eq!(document["refrain:event"]["kind"], "opt_out");
-    let purpose = events
-        .iter()
-        .position(|event| event.kind == EventKind::Purpose);
+    let purpose = events.iter().position(|event| event.kind == EventKind::Purpose);
     let document = to_json(&receipts[purpose.unwrap()]).unwrap();
     assert_eq!(document["@type"], serde_json::Value::Null);
 }
@@ -191,10 +176,7 @@ fn bit_flip_in_protobuf_receipt_is_detected() {
             match v1::Receipt::decode(&damaged[..]) {
                 Ok(read) if read != *intact => {
                     let verified = verify(&read, &keys());
-                    assert!(
-                        verified.is_err(),
-                        "byte {position}, bit {bit}: {verified:?}"
-                    );
+                    assert!(verified.is_err(), "byte {position}, bit {bit}: {verified:?}");
                 }
                 _ => {}
             }
@@ -215,10 +197,7 @@ fn bit_flip_in_json_receipt_is_detected() {
             // The JSON contains no insignificant whitespace, so every bit flip changes the document
             // and must fail verification.
             let verified = verify_json(&damaged, &keys());
-            assert!(
-                verified.is_err(),
-                "byte {position}, bit {bit}: {verified:?}"
-            );
+            assert!(verified.is_err(), "byte {position}, bit {bit}: {verified:?}");
         }
     }
 }
@@ -311,20 +290,14 @@ fn missing_or_extra_member_is_rejected() {
     let mut more = document;
     more["dpv:hasNotice"] = "https://example.com/notice".into();
     let json = serde_json::to_vec(&more).unwrap();
-    assert_eq!(
-        verify_json(&json, &keys()),
-        Err(ReceiptInvalid::ContentMismatch)
-    );
+    assert_eq!(verify_json(&json, &keys()), Err(ReceiptInvalid::ContentMismatch));
 }
 
 #[test]
 fn receipt_signed_by_untrusted_key_is_rejected() {
     let (_, receipts) = events_with_receipts();
     let other = JournalSigner::new(&origin(CLUSTER), &[2; 32]);
-    for known in [
-        VerifierKeys::default(),
-        VerifierKeys::new([other.verifier_key()]),
-    ] {
+    for known in [VerifierKeys::default(), VerifierKeys::new([other.verifier_key()])] {
         let verified = verify(&receipts[1], &known);
         assert_eq!(verified, Err(NoteInvalid::SignedByNobodyKnown.into()));
     }

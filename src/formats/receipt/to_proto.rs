@@ -78,21 +78,13 @@ pub fn event(event: Event) -> v1::Event {
         Detail::Violations(details) => message.violations = Some(violations(&details)),
         Detail::ErasedEvidence(erased) => {
             message.erased_evidence = Some(v1::ErasedEvidence {
-                tokens: erased
-                    .tokens
-                    .iter()
-                    .map(|subject| token(subject, 0))
-                    .collect(),
+                tokens: erased.tokens.iter().map(|subject| token(subject, 0)).collect(),
                 revisions: erased.revisions,
             });
         }
         Detail::EvidenceRead(read) => {
             message.evidence_read = Some(v1::EvidenceRead {
-                tokens: read
-                    .tokens
-                    .iter()
-                    .map(|subject| token(subject, 0))
-                    .collect(),
+                tokens: read.tokens.iter().map(|subject| token(subject, 0)).collect(),
                 revision: read.revision,
                 reason: read.reason,
             });
@@ -102,10 +94,9 @@ pub fn event(event: Event) -> v1::Event {
         }
         Detail::Unlinked(tokens) => message.linked = vec![linked(&tokens)],
         Detail::Erasure(erasure) => {
-            let counts = erasure.counts.map(|counts| v1::ErasedEventCounts {
-                removed: counts.removed,
-                kept: counts.kept,
-            });
+            let counts = erasure
+                .counts
+                .map(|counts| v1::ErasedEventCounts { removed: counts.removed, kept: counts.kept });
             message.erasure = Some(v1::Erasure {
                 is_first: erasure.is_first,
                 counts,
@@ -137,12 +128,8 @@ pub fn token(subject: &SubjectToken, previous_revision: u64) -> v1::EventToken {
 
 /// Converts one person's linked tokens to an API message, keeping only the primary tokens.
 pub fn linked(tokens: &[SubjectToken]) -> v1::LinkedIdentifiers {
-    let named = tokens
-        .iter()
-        .filter(|subject| subject.role == TokenRole::Primary);
-    v1::LinkedIdentifiers {
-        tokens: named.map(|subject| token(subject, 0)).collect(),
-    }
+    let named = tokens.iter().filter(|subject| subject.role == TokenRole::Primary);
+    v1::LinkedIdentifiers { tokens: named.map(|subject| token(subject, 0)).collect() }
 }
 
 fn membership(record: &RecordMembership) -> v1::Membership {

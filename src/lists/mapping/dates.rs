@@ -56,13 +56,8 @@ impl DateKind {
     pub fn of(name: &str) -> Self {
         let words = name_words(name);
         let is_only = |own: &str, others: &str| {
-            let known = [own, others, TIMES, PARTICLES]
-                .into_iter()
-                .flat_map(str::split_whitespace);
-            has_word(name, own)
-                && words
-                    .iter()
-                    .all(|word| known.clone().any(|known| known == word))
+            let known = [own, others, TIMES, PARTICLES].into_iter().flat_map(str::split_whitespace);
+            has_word(name, own) && words.iter().all(|word| known.clone().any(|known| known == word))
         };
         match () {
             () if roles::is_plain_opt_out(name) => Self::OptOut,
@@ -112,16 +107,9 @@ impl Resolved {
                 _ => column.dates.unreadable == 0 && !column.dates.conflicts_with(order),
             }
         };
-        let found = self
-            .time_candidates(names, &self.survey)
-            .into_iter()
-            .filter(is_readable);
+        let found = self.time_candidates(names, &self.survey).into_iter().filter(is_readable);
         let rank = |&(kind, index): &(DateKind, usize)| {
-            (
-                kind,
-                self.survey.columns[index].dates.readable,
-                &names[index],
-            )
+            (kind, self.survey.columns[index].dates.readable, &names[index])
         };
         found.max_by_key(rank).map(|(_, index)| index)
     }
@@ -142,15 +130,9 @@ impl Resolved {
         if topics.is_empty() {
             return !dates_other_choice(name, names, purposes);
         }
-        let mut scopes = self
-            .mapping
-            .rules
-            .iter()
-            .flat_map(|rule| specific_topics(&rule.column));
+        let mut scopes = self.mapping.rules.iter().flat_map(|rule| specific_topics(&rule.column));
         !purposes.is_empty()
-            && purposes
-                .chunks(1)
-                .all(|purpose| roles::may_concern(name, purpose))
+            && purposes.chunks(1).all(|purpose| roles::may_concern(name, purpose))
             && scopes.all(|scope| topics.contains(&scope))
     }
 
@@ -161,15 +143,9 @@ impl Resolved {
             self.columns.iter().all(|column| column.0 != *index)
                 && (roles::is_opt_out_time(name) || has_times(name, &survey.columns[*index]))
         });
-        let mut found: Vec<_> = dated
-            .map(|index| (DateKind::of(&names[index]), index))
-            .collect();
+        let mut found: Vec<_> = dated.map(|index| (DateKind::of(&names[index]), index)).collect();
         // The columns tell an export from a list, because a short export may have only opt-outs.
-        let deciding = self
-            .mapping
-            .rules
-            .iter()
-            .filter(|rule| Matcher::new(rule).can_skip());
+        let deciding = self.mapping.rules.iter().filter(|rule| Matcher::new(rule).can_skip());
         // Next to a deciding column, `newsletter: daily` only names a list.
         let has_rule = deciding.clone().next().is_some();
         let columns = names.iter().zip(&survey.columns).filter(|(name, column)| {
@@ -187,22 +163,15 @@ impl Resolved {
             .chain(choices)
             .chain(self.user.only_if.keys())
             .collect();
-        let are_named = |words| {
-            deciding
-                .iter()
-                .all(|name| has_word(name, words) && !has_word(name, "last"))
-        };
+        let are_named =
+            |words| deciding.iter().all(|name| has_word(name, words) && !has_word(name, "last"));
         let weakest = match self.export {
             Some(export) if !export.lists_everyone => DateKind::Created,
             _ if self.doubts_unmarked || !self.selection_questions(names, survey).is_empty() => {
                 DateKind::StatusChanged
             }
             _ if found.iter().any(|entry| entry.0 == DateKind::Unrelated) => {
-                if deciding.is_empty() {
-                    DateKind::Entry
-                } else {
-                    DateKind::StatusChanged
-                }
+                if deciding.is_empty() { DateKind::Entry } else { DateKind::StatusChanged }
             }
             _ if are_named("action body channel event keyword") => DateKind::Unknown,
             _ if are_named("choice decision preference") => DateKind::Entry,
@@ -228,9 +197,7 @@ impl Resolved {
     fn stamps_status(&self, name: &str, names: &[String], survey: &Survey) -> bool {
         let rules = self.mapping.rules.iter();
         let indexes = rules.filter_map(|rule| position(names, &rule.column));
-        let mut deciding = indexes
-            .filter(|index| !survey.columns[*index].is_blank())
-            .peekable();
+        let mut deciding = indexes.filter(|index| !survey.columns[*index].is_blank()).peekable();
         deciding.peek().is_some()
             && deciding.all(|index| {
                 simplified(name) == simplified(&names[index]) + "timestamp"
@@ -262,10 +229,8 @@ impl Resolved {
 
     /// Returns the question about a time column that cannot be read reliably.
     pub fn time_question(&self) -> Option<Question> {
-        let (column, cells) = (
-            self.mapping.time_column.clone()?,
-            &self.survey.columns[self.time_column?],
-        );
+        let (column, cells) =
+            (self.mapping.time_column.clone()?, &self.survey.columns[self.time_column?]);
         let dates = &cells.dates;
         let is_inconsistent = dates.conflicts_with(self.mapping.date_format);
         if is_inconsistent && !(dates.has_day_first && dates.has_month_first) {
@@ -295,20 +260,13 @@ fn specific_topics(name: &str) -> Vec<&'static str> {
 /// Returns whether a time column may be about email, while the purposes have a flag of their own
 /// such as `Do Not Sell`.
 fn dates_other_choice(time: &str, names: &[String], purposes: &[String]) -> bool {
-    let is_for = |channel| {
-        purposes
-            .iter()
-            .any(|purpose| scope::applies(Some(channel), purpose))
-    };
+    let is_for = |channel| purposes.iter().any(|purpose| scope::applies(Some(channel), purpose));
     if purposes.is_empty() || is_for("marketing.email") {
         return false;
     }
-    let flags = names
-        .iter()
-        .filter(|name| roles::is_choice(name) && scope::has_topic(name));
+    let flags = names.iter().filter(|name| roles::is_choice(name) && scope::has_topic(name));
     let (own, other): (Vec<_>, Vec<_>) = flags.partition(|name| roles::may_concern(name, purposes));
     let is_unsubscribe = |name: &str| simplified(name).contains("unsub");
     let is_foreign = is_unsubscribe(time) && !is_for("marketing.sms");
-    own.iter()
-        .any(|name| !other.is_empty() || (is_foreign && !is_unsubscribe(name)))
+    own.iter().any(|name| !other.is_empty() || (is_foreign && !is_unsubscribe(name)))
 }

@@ -13,12 +13,8 @@ use crate::columns::{ColumnKind, simplified};
 const FILES: &[&str] = include!(concat!(env!("OUT_DIR"), "/exports.rs"));
 
 /// A test verifies that every file is valid.
-pub static EXPORTS: LazyLock<Vec<Export>> = LazyLock::new(|| {
-    FILES
-        .iter()
-        .filter_map(|text| toml::from_str(text).ok())
-        .collect()
-});
+pub static EXPORTS: LazyLock<Vec<Export>> =
+    LazyLock::new(|| FILES.iter().filter_map(|text| toml::from_str(text).ok()).collect());
 
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, serde(deny_unknown_fields))]
@@ -43,16 +39,9 @@ pub struct Export {
 /// Returns the most specific format that matches the column names.
 pub fn recognize(names: &[String]) -> Option<&'static Export> {
     let keys: Vec<String> = names.iter().map(|name| simplified(name)).collect();
-    let matches = |export: &&Export| {
-        export
-            .header
-            .iter()
-            .all(|name| keys.contains(&simplified(name)))
-    };
-    EXPORTS
-        .iter()
-        .filter(matches)
-        .max_by_key(|export| export.header.len())
+    let matches =
+        |export: &&Export| export.header.iter().all(|name| keys.contains(&simplified(name)));
+    EXPORTS.iter().filter(matches).max_by_key(|export| export.header.len())
 }
 
 /// Returns the format that the column names would match if one of them had not been changed.
@@ -62,45 +51,28 @@ pub fn resemble(names: &[String]) -> Option<&'static Export> {
     let keys: Vec<String> = names.iter().map(|name| simplified(name)).collect();
     let is_close = |export: &&Export| {
         let header = export.header.iter();
-        let matched = header
-            .filter(|name| keys.contains(&simplified(name)))
-            .count();
+        let matched = header.filter(|name| keys.contains(&simplified(name))).count();
         // Ignored columns such as `Membership Status` occur in many products.
-        let is_ignored = |name: &String| {
-            export
-                .mapping
-                .columns
-                .get(name)
-                .is_some_and(|kind| kind == "ignore")
-        };
+        let is_ignored =
+            |name: &String| export.mapping.columns.get(name).is_some_and(|kind| kind == "ignore");
         let known = names.iter().filter(|name| {
             export.knows(name) && (export.header.contains(name) || !is_ignored(name))
         });
-        let known: Vec<&String> = known
-            .filter(|name| ColumnKind::by_name(name).is_none())
-            .collect();
+        let known: Vec<&String> =
+            known.filter(|name| ColumnKind::by_name(name).is_none()).collect();
         matched + 1 == export.header.len()
             && (matched >= 3
                 || known.len() >= 3
-                || known
-                    .iter()
-                    .any(|name| simplified(name).len() >= DISTINCTIVE_BYTES))
+                || known.iter().any(|name| simplified(name).len() >= DISTINCTIVE_BYTES))
     };
-    EXPORTS
-        .iter()
-        .filter(is_close)
-        .max_by_key(|export| export.header.len())
+    EXPORTS.iter().filter(is_close).max_by_key(|export| export.header.len())
 }
 
 impl Export {
     /// Returns whether the format mentions a column.
     pub fn knows(&self, name: &str) -> bool {
         let rules = self.mapping.rules.iter().map(|rule| &rule.column);
-        let mut known = self
-            .header
-            .iter()
-            .chain(self.mapping.columns.keys())
-            .chain(rules);
+        let mut known = self.header.iter().chain(self.mapping.columns.keys()).chain(rules);
         let key = simplified(name);
         known.any(|known| simplified(known) == key)
     }

@@ -86,15 +86,8 @@ impl<'a> Context<'a> {
                 && simplified(name) == "newsletter"
                 && column.has(Word::No)
                 && column.has_only(FLAGS));
-        let meaning = if is_certain {
-            named_role
-        } else {
-            self.confirm(name, named_role, column)
-        };
-        let mut rule = Rule {
-            column: name.clone(),
-            ..Rule::default()
-        };
+        let meaning = if is_certain { named_role } else { self.confirm(name, named_role, column) };
+        let mut rule = Rule { column: name.clone(), ..Rule::default() };
         let is_vague = !is_certain
             && matches!(named_role, Role::OptOutFlag | Role::Detail)
             && meaning == named_role
@@ -106,18 +99,9 @@ impl<'a> Context<'a> {
         };
         let with_purpose = |purpose: Option<&str>| {
             let purpose = purpose.map(str::to_owned);
-            (
-                Rule {
-                    purpose,
-                    ..rule.clone()
-                },
-                confidence,
-            )
+            (Rule { purpose, ..rule.clone() }, confidence)
         };
-        self.purposes(name, meaning, column)
-            .into_iter()
-            .map(with_purpose)
-            .collect()
+        self.purposes(name, meaning, column).into_iter().map(with_purpose).collect()
     }
 
     /// Returns the role of a column whose name is not conclusive.
@@ -145,10 +129,7 @@ impl<'a> Context<'a> {
             }
             Role::Message
                 if has_opt_out
-                    && column
-                        .values()
-                        .iter()
-                        .any(|value| Word::is_stop_keyword(&key(value.0))) =>
+                    && column.values().iter().any(|value| Word::is_stop_keyword(&key(value.0))) =>
             {
                 role
             }
@@ -191,11 +172,7 @@ impl<'a> Context<'a> {
         column: &ColumnSurvey,
     ) -> Option<Confidence> {
         let doubtful_if = |is_doubtful| {
-            Some(if is_doubtful {
-                Confidence::Doubtful
-            } else {
-                Confidence::Certain
-            })
+            Some(if is_doubtful { Confidence::Doubtful } else { Confidence::Certain })
         };
         let has_opt_out = column.has_any(OPT_OUTS);
         let name = simplified(&rule.column);
@@ -216,11 +193,7 @@ impl<'a> Context<'a> {
                 assign(rule, column, Word::No, Effect::NoEffect);
                 // A person who subscribes again may keep the time of the earlier opt-out.
                 let is_partial = column.has(Word::Date) && column.has(Word::Blank);
-                Some(if is_partial {
-                    Confidence::Likely
-                } else {
-                    Confidence::Certain
-                })
+                Some(if is_partial { Confidence::Likely } else { Confidence::Certain })
             }
             Role::OptOutFlag => {
                 rule.words = Some(Words::OptOutFlag);
@@ -281,21 +254,14 @@ impl<'a> Context<'a> {
     /// Returns the purposes that a column is about. `None` stands for every purpose.
     fn purposes(&self, name: &str, role: Role, column: &ColumnSurvey) -> Vec<Option<&'static str>> {
         let words = name_words(name);
-        let mut topics = if role == Role::Message {
-            Vec::new()
-        } else {
-            scope::topics(&words)
-        };
+        let mut topics = if role == Role::Message { Vec::new() } else { scope::topics(&words) };
         // Next to `Do Not Email`, `Do Not Mail` is about postal mail.
         let sibling = simplified(name).replace("mail", "email");
         if sibling != simplified(name) && self.keys.contains(&sibling) {
             topics = vec!["marketing.post"];
         }
-        let says_opt_out = |text: &str| {
-            ["optout", "optedout"]
-                .iter()
-                .any(|stem| simplified(text).contains(stem))
-        };
+        let says_opt_out =
+            |text: &str| ["optout", "optedout"].iter().any(|stem| simplified(text).contains(stem));
         let is_general = match role {
             Role::Status => column.values().iter().any(|value| says_opt_out(value.0)),
             Role::Annotation => true,
@@ -338,11 +304,7 @@ impl<'a> Context<'a> {
         let is_relevant = purposes.iter().all(|purpose| scope::is_marketing(purpose))
             || values.iter().any(is_purpose);
         let has_others = related.len() < values.len();
-        related.extend(
-            self.survey.columns[index]
-                .has(Word::Blank)
-                .then(String::new),
-        );
+        related.extend(self.survey.columns[index].has(Word::Blank).then(String::new));
         (is_complete && is_relevant && has_others).then_some(related)
     }
 }

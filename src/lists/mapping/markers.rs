@@ -68,9 +68,7 @@ fn is_prohibition(text: &str) -> bool {
 
 /// Returns whether `tag` is a serialized field such as `unsubscribed: false`.
 fn is_unset_field(tag: &str) -> bool {
-    let value = tag
-        .rsplit_once([':', '='])
-        .map(|(_, value)| Word::of(value));
+    let value = tag.rsplit_once([':', '=']).map(|(_, value)| Word::of(value));
     matches!(value, Some(Word::No | Word::Blank))
 }
 
@@ -96,10 +94,7 @@ fn position(words: &[String]) -> Option<usize> {
 fn may_match(text: &str) -> bool {
     let has_prefix = |bytes: &[u8]| {
         // The limit keeps a cell with long runs of other characters from taking quadratic time.
-        let letters = bytes
-            .iter()
-            .take(16)
-            .filter(|byte| byte.is_ascii_alphabetic());
+        let letters = bytes.iter().take(16).filter(|byte| byte.is_ascii_alphabetic());
         let initial = bytes[0].to_ascii_lowercase().wrapping_sub(b'a');
         let mut prefixes = PREFIXES.get(usize::from(initial)).into_iter().flatten();
         prefixes.any(|prefix| {

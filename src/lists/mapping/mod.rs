@@ -77,9 +77,7 @@ pub struct Mapping {
 fn deserialize_country<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Region>, D::Error> {
     match Region::parse(&String::deserialize(input)?) {
         Ok(region) if region.is_country() => Ok(Some(region)),
-        _ => Err(D::Error::custom(
-            "expected an ISO 3166-1 country code, such as US",
-        )),
+        _ => Err(D::Error::custom("expected an ISO 3166-1 country code, such as US")),
     }
 }
 
@@ -104,12 +102,7 @@ impl Mapping {
         // list by mistake.
         toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error: toml::de::Error| {
             let offset = error.span().map_or(0, |span| span.start);
-            let line = text
-                .bytes()
-                .take(offset)
-                .filter(|byte| *byte == b'\n')
-                .count()
-                + 1;
+            let line = text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;
             format!("line {line}: {}", error.message())
         })
     }
@@ -144,8 +137,7 @@ impl Mapping {
                 None => added.push(rule),
             }
         }
-        self.rules
-            .retain(|old| !indexes.contains_key(&name_key(&old.column)));
+        self.rules.retain(|old| !indexes.contains_key(&name_key(&old.column)));
         self.rules.extend(added);
     }
 }

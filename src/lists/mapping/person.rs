@@ -24,18 +24,12 @@ pub fn named_columns(names: &[String], mapping: &Mapping) -> Columns {
             .or_else(|| ColumnKind::by_name(name))
     };
     let kinds = names.iter().map(kind).enumerate();
-    kinds
-        .filter_map(|(index, kind)| Some((index, kind?)))
-        .collect()
+    kinds.filter_map(|(index, kind)| Some((index, kind?))).collect()
 }
 
 /// Removes the columns that are named after a channel, such as `SMS`, but have only yes and no.
 pub fn drop_flags(columns: &mut Columns, names: &[String], survey: &Survey, user: &Mapping) {
-    let chosen: Vec<usize> = user
-        .columns
-        .keys()
-        .filter_map(|name| position(names, name))
-        .collect();
+    let chosen: Vec<usize> = user.columns.keys().filter_map(|name| position(names, name)).collect();
     columns.retain(|(index, kind)| {
         let column = &survey.columns[*index];
         let is_flag =
@@ -71,11 +65,7 @@ pub fn candidate_columns(
     survey: &Survey,
     mapping: &Mapping,
 ) -> Vec<usize> {
-    let types = || {
-        columns
-            .iter()
-            .filter_map(|column| column.1.identifier_type())
-    };
+    let types = || columns.iter().filter_map(|column| column.1.identifier_type());
     if types().any(|known| known == kind || kind == "phone") {
         return Vec::new();
     }
@@ -93,24 +83,16 @@ pub fn candidate_columns(
             }
             _ => 0,
         };
-        let mixed = if kind == "email" {
-            column.international_numbers
-        } else {
-            0
-        };
+        let mixed = if kind == "email" { column.international_numbers } else { 0 };
         found > 0 && (found + mixed) * 2 >= column.filled
     };
     let is_unused = |index: &usize| columns.iter().all(|column| column.0 != *index);
     let indexes = (0..survey.columns.len()).filter(is_unused);
-    let mut found: Vec<usize> = indexes
-        .filter(|index| is_candidate(&survey.columns[*index]))
-        .collect();
+    let mut found: Vec<usize> =
+        indexes.filter(|index| is_candidate(&survey.columns[*index])).collect();
     let is_for_calls = kind == "email" && !scope::may_need(kind, &mapping.purposes);
     let is_third_party = |index: &usize| {
-        let words = names
-            .get(*index)
-            .map(|name| name_words(name))
-            .unwrap_or_default();
+        let words = names.get(*index).map(|name| name_words(name)).unwrap_or_default();
         // A dialer records the agent as its user.
         let is_agent = is_for_calls && matches!(&*words.concat(), "login" | "operator" | "user");
         is_agent || words.iter().any(|word| THIRD_PARTY.contains(&&**word))
@@ -122,11 +104,7 @@ pub fn candidate_columns(
     if has_alternative || !found.iter().all(is_third_party) {
         found.retain(|index| !is_third_party(index));
     }
-    if found
-        .iter()
-        .any(|index| has_numbers(&survey.columns[*index]))
-        && kind == "phone"
-    {
+    if found.iter().any(|index| has_numbers(&survey.columns[*index])) && kind == "phone" {
         found.retain(|index| has_numbers(&survey.columns[*index]));
     }
     found
@@ -148,9 +126,7 @@ pub fn infer_columns(
         };
         let is_direction = |index: &usize| {
             let words = name_words(&name(*index));
-            words
-                .iter()
-                .any(|word| matches!(&**word, "from" | "to" | "sender" | "source"))
+            words.iter().any(|word| matches!(&**word, "from" | "to" | "sender" | "source"))
         };
         // An identifier that every row shares is not the person's. In a message log, however, it
         // could be the only person who wrote in.
@@ -158,10 +134,8 @@ pub fn infer_columns(
             found.retain(is_varied);
         }
         // Names such as `Contact` and `Second Contact` describe one person.
-        let keys: Vec<String> = found
-            .iter()
-            .map(|index| name_words(&name(*index)).concat())
-            .collect();
+        let keys: Vec<String> =
+            found.iter().map(|index| name_words(&name(*index)).concat()).collect();
         let is_one_person = keys.iter().any(|stem| {
             stem.len() > 3
                 && stem != "column"
@@ -172,11 +146,7 @@ pub fn infer_columns(
             let columns = found.into_iter().map(name).collect();
             return Err(Question::Person { kind, columns });
         }
-        columns.extend(
-            found
-                .into_iter()
-                .map(|index| (index, ColumnKind::Value(kind.to_owned()))),
-        );
+        columns.extend(found.into_iter().map(|index| (index, ColumnKind::Value(kind.to_owned()))));
     }
     Ok(())
 }

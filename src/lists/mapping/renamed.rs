@@ -21,9 +21,7 @@ impl RuleBuilder<'_> {
         let missing = rules.filter(|rule| !keys.contains(&simplified(&rule.column)));
         let purposes = &self.mapping.purposes;
         let is_related = |rule: &&Rule| {
-            purposes
-                .iter()
-                .any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
+            purposes.iter().any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
         };
         let missing: Vec<&Rule> = missing.filter(is_related).collect();
         for (index, (name, column)) in self.names.iter().zip(&self.survey.columns).enumerate() {
@@ -34,15 +32,8 @@ impl RuleBuilder<'_> {
                 && !export.knows(name)
                 && roles::may_concern(name, purposes)
             {
-                let rule = Rule {
-                    column: name.clone(),
-                    ..Rule::default()
-                };
-                let cause = if selects_all {
-                    Cause::UnknownValue
-                } else {
-                    Cause::Conflict
-                };
+                let rule = Rule { column: name.clone(), ..Rule::default() };
+                let cause = if selects_all { Cause::UnknownValue } else { Cause::Conflict };
                 set.questions.push(question(cause, &rule, column));
                 set.doubts_unmarked = true;
             }

@@ -59,9 +59,7 @@ pub fn resolve(
     let export_rules = export.map(|export| merge_export(&mut mapping, export, names));
     let mut columns = named_columns(names, &mapping);
     check_entries(columns.len(), "typed columns")?;
-    let has_purposes = columns
-        .iter()
-        .any(|column| column.1 == ColumnKind::Purposes);
+    let has_purposes = columns.iter().any(|column| column.1 == ColumnKind::Purposes);
     if mapping.purposes.is_empty() && !has_purposes {
         return Err(TableError::invalid(
             "there is no `purposes` column; specify the purpose with --purpose",
@@ -79,9 +77,7 @@ pub fn resolve(
     let is_foreign = |(index, kind): &(usize, ColumnKind)| {
         *kind == ColumnKind::Id && survey.columns[*index].typed_ids == 0
     };
-    let foreign: Columns = columns
-        .extract_if(.., |column| is_foreign(column))
-        .collect();
+    let foreign: Columns = columns.extract_if(.., |column| is_foreign(column)).collect();
     infer_columns(names, &mut columns, &survey, &mapping)?;
     if !columns.iter().any(|column| column.1.is_identifier()) || !survey.is_complete {
         let is_unused = |id: &(usize, ColumnKind)| columns.iter().all(|column| column.0 != id.0);
@@ -92,26 +88,17 @@ pub fn resolve(
         return Err(TableError::invalid(NO_IDENTIFIER_COLUMN));
     }
     check_entries(columns.len(), "typed columns")?;
-    let has_phones = columns
-        .iter()
-        .any(|column| column.1.identifier_type() == Some("phone"));
+    let has_phones = columns.iter().any(|column| column.1.identifier_type() == Some("phone"));
     let country_column = country_column(names, &columns, &mapping)
         .filter(|_| has_phones || user.country_column.is_some());
 
     let name = |index: usize| column_name(names, index);
     let in_header = columns.iter().filter(|column| column.0 < names.len());
-    mapping.columns = in_header
-        .map(|(index, kind)| (name(*index), kind.to_string()))
-        .collect();
+    mapping.columns = in_header.map(|(index, kind)| (name(*index), kind.to_string())).collect();
     mapping.country_column = country_column.map(name);
     let mut notes = mistyped_columns(names, &columns, &survey);
-    let builder = RuleBuilder {
-        names,
-        survey: &survey,
-        columns: &columns,
-        mapping: &mapping,
-        export,
-    };
+    let builder =
+        RuleBuilder { names, survey: &survey, columns: &columns, mapping: &mapping, export };
     for (column, values) in &user.only_if {
         notes.extend(builder.absent_values(column, values));
     }
@@ -123,10 +110,7 @@ pub fn resolve(
     mapping.rules = set.rules;
     mapping.only_if.extend(set.conditions);
 
-    let selecting = mapping
-        .rules
-        .iter()
-        .filter(|rule| rule.words != Some(Words::Marker));
+    let selecting = mapping.rules.iter().filter(|rule| rule.words != Some(Words::Marker));
     let selecting = selecting.chain(&set.withheld).map(|rule| &rule.column);
     let selecting = selecting.chain(mapping.only_if.keys());
     let mut taken: HashSet<usize> = selecting.filter_map(|name| position(names, name)).collect();
@@ -146,9 +130,7 @@ pub fn resolve(
         questions: set.questions,
         doubts_unmarked: set.doubts_unmarked,
         selects_all: set.selects_all && !is_known_list,
-        unread: (0..names.len())
-            .filter(|index| !taken.contains(index))
-            .collect(),
+        unread: (0..names.len()).filter(|index| !taken.contains(index)).collect(),
         withheld: set.withheld,
         is_named_list: false,
     })
@@ -177,14 +159,10 @@ fn merge_export(mapping: &mut Mapping, export: &Export, names: &[String]) -> Vec
     let has_person = mapping.columns.values().any(is_identifier);
     let used = mapping.columns.keys().chain(mapping.only_if.keys());
     let used = used.chain(mapping.rules.iter().map(|rule| &rule.column));
-    let used = used
-        .chain(&mapping.time_column)
-        .chain(&mapping.country_column);
+    let used = used.chain(&mapping.time_column).chain(&mapping.country_column);
     let used: Vec<usize> = used.filter_map(|name| position(names, name)).collect();
     let find = |name: &String| {
-        let index = names
-            .iter()
-            .position(|other| simplified(other) == simplified(name))?;
+        let index = names.iter().position(|other| simplified(other) == simplified(name))?;
         (!used.contains(&index)).then(|| names[index].clone())
     };
     let defaults = &export.mapping;
@@ -202,12 +180,7 @@ fn merge_export(mapping: &mut Mapping, export: &Export, names: &[String]) -> Vec
     if mapping.time_column.is_none() {
         mapping.time_column = defaults.time_column.as_ref().and_then(find);
     }
-    let bind = |rule: &Rule| {
-        Some(Rule {
-            column: find(&rule.column)?,
-            ..rule.clone()
-        })
-    };
+    let bind = |rule: &Rule| Some(Rule { column: find(&rule.column)?, ..rule.clone() });
     defaults.rules.iter().filter_map(bind).collect()
 }
 
@@ -227,10 +200,7 @@ impl Resolved {
         let withheld = self.withheld.iter().chain(saved.filter(is_applied));
         let withheld =
             withheld.filter_map(|rule| Some(Watch::for_rule(position(names, &rule.column)?, rule)));
-        let unread = self
-            .unread
-            .iter()
-            .filter(|index| !roles::is_about_past(&names[**index]));
+        let unread = self.unread.iter().filter(|index| !roles::is_about_past(&names[**index]));
         let unread = unread.filter_map(|index| {
             let column = Some(&self.survey.columns[*index]).filter(|_| self.survey.is_complete);
             Watch::for_column(*index, &names[*index], column, self.row_purposes())
@@ -242,10 +212,7 @@ impl Resolved {
 
     /// Returns the purposes of every row, or none if the rows have their own.
     fn row_purposes(&self) -> &[String] {
-        let has_own = self
-            .columns
-            .iter()
-            .any(|column| column.1 == ColumnKind::Purposes);
+        let has_own = self.columns.iter().any(|column| column.1 == ColumnKind::Purposes);
         if has_own { &[] } else { &self.mapping.purposes }
     }
 

@@ -61,16 +61,8 @@ const OPT_OUT_STEMS: &str = "abbestell abgemeldet abmeld afgemeld afmeld ausgetr
     配信停止";
 
 /// The words that can precede a stem in a name without separators, such as `EMAILOPTOUT`.
-const PREFIXES: [&str; 8] = [
-    "date",
-    "email",
-    "has",
-    "is",
-    "marketing",
-    "newsletter",
-    "sms",
-    "werbe",
-];
+const PREFIXES: [&str; 8] =
+    ["date", "email", "has", "is", "marketing", "newsletter", "sms", "werbe"];
 
 /// The endings of the consent stems.
 const ENDINGS: &str = "anmeldung d e ed ee ement en ent erlaubnis iert imiento s signup";
@@ -122,9 +114,7 @@ impl Name {
         self.0.iter().any(|word| {
             let tail = &joined[start..];
             start += word.len();
-            let mut unprefixed = PREFIXES
-                .iter()
-                .filter_map(|prefix| tail.strip_prefix(prefix));
+            let mut unprefixed = PREFIXES.iter().filter_map(|prefix| tail.strip_prefix(prefix));
             !tail.starts_with("subscriber") && (starts(tail) || unprefixed.any(starts))
         })
     }
@@ -137,10 +127,7 @@ impl Name {
 
     /// Returns whether another word reverses an opt-out, as in `Not Opted Out` or `DNC Clear`.
     fn is_negated_opt_out(&self) -> bool {
-        let negation = self
-            .0
-            .iter()
-            .position(|word| word == "never" || word == "not");
+        let negation = self.0.iter().position(|word| word == "never" || word == "not");
         let tail = negation.map(|at| Self(self.0[at + 1..].to_vec()));
         (!self.has_stem("donot") && tail.is_some_and(|tail| tail.has_stem(OPT_OUT_STEMS)))
             || (self.has(CLEARANCES) && self.has_stem("blacklist blocklist dnc suppression"))
@@ -149,23 +136,14 @@ impl Name {
     /// Returns whether every word is about consent. An unknown part of a compound word could
     /// reverse its meaning.
     fn is_plain_consent(&self) -> bool {
-        let lists = [
-            CONSENT_STEMS,
-            CONSENT_WORDS,
-            ENDINGS,
-            QUALIFIERS,
-            STATUS_WORDS,
-        ];
+        let lists = [CONSENT_STEMS, CONSENT_WORDS, ENDINGS, QUALIFIERS, STATUS_WORDS];
         let is_part =
             |part: &str| lists.iter().any(|list| is_in(list, part)) || scope::is_topic_word(part);
         let is_composed = |word: &String| {
             // The offsets up to which the word consists of known parts.
             let mut ends = vec![0];
             for end in 1..=word.len().min(COMPOUND_BYTES_MAX) {
-                if ends
-                    .iter()
-                    .any(|start| word.get(*start..end).is_some_and(is_part))
-                {
+                if ends.iter().any(|start| word.get(*start..end).is_some_and(is_part)) {
                     ends.push(end);
                 }
             }
@@ -194,13 +172,8 @@ pub fn names_opt_out(name: &str) -> bool {
 pub fn is_plain_opt_out(name: &str) -> bool {
     const WITHDRAWALS: &str = "revocation revoked withdrawal withdrawn";
     let name = Name(name_words(name));
-    let lists = [
-        OPT_OUT_WORDS,
-        TIMES,
-        PARTICLES,
-        WITHDRAWALS,
-        "added consent last request requested",
-    ];
+    let lists =
+        [OPT_OUT_WORDS, TIMES, PARTICLES, WITHDRAWALS, "added consent last request requested"];
     // A `Withdrawal Date` is as often about money or a course.
     let is_about_consent = name.has("consent") || (name.has(TIMES) && !name.has("withdrawal"));
     (name.is_opt_out() || (is_about_consent && name.has(WITHDRAWALS)))
@@ -298,10 +271,9 @@ pub fn classify(name: &str) -> (Role, bool) {
         () if name.has("reason") && (is_opt_out || key.contains("bounce")) => (Role::Detail, true),
         () if name.has(ANNOTATIONS) => (Role::Annotation, false),
         () if is_opt_out && name.has(DETAILS) => (Role::Detail, false),
-        () if is_opt_out => (
-            Role::OptOutFlag,
-            name.is_plain(&[OPT_OUT_WORDS, STATUS_WORDS], OPT_OUT_STEMS),
-        ),
+        () if is_opt_out => {
+            (Role::OptOutFlag, name.is_plain(&[OPT_OUT_WORDS, STATUS_WORDS], OPT_OUT_STEMS))
+        }
         () if name.has_stem(CAUSE_STEMS) => (Role::Cause, false),
         () if name.has(DETAILS) || name.has(OTHER_SUBJECTS) => (Role::Unknown, false),
         () if name.has(NEGATIONS) && (is_consent || has_topic || name.has("campaigns")) => {
@@ -310,11 +282,7 @@ pub fn classify(name: &str) -> (Role, bool) {
         () if is_consent => {
             let is_flag =
                 !name.has(STATUS_WORDS) || key.contains("consent") || key.contains("optin");
-            let role = if is_flag {
-                Role::ConsentFlag
-            } else {
-                Role::Status
-            };
+            let role = if is_flag { Role::ConsentFlag } else { Role::Status };
             (role, name.is_plain_consent())
         }
         // With `state`, the name is usually part of an address.

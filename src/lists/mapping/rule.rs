@@ -127,8 +127,7 @@ impl Rule {
     /// Adds the opt-out values of another rule from [`Self::opted_out_if`].
     pub(super) fn merge(&mut self, other: Self) {
         self.opted_out.extend(other.opted_out);
-        self.not_opted_out
-            .retain(|value| other.not_opted_out.contains(value));
+        self.not_opted_out.retain(|value| other.not_opted_out.contains(value));
     }
 
     /// Returns the value list for `effect`, which must not be [`Effect::Stop`].
@@ -214,20 +213,15 @@ impl Matcher {
         if self.listed.contains_key(&key) || self.effect(text) == Effect::OptedOut {
             return false;
         }
-        let listed = self
-            .listed
-            .iter()
-            .filter(|entry| *entry.1 == Effect::OptedOut);
+        let listed = self.listed.iter().filter(|entry| *entry.1 == Effect::OptedOut);
         let mut listed = listed.map(|entry| &**entry.0);
         let is_count = |key: &str| key.parse().is_ok_and(|count: u32| count > 0);
         let is_alike = |other: &str| {
             (is_count(&key) && is_count(other))
                 || flag(&key).is_some_and(|meaning| flag(other) == Some(meaning))
         };
-        matches!(
-            Word::exact(&key),
-            Some(Word::OptOut | Word::Ended | Word::Bounce)
-        ) || Word::is_stop_keyword(&key)
+        matches!(Word::exact(&key), Some(Word::OptOut | Word::Ended | Word::Bounce))
+            || Word::is_stop_keyword(&key)
             || markers::find(text, purposes).is_some()
             || listed.any(is_alike)
     }
@@ -240,9 +234,7 @@ impl Matcher {
         let is_listed_tag = |tag| self.listed.get(&self::key(tag)) == Some(&Effect::OptedOut);
         if self.words.is_none()
             && text.contains([',', ';', '|', '\n'])
-            && markers::tags(text)
-                .filter(|tag| !tag.is_empty())
-                .any(is_listed_tag)
+            && markers::tags(text).filter(|tag| !tag.is_empty()).any(is_listed_tag)
         {
             return Effect::OptedOut;
         }

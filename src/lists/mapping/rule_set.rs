@@ -89,10 +89,7 @@ impl RuleBuilder<'_> {
         if !self.mapping.only_if.is_empty() {
             return Ok(set);
         }
-        if let Some(rule) = self
-            .progress_rule(&set.rules)
-            .filter(|_| self.export.is_none())
-        {
+        if let Some(rule) = self.progress_rule(&set.rules).filter(|_| self.export.is_none()) {
             let question = question(Cause::EveryRow, rule, self.column(rule));
             set.questions.push(question);
             set.doubts_unmarked = true;
@@ -103,18 +100,13 @@ impl RuleBuilder<'_> {
         }
         let is_uncovered = |purpose: &&String| {
             scope::is_marketing(purpose)
-                && !set
-                    .rules
-                    .iter()
-                    .any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
+                && !set.rules.iter().any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
         };
         if let Some(export) = self.export.filter(|export| export.lists_everyone)
             && let Some(purpose) = self.mapping.purposes.iter().find(is_uncovered)
         {
-            set.questions.push(Question::Purpose {
-                export: export.name.clone(),
-                purpose: purpose.clone(),
-            });
+            set.questions
+                .push(Question::Purpose { export: export.name.clone(), purpose: purpose.clone() });
             set.doubts_unmarked = true;
         }
         Ok(set)
@@ -132,10 +124,8 @@ impl RuleBuilder<'_> {
         let has_only_hints = set.rules.iter().all(|rule| {
             let mut values = rule.opted_out.iter();
             roles::is_negative_flag(&rule.column, &[])
-                || (matches!(
-                    roles::classify(&rule.column).0,
-                    Role::Unknown | Role::Annotation
-                ) && values.all(|value| markers::find(value, &[]).is_some()))
+                || (matches!(roles::classify(&rule.column).0, Role::Unknown | Role::Annotation)
+                    && values.all(|value| markers::find(value, &[]).is_some()))
         });
         let covers_email = candidates.iter().any(|(rule, _)| {
             scope::applies(rule.purpose.as_deref(), "marketing.email")
@@ -148,10 +138,7 @@ impl RuleBuilder<'_> {
         let is_named = |rule: &Rule| roles::classify(&rule.column).0 != Role::Unknown;
         let has_channel = skipping.into_iter().any(|(rule, _)| {
             is_named(rule)
-                && rule
-                    .purpose
-                    .as_ref()
-                    .is_some_and(|scope| scope.starts_with("marketing."))
+                && rule.purpose.as_ref().is_some_and(|scope| scope.starts_with("marketing."))
         });
         let mut doubtful = Vec::new();
         for (mut rule, confidence) in candidates {
@@ -202,23 +189,14 @@ impl RuleBuilder<'_> {
         export_rules: Vec<Rule>,
         notes: &mut Vec<String>,
     ) -> Result<Vec<(Rule, Confidence)>, TableError> {
-        let taken = set
-            .rules
-            .iter()
-            .chain(&export_rules)
-            .map(|rule| &rule.column);
-        let taken = taken
-            .chain(self.mapping.only_if.keys())
-            .filter_map(|name| position(self.names, name));
-        let taken: Vec<usize> = taken
-            .chain(self.columns.iter().map(|column| column.0))
-            .collect();
+        let taken = set.rules.iter().chain(&export_rules).map(|rule| &rule.column);
+        let taken =
+            taken.chain(self.mapping.only_if.keys()).filter_map(|name| position(self.names, name));
+        let taken: Vec<usize> = taken.chain(self.columns.iter().map(|column| column.0)).collect();
         let has_only_phones = self.has_type("phone") && !self.has_type("email");
         let context = Context::new(self.names, self.survey, has_only_phones);
-        let mut candidates: Vec<_> = export_rules
-            .into_iter()
-            .map(|rule| (rule, Confidence::Certain))
-            .collect();
+        let mut candidates: Vec<_> =
+            export_rules.into_iter().map(|rule| (rule, Confidence::Certain)).collect();
         let purposes = &self.mapping.purposes;
         for index in (0..self.names.len()).filter(|index| !taken.contains(index)) {
             if let Some(channels) = context.related_channels(index, purposes) {
@@ -229,11 +207,7 @@ impl RuleBuilder<'_> {
             candidates.extend(context.infer(index));
             check_entries(set.rules.len() + candidates.len(), "rules")?;
         }
-        if self
-            .columns
-            .iter()
-            .any(|column| column.1 == ColumnKind::Purposes)
-        {
+        if self.columns.iter().any(|column| column.1 == ColumnKind::Purposes) {
             return Ok(candidates);
         }
         // A general opt-out column yields to one that names a purpose outside marketing.
@@ -245,9 +219,7 @@ impl RuleBuilder<'_> {
         };
         let is_superseded = purposes.iter().all(has_own_rule);
         let applies = |(rule, _): &(Rule, Confidence)| match &rule.purpose {
-            Some(scope) => purposes
-                .iter()
-                .any(|purpose| scope::applies(Some(scope), purpose)),
+            Some(scope) => purposes.iter().any(|purpose| scope::applies(Some(scope), purpose)),
             None => !is_superseded || !Matcher::new(rule).can_skip(),
         };
         let (related, unrelated): (Vec<_>, Vec<_>) = candidates.into_iter().partition(applies);
@@ -260,13 +232,9 @@ impl RuleBuilder<'_> {
             }
             set.unrelated.extend(position(self.names, &rule.column));
             if Matcher::new(&rule).can_skip() {
-                let (name, scope) = (
-                    escaped(&rule.column),
-                    rule.purpose.as_deref().unwrap_or("other purposes"),
-                );
-                notes.push(format!(
-                    "`{name}` is about {scope}, so it does not affect this import"
-                ));
+                let (name, scope) =
+                    (escaped(&rule.column), rule.purpose.as_deref().unwrap_or("other purposes"));
+                notes.push(format!("`{name}` is about {scope}, so it does not affect this import"));
             }
         }
         Ok(related)
@@ -277,9 +245,7 @@ impl RuleBuilder<'_> {
     }
 
     fn has_type(&self, kind: &str) -> bool {
-        self.columns
-            .iter()
-            .any(|column| column.1.identifier_type() == Some(kind))
+        self.columns.iter().any(|column| column.1.identifier_type() == Some(kind))
     }
 
     /// Returns whether `rule` is about a channel such as push, while the import is about all of
@@ -311,10 +277,7 @@ impl RuleBuilder<'_> {
         let has_progress = |rule: &&Rule| {
             let column = self.column(rule);
             let is_progress = |value: &(&str, u64)| {
-                matches!(
-                    &*key(value.0),
-                    "complete" | "completed" | "done" | "processing"
-                )
+                matches!(&*key(value.0), "complete" | "completed" | "done" | "processing")
             };
             rule.words == Some(Words::Status)
                 && column.values().iter().any(is_progress)
@@ -339,29 +302,16 @@ impl RuleBuilder<'_> {
         let is_absent =
             |value: &&String| Word::of(value) != Word::Blank && !keys.contains(&key(value));
         let warning = |value: &String| {
-            format!(
-                "no row has the value `{}` in `{}`",
-                escaped(value),
-                escaped(name)
-            )
+            format!("no row has the value `{}` in `{}`", escaped(value), escaped(name))
         };
-        values
-            .iter()
-            .filter(is_absent)
-            .take(LISTED_VALUES_MAX)
-            .map(warning)
-            .collect()
+        values.iter().filter(is_absent).take(LISTED_VALUES_MAX).map(warning).collect()
     }
 }
 
 /// Returns whether `rule` says of some row that it is not an opt-out.
 fn skips_rows(rule: &Rule, column: &ColumnSurvey) -> bool {
     let (matcher, blank) = (Matcher::new(rule), column.has(Word::Blank).then_some(""));
-    let mut values = column
-        .values()
-        .into_iter()
-        .map(|value| value.0)
-        .chain(blank);
+    let mut values = column.values().into_iter().map(|value| value.0).chain(blank);
     values.any(|value| matcher.effect(value) == Effect::NotOptedOut)
 }
 
@@ -377,13 +327,10 @@ fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
 fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, is_complete: bool) {
     let matcher = Matcher::new(rule);
     let values = column.values().into_iter().map(|value| value.0);
-    let declined: Vec<&str> = values
-        .filter(|value| matcher.is_new_opt_out(value, &[]))
-        .collect();
+    let declined: Vec<&str> = values.filter(|value| matcher.is_new_opt_out(value, &[])).collect();
     let is_printable = |value: &&str| ValueCount::printable(value, 1, Effect::Stop).is_some();
     if is_complete && !column.is_truncated && declined.iter().all(is_printable) {
-        rule.not_opted_out
-            .extend(declined.into_iter().map(str::to_owned));
+        rule.not_opted_out.extend(declined.into_iter().map(str::to_owned));
         rule.ask_about_new = true;
     }
 }
@@ -409,12 +356,7 @@ pub fn question(cause: Cause, rule: &Rule, column: &ColumnSurvey) -> Question {
             values.extend(ValueCount::printable(value, rows, effect));
         }
     }
-    Question::Rows {
-        cause,
-        column: rule.column.clone(),
-        values,
-        hidden,
-    }
+    Question::Rows { cause, column: rule.column.clone(), values, hidden }
 }
 
 /// Lists the column's values in `rule`, so that a saved mapping shows how each one is treated.

@@ -3,24 +3,14 @@
 pub const MARKETING: &str = "marketing";
 
 /// The top-level purposes of a new cluster, other than marketing.
-const OTHER_ROOTS: &[&str] = &[
-    "advertising",
-    "ai_training",
-    "analytics",
-    "personalization",
-    "profiling",
-    "sale",
-    "sharing",
-];
+const OTHER_ROOTS: &[&str] =
+    &["advertising", "ai_training", "analytics", "personalization", "profiling", "sale", "sharing"];
 
 /// Words in column and purpose names, and the purpose that each implies.
 const TOPICS: &[(&str, &[&str])] = &[
     ("sale", &["ccpa", "sale", "sell", "selling", "trade"]),
     ("sharing", &["share", "sharing"]),
-    (
-        "analytics",
-        &["analytics", "cookie", "cookies", "track", "tracking"],
-    ),
+    ("analytics", &["analytics", "cookie", "cookies", "track", "tracking"]),
     ("advertising", &["ads", "advertising"]),
     ("personalization", &["personalization"]),
     ("profiling", &["profiling"]),
@@ -30,21 +20,8 @@ const TOPICS: &[(&str, &[&str])] = &[
     ("marketing.fax", &["fax"]),
     ("marketing.post", &["post", "postal"]),
     ("marketing.sms", &["mobile", "sms", "text", "texts"]),
-    (
-        "marketing.phone",
-        &["call", "calls", "dnc", "phone", "telephone"],
-    ),
-    (
-        "marketing.email",
-        &[
-            "email",
-            "emails",
-            "mail",
-            "mailing",
-            "newsletter",
-            "newsletters",
-        ],
-    ),
+    ("marketing.phone", &["call", "calls", "dnc", "phone", "telephone"]),
+    ("marketing.email", &["email", "emails", "mail", "mailing", "newsletter", "newsletters"]),
 ];
 
 /// Returns the purposes that the words of a name imply.
@@ -117,11 +94,7 @@ pub fn applies(scope: Option<&str>, purpose: &str) -> bool {
 /// none. Text that names no topic is about marketing, unless it `is_general`.
 pub fn concerns(words: &[String], is_general: bool, purposes: &[String]) -> bool {
     // `DNC` stands for both "do not call" and "do not contact".
-    let words: Vec<String> = words
-        .iter()
-        .filter(|word| *word != "dnc")
-        .cloned()
-        .collect();
+    let words: Vec<String> = words.iter().filter(|word| *word != "dnc").cloned().collect();
     let is_about = |topic| purposes.iter().any(|purpose| applies(Some(topic), purpose));
     purposes.is_empty()
         || match &topics(&words)[..] {

@@ -104,10 +104,7 @@ impl Selection {
             });
             let effects: Vec<(usize, Effect)> = effects.collect();
             let with = |effect: Effect| {
-                effects
-                    .iter()
-                    .filter(move |entry| entry.1 == effect)
-                    .map(|entry| entry.0)
+                effects.iter().filter(move |entry| entry.1 == effect).map(|entry| entry.0)
             };
             // Returns the rule's purpose if it is narrower than the requested one.
             let channel = |index: usize| {
@@ -135,10 +132,7 @@ impl Selection {
                 },
                 // The person left some channels and stayed in others.
                 Some(left) if keeps_channel => {
-                    doubt = with(Effect::Stop)
-                        .find(is_other)
-                        .map(Doubt::UnknownValue)
-                        .or(doubt);
+                    doubt = with(Effect::Stop).find(is_other).map(Doubt::UnknownValue).or(doubt);
                     opted_out.extend(left.iter().map(|scope| (*scope).clone()));
                 }
                 _ => opted_out.push(purpose),
@@ -148,10 +142,7 @@ impl Selection {
             let mut seen = HashSet::new();
             opted_out.retain(|purpose| seen.insert(purpose.clone()));
         }
-        Verdict {
-            purposes: opted_out,
-            doubt,
-        }
+        Verdict { purposes: opted_out, doubt }
     }
 
     /// Returns the columns in which a row explicitly opts in, unlike a delivery or a blank.
@@ -159,13 +150,13 @@ impl Selection {
         let rules = self.rules.iter().filter(|rule| {
             let text = cell(fields, rule.column);
             let key = key(text);
-            let is_explicit = matches!(
-                Word::exact(&key),
-                Some(Word::Subscribed | Word::Yes | Word::No)
-            ) || matches!(
-                &*key,
-                "active" | "given" | "grant" | "granted" | "start" | "unstop"
-            ) || key.ends_with("resubscribe");
+            let is_explicit =
+                matches!(Word::exact(&key), Some(Word::Subscribed | Word::Yes | Word::No))
+                    || matches!(
+                        &*key,
+                        "active" | "given" | "grant" | "granted" | "start" | "unstop"
+                    )
+                    || key.ends_with("resubscribe");
             is_explicit && rule.matcher.effect(text) == Effect::NotOptedOut
         });
         rules.map(|rule| rule.column)

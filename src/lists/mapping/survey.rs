@@ -134,9 +134,7 @@ impl Survey {
     /// Adds a record, unless it is empty, a comment or a repeated header.
     pub fn add(&mut self, fields: &[impl AsRef<str>], names: &[String]) {
         let texts = || fields.iter().map(|field| field.as_ref().trim());
-        let is_note = fields
-            .first()
-            .is_some_and(|first| is_comment(first.as_ref()))
+        let is_note = fields.first().is_some_and(|first| is_comment(first.as_ref()))
             && !texts().any(|text| text.contains(['@', '+']));
         if texts().eq(names) || is_note || texts().all(str::is_empty) {
             return;
@@ -185,9 +183,7 @@ impl ColumnSurvey {
         let is_prose = || {
             text.split(' ').filter(|word| !word.contains('@')).count() > 3
                 || text.starts_with('{')
-                || text
-                    .lines()
-                    .any(|line| !line.is_empty() && !line.contains('@'))
+                || text.lines().any(|line| !line.is_empty() && !line.contains('@'))
         };
         if host.is_some_and(|host| host.contains('.')) && !is_prose() {
             self.addresses += 1;
@@ -204,10 +200,7 @@ impl ColumnSurvey {
     }
 
     fn may_have_dates(&self) -> bool {
-        matches!(
-            self.role,
-            Role::OptOutFlag | Role::ConsentFlag | Role::Cause | Role::Detail
-        )
+        matches!(self.role, Role::OptOutFlag | Role::ConsentFlag | Role::Cause | Role::Detail)
     }
 
     fn add_opaque(&mut self, word: Word) {
@@ -270,11 +263,7 @@ impl ColumnSurvey {
 
     /// Returns whether most of the first cells are dates. `counts_numbers` includes plain numbers.
     pub fn has_dates(&self, counts_numbers: bool) -> bool {
-        let numeric = if counts_numbers {
-            self.sample.numeric_dates
-        } else {
-            0
-        };
+        let numeric = if counts_numbers { self.sample.numeric_dates } else { 0 };
         (self.sample.dates + numeric) * 2 > self.sample.cells
     }
 
@@ -294,11 +283,8 @@ impl ColumnSurvey {
 
     /// Returns the recorded values and their counts, most common first.
     pub fn values(&self) -> Vec<(&str, u64)> {
-        let mut values: Vec<_> = self
-            .values
-            .values()
-            .map(|(text, count)| (&**text, *count))
-            .collect();
+        let mut values: Vec<_> =
+            self.values.values().map(|(text, count)| (&**text, *count)).collect();
         values.sort_by_key(|&(text, count)| (std::cmp::Reverse(count), text));
         values
     }

@@ -111,24 +111,14 @@ const OPT_OUT_STEMS: &[&str] = &[
 ];
 
 /// Beginnings that negate or reverse a stem, as in `not suppressed`.
-const NEGATIONS: &[&str] = &[
-    "never",
-    "no",
-    "removed",
-    "resub",
-    "unbl",
-    "undo",
-    "unsuppress",
-];
+const NEGATIONS: &[&str] = &["never", "no", "removed", "resub", "unbl", "undo", "unsuppress"];
 
 /// Maximum length in bytes of a value that is searched for a stem.
 const PHRASE_BYTES_MAX: usize = 40;
 
 static WORDS: LazyLock<HashMap<&str, Word>> = LazyLock::new(|| {
     let entries = VOCABULARY.iter();
-    entries
-        .flat_map(|(word, keys)| keys.split_whitespace().map(|key| (key, *word)))
-        .collect()
+    entries.flat_map(|(word, keys)| keys.split_whitespace().map(|key| (key, *word))).collect()
 });
 
 /// Searches `key` only for the stems whose letters it has, because this runs for most cells.
@@ -136,16 +126,10 @@ fn has_opt_out_stem(key: &str) -> bool {
     fn letters(text: &str) -> u32 {
         text.bytes().fold(0, |set, byte| set | 1 << (byte % 32))
     }
-    static STEMS: LazyLock<Vec<(u32, &str)>> = LazyLock::new(|| {
-        OPT_OUT_STEMS
-            .iter()
-            .map(|stem| (letters(stem), *stem))
-            .collect()
-    });
+    static STEMS: LazyLock<Vec<(u32, &str)>> =
+        LazyLock::new(|| OPT_OUT_STEMS.iter().map(|stem| (letters(stem), *stem)).collect());
     let present = letters(key);
-    STEMS
-        .iter()
-        .any(|(needed, stem)| needed & !present == 0 && key.contains(stem))
+    STEMS.iter().any(|(needed, stem)| needed & !present == 0 && key.contains(stem))
 }
 
 /// Returns the form in which values are compared: without case, accents and punctuation.
@@ -160,10 +144,7 @@ pub fn key(text: &str) -> String {
     // Tools that store booleans as floats write `1.0` and `0.0`.
     let key = simplified(text.strip_suffix(".0").unwrap_or(text));
     if key.is_empty() && !text.is_ascii() {
-        return text
-            .chars()
-            .filter(|c| !"\u{fe0f}–—".contains(*c))
-            .collect();
+        return text.chars().filter(|c| !"\u{fe0f}–—".contains(*c)).collect();
     }
     key
 }
@@ -173,9 +154,7 @@ pub fn flag(text: &str) -> Option<bool> {
     static FLAGS: LazyLock<HashMap<String, bool>> = LazyLock::new(|| {
         let lists = OTHER_FLAGS.iter();
         let flags = lists.flat_map(|(meaning, values)| {
-            values
-                .split_whitespace()
-                .map(|value| (key(value), *meaning))
+            values.split_whitespace().map(|value| (key(value), *meaning))
         });
         flags.collect()
     });
@@ -208,10 +187,8 @@ impl Word {
 
     /// Returns whether a text message with this key is a request to opt out.
     pub fn is_stop_keyword(key: &str) -> bool {
-        matches!(
-            key,
-            "arret" | "cancel" | "end" | "quit" | "revoke" | "stop" | "stopall"
-        ) || Self::exact(key) == Some(Self::OptOut)
+        matches!(key, "arret" | "cancel" | "end" | "quit" | "revoke" | "stop" | "stopall")
+            || Self::exact(key) == Some(Self::OptOut)
     }
 
     /// Classifies `text`, whose comparison form is `key`.
@@ -229,10 +206,6 @@ impl Word {
         {
             return Self::Ended;
         }
-        if text.starts_with('[') {
-            Self::List
-        } else {
-            Self::Unknown
-        }
+        if text.starts_with('[') { Self::List } else { Self::Unknown }
     }
 }

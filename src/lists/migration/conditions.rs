@@ -56,10 +56,7 @@ pub enum Condition {
 fn has_only(name: &str, lists: &[&str]) -> bool {
     let words = name_words(name);
     let known = lists.iter().flat_map(|list| list.split_whitespace());
-    !words.is_empty()
-        && words
-            .iter()
-            .all(|word| known.clone().any(|one| one == word))
+    !words.is_empty() && words.iter().all(|word| known.clone().any(|one| one == word))
 }
 
 /// Returns whether a column selects one of several subscriptions, as opposed to its status.
@@ -122,9 +119,7 @@ pub fn conditions(
     };
     let name = &names[time];
     let is_later = has_word(name, LATER) && !has_word(name, CONSENT)
-        || [TRANSFER, WITHDRAWAL, EXPIRY]
-            .iter()
-            .any(|words| has_word(name, words));
+        || [TRANSFER, WITHDRAWAL, EXPIRY].iter().any(|words| has_word(name, words));
     if is_later || roles::names_opt_out(name) || is_other_purpose(name) {
         return Err(TableError::Invalid(format!(
             "`{name}` does not seem to be the time of consent to this purpose, so it could revoke \

@@ -131,11 +131,7 @@ impl ConsentColumns {
 
     fn valid_for_days(&self, record: &Record, from: Timestamp) -> Result<Option<u32>, Rejection> {
         let mut shortest = None;
-        for (index, _) in self
-            .conditions
-            .iter()
-            .filter(|one| one.1 == Condition::Expiry)
-        {
+        for (index, _) in self.conditions.iter().filter(|one| one.1 == Condition::Expiry) {
             let text = cell(&record.fields, *index);
             if time::is_missing(text) {
                 continue;
@@ -171,11 +167,7 @@ impl ConsentColumns {
             let text = record.fields.get(*index).map_or("", |text| text.trim());
             if Word::of(text) == Word::Blank || matches!(text, UNCALCULATED | "\\N") {
                 if lines.is_empty() {
-                    return Err(in_column(
-                        "EVIDENCE_REQUIRED",
-                        name,
-                        "the evidence is missing",
-                    ));
+                    return Err(in_column("EVIDENCE_REQUIRED", name, "the evidence is missing"));
                 }
             } else if record.has_guessed_encoding && !text.is_ascii() {
                 return Err(in_column("EVIDENCE_INVALID", name, GUESSED_ENCODING));
@@ -201,14 +193,10 @@ impl Columns for ConsentColumns {
     fn roles(&self) -> Vec<(usize, &'static str)> {
         let mut roles = vec![(self.time, "consent time")];
         roles.extend(self.evidence.iter().map(|index| (*index, "evidence")));
-        roles.extend(
-            self.conditions
-                .iter()
-                .map(|(index, condition)| match condition {
-                    Condition::Expiry => (*index, "expiry"),
-                    _ => (*index, "status"),
-                }),
-        );
+        roles.extend(self.conditions.iter().map(|(index, condition)| match condition {
+            Condition::Expiry => (*index, "expiry"),
+            _ => (*index, "status"),
+        }));
         roles
     }
 
@@ -217,11 +205,7 @@ impl Columns for ConsentColumns {
         if let Some(name) = self.unmet_condition(&record.fields) {
             let message = "the row may not be a current consent; record opt-outs with `refrain \
                 import`, and select the consents with --only-if";
-            let reason = if name == "refrain_reason" {
-                WITHDRAWN
-            } else {
-                "ROW_NOT_CONSENT"
-            };
+            let reason = if name == "refrain_reason" { WITHDRAWN } else { "ROW_NOT_CONSENT" };
             return Err(in_column(reason, name, message));
         }
         for (_, identifier) in person.iter().filter(|_| !self.withdrawals.is_empty()) {

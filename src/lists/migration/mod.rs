@@ -242,10 +242,7 @@ impl Export {
         let country = self.country_column.map(|index| cell(&record.fields, index));
         let countries = Countries::of_list(mapping.region, mapping.is_region_implied);
         let countries = countries.for_row(country.unwrap_or_default());
-        let identifying = self
-            .columns
-            .iter()
-            .filter(|column| column.1.is_identifier());
+        let identifying = self.columns.iter().filter(|column| column.1.is_identifier());
         let links = links && identifying.clone().count() > 1;
         for (index, kind) in identifying {
             let mut values = parse_cell(kind, cell(&record.fields, *index), countries);
@@ -320,11 +317,7 @@ impl DecidingColumns {
             let is_explained = rules.iter().any(|rule| rule.0 == index)
                 || export.is_among(
                     index,
-                    export
-                        .mapping
-                        .columns
-                        .keys()
-                        .chain(export.mapping.only_if.keys()),
+                    export.mapping.columns.keys().chain(export.mapping.only_if.keys()),
                 );
             if !is_explained
                 && roles::classify(name) == (Role::OptOutFlag, true)

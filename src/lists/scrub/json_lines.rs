@@ -73,10 +73,7 @@ impl JsonLinesReader {
         };
         let reject = |reason, message| Ok(rejected((reason, message)));
         if raw.len() > RECORD_BYTES_MAX {
-            return Ok(ScrubRow::Rejected(
-                RejectedRow::new(line, ROW_TOO_LONG),
-                RawRow::default(),
-            ));
+            return Ok(ScrubRow::Rejected(RejectedRow::new(line, ROW_TOO_LONG), RawRow::default()));
         }
         let object = match serde_json::from_slice(&raw) {
             Ok(UniqueKeys(Value::Object(object))) => Value::Object(object),
@@ -106,11 +103,7 @@ impl JsonLinesReader {
         if flattened.is_none() {
             return Ok(rejected(TOO_MANY_FIELDS));
         }
-        let mut required = self
-            .mapping
-            .columns
-            .iter()
-            .filter(|(_, kind)| *kind != "ignore");
+        let mut required = self.mapping.columns.iter().filter(|(_, kind)| *kind != "ignore");
         if required.any(|(name, _)| position(&names, name).is_none()) {
             return reject(
                 "ROW_WITHOUT_COLUMN",
@@ -145,10 +138,7 @@ impl JsonLinesReader {
             && names.len() > 1
             && !names.iter().any(|name| is_phone_name(name))
             && self.mapping.columns.is_empty()
-            && person
-                .identifiers
-                .iter()
-                .all(|identifier| identifier.r#type == "email")
+            && person.identifiers.iter().all(|identifier| identifier.r#type == "email")
         {
             person.identifier_error.get_or_insert(NO_PHONE_FIELD);
         }
@@ -158,15 +148,10 @@ impl JsonLinesReader {
 
 /// Treats any address or number as the person's identifier, unless a field is named as one.
 fn type_by_content(columns: &mut Vec<(usize, ColumnKind)>, fields: &[String]) {
-    let types: Vec<&str> = columns
-        .iter()
-        .filter_map(|column| column.1.identifier_type())
-        .collect();
+    let types: Vec<&str> = columns.iter().filter_map(|column| column.1.identifier_type()).collect();
     let found = fields.iter().enumerate().filter_map(|(index, text)| {
         if types.contains(&"email")
-            || columns
-                .iter()
-                .any(|column| column.0 == index && column.1 != ColumnKind::Id)
+            || columns.iter().any(|column| column.0 == index && column.1 != ColumnKind::Id)
         {
             return None;
         }

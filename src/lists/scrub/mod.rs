@@ -81,15 +81,8 @@ impl ScrubReader {
 
     fn open_json_lines(source: &mut Source, mapping: &Mapping) -> Result<Self, TableError> {
         let (mut reader, mut prefix) = (source.reader(), Vec::new());
-        reader
-            .by_ref()
-            .take(BYTE_ORDER_MARK.len() as u64)
-            .read_to_end(&mut prefix)?;
-        let bom = if prefix == BYTE_ORDER_MARK {
-            std::mem::take(&mut prefix)
-        } else {
-            Vec::new()
-        };
+        reader.by_ref().take(BYTE_ORDER_MARK.len() as u64).read_to_end(&mut prefix)?;
+        let bom = if prefix == BYTE_ORDER_MARK { std::mem::take(&mut prefix) } else { Vec::new() };
         let objects = JsonLinesReader::new(Cursor::new(prefix).chain(reader), mapping.clone());
         Ok(Self {
             rows: Rows::JsonLines(Box::new(objects)),
@@ -116,11 +109,7 @@ impl ScrubReader {
             utf_16: records.utf_16(),
         };
         let is_workbook = source.format == SourceFormat::Workbook;
-        let mut preamble = Preamble::new(if is_workbook {
-            BYTE_ORDER_MARK
-        } else {
-            &records.bom
-        });
+        let mut preamble = Preamble::new(if is_workbook { BYTE_ORDER_MARK } else { &records.bom });
         preamble.extend(leading, layout.has_header, row_format);
         let mut notes = std::mem::take(&mut source.notes);
         notes.push(describe(&row_layout, &third_parties, &layout.names));
@@ -202,9 +191,7 @@ fn locate_identifiers(
     check_entries(columns.len(), "typed columns")?;
     let sample = Survey::take(records.buffered(), names, None, false)?;
     drop_flags(&mut columns, names, &sample, mapping);
-    let ids: Vec<_> = columns
-        .extract_if(.., |column| column.1 == ColumnKind::Id)
-        .collect();
+    let ids: Vec<_> = columns.extract_if(.., |column| column.1 == ColumnKind::Id).collect();
     let mapped = columns.len();
     // With a country, a column of plain digits can be the phone column of a list for calls.
     let mapping = &mut mapping.clone();
@@ -214,11 +201,7 @@ fn locate_identifiers(
     }
     for kind in ["email", "phone"] {
         let found = candidate_columns(kind, names, &columns, &sample, mapping);
-        columns.extend(
-            found
-                .into_iter()
-                .map(|index| (index, ColumnKind::Value(kind.to_owned()))),
-        );
+        columns.extend(found.into_iter().map(|index| (index, ColumnKind::Value(kind.to_owned()))));
     }
     columns.extend(ids);
     check_entries(columns.len(), "typed columns")?;
@@ -228,13 +211,7 @@ fn locate_identifiers(
     if let Some(question) = missing_phone((names, &sample), &columns, mapping, true) {
         return Err(question.into());
     }
-    let layout = RowLayout::new(
-        names,
-        columns,
-        mapped,
-        mapping,
-        is_email_only(&mapping.purposes),
-    );
+    let layout = RowLayout::new(names, columns, mapped, mapping, is_email_only(&mapping.purposes));
     let third_parties = ThirdParties::find(&layout, names, 0..names.len(), Some(&sample));
     Ok((layout, third_parties))
 }
@@ -248,11 +225,7 @@ fn describe(layout: &RowLayout, third_parties: &ThirdParties, names: &[String]) 
         ColumnKind::Id => (*index, "only IDs of the form TYPE:VALUE".to_owned()),
         _ => (*index, kind.to_string()),
     });
-    let used = used.chain(
-        layout
-            .country_column
-            .map(|index| (index, "country".to_owned())),
-    );
+    let used = used.chain(layout.country_column.map(|index| (index, "country".to_owned())));
     let used = used.map(|(index, content)| {
         format!("{content} from `{}`", escaped(&column_name(names, index)))
     });

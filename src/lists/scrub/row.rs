@@ -79,10 +79,7 @@ pub struct RawRow {
 impl RawRow {
     /// Moves the bytes out of `record`.
     pub(super) fn take(record: &mut Record) -> Self {
-        Self {
-            fields: record.fields.len(),
-            bytes: std::mem::take(&mut record.raw),
-        }
+        Self { fields: record.fields.len(), bytes: std::mem::take(&mut record.raw) }
     }
 }
 
@@ -134,9 +131,7 @@ pub fn find_country(
     });
     let (_, index) = ranked.max()?;
     // In a list without phone numbers, a country would only turn order numbers into identifiers.
-    let has_phones = columns
-        .iter()
-        .any(|column| column.1.identifier_type() == Some("phone"))
+    let has_phones = columns.iter().any(|column| column.1.identifier_type() == Some("phone"))
         || mapping.purposes.iter().any(|purpose| needs_phone(purpose))
         || names.iter().any(|name| is_phone_name(name));
     has_phones.then_some(index)
@@ -165,9 +160,7 @@ impl RowLayout {
         let candidates = candidates.filter(|(index, name)| {
             !has_word(name, OTHER_NUMBERS) && columns.iter().all(|column| column.0 != *index)
         });
-        let phone_columns = candidates
-            .map(|(index, name)| (index, is_phone_name(name)))
-            .collect();
+        let phone_columns = candidates.map(|(index, name)| (index, is_phone_name(name))).collect();
         Self {
             country_column: find_country(names, &columns, mapping),
             id_columns: ids
@@ -187,11 +180,7 @@ impl RowLayout {
     /// Returns [`Person::custom_types`] and [`Person::found_types`].
     fn classify(&self, identifiers: &[Identifier]) -> (Vec<String>, Vec<String>) {
         let (mut custom, mut found) = (Vec::new(), Vec::new());
-        for name in identifiers
-            .iter()
-            .take(MAX_IDENTIFIERS)
-            .map(|one| &one.r#type)
-        {
+        for name in identifiers.iter().take(MAX_IDENTIFIERS).map(|one| &one.r#type) {
             let mut kinds = self.columns[..self.mapped].iter().map(|column| &column.1);
             match kinds.find(|kind| kind.identifier_type() == Some(name.as_str())) {
                 Some(kind) if kind.is_custom() && !custom.contains(name) => {
@@ -218,9 +207,7 @@ pub fn parse_row(layout: &RowLayout, record: &mut Record) -> ScrubRow {
             closing quotation mark";
         return ScrubRow::rejected(record, ("ROW_QUOTE_OPEN", error));
     }
-    let country = layout
-        .country_column
-        .map_or("", |index| cell(&record.fields, index));
+    let country = layout.country_column.map_or("", |index| cell(&record.fields, index));
     let mut collector = IdentifierCollector {
         countries: layout.countries.for_row(country),
         ..IdentifierCollector::default()
@@ -235,18 +222,14 @@ pub fn parse_row(layout: &RowLayout, record: &mut Record) -> ScrubRow {
     }
     let (custom_types, found_types) = layout.classify(&collector.identifiers);
     let phone_error = collector.phone_error.filter(|_| !is_phone_optional);
-    match (
-        collector.identifiers.len(),
-        collector.identifier_error.or(phone_error),
-    ) {
+    match (collector.identifiers.len(), collector.identifier_error.or(phone_error)) {
         (0, Some(error)) => ScrubRow::rejected(record, ("IDENTIFIER_INVALID", error)),
         (0, None) if record.fields.first().is_some_and(|field| is_comment(field)) => {
             ScrubRow::Comment
         }
-        (0, None) => ScrubRow::rejected(
-            record,
-            ("ROW_WITHOUT_IDENTIFIER", "the line has no identifier"),
-        ),
+        (0, None) => {
+            ScrubRow::rejected(record, ("ROW_WITHOUT_IDENTIFIER", "the line has no identifier"))
+        }
         (1..=MAX_IDENTIFIERS, identifier_error) => ScrubRow::Person(Person {
             line: record.line,
             identifiers: collector.identifiers,
@@ -367,22 +350,12 @@ impl IdentifierCollector {
         width: usize,
         record: &Record,
     ) {
-        let has_extra_fields = record
-            .fields
-            .iter()
-            .skip(width)
-            .any(|field| !field.is_empty());
+        let has_extra_fields = record.fields.iter().skip(width).any(|field| !field.is_empty());
         // Scan `id` columns too, because a value without a `TYPE:` prefix may be an email address.
         let is_other = |index: usize| {
-            columns
-                .iter()
-                .all(|column| column.0 != index || column.1 == ColumnKind::Id)
+            columns.iter().all(|column| column.0 != index || column.1 == ColumnKind::Id)
         };
-        let others = record
-            .fields
-            .iter()
-            .enumerate()
-            .filter(|field| is_other(field.0));
+        let others = record.fields.iter().enumerate().filter(|field| is_other(field.0));
         // Most cells are too short for a phone number, or have no digits.
         let others = others.filter(|(_, text)| {
             let digits = || text.bytes().filter(u8::is_ascii_digit).count();

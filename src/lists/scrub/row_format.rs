@@ -39,9 +39,7 @@ impl RowFormat {
         let mut row = self.append_cells(row, REJECTED_COLUMNS, [&message, &line.to_string()]);
         // A line that was too long is not kept, so it lacks its line ending.
         if let Self::Delimited { utf_16, .. } = self
-            && ![b"\n", b"\r"]
-                .iter()
-                .any(|end| row.ends_with(&encoded(*end, utf_16)))
+            && ![b"\n", b"\r"].iter().any(|end| row.ends_with(&encoded(*end, utf_16)))
         {
             row.extend(encoded(b"\n", utf_16));
         }
@@ -60,11 +58,7 @@ impl RowFormat {
                 let suffix = format!(",\"{first}\":{reason},\"{second}\":{decided}");
                 [object, suffix.as_bytes(), end].concat()
             }
-            Self::Delimited {
-                separator,
-                width,
-                utf_16,
-            } => {
+            Self::Delimited { separator, width, utf_16 } => {
                 let encoded = |text: &[u8]| encoded(text, utf_16);
                 let line_endings = [&b"\r\n"[..], b"\n", b"\r"].map(encoded);
                 let end = line_endings.iter().find(|ending| raw.ends_with(ending));

@@ -7,11 +7,7 @@ use super::*;
 use crate::records::RECORD_BYTES_MAX;
 
 fn open(text: &[u8]) -> ScrubReader {
-    ScrubReader::open(
-        Input::stream(Cursor::new(text.to_vec())),
-        &Mapping::default(),
-    )
-    .unwrap()
+    ScrubReader::open(Input::stream(Cursor::new(text.to_vec())), &Mapping::default()).unwrap()
 }
 
 fn rows(reader: &mut ScrubReader) -> Vec<ScrubRow> {
@@ -89,10 +85,7 @@ fn delimited_formats_round_trip_byte_for_byte() {
                     }
                 }
                 let encoded = |text: &str| WINDOWS_1252.encode(text).0.into_owned();
-                assert_eq!(
-                    scrub_outputs(&encoded(&text)),
-                    (encoded(&text), encoded(&annotated))
-                );
+                assert_eq!(scrub_outputs(&encoded(&text)), (encoded(&text), encoded(&annotated)));
             }
         }
     }
@@ -128,15 +121,8 @@ fn added_cells_pad_short_rows_and_follow_long_rows() {
     let annotated = "email,name,town,refrain_reason,refrain_decided\n\
         a@example.com,,,WHY,when\nb@example.com,,,,WHY,when\n";
     assert_eq!(String::from_utf8(scrub_outputs(text).1).unwrap(), annotated);
-    let form = RowFormat::Delimited {
-        separator: b' ',
-        width: 1,
-        utf_16: None,
-    };
-    let row = RawRow {
-        bytes: b"a\n".to_vec(),
-        fields: 1,
-    };
+    let form = RowFormat::Delimited { separator: b' ', width: 1, utf_16: None };
+    let row = RawRow { bytes: b"a\n".to_vec(), fields: 1 };
     assert_eq!(form.denied(&row, "b c", "d"), b"a \"b c\" d\n");
 }
 
@@ -165,24 +151,12 @@ fn possible_identifiers_are_extracted_or_flagged() {
         ("email,phone\nada at x.org,+4930123\n", &["+4930123"], true),
         // An `id` value without a `TYPE:` prefix is not an identifier.
         ("id,email\n4711,a@x.org\n", &["a@x.org"], false),
-        (
-            "id,email\nb@x.org,a@x.org\n",
-            &["a@x.org", "b@x.org"],
-            false,
-        ),
+        ("id,email\nb@x.org,a@x.org\n", &["a@x.org", "b@x.org"], false),
         ("email,status\na@x.org,subscribed\n", &["a@x.org"], false),
         // Addresses in unrecognized columns are checked too, because the tool that sends the
         // messages might read any column.
-        (
-            "email,rep\na@x.org,b@x.org\n",
-            &["a@x.org", "b@x.org"],
-            false,
-        ),
-        (
-            "{\"id\":7,\"phone\":\"\",\"who\":\"a@x.org\"}\n",
-            &["a@x.org"],
-            false,
-        ),
+        ("email,rep\na@x.org,b@x.org\n", &["a@x.org", "b@x.org"], false),
+        ("{\"id\":7,\"phone\":\"\",\"who\":\"a@x.org\"}\n", &["a@x.org"], false),
         // A stray quotation mark makes one cell span several lines, which other parsers may read as
         // separate rows.
         (
@@ -192,16 +166,8 @@ fn possible_identifiers_are_extracted_or_flagged() {
         ),
         // An unquoted comma in a name shifts the later fields.
         ("name,email\nDoe, Ada,a@x.org\n", &["a@x.org"], true),
-        (
-            "email,name,phone\na@x.org,Doe,,+4930123\n",
-            &["a@x.org", "+4930123"],
-            false,
-        ),
-        (
-            "email,name,phone\na@x.org,Doe,,0171 1234567\n",
-            &["a@x.org"],
-            true,
-        ),
+        ("email,name,phone\na@x.org,Doe,,+4930123\n", &["a@x.org", "+4930123"], false),
+        ("email,name,phone\na@x.org,Doe,,0171 1234567\n", &["a@x.org"], true),
         ("email,phone\n# a@x.org,+4930123\n", &["+4930123"], true),
         (
             "{\"email\":\"a@x.org\",\"cc\":[\"b@x.org\",{\"to\":\"+4930123\"}]}\n",
@@ -212,10 +178,7 @@ fn possible_identifiers_are_extracted_or_flagged() {
         let found = persons(text.as_bytes());
         assert_eq!(
             identifier_values(&found[0]),
-            (
-                expected.iter().map(ToString::to_string).collect(),
-                has_error
-            ),
+            (expected.iter().map(ToString::to_string).collect(), has_error),
             "{text}"
         );
     }
@@ -228,11 +191,7 @@ fn address_with_guessed_encoding_is_flagged() {
         ("name,email\nJörg,jörg@example.com\n".as_bytes(), false),
         (b"name,email\nJorg,j\xf6rg@example.com\n", true),
     ] {
-        assert_eq!(
-            persons(text)[0].identifier_error.is_some(),
-            has_error,
-            "{text:?}"
-        );
+        assert_eq!(persons(text)[0].identifier_error.is_some(), has_error, "{text:?}");
     }
 }
 
@@ -249,10 +208,7 @@ fn invalid_rows_are_rejected_with_line_numbers() {
     for (text, reasons) in [
         // A row with an empty identifier column is rejected, even if another column contains an
         // address.
-        (
-            "email,rep\n,b@example.com\n".to_owned(),
-            ["2 ROW_WITHOUT_IDENTIFIER"].to_vec(),
-        ),
+        ("email,rep\n,b@example.com\n".to_owned(), ["2 ROW_WITHOUT_IDENTIFIER"].to_vec()),
         (
             table,
             [
@@ -293,10 +249,7 @@ fn preamble_lines_with_identifiers_are_omitted_from_output() {
     let text = b"Ada;0171 1234567\n# by eve@example.com\nBob;bob@example.com\n";
     let mut reader = open(text);
     let preamble = reader.preamble();
-    assert_eq!(
-        (preamble.original, preamble.with_added_columns),
-        (Vec::new(), Vec::new())
-    );
+    assert_eq!((preamble.original, preamble.with_added_columns), (Vec::new(), Vec::new()));
     assert!(
         matches!(
             &preamble.rows[..],
@@ -321,10 +274,7 @@ fn preamble_lines_with_identifiers_are_omitted_from_output() {
 
 #[test]
 fn json_document_error_suggests_jq() {
-    for text in [
-        "[{\"email\":\"a@example.com\"}]",
-        "{\n\"email\":\"a@example.com\"\n}",
-    ] {
+    for text in ["[{\"email\":\"a@example.com\"}]", "{\n\"email\":\"a@example.com\"\n}"] {
         let error = open(text.as_bytes()).next().unwrap_err();
         assert!(error.to_string().contains("jq"), "{error}");
     }
@@ -351,10 +301,7 @@ fn columns_can_be_mapped_and_ignored() {
         };
         assert_eq!(count_identifiers(&[]), 2);
         assert_eq!(count_identifiers(&[("ignore", "rep")]), 1);
-        assert_eq!(
-            count_identifiers(&[("ignore", "rep"), ("account", "Kunde")]),
-            2
-        );
+        assert_eq!(count_identifiers(&[("ignore", "rep"), ("account", "Kunde")]), 2);
     }
     assert!(open(table, &[("email", "Mail")]).is_err());
     let row = open(object, &[("email", "Mail")]).unwrap().next().unwrap();
@@ -378,11 +325,7 @@ fn identifiers_in_free_text_are_extracted() {
     }
     for cell in ["met @ the fair", "1+1", "A+", "@ada"] {
         let text = format!("email,note\nada@example.com,{cell}\n");
-        assert_eq!(
-            identifier_values(&persons(text.as_bytes())[0]).0.len(),
-            1,
-            "{cell}"
-        );
+        assert_eq!(identifier_values(&persons(text.as_bytes())[0]).0.len(), 1, "{cell}");
     }
 }
 
@@ -394,10 +337,7 @@ fn first_person(text: &str, purpose: &str, settings: &str) -> (Person, Vec<Strin
     let Some(ScrubRow::Person(person)) = reader.next().unwrap() else {
         panic!("{text}");
     };
-    let skipped = reader
-        .unchecked_columns()
-        .iter()
-        .filter(|column| column.is_third_party);
+    let skipped = reader.unchecked_columns().iter().filter(|column| column.is_third_party);
     (person, skipped.map(|column| column.name.clone()).collect())
 }
 
@@ -408,10 +348,7 @@ fn third_party_column_is_skipped_and_named_unless_mapped() {
         ("Guest Email,CreatedBy\na@x.org,b@x.org\n", "CreatedBy"),
         ("email,store_phone\na@x.org,+13125550142\n", "store_phone"),
         ("To,From\na@x.org,b@x.org\nc@x.org,b@x.org\n", "From"),
-        (
-            r#"{"email":"a@x.org","rep":{"email":"b@x.org"}}"#,
-            "rep.email",
-        ),
+        (r#"{"email":"a@x.org","rep":{"email":"b@x.org"}}"#, "rep.email"),
     ] {
         let (person, skipped) = first_person(text, "marketing.email", "");
         assert_eq!(identifier_values(&person).0, ["a@x.org"], "{text}");
@@ -456,11 +393,7 @@ fn unreadable_phone_is_tolerated_only_beside_an_address_for_email() {
     ] {
         let (person, _) = first_person(&format!("email,phone\n{cells}\n"), purpose, "");
         assert!(person.has_unreadable_phone, "{cells}");
-        assert_eq!(
-            person.identifier_error.is_some(),
-            is_withheld,
-            "{cells} {purpose}"
-        );
+        assert_eq!(person.identifier_error.is_some(), is_withheld, "{cells} {purpose}");
     }
 }
 

@@ -91,9 +91,8 @@ impl ThirdParties {
         // In a log of incoming messages, the person is the sender. Only a mailing has one sender
         // and several recipients.
         let is_varied = |index: usize| sample.is_some_and(|rows| rows.columns[index].is_varied);
-        let has_senders = columns
-            .iter()
-            .any(|(index, name)| has_word(name, SENDERS) && is_varied(*index));
+        let has_senders =
+            columns.iter().any(|(index, name)| has_word(name, SENDERS) && is_varied(*index));
         let may_be_inbox = own.iter().any(|index| {
             has_word(&names[*index], RECIPIENTS) && (has_senders || !is_varied(*index))
         });
@@ -161,7 +160,5 @@ fn is_third_party(name: &str, layout: &RowLayout) -> bool {
     let is_printable = !name.contains('@') && name.matches(char::is_numeric).count() <= 2;
     is_printable
         && words.iter().any(is_role)
-        && words
-            .iter()
-            .all(|word| is_role(word) || is_in(QUALIFIERS, word))
+        && words.iter().all(|word| is_role(word) || is_in(QUALIFIERS, word))
 }

@@ -45,17 +45,8 @@ const NAMES: [(&str, &str, &str); 5] = [
 const PARENT_KEYS: &str = "attributes context data event fields meta metadata payload properties \
     traits";
 
-const ID_WORDS: [&str; 9] = [
-    "guid",
-    "id",
-    "identifier",
-    "ids",
-    "key",
-    "no",
-    "nr",
-    "number",
-    "uuid",
-];
+const ID_WORDS: [&str; 9] =
+    ["guid", "id", "identifier", "ids", "key", "no", "nr", "number", "uuid"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UncheckedColumn {
@@ -79,15 +70,9 @@ impl fmt::Display for UncheckedColumn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = escaped(&self.name);
         if self.is_third_party {
-            return write!(
-                f,
-                "skipping the column `{name}`, which describes someone else"
-            );
+            return write!(f, "skipping the column `{name}`, which describes someone else");
         }
-        write!(
-            f,
-            "the IDs in the column `{name}` are not checked for opt-outs"
-        )
+        write!(f, "the IDs in the column `{name}` are not checked for opt-outs")
     }
 }
 
@@ -100,10 +85,7 @@ pub struct UncheckedColumns {
 
 impl UncheckedColumns {
     pub fn for_json() -> Self {
-        Self {
-            is_json: true,
-            ..Self::default()
-        }
+        Self { is_json: true, ..Self::default() }
     }
 
     /// Examines the names of a header or a JSON object, except those in `typed`.
@@ -156,18 +138,9 @@ impl UncheckedColumns {
     }
 
     fn report(&mut self, name: &str, kind: &'static str, is_in_notes: bool) {
-        let name = if self.is_json {
-            masked(name)
-        } else {
-            name.to_owned()
-        };
+        let name = if self.is_json { masked(name) } else { name.to_owned() };
         if self.found.len() < REPORTED_MAX && !self.contains(&name) {
-            self.found.push(UncheckedColumn {
-                name,
-                kind,
-                is_in_notes,
-                is_third_party: false,
-            });
+            self.found.push(UncheckedColumn { name, kind, is_in_notes, is_third_party: false });
         }
     }
 }
@@ -181,9 +154,7 @@ fn masked(path: &str) -> String {
             || suggested_type(key).is_some()
                 && !key.replace("sha256", "").contains(char::is_numeric)
     };
-    let keys = path
-        .split('.')
-        .map(|key| if is_field(key) { key } else { "*" });
+    let keys = path.split('.').map(|key| if is_field(key) { key } else { "*" });
     keys.collect::<Vec<_>>().join(".")
 }
 
@@ -196,15 +167,12 @@ fn suggested_type(name: &str) -> Option<&'static str> {
     let field = simplified(name.rsplit('.').next()?);
     let endings = [1, 2].map(|count| words[words.len().saturating_sub(count)..].concat());
     // In a campaign report, `ad_id` identifies an advertisement.
-    let endings = endings
-        .iter()
-        .filter(|ending| *ending != "adid" || words.contains(ending));
+    let endings = endings.iter().filter(|ending| *ending != "adid" || words.contains(ending));
     let entry = NAMES.iter().find(|(kind, names, nouns)| {
         field == *kind
             || endings.clone().any(|ending| {
-                let mut rests = nouns
-                    .split_whitespace()
-                    .filter_map(|noun| ending.strip_prefix(noun));
+                let mut rests =
+                    nouns.split_whitespace().filter_map(|noun| ending.strip_prefix(noun));
                 names.split(' ').any(|known| known == ending)
                     || rests.any(|rest| ID_WORDS.contains(&rest))
             })

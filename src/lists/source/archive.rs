@@ -75,18 +75,13 @@ pub fn select_member(
 }
 
 fn ask(names: &[String]) -> TableError {
-    TableError::from(Question::Part {
-        part: Part::Member,
-        names: names.to_vec(),
-    })
+    TableError::from(Question::Part { part: Part::Member, names: names.to_vec() })
 }
 
 /// Returns the name of each member, in the order of their indexes.
 pub fn member_names(zip: &Zip) -> Result<Vec<String>, TableError> {
     let names = zip.file_names();
-    names
-        .map(|name| Ok(name.map_err(unreadable)?.into_owned()))
-        .collect()
+    names.map(|name| Ok(name.map_err(unreadable)?.into_owned())).collect()
 }
 
 /// Returns the names of the members that could be lists.

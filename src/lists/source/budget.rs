@@ -55,10 +55,7 @@ fn add(counter: &AtomicU64, bytes: u64) -> u64 {
 
 impl Budget {
     pub fn in_memory(limit: usize) -> Self {
-        Self {
-            memory_limit: Some(limit),
-            ..Self::default()
-        }
+        Self { memory_limit: Some(limit), ..Self::default() }
     }
 
     /// Fails if `bytes` exceeds the limit or reading was canceled.
@@ -97,10 +94,7 @@ impl Budget {
 
     /// Returns the account for one compressed part.
     pub fn part(&self) -> PartBudget {
-        PartBudget {
-            budget: self.clone(),
-            charged: Arc::default(),
-        }
+        PartBudget { budget: self.clone(), charged: Arc::default() }
     }
 }
 
@@ -114,11 +108,7 @@ pub struct PartBudget {
 impl PartBudget {
     /// Charges the output of `decoder`, which must be at the start of the part.
     pub fn meter<R: Read>(&self, decoder: R) -> Unpacked<R> {
-        Unpacked {
-            decoder,
-            part: self.clone(),
-            position: 0,
-        }
+        Unpacked { decoder, part: self.clone(), position: 0 }
     }
 }
 

@@ -54,12 +54,7 @@ pub fn convert(
         write_error: None,
     };
     let (mut line, mut is_first) = (Vec::new(), true);
-    while reader
-        .by_ref()
-        .take(RECORD_BYTES_MAX as u64)
-        .read_until(b'\n', &mut line)?
-        > 0
-    {
+    while reader.by_ref().take(RECORD_BYTES_MAX as u64).read_until(b'\n', &mut line)? > 0 {
         budget.add_unconverted(line.len() as u64);
         let text = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&line);
         let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
@@ -125,11 +120,7 @@ impl Converter<'_> {
     ) -> Result<(), TableError> {
         while parser.end().is_err() {
             let rows_before = self.row_count;
-            let walk = Walk {
-                converter: self,
-                path: String::new(),
-                is_in_person: false,
-            };
+            let walk = Walk { converter: self, path: String::new(), is_in_person: false };
             let rest = walk.deserialize(&mut parser);
             let rest = rest.map_err(|error| match self.write_error.take() {
                 Some(cause) => TableError::Unreadable(cause),
@@ -189,9 +180,7 @@ impl Converter<'_> {
 
     fn write_lists(&mut self, lists: Vec<(String, Vec<Value>)>) -> io::Result<()> {
         for (path, items) in lists {
-            items
-                .into_iter()
-                .try_for_each(|item| self.write_item(&path, item))?;
+            items.into_iter().try_for_each(|item| self.write_item(&path, item))?;
         }
         Ok(())
     }
@@ -248,9 +237,7 @@ fn is_own(path: &str, item: &Value) -> bool {
 fn is_keyed_list(fields: &Map<String, Value>) -> bool {
     let is_key = |c: char| c.is_ascii_digit() || c == '@';
     !fields.is_empty()
-        && fields
-            .iter()
-            .all(|(name, item)| name.contains(is_key) && contains_identifier(item))
+        && fields.iter().all(|(name, item)| name.contains(is_key) && contains_identifier(item))
 }
 
 fn has_empty_array(value: &Value) -> bool {
@@ -274,10 +261,7 @@ fn take_lists(
         }
         // An object whose keys are IDs or addresses is a list too.
         Value::Object(fields) if is_keyed_list(fields) => {
-            lists.push((
-                path.to_owned(),
-                std::mem::take(fields).into_values().collect(),
-            ));
+            lists.push((path.to_owned(), std::mem::take(fields).into_values().collect()));
         }
         Value::Object(fields) => {
             for (name, field) in fields {
@@ -299,12 +283,10 @@ impl Walk<'_, '_> {
     /// Writes an array element. `retained` is the number of buffered bytes before the array.
     fn write<E: de::Error>(&mut self, item: Value, retained: usize) -> Result<(), E> {
         self.converter.buffered.set(retained);
-        self.converter
-            .write_item(&self.path, item)
-            .map_err(|error| {
-                self.converter.write_error = Some(error);
-                E::custom("cannot write a row")
-            })
+        self.converter.write_item(&self.path, item).map_err(|error| {
+            self.converter.write_error = Some(error);
+            E::custom("cannot write a row")
+        })
     }
 }
 
@@ -372,9 +354,7 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
                 }
             },
         }
-        items
-            .into_iter()
-            .try_for_each(|item| self.write(item, retained))?;
+        items.into_iter().try_for_each(|item| self.write(item, retained))?;
         while let Some(UniqueKeys(item)) = array.next_element()? {
             self.write(item, retained)?;
         }

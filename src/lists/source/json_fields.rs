@@ -51,9 +51,7 @@ fn search_by_name(path: &str, value: &Value, depth: usize) -> bool {
 /// Fails if `value` is a table that maps each column name to its cells by row number.
 pub fn reject_column_table(value: &Value) -> io::Result<()> {
     let is_column = |column: &Value| {
-        column
-            .as_object()
-            .is_some_and(|cells| cells.keys().all(|row| row.parse::<i64>().is_ok()))
+        column.as_object().is_some_and(|cells| cells.keys().all(|row| row.parse::<i64>().is_ok()))
     };
     let columns = || value.as_object().into_iter().flat_map(Map::values);
     let mut cells = columns().filter_map(Value::as_object).flat_map(Map::values);
@@ -88,9 +86,8 @@ fn search(value: &Value, depth: usize) -> bool {
 /// Returns the channel or purpose that an object states, such as `email`. Its flags are named after
 /// it, because the order of the objects may vary.
 fn channel(object: &Map<String, Value>) -> Option<&str> {
-    let mut labels = ["channel", "purpose", "type"]
-        .iter()
-        .filter_map(|key| object.get(*key)?.as_str());
+    let mut labels =
+        ["channel", "purpose", "type"].iter().filter_map(|key| object.get(*key)?.as_str());
     labels.find(|label| label.len() <= 32 && !may_be_identifier(label) && has_topic(label))
 }
 
@@ -101,9 +98,7 @@ fn has_channel_status(key: &str, value: &Value, depth: usize) -> bool {
     };
     let status = fields.get("status").and_then(Value::as_str).map(Word::of);
     (matches!(status, Some(Word::OptOut | Word::Subscribed)) && has_topic(key))
-        || fields
-            .iter()
-            .any(|(key, value)| has_channel_status(key, value, depth - 1))
+        || fields.iter().any(|(key, value)| has_channel_status(key, value, depth - 1))
 }
 
 pub fn join_path(path: &str, name: &str) -> String {
@@ -171,15 +166,10 @@ impl Header {
         list: &[Value],
         fields: &mut Vec<String>,
     ) -> io::Result<()> {
-        let objects = list
-            .iter()
-            .filter_map(Value::as_object)
-            .take(NESTED_OBJECTS_MAX);
+        let objects = list.iter().filter_map(Value::as_object).take(NESTED_OBJECTS_MAX);
         for (index, object) in objects.enumerate() {
             for (key, value) in object {
-                let is_opt_out = value
-                    .as_str()
-                    .is_some_and(|text| Word::of(text).is_opt_out());
+                let is_opt_out = value.as_str().is_some_and(|text| Word::of(text).is_opt_out());
                 let has_room = index < MAX_IDENTIFIERS;
                 let flag = channel(object).filter(|_| value.is_boolean());
                 let flag = flag.map(|channel| join_path(name, &single_line(channel)));

@@ -191,9 +191,7 @@ impl Source {
             format if mapping.json_path.is_some() && format != SourceFormat::Json => "a JSON path",
             _ => return Ok(source),
         };
-        Err(TableError::Invalid(format!(
-            "{misplaced} was selected, but the file has none"
-        )))
+        Err(TableError::Invalid(format!("{misplaced} was selected, but the file has none")))
     }
 
     /// Unpacks every member of a ZIP archive, with its name, or else the only list in `input`.
@@ -204,10 +202,7 @@ impl Source {
             input.content = Content::Stored(stored);
             if !workbook::is_workbook(&zip) {
                 let open = |name: String| {
-                    let mapping = Mapping {
-                        member: Some(name.clone()),
-                        ..Mapping::default()
-                    };
+                    let mapping = Mapping { member: Some(name.clone()), ..Mapping::default() };
                     let source = archive::select_member(zip.clone(), &input.budget, &mapping, 1)?;
                     Ok((Some(name), source))
                 };
@@ -253,10 +248,7 @@ impl Source {
                 archive::select_member(zip, budget, mapping, depth + 1)?
             }
         };
-        Ok(Self {
-            was_packed: true,
-            ..source
-        })
+        Ok(Self { was_packed: true, ..source })
     }
 
     /// Converts JSON to delimited text whose first line contains the field names.
@@ -302,9 +294,7 @@ impl Source {
         if !has_people && !records.is_fully_buffered() {
             // The first identifier may come after the buffered lines.
             records.scan(|fields| {
-                let mut cells = fields
-                    .iter()
-                    .flat_map(|field| field.split([';', '\t', '|']));
+                let mut cells = fields.iter().flat_map(|field| field.split([';', '\t', '|']));
                 has_people = has_people || cells.any(|cell| detect_type(cell.trim()).is_some());
             })?;
         }
@@ -346,10 +336,7 @@ fn select_part(
         let mut source = open(name)?;
         let has_people = source.as_mut().map(|source| source.has_people(mapping));
         // If there is no alternative, the parser's own error is more specific.
-        if has_people
-            .transpose()?
-            .is_some_and(|has_people| has_people || names.len() == 1)
-        {
+        if has_people.transpose()?.is_some_and(|has_people| has_people || names.len() == 1) {
             lists.push(name.clone());
             selected = source;
         } else {
@@ -370,15 +357,10 @@ fn select_part(
             source.is_named_opt_outs |= has_only_opt_outs(name);
             source.has_skipped_parts |= !skipped.is_empty() || !hidden.is_empty();
             if part == Part::Member || !skipped.is_empty() {
-                source
-                    .notes
-                    .push(format!("reading the {noun} `{}`", escaped(name)));
+                source.notes.push(format!("reading the {noun} `{}`", escaped(name)));
             }
             source.notes.extend(skipped.iter().map(|name| {
-                format!(
-                    "skipped the {noun} `{}`, which has no identifiers",
-                    escaped(name)
-                )
+                format!("skipped the {noun} `{}`, which has no identifiers", escaped(name))
             }));
             let note = |name: &String| format!("skipped the hidden {noun} `{}`", escaped(name));
             source.notes.extend(hidden.iter().map(note));
@@ -395,11 +377,7 @@ fn select_part(
 /// Returns the entry of `names` that the user selected with `requested`.
 fn find_part<'a>(part: Part, names: &'a [String], requested: &str) -> Result<&'a str, TableError> {
     let exact = names.iter().find(|name| *name == requested);
-    let found = exact.or_else(|| {
-        names
-            .iter()
-            .find(|name| name.eq_ignore_ascii_case(requested))
-    });
+    let found = exact.or_else(|| names.iter().find(|name| name.eq_ignore_ascii_case(requested)));
     found.map(String::as_str).ok_or_else(|| {
         TableError::Invalid(format!(
             "there is no {} named `{}`; found {}",

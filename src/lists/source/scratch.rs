@@ -136,9 +136,7 @@ pub struct ScratchCsv(csv::Writer<Scratch>);
 impl ScratchCsv {
     pub fn new(budget: &Budget) -> io::Result<Self> {
         let mut builder = csv::WriterBuilder::new();
-        Ok(Self(
-            builder.flexible(true).from_writer(Scratch::new(budget)?),
-        ))
+        Ok(Self(builder.flexible(true).from_writer(Scratch::new(budget)?)))
     }
 
     pub fn write_row(&mut self, fields: &[String]) -> io::Result<()> {

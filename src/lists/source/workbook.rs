@@ -29,9 +29,7 @@ const MAX_INSPECTED_SHEETS: usize = 256;
 
 pub fn is_workbook(zip: &Zip) -> bool {
     let names = member_names(zip).unwrap_or_default();
-    names
-        .iter()
-        .any(|name| name.eq_ignore_ascii_case("[Content_Types].xml"))
+    names.iter().any(|name| name.eq_ignore_ascii_case("[Content_Types].xml"))
         || names.iter().any(|name| name.starts_with("xl/"))
 }
 
@@ -68,9 +66,7 @@ pub fn select_sheet(
         let mut merges = Merges::default();
         if parts.borrow().has_merges {
             let ranges = book.merge_cells_by_sheet_name(name).map_err(failed)?;
-            merges
-                .ends
-                .extend(ranges.iter().map(|range| (range.start, range.end)));
+            merges.ends.extend(ranges.iter().map(|range| (range.start, range.end)));
         }
         let cells = book.worksheet_cells_reader(name).map_err(failed)?;
         let text = Content::Stored(convert_sheet(cells, merges, budget)?);
@@ -100,11 +96,7 @@ impl Merges {
         let is_person = fields.iter().any(|field| may_be_identifier(field));
         let (mut bytes, mut next) = (0, 0);
         for (first, (end, text)) in &self.open {
-            let last = if is_person {
-                end.1.min(SHEET_LIMITS.1)
-            } else {
-                *first
-            };
+            let last = if is_person { end.1.min(SHEET_LIMITS.1) } else { *first };
             for column in next.max(*first as usize)..=last as usize {
                 (bytes, next) = (bytes + text.len(), column + 1);
                 if bytes > TEXT_BYTES_MAX {
@@ -127,10 +119,7 @@ fn convert_sheet<R: Read + Seek>(
 ) -> Result<Stored, TableError> {
     let mut lines = ScratchCsv::new(budget)?;
     let (mut row, mut fields, mut bytes): (u32, Vec<String>, usize) = (0, Vec::new(), 0);
-    while let Some(cell) = cells
-        .next_cell_with_formula_metadata()
-        .map_err(unreadable)?
-    {
+    while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(unreadable)? {
         let (cell_row, column) = cell.pos;
         if cell_row >= SHEET_LIMITS.0 || column >= SHEET_LIMITS.1 {
             return Err(TableError::invalid(

@@ -120,11 +120,7 @@ pub struct PartReader<'a> {
 
 impl<'a> PartReader<'a> {
     pub fn new(stored: Stored, parts: &'a RefCell<Parts>) -> Self {
-        Self {
-            reader: BufReader::new(stored),
-            position: 0,
-            parts,
-        }
+        Self { reader: BufReader::new(stored), position: 0, parts }
     }
 }
 
@@ -173,12 +169,7 @@ impl TextMeter {
             }
         };
         match chunk.rsplit(|byte| *byte == b'<').find_map(opens_cell) {
-            Some(is_in_cell) => {
-                *self = Self {
-                    is_in_cell,
-                    bytes: 0,
-                }
-            }
+            Some(is_in_cell) => *self = Self { is_in_cell, bytes: 0 },
             None if self.is_in_cell || !chunk.contains(&b'<') => self.bytes += chunk.len(),
             None => self.bytes = 0,
         }

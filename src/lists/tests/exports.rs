@@ -20,11 +20,8 @@ fn exports_import_their_samples() {
             let saved = Mapping::parse(&table.mapping().to_string()).unwrap();
             for mapping in [options(&[purpose]), saved] {
                 let rows = opted_out(&export.sample, &mapping);
-                let found: Vec<_> = rows
-                    .iter()
-                    .zip(expected)
-                    .filter(|(row, value)| row.contains(*value))
-                    .collect();
+                let found: Vec<_> =
+                    rows.iter().zip(expected).filter(|(row, value)| row.contains(*value)).collect();
                 assert!(
                     rows.len() == expected.len() && found.len() == rows.len(),
                     "{}, {purpose}: {rows:?}\n{mapping}",
@@ -37,10 +34,8 @@ fn exports_import_their_samples() {
 
 #[test]
 fn full_export_without_a_column_for_the_channel_raises_a_question() {
-    let export = EXPORTS
-        .iter()
-        .find(|export| export.name.starts_with("Shopify customers"))
-        .unwrap();
+    let export =
+        EXPORTS.iter().find(|export| export.name.starts_with("Shopify customers")).unwrap();
     assert!(question(&export.sample, &options(&["marketing.phone"])).contains("marketing.phone"));
     let rows = export.sample.lines().count() - 1;
     assert_eq!(opted_out(&export.sample, &options(&["sale"])).len(), rows);
@@ -64,9 +59,7 @@ fn renamed(sample: &str, column: &str, word: &str) -> String {
         return sample.replace(&format!("\"{field}\":"), &format!("\"{word}\":"));
     }
     let (header, rows) = sample.split_once('\n').unwrap();
-    let names = header
-        .split(',')
-        .map(|name| if name == column { word } else { name });
+    let names = header.split(',').map(|name| if name == column { word } else { name });
     format!("{}\n{rows}", names.collect::<Vec<_>>().join(","))
 }
 

@@ -6,10 +6,7 @@ use super::*;
 fn common_separators_encodings_and_titles_are_supported() {
     let ada = |line| vec![(line, "ada@example.com".to_owned())];
     let both = |line: u64| {
-        vec![
-            (line, "ada@example.com".to_owned()),
-            (line + 1, "bob@example.com".to_owned()),
-        ]
+        vec![(line, "ada@example.com".to_owned()), (line + 1, "bob@example.com".to_owned())]
     };
     let text = "Name,E-Mail\nAda,ada@example.com\nBob,bob@example.com\n";
     for separator in [",", ";", "\t", "|"] {
@@ -29,27 +26,17 @@ fn common_separators_encodings_and_titles_are_supported() {
     }
     for (text, line) in [
         ("sep=;\nemail;name\nada@example.com;Ada\n", 3),
-        (
-            "Unsubscribed in March\n\nname;email\nAda;ada@example.com\n",
-            4,
-        ),
+        ("Unsubscribed in March\n\nname;email\nAda;ada@example.com\n", 4),
         ("Everybody,,\n,,\nname,email,\nAda,ada@example.com,\n", 4),
         ("ada@example.com\n", 1),
         ("who;why\nada@example.com;spam\n", 2),
-        (
-            "email,reason\nada@example.com,\"Too many.\nPlease stop.\"\n\n",
-            2,
-        ),
+        ("email,reason\nada@example.com,\"Too many.\nPlease stop.\"\n\n", 2),
         ("reason,email\n\"a \"\"b\"\"\r\nc\",ada@example.com", 2),
     ] {
         assert_eq!(people(text), ada(line), "{text}");
     }
     let later = "reason,email\n\"a\nb\",a@example.com\nc,b@example.com";
-    assert_eq!(
-        people(later)[1].0,
-        4,
-        "line breaks inside quoted fields must be counted"
-    );
+    assert_eq!(people(later)[1].0, 4, "line breaks inside quoted fields must be counted");
 }
 
 #[test]
@@ -75,10 +62,7 @@ fn leading_data_rows_are_not_mistaken_for_titles() {
     for country in [None, Some("US")] {
         assert_eq!(lines(numbers, country), [(1, 1), (2, 1), (3, 1)]);
     }
-    for two in [
-        "eve@example.com / cat@example.com",
-        "eve@example.com, cat@example.com",
-    ] {
+    for two in ["eve@example.com / cat@example.com", "eve@example.com, cat@example.com"] {
         let text = format!("\"{two}\"\ndan@example.com\nfay@example.com\n");
         assert_eq!(lines(&text, None), [(1, 2), (2, 1), (3, 1)], "{two}");
     }
@@ -97,12 +81,8 @@ fn xlsx_rows_are_read() {
     let mut book = rust_xlsxwriter::Workbook::new();
     let sheet = book.add_worksheet();
     sheet.write(0, 0, "Everybody who left").unwrap();
-    sheet
-        .write_row(2, 0, ["name", "E-Mail", "Mobile", "Unsubscribed at"])
-        .unwrap();
-    sheet
-        .write_row(3, 0, ["Ada\nExample", "ada@example.com"])
-        .unwrap();
+    sheet.write_row(2, 0, ["name", "E-Mail", "Mobile", "Unsubscribed at"]).unwrap();
+    sheet.write_row(3, 0, ["Ada\nExample", "ada@example.com"]).unwrap();
     sheet.write(5, 1, "bob@example.com").unwrap();
     sheet.write(5, 2, 12_025_550_101_u64).unwrap();
     let date = rust_xlsxwriter::ExcelDateTime::from_ymd(2026, 3, 2).unwrap();
@@ -111,10 +91,7 @@ fn xlsx_rows_are_read() {
     sheet.write_with_format(5, 3, &date, &format).unwrap();
     book.add_worksheet();
     let bytes = book.save_to_buffer().unwrap();
-    let rows = [
-        (4, "ada@example.com".to_owned()),
-        (6, "bob@example.com 12025550101".to_owned()),
-    ];
+    let rows = [(4, "ada@example.com".to_owned()), (6, "bob@example.com 12025550101".to_owned())];
     assert_eq!(people(&bytes), rows);
     let lines = read(&bytes, &["sale"]);
     let Some(Line::Row(6, bob, remarks)) = lines.last() else {
@@ -125,11 +102,7 @@ fn xlsx_rows_are_read() {
 
     book.add_worksheet().write(0, 0, "email").unwrap();
     let bytes = book.save_to_buffer().unwrap();
-    assert_eq!(
-        people(&bytes),
-        rows,
-        "a sheet with only a header must be skipped"
-    );
+    assert_eq!(people(&bytes), rows, "a sheet with only a header must be skipped");
     let old = open(&b"\xd0\xcf\x11\xe0\xa1\xb1"[..], &options(&["sale"]));
     assert!(old.is_err_and(|error| error.to_string().contains(".xlsx")));
 }
@@ -202,17 +175,11 @@ fn non_utf8_fields_do_not_drop_rows() {
 
 #[test]
 fn address_with_guessed_encoding_warns() {
-    let lines = read(
-        b"email\nj\xfcrgen@example.com\nann@example.com\n",
-        &["sale"],
-    );
+    let lines = read(b"email\nj\xfcrgen@example.com\nann@example.com\n", &["sale"]);
     let [Line::Row(2, _, remarks), Line::Row(3, _, none)] = &lines[..] else {
         panic!("{lines:?}");
     };
-    assert!(
-        matches!(remarks[..], [Remark::UnusableIdentifier(_)]),
-        "{remarks:?}"
-    );
+    assert!(matches!(remarks[..], [Remark::UnusableIdentifier(_)]), "{remarks:?}");
     assert!(none.is_empty(), "{none:?}");
 }
 

@@ -7,10 +7,7 @@ fn messages(text: &str, mapping: &Mapping) -> Vec<(u64, String)> {
         Line::Rejected(rejected) => Some((rejected.line, rejected.message)),
         _ => None,
     };
-    read_all(open(text, mapping).unwrap())
-        .into_iter()
-        .filter_map(message)
-        .collect()
+    read_all(open(text, mapping).unwrap()).into_iter().filter_map(message).collect()
 }
 
 #[test]
@@ -21,21 +18,9 @@ fn every_identifier_in_a_cell_counts() {
         ("Email", "a@example.com ::: b@example.org", addresses),
         ("Email", "a@example.com\nb@example.org", addresses),
         ("Email", "a@example.com or b@example.org", addresses),
-        (
-            "Email",
-            "a@example.com (work); b@example.org (home)",
-            addresses,
-        ),
-        (
-            "Email",
-            "Ann <a@example.com> Bob <b@example.org>",
-            addresses,
-        ),
-        (
-            "Email",
-            "a@example.com (+12025550101)",
-            "a@example.com +12025550101",
-        ),
+        ("Email", "a@example.com (work); b@example.org (home)", addresses),
+        ("Email", "Ann <a@example.com> Bob <b@example.org>", addresses),
+        ("Email", "a@example.com (+12025550101)", "a@example.com +12025550101"),
         ("Who", "a@example.com, b@example.org", addresses),
         ("Email", "#1fan@example.com", "#1fan@example.com"),
         ("Phone", "+12025550101 ::: +12025550102", numbers),
@@ -44,11 +29,7 @@ fn every_identifier_in_a_cell_counts() {
     ] {
         let text = format!("{name},x\n\"{cell}\",y\n");
         assert_eq!(opted_out(&text, &options(&[EMAIL])), [expected], "{cell}");
-        assert_eq!(
-            scrubbed(&text, &Mapping::default()).concat().join(" "),
-            expected,
-            "{cell}"
-        );
+        assert_eq!(scrubbed(&text, &Mapping::default()).concat().join(" "), expected, "{cell}");
     }
 }
 
@@ -57,14 +38,8 @@ fn scientific_notation_is_exact_or_rejected() {
     let text =
         "Phone\n4.42079E+11\n4.42079460958E11\n442079460959.0\n4.42079000000E+11\n\"4,42E+11\"\n";
     let mapping = mapping(SMS, "region = 'GB'");
-    assert_eq!(
-        opted_out(text, &mapping),
-        ["+442079460958", "+442079460959"]
-    );
-    assert_eq!(
-        scrubbed(text, &mapping).concat(),
-        ["+442079460958", "+442079460959"]
-    );
+    assert_eq!(opted_out(text, &mapping), ["+442079460958", "+442079460959"]);
+    assert_eq!(scrubbed(text, &mapping).concat(), ["+442079460958", "+442079460959"]);
     for mapping in [mapping, options(&[SMS])] {
         let rejected = messages(text, &mapping);
         assert!(
@@ -82,10 +57,7 @@ fn national_number_must_be_valid_in_its_country() {
     let text = "Phone,Country\n(202) 555-0101,US\n01 99 00 12 34,France\n0491 570 156,+61\n\
                 (202) 555-0102,DE\n0491 570 157,\n+1 099 555 0101,US\n";
     let imported = opted_out(text, &us);
-    assert_eq!(
-        imported[..3],
-        ["+12025550101", "+33199001234", "+61491570156"]
-    );
+    assert_eq!(imported[..3], ["+12025550101", "+33199001234", "+61491570156"]);
     assert_eq!(
         imported[4..],
         ["+10995550101"],
@@ -94,28 +66,18 @@ fn national_number_must_be_valid_in_its_country() {
     assert!(matches!(&messages(text, &us)[..], [(6, message)] if message.contains("country")));
     let checked = scrubbed(text, &us);
     assert_eq!(checked.len(), 5, "the doubtful number must not be allowed");
-    assert!(
-        checked[3].contains(&"+12025550102".to_owned()),
-        "{checked:?}"
-    );
+    assert!(checked[3].contains(&"+12025550102".to_owned()), "{checked:?}");
     // Without a region, ten-digit numbers match in every country.
     assert_eq!(opted_out(text, &options(&[SMS]))[0], "(202) 555-0101");
     let by_column = mapping(SMS, "country_column = 'Country'");
-    assert_eq!(
-        opted_out(text, &by_column)[..2],
-        ["+12025550101", "+33199001234"]
-    );
+    assert_eq!(opted_out(text, &by_column)[..2], ["+12025550101", "+33199001234"]);
 }
 
 #[test]
 fn placeholders_never_link_people() {
-    for filler in [
-        "000-000-0000",
-        "999-999-9999",
-        "123-456-7890",
-        "+1 555 555 5555",
-        "+10000000000",
-    ] {
+    for filler in
+        ["000-000-0000", "999-999-9999", "123-456-7890", "+1 555 555 5555", "+10000000000"]
+    {
         let text = format!("email,phone\na@example.com,{filler}\nb@example.com,{filler}\n");
         for settings in ["", "region = 'US'"] {
             assert_eq!(
@@ -127,28 +89,13 @@ fn placeholders_never_link_people() {
     for filler in ["noemail@example.com", "No-Email2@example.org"] {
         let text = format!("email,phone\n{filler},+12025550101\n{filler},\n");
         assert_eq!(opted_out(&text, &options(&[SMS])), ["+12025550101"]);
-        assert!(
-            messages(&text, &options(&[SMS]))[0]
-                .1
-                .contains("placeholder")
-        );
+        assert!(messages(&text, &options(&[SMS]))[0].1.contains("placeholder"));
     }
     // These could be real, so they are imported and checked, but on their own.
-    for doubtful in [
-        "unknown@example.com",
-        "ann@noemail.com",
-        "+81330000000",
-        "+12125551212",
-    ] {
+    for doubtful in ["unknown@example.com", "ann@noemail.com", "+81330000000", "+12125551212"] {
         let text = format!("email,email2\na@example.com,{doubtful}\n");
-        assert_eq!(
-            opted_out(&text, &options(&[EMAIL])),
-            ["a@example.com", doubtful]
-        );
-        assert_eq!(
-            scrubbed(&text, &Mapping::default()),
-            [["a@example.com", doubtful]]
-        );
+        assert_eq!(opted_out(&text, &options(&[EMAIL])), ["a@example.com", doubtful]);
+        assert_eq!(scrubbed(&text, &Mapping::default()), [["a@example.com", doubtful]]);
     }
     let national = "email,phone\na@example.com,020 7000 0000\n";
     assert!(scrubbed(national, &Mapping::default()).is_empty());
@@ -156,12 +103,7 @@ fn placeholders_never_link_people() {
 
 #[test]
 fn whole_domains_are_rejected_line_by_line() {
-    let mut lines = [
-        "a@example.com",
-        "*@one.example.org",
-        "@two.example.org",
-        "three.example.org",
-    ];
+    let mut lines = ["a@example.com", "*@one.example.org", "@two.example.org", "three.example.org"];
     for _ in 0..lines.len() {
         lines.rotate_left(1);
         let text = lines.join("\n");

@@ -36,15 +36,10 @@ fn workbook(sheets: usize, rows: &str, strings: &str) -> Vec<u8> {
         ("_rels/.rels", link("officeDocument", "media/workbook.xml")),
         ("media/workbook.xml", book + "</sheets></workbook>"),
         ("media/_rels/workbook.xml.rels", link("worksheet", "a.png")),
-        (
-            "media/a.png",
-            format!("<worksheet><sheetData>{rows}</sheetData></worksheet>"),
-        ),
+        ("media/a.png", format!("<worksheet><sheetData>{rows}</sheetData></worksheet>")),
         ("media/sharedStrings.xml", format!("<sst>{strings}</sst>")),
     ];
-    zip(&parts
-        .each_ref()
-        .map(|(name, text)| (*name, text.as_bytes())))
+    zip(&parts.each_ref().map(|(name, text)| (*name, text.as_bytes())))
 }
 
 const ROW: &str = r#"<row><c t="inlineStr"><is><t>a@example.com</t></is></c></row>"#;

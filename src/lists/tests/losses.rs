@@ -25,10 +25,7 @@ fn unknown_country_warns_and_is_not_allowed() {
     for settings in ["region = 'US'", "region = 'US'\ncountry_column = 'country'"] {
         let mapping = mapping(SMS, settings);
         let found = remarks(text, &mapping);
-        assert!(
-            matches!(found[..], [(2, Remark::MissedIdentifier(_)), (3, _)]),
-            "{found:?}"
-        );
+        assert!(matches!(found[..], [(2, Remark::MissedIdentifier(_)), (3, _)]), "{found:?}");
         assert_eq!(opted_out(text, &mapping).len(), 6);
         assert_eq!(scrubbed(text, &mapping).len(), 4);
     }
@@ -61,13 +58,7 @@ fn uncalculated_cell_is_no_identifier_of_any_type() {
     assert_eq!(opted_out(text, &mapping), ["a@example.com", "7"]);
     let found = remarks(text, &mapping);
     assert!(
-        matches!(
-            found[..],
-            [
-                (2, Remark::MissedIdentifier(_)),
-                (3, Remark::MissedIdentifier(_))
-            ]
-        ),
+        matches!(found[..], [(2, Remark::MissedIdentifier(_)), (3, Remark::MissedIdentifier(_))]),
         "{found:?}"
     );
 }
@@ -97,10 +88,8 @@ fn rows_inside_quoted_field_are_rejected() {
 
 #[test]
 fn archive_with_duplicate_member_name_fails() {
-    let mut file = zip(&[
-        ("1.csv", b"email\na@example.com\n"),
-        ("2.csv", b"email\nb@example.com\n"),
-    ]);
+    let mut file =
+        zip(&[("1.csv", b"email\na@example.com\n"), ("2.csv", b"email\nb@example.com\n")]);
     while let Some(at) = file.windows(5).position(|name| name == b"2.csv") {
         file[at] = b'1';
     }
@@ -110,12 +99,8 @@ fn archive_with_duplicate_member_name_fails() {
 #[test]
 fn part_with_late_identifier_is_not_skipped() {
     let names = format!("name,contact\n{}", "Ada Lovelace,\n".repeat(20_000));
-    let archive = |second: &str| {
-        zip(&[
-            ("1.csv", b"email\na@example.com\n"),
-            ("2.csv", second.as_bytes()),
-        ])
-    };
+    let archive =
+        |second: &str| zip(&[("1.csv", b"email\na@example.com\n"), ("2.csv", second.as_bytes())]);
     assert_eq!(initials(archive(&names), &options(&[EMAIL])), "a");
     let late = archive(&format!("{names}Bob,b@example.com\n"));
     assert!(question(late, &options(&[EMAIL])).contains("--member"));
@@ -140,10 +125,7 @@ fn duplicate_json_key_is_rejected() {
 fn condition_value_without_rows_warns() {
     let text = "email,Brand\na@example.com,acme\n";
     for settings in ["", "all_rows = true\n"] {
-        let notes = notes(
-            text,
-            &format!("{settings}only_if = {{ Brand = ['acmee'] }}"),
-        );
+        let notes = notes(text, &format!("{settings}only_if = {{ Brand = ['acmee'] }}"));
         assert!(notes.contains("no row has the value `acmee`"), "{notes}");
     }
     assert!(!notes(text, "only_if = { Brand = ['ACME', '*'] }").contains("no row"));
@@ -187,10 +169,7 @@ fn formula_without_result_is_rejected() {
             let part = archive.by_index(index).unwrap();
             let name = part.name().unwrap().into_owned();
             let text = std::io::read_to_string(part).unwrap();
-            (
-                name,
-                text.replace("</row>", &format!("</row><row>{cell}</row>")),
-            )
+            (name, text.replace("</row>", &format!("</row><row>{cell}</row>")))
         });
         let parts: Vec<_> = parts.collect();
         let parts = parts.iter().map(|(name, text)| (&**name, text.as_bytes()));

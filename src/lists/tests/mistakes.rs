@@ -16,22 +16,13 @@ fn suggested_flags(text: &str, settings: &str) -> Vec<String> {
 #[test]
 fn id_column_without_type_is_reported() {
     for (kind, names) in [
-        (
-            "account",
-            "id account account_id USERID shopifyCustomerId member_no user.id username",
-        ),
-        (
-            "device",
-            "device_id idfa ios_idfa GAID adid context.device.advertisingId",
-        ),
+        ("account", "id account account_id USERID shopifyCustomerId member_no user.id username"),
+        ("device", "device_id idfa ios_idfa GAID adid context.device.advertisingId"),
         ("sha256_email", "hashed_email"),
     ] {
         for name in names.split(' ') {
             let text = list(name, &["7"]);
-            assert_eq!(
-                suggested_flags(&text, ""),
-                [format!("--column {kind}={name}")]
-            );
+            assert_eq!(suggested_flags(&text, ""), [format!("--column {kind}={name}")]);
             for chosen in [kind, "ignore"] {
                 let settings = format!("columns = {{ '{name}' = '{chosen}' }}");
                 assert!(suggested_flags(&text, &settings).is_empty(), "{name}");
@@ -49,10 +40,7 @@ fn ordinary_column_is_not_reported() {
     let names = "order_id customer_order_id ad_id campaign_id account_status has_account \
         customer device_type user_agent owner_user_id paid 2026";
     for name in names.split(' ') {
-        assert!(
-            suggested_flags(&list(name, &["7"]), "").is_empty(),
-            "{name}"
-        );
+        assert!(suggested_flags(&list(name, &["7"]), "").is_empty(), "{name}");
     }
 }
 
@@ -61,10 +49,7 @@ fn late_json_field_is_reported_once() {
     let early = (0..5_000).map(|n| format!(r#"{{"email":"a@example.com","k{n}":1}}"#));
     let late = r#"{"email":"a@example.com","user":{"id":7},"b@example.com":{"idfa":1}}"#;
     let lines: Vec<_> = early.chain([late.to_owned(), late.to_owned()]).collect();
-    assert_eq!(
-        suggested_flags(&lines.join("\n"), ""),
-        ["--column account=user.id"]
-    );
+    assert_eq!(suggested_flags(&lines.join("\n"), ""), ["--column account=user.id"]);
 }
 
 #[test]
@@ -78,10 +63,7 @@ fn json_key_that_could_be_an_identifier_is_masked() {
     let text = r#"{"data":{"+14155559317":{"user_id":1},"ada":{"user_id":2}},"idfa":{"42":1}}"#;
     assert_eq!(
         suggested_flags(text, ""),
-        [
-            "--column 'account=data.*.user_id'",
-            "--column 'device=idfa.*'"
-        ]
+        ["--column 'account=data.*.user_id'", "--column 'device=idfa.*'"]
     );
 }
 
@@ -96,10 +78,8 @@ fn row_keeps_each_spelling_and_prefers_value_to_hash() {
         (["email"; 2], ["o’h@example.com", "O’H@example.com"], 0..1),
         (["sha256_email", "email"], [&*hash, "o'h@example.com"], 1..2),
     ] {
-        let mapping = mapping(
-            EMAIL,
-            &format!("columns = {{ a = '{}', b = '{}' }}", kinds[0], kinds[1]),
-        );
+        let mapping =
+            mapping(EMAIL, &format!("columns = {{ a = '{}', b = '{}' }}", kinds[0], kinds[1]));
         let text = format!("a,b\n{}\n", cells.join(","));
         assert_eq!(scrubbed(&text, &mapping), [&cells[kept.clone()]]);
         assert_eq!(opted_out(&text, &mapping), [cells[kept].join(" ")]);
@@ -119,20 +99,14 @@ fn id_with_zero_fraction_is_also_read_as_integer() {
 fn import_never_links_placeholder() {
     let mapping = mapping(EMAIL, "columns = { user = 'account' }");
     for (value, _) in refrain_domain::Placeholder::VALUES {
-        assert_eq!(
-            opted_out(list("user", &[value]), &mapping)[0],
-            "a@example.com"
-        );
+        assert_eq!(opted_out(list("user", &[value]), &mapping)[0], "a@example.com");
     }
 }
 
 #[test]
 fn suppression_file_matches_either_apostrophe() {
     let both = ["o'hara@example.com", "o’hara@example.com"];
-    for (listed, row) in both
-        .into_iter()
-        .flat_map(|one| both.map(|other| (one, other)))
-    {
+    for (listed, row) in both.into_iter().flat_map(|one| both.map(|other| (one, other))) {
         for (entry, identifier) in [
             (listed.to_owned(), by_value("email", row)),
             (listed.to_owned(), by_hash("email", value_sha256(row))),

@@ -31,10 +31,7 @@ const SMS: &str = "marketing.sms";
 const BY_EMAIL: &str = "columns = { email = 'email' }";
 
 fn options(purposes: &[&str]) -> Mapping {
-    Mapping {
-        purposes: purposes.iter().map(ToString::to_string).collect(),
-        ..Mapping::default()
-    }
+    Mapping { purposes: purposes.iter().map(ToString::to_string).collect(), ..Mapping::default() }
 }
 
 /// Returns a mapping for one purpose with additional settings in TOML.
@@ -51,10 +48,7 @@ fn open(text: impl AsRef<[u8]>, mapping: &Mapping) -> Result<Table, TableError> 
 }
 
 fn error(text: impl AsRef<[u8]>, mapping: &Mapping) -> String {
-    open(text, mapping)
-        .err()
-        .expect("the file must fail")
-        .to_string()
+    open(text, mapping).err().expect("the file must fail").to_string()
 }
 
 /// Returns the lines of a list, and the questions that it raises.
@@ -78,11 +72,7 @@ fn examine(input: Input, mapping: &Mapping) -> (Vec<Line>, Vec<Question>) {
 #[track_caller]
 fn question(text: impl AsRef<[u8]>, mapping: &Mapping) -> String {
     let (_, questions) = examine(input(&text), mapping);
-    assert!(
-        !questions.is_empty(),
-        "no question:\n{}",
-        String::from_utf8_lossy(text.as_ref())
-    );
+    assert!(!questions.is_empty(), "no question:\n{}", String::from_utf8_lossy(text.as_ref()));
     let describe = |question: &Question| format!("{question}\n{}\n", question.flags().join("\n"));
     questions.iter().map(describe).collect()
 }
@@ -90,12 +80,8 @@ fn question(text: impl AsRef<[u8]>, mapping: &Mapping) -> String {
 /// Builds a list from a header and rows without their first column, which holds `a@example.com`,
 /// `b@example.com` and so on.
 fn list(header: &str, rows: &[&str]) -> String {
-    let rows = ('a'..)
-        .zip(rows)
-        .map(|(name, row)| format!("{name}@example.com,{row}\n"));
-    std::iter::once(format!("email,{header}\n"))
-        .chain(rows)
-        .collect()
+    let rows = ('a'..).zip(rows).map(|(name, row)| format!("{name}@example.com,{row}\n"));
+    std::iter::once(format!("email,{header}\n")).chain(rows).collect()
 }
 
 fn read_all(mut table: Table) -> Vec<Line> {
@@ -119,13 +105,9 @@ fn opted_out(text: impl AsRef<[u8]>, mapping: &Mapping) -> Vec<String> {
     let table = open(&text, mapping)
         .unwrap_or_else(|error| panic!("{error}\n{}", String::from_utf8_lossy(text.as_ref())));
     let values = |line| match line {
-        Line::Row(_, row, _) => Some(
-            row.identifiers
-                .iter()
-                .map(text_of)
-                .collect::<Vec<_>>()
-                .join(" "),
-        ),
+        Line::Row(_, row, _) => {
+            Some(row.identifiers.iter().map(text_of).collect::<Vec<_>>().join(" "))
+        }
         _ => None,
     };
     read_all(table).into_iter().filter_map(values).collect()
@@ -134,10 +116,7 @@ fn opted_out(text: impl AsRef<[u8]>, mapping: &Mapping) -> Vec<String> {
 /// Returns the first letter of each imported row.
 #[track_caller]
 fn initials(text: impl AsRef<[u8]>, mapping: &Mapping) -> String {
-    opted_out(text, mapping)
-        .iter()
-        .map(|row| &row[..1])
-        .collect()
+    opted_out(text, mapping).iter().map(|row| &row[..1]).collect()
 }
 
 /// Returns the identifiers that scrubbing checks in each row that it could allow.
@@ -149,9 +128,7 @@ fn scrubbed(text: impl AsRef<[u8]>, mapping: &Mapping) -> Vec<Vec<String>> {
         }
         _ => None,
     };
-    std::iter::from_fn(|| reader.next().unwrap())
-        .filter_map(checked)
-        .collect()
+    std::iter::from_fn(|| reader.next().unwrap()).filter_map(checked).collect()
 }
 
 /// Returns the line number and space-separated identifier values of each imported row.
@@ -194,10 +171,7 @@ fn known_columns_are_read_in_any_order() {
     assert_eq!(row.purposes, ["marketing.email", "sale"]);
     assert_eq!(
         row.identifiers[..2],
-        [
-            by_value("email", "ada@example.com"),
-            by_value("account", "a:b")
-        ]
+        [by_value("email", "ada@example.com"), by_value("account", "a:b")]
     );
     assert_eq!(row.identifiers[2].form, Some(Form::Sha256(vec![0x0f; 32])));
     let table = open(text.as_bytes(), &options(&[])).unwrap();
@@ -230,11 +204,7 @@ fn malformed_lines_do_not_affect_other_rows() {
     assert_eq!(rejections(&lines), expected);
     assert!(lines.contains(&Line::Remark(10, Remark::Comment)));
     let rows: Vec<_> = people(&text).into_iter().map(|person| person.0).collect();
-    assert_eq!(
-        rows,
-        [2, 3, 4, 5, 9, 11],
-        "rows imported with a default purpose"
-    );
+    assert_eq!(rows, [2, 3, 4, 5, 9, 11], "rows imported with a default purpose");
 }
 
 #[test]
@@ -254,11 +224,7 @@ fn identifier_columns_are_read_and_invalid_cells_skipped() {
         let [Line::Row(2, ada, one), Line::Row(3, bob, two)] = &lines[..] else {
             panic!("{name}: {lines:?}");
         };
-        assert_eq!(
-            (ada.identifiers.len(), bob.identifiers.len()),
-            (2, 1),
-            "{name}"
-        );
+        assert_eq!((ada.identifiers.len(), bob.identifiers.len()), (2, 1), "{name}");
         assert_eq!(
             (one.len(), two.len()),
             (0, 1),
@@ -311,12 +277,7 @@ fn qualified_and_localized_column_names_are_recognized() {
         let text = format!("Email,{name}\na@example.com,2025550101\n");
         assert_eq!(people(&text)[0].1, "a@example.com 2025550101", "{name}");
     }
-    for name in [
-        "Phone Type",
-        "Customer No.",
-        "Owner Email",
-        "Email Marketing",
-    ] {
+    for name in ["Phone Type", "Customer No.", "Owner Email", "Email Marketing"] {
         assert_eq!(ColumnKind::by_name(name), None, "{name}");
     }
     let with_account_manager =
@@ -330,18 +291,13 @@ fn qualified_and_localized_column_names_are_recognized() {
 
 #[test]
 fn address_after_last_column_warns() {
-    let lines = read(
-        b"name,email\nAnn,a@example.com,b@example.com\nBob,c@example.com,x\n",
-        &["sale"],
-    );
+    let lines =
+        read(b"name,email\nAnn,a@example.com,b@example.com\nBob,c@example.com,x\n", &["sale"]);
     let [Line::Row(2, ann, remarks), Line::Row(3, _, none)] = &lines[..] else {
         panic!("{lines:?}");
     };
     assert_eq!(ann.identifiers, [by_value("email", "a@example.com")]);
-    assert!(
-        matches!(remarks[..], [Remark::UnusableIdentifier(_)]),
-        "{remarks:?}"
-    );
+    assert!(matches!(remarks[..], [Remark::UnusableIdentifier(_)]), "{remarks:?}");
     assert!(none.is_empty(), "{none:?}");
 }
 
@@ -374,10 +330,7 @@ fn addresses_exclude_surrounding_punctuation() {
 fn address_column_without_header_name_is_inferred() {
     let text = b"sms\n+12025550101,ada@example.com\n";
     let table = open(&text[..], &options(&["sale"])).unwrap();
-    assert_eq!(
-        table.notes(),
-        ["reading phone from `sms`, email from `column 2`"]
-    );
+    assert_eq!(table.notes(), ["reading phone from `sms`, email from `column 2`"]);
 }
 
 #[test]

@@ -18,9 +18,7 @@ pub fn gzip(bytes: &[u8]) -> Vec<u8> {
 pub fn zip(members: &[(&str, &[u8])]) -> Vec<u8> {
     let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
     for (name, bytes) in members {
-        archive
-            .start_file(*name, zip::write::SimpleFileOptions::default())
-            .unwrap();
+        archive.start_file(*name, zip::write::SimpleFileOptions::default()).unwrap();
         archive.write_all(bytes).unwrap();
     }
     archive.finish().unwrap().into_inner()
@@ -29,11 +27,7 @@ pub fn zip(members: &[(&str, &[u8])]) -> Vec<u8> {
 fn workbook(sheets: &[(&str, &[&str], bool)]) -> Vec<u8> {
     let mut book = Workbook::new();
     for (name, cells, is_hidden) in sheets {
-        let sheet = book
-            .add_worksheet()
-            .set_name(*name)
-            .unwrap()
-            .set_hidden(*is_hidden);
+        let sheet = book.add_worksheet().set_name(*name).unwrap().set_hidden(*is_hidden);
         sheet.write_column(0, 0, cells.iter().copied()).unwrap();
     }
     book.save_to_buffer().unwrap()
@@ -46,11 +40,7 @@ fn compressed_lists_are_read() {
         gzip(LIST),
         [gzip(&LIST[..20]), gzip(&LIST[20..])].concat(),
         gzip(br#"{"email":"a@example.com"}"#),
-        zip(&[
-            ("list.csv", LIST),
-            ("__MACOSX/._list.csv", b"\0\x05"),
-            ("README.txt", b"Hello"),
-        ]),
+        zip(&[("list.csv", LIST), ("__MACOSX/._list.csv", b"\0\x05"), ("README.txt", b"Hello")]),
         zip(&[("list.xlsx", &book)]),
         gzip(&zip(&[("list.csv", LIST)])),
     ] {
@@ -71,10 +61,7 @@ fn archive_with_several_lists_raises_a_question() {
         ("unsubscribed.csv", b"email\na@example.com\n"),
     ]);
     assert!(question(&file, &options(&[EMAIL])).contains("--member unsubscribed.csv"));
-    assert_eq!(
-        initials(&file, &mapping(EMAIL, "member = 'unsubscribed.csv'")),
-        "a"
-    );
+    assert_eq!(initials(&file, &mapping(EMAIL, "member = 'unsubscribed.csv'")), "a");
     assert!(error(&file, &mapping(EMAIL, "member = 'x.csv'")).contains("`subscribed.csv`"));
 }
 
@@ -91,10 +78,8 @@ fn hidden_sheets_and_sheets_without_identifiers_are_skipped_by_name() {
         "{notes}"
     );
     assert_eq!(initials(&file, &mapping(EMAIL, "sheet = 'old'")), "b");
-    let nobody_left = workbook(&[
-        ("Subscribed", list.1, false),
-        ("Unsubscribed", &["Email"], false),
-    ]);
+    let nobody_left =
+        workbook(&[("Subscribed", list.1, false), ("Unsubscribed", &["Email"], false)]);
     assert!(question(nobody_left, &options(&[EMAIL])).contains("--sheet Unsubscribed"));
     let two = workbook(&[list, ("New list", &["b@example.com"], false)]);
     assert!(question(two, &options(&[EMAIL])).contains("--sheet 'New list'"));
@@ -103,20 +88,11 @@ fn hidden_sheets_and_sheets_without_identifiers_are_skipped_by_name() {
 #[test]
 fn oversized_content_is_rejected_by_name() {
     let lines = b"a@example.com\n".repeat(100_000);
-    for file in [
-        gzip(&lines),
-        zip(&[("list.csv", &lines)]),
-        zip(&[("xl/sharedStrings.xml", &lines)]),
-    ] {
-        let error = Table::open(Input::memory(file, 1 << 20), &options(&[EMAIL]))
-            .err()
-            .unwrap();
-        assert!(
-            error
-                .to_string()
-                .contains("expands to more than 1 MiB; use the"),
-            "{error}"
-        );
+    for file in
+        [gzip(&lines), zip(&[("list.csv", &lines)]), zip(&[("xl/sharedStrings.xml", &lines)])]
+    {
+        let error = Table::open(Input::memory(file, 1 << 20), &options(&[EMAIL])).err().unwrap();
+        assert!(error.to_string().contains("expands to more than 1 MiB; use the"), "{error}");
     }
 }
 
@@ -134,11 +110,7 @@ fn nested_json_lists_keep_people_apart() {
             let lines = read(document.as_bytes(), &[EMAIL]);
             let is_one_person =
                 |line: &Line| matches!(line, Line::Row(_, row, _) if row.identifiers.len() == 1);
-            assert!(
-                lines.len() == count && lines.iter().all(is_one_person),
-                "{}",
-                &document[..40]
-            );
+            assert!(lines.len() == count && lines.iter().all(is_one_person), "{}", &document[..40]);
         }
     }
     let keyed = r#"{"contacts":{"0":{"email":"a@example.com"},"1":{"email":"b@example.com"}}}"#;
@@ -147,19 +119,13 @@ fn nested_json_lists_keep_people_apart() {
     assert_eq!(rejections(&read(failed_page.as_bytes(), &[EMAIL])).len(), 1);
     let addresses = r#"{"emails":["a@example.com","b@example.com"]}"#;
     assert_eq!(initials(addresses, &options(&[EMAIL])), "ab");
-    assert_eq!(
-        initials(format!("{addresses}\n{addresses}"), &options(&[EMAIL])),
-        "aa"
-    );
+    assert_eq!(initials(format!("{addresses}\n{addresses}"), &options(&[EMAIL])), "aa");
 }
 
 #[test]
 fn json_with_several_lists_raises_a_question() {
     let text = r#"{"lists":{"subscribed":[{"email":"b@example.com"}],"left":[{"email":"a@example.com"}]}}"#;
     assert!(question(text, &options(&[EMAIL])).contains("--json-path lists.left"));
-    assert_eq!(
-        initials(text, &mapping(EMAIL, "json_path = 'lists.left'")),
-        "a"
-    );
+    assert_eq!(initials(text, &mapping(EMAIL, "json_path = 'lists.left'")), "a");
     assert!(error(text, &mapping(EMAIL, "json_path = 'left'")).contains("does not lead"));
 }

@@ -36,22 +36,13 @@ const IDENTIFIERS: &[Column] = &[
 ];
 
 const OTHERS: &[Column] = &[
-    (
-        "Status",
-        &["subscribed", "unsubscribed", "cleaned", "Active", ""],
-    ),
-    (
-        "Email Status",
-        &["Active", "Active", "Unsubscribed", "paused"],
-    ),
+    ("Status", &["subscribed", "unsubscribed", "cleaned", "Active", ""]),
+    ("Email Status", &["Active", "Active", "Unsubscribed", "paused"]),
     ("Accepts SMS Marketing", &["yes", "no", ""]),
     ("Do Not Email", &["1", "0", ""]),
     ("consent", &["yes", "yes", "no"]),
     ("event", &["delivered", "unsubscribe", "bounce"]),
-    (
-        "unsubscribed_at",
-        &["2026-03-02", "13/01/2026", "02/03/2026", ""],
-    ),
+    ("unsubscribed_at", &["2026-03-02", "13/01/2026", "02/03/2026", ""]),
     ("Country", &["US", "AU", ""]),
 ];
 
@@ -75,9 +66,8 @@ fn cells((name, values): Column) -> impl Strategy<Value = Vec<String>> {
     let values =
         subsequence(values, 1..=values.len()).prop_flat_map(|values| vec(select(values), ROWS));
     values.prop_map(move |values| {
-        let cells = (10..)
-            .zip(values)
-            .map(|(row, value): (u32, _)| value.replace("{}", &row.to_string()));
+        let cells =
+            (10..).zip(values).map(|(row, value): (u32, _)| value.replace("{}", &row.to_string()));
         std::iter::once(name.to_owned()).chain(cells).collect()
     })
 }
@@ -118,11 +108,7 @@ fn accounts_for(
 
 fn render(columns: &Columns, rows: impl IntoIterator<Item = usize>) -> String {
     let line = |row: usize| {
-        columns
-            .iter()
-            .map(|column| format!("\"{}\"", column[row]))
-            .collect::<Vec<_>>()
-            .join(",")
+        columns.iter().map(|column| format!("\"{}\"", column[row])).collect::<Vec<_>>().join(",")
             + "\n"
     };
     std::iter::once(0).chain(rows).map(line).collect()
@@ -136,9 +122,7 @@ fn outcome(text: &str, mapping: &Mapping) -> Option<BTreeSet<(String, String)>> 
         if let Line::Row(_, row, _) = line {
             for identifier in &row.identifiers {
                 found.extend(
-                    row.purposes
-                        .iter()
-                        .map(|purpose| (text_of(identifier), purpose.clone())),
+                    row.purposes.iter().map(|purpose| (text_of(identifier), purpose.clone())),
                 );
             }
         }

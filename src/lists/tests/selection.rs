@@ -11,59 +11,32 @@ fn unambiguous_columns_select_rows() {
         ("status", &["blocklisted", "enabled"], "a"),
         ("status", &["cancelled", "active"], "a"),
         ("Status", &["Abgemeldet", "Aktiv"], "a"),
-        (
-            "status,reason",
-            &["active,unsubscribe", "active,manual"],
-            "ab",
-        ),
+        ("status,reason", &["active,unsubscribe", "active,manual"], "ab"),
         ("Subscriber Key,Status", &["7,Active"], ""),
         ("Accepts Marketing", &["no", "yes"], "a"),
         ("subscribed_to_emails", &["true"], ""),
         ("newsletter_opt_in", &["0", "1"], "a"),
         ("unsubscribed", &["2026-03-02", "false", ""], "a"),
-        (
-            "Opt-Out",
-            &["FALSCH", "Nein", "Non", "WAHR", "✓", "1.0", "0.0"],
-            "def",
-        ),
+        ("Opt-Out", &["FALSCH", "Nein", "Non", "WAHR", "✓", "1.0", "0.0"], "def"),
         ("HasOptedOutOfEmail", &["true", "false"], "a"),
         ("Do Not Contact", &["x", ""], "a"),
-        (
-            "Email Marketing Consent",
-            &["UNSUBSCRIBED", "SUBSCRIBED", "NEVER_SUBSCRIBED"],
-            "a",
-        ),
+        ("Email Marketing Consent", &["UNSUBSCRIBED", "SUBSCRIBED", "NEVER_SUBSCRIBED"], "a"),
         (
             "Do Not Email,Do Not Phone,No Bulk Emails (User Opt Out)",
             &["1,0,0", "0,0,1", "0,1,0"],
             "ab",
         ),
-        (
-            "emailBlacklisted,smsBlacklisted",
-            &["true,false", "false,true"],
-            "a",
-        ),
+        ("emailBlacklisted,smsBlacklisted", &["true,false", "false,true"], "a"),
         (
             "event",
-            &[
-                "delivered",
-                "open",
-                "unsubscribe",
-                "spamreport",
-                "group_resubscribe",
-                "bounce",
-            ],
+            &["delivered", "open", "unsubscribe", "spamreport", "group_resubscribe", "bounce"],
             "cd",
         ),
         ("Stand", &["unsubscribed", "subscribed"], "a"),
         ("State", &["Unsubscribed", "Active"], "a"),
         ("Last Known Status", &["unsubscribed", "subscribed"], "a"),
         ("Event Name", &["Unsubscribed", "Opened Email"], "a"),
-        (
-            "donotemail,donotphone,donotpostalmail",
-            &["True,False,False", "False,True,True"],
-            "a",
-        ),
+        ("donotemail,donotphone,donotpostalmail", &["True,False,False", "False,True,True"], "a"),
         ("Do Not Email,Do Not Mail", &["yes,no", "no,yes"], "a"),
         ("Do Not Call/Email", &["yes", "no"], "a"),
         ("Unsubscribed,Status", &["true,Customer", "false,Lead"], "a"),
@@ -75,33 +48,13 @@ fn unambiguous_columns_select_rows() {
             &["SUBSCRIBED,[SPAM_COMPLAINT]", "SUBSCRIBED,[]"],
             "a",
         ),
-        (
-            "Suppression Reason,Status",
-            &["HARD_BOUNCE,SUBSCRIBED", ",SUBSCRIBED"],
-            "a",
-        ),
-        (
-            "UNSUB_TIME,Status",
-            &["2026-03-02,subscribed", ",subscribed"],
-            "a",
-        ),
-        (
-            "status,Tags",
-            &["subscribed,unsubscribed", "subscribed,vip"],
-            "a",
-        ),
-        (
-            "status,complained",
-            &["subscribed,true", "subscribed,false"],
-            "a",
-        ),
+        ("Suppression Reason,Status", &["HARD_BOUNCE,SUBSCRIBED", ",SUBSCRIBED"], "a"),
+        ("UNSUB_TIME,Status", &["2026-03-02,subscribed", ",subscribed"], "a"),
+        ("status,Tags", &["subscribed,unsubscribed", "subscribed,vip"], "a"),
+        ("status,complained", &["subscribed,true", "subscribed,false"], "a"),
         ("status,unsubscribed", &["archived,true"], "a"),
         ("unsub,spam", &["0,1", "0,0"], "a"),
-        (
-            "Accepts Marketing,Last Order Status,Notes",
-            &["yes,cancelled,do not call before 5"],
-            "",
-        ),
+        ("Accepts Marketing,Last Order Status,Notes", &["yes,cancelled,do not call before 5"], ""),
         // Columns about the past, about other channels or about something else have no effect.
         ("previous_status,TAGS", &["subscribed,subscribed"], "a"),
         ("status,previous_status", &["subscribed,unsubscribed"], ""),
@@ -111,47 +64,24 @@ fn unambiguous_columns_select_rows() {
             "b",
         ),
         ("Accepts SMS Marketing", &["yes", "no"], "ab"),
-        (
-            "Financial Status,State,Order Status",
-            &["paid,CA,cancelled", "refunded,NY,active"],
-            "ab",
-        ),
-        (
-            "Reason,Message",
-            &["too many,Please remove me", "never signed up,"],
-            "ab",
-        ),
-        (
-            "Accepted Terms,Subscription Plan,CONFIRM_TIME",
-            &["yes,pro,2020-01-01"],
-            "a",
-        ),
+        ("Financial Status,State,Order Status", &["paid,CA,cancelled", "refunded,NY,active"], "ab"),
+        ("Reason,Message", &["too many,Please remove me", "never signed up,"], "ab"),
+        ("Accepted Terms,Subscription Plan,CONFIRM_TIME", &["yes,pro,2020-01-01"], "a"),
     ];
     for (header, rows, expected) in cases {
         let text = list(header, rows);
         assert_eq!(initials(&text, &options(&[EMAIL])), *expected, "{text}");
         let all = initials(&text, &mapping(EMAIL, "all_rows = true"));
         assert_eq!(all.len(), rows.len(), "{text}");
-        let saved = open(&text, &options(&[EMAIL]))
-            .unwrap()
-            .mapping()
-            .to_string();
-        assert_eq!(
-            initials(&text, &Mapping::parse(&saved).unwrap()),
-            *expected,
-            "{saved}"
-        );
+        let saved = open(&text, &options(&[EMAIL])).unwrap().mapping().to_string();
+        assert_eq!(initials(&text, &Mapping::parse(&saved).unwrap()), *expected, "{saved}");
     }
 }
 
 #[test]
 fn ambiguous_columns_raise_a_question() {
     let cases: &[(&str, &[&str], &str)] = &[
-        (
-            "status",
-            &["unsubscribed", "paused", "paused"],
-            "not understood: `paused` (2 rows)",
-        ),
+        ("status", &["unsubscribed", "paused", "paused"], "not understood: `paused` (2 rows)"),
         (
             "status",
             &["unsubscribed", "cleaned", "paused"],
@@ -163,58 +93,31 @@ fn ambiguous_columns_raise_a_question() {
         ("event", &["unsubscribe", "purchase"], "`purchase`"),
         ("Body", &["STOP", "who is this?"], "`who is this?`"),
         ("unsubscribed", &["ei", "kyllä"], "`kyllä`"),
-        (
-            "Body",
-            &["STOP", "Reply STOP to unsubscribe"],
-            "--opted-out-if Body=STOP ",
-        ),
+        ("Body", &["STOP", "Reply STOP to unsubscribe"], "--opted-out-if Body=STOP "),
         ("GDPR Opt Out", &["yes", "requested"], "`requested`"),
         ("complained", &["true", "false"], "complained=true"),
         ("unsubscribed", &["", ""], "blank (2 rows)"),
-        (
-            "Consent withdrawn",
-            &["yes", "no"],
-            "'Consent withdrawn=yes'",
-        ),
+        ("Consent withdrawn", &["yes", "no"], "'Consent withdrawn=yes'"),
         ("action", &["open", "click"], "action=VALUE"),
         ("consent", &["yes", "yes"], "`consent`"),
         ("GDPR consent", &["yes", "no"], "`GDPR consent`"),
-        (
-            "unsubscribed_at",
-            &["2026-03-02", "", ""],
-            "--opted-out-if 'unsubscribed_at=*'",
-        ),
+        ("unsubscribed_at", &["2026-03-02", "", ""], "--opted-out-if 'unsubscribed_at=*'"),
     ];
     for (header, rows, expected) in cases {
         let text = list(header, rows);
         let message = question(&text, &options(&[EMAIL]));
-        assert!(
-            message.contains(expected) && message.contains("--all-rows"),
-            "{message}"
-        );
-        for settings in [
-            "all_rows = true".to_owned(),
-            format!("columns = {{ '{header}' = 'ignore' }}"),
-        ] {
-            assert_eq!(
-                initials(&text, &mapping(EMAIL, &settings)).len(),
-                rows.len()
-            );
+        assert!(message.contains(expected) && message.contains("--all-rows"), "{message}");
+        for settings in
+            ["all_rows = true".to_owned(), format!("columns = {{ '{header}' = 'ignore' }}")]
+        {
+            assert_eq!(initials(&text, &mapping(EMAIL, &settings)).len(), rows.len());
         }
     }
 }
 
 #[test]
 fn question_never_shows_identifiers() {
-    let text = list(
-        "Body",
-        &[
-            "STOP",
-            "write to eve@example.com",
-            "call 202 555 0101",
-            "hi",
-        ],
-    );
+    let text = list("Body", &["STOP", "write to eve@example.com", "call 202 555 0101", "hi"]);
     let message = question(text, &options(&[EMAIL]));
     assert!(
         message.contains("`hi`") && !message.contains('@') && !message.contains("555"),
@@ -228,74 +131,32 @@ fn columns_apply_only_to_their_own_purpose() {
         "Accepts Email Marketing,Accepts SMS Marketing",
         &["yes,no", "no,yes", "yes,yes", "no,no"],
     );
-    for (purpose, expected) in [
-        (SMS, "ad"),
-        (EMAIL, "bd"),
-        ("newsletter", "bd"),
-        ("sale", "abcd"),
-    ] {
-        assert_eq!(
-            initials(&shop, &mapping(purpose, BY_EMAIL)),
-            expected,
-            "{purpose}"
-        );
+    for (purpose, expected) in [(SMS, "ad"), (EMAIL, "bd"), ("newsletter", "bd"), ("sale", "abcd")]
+    {
+        assert_eq!(initials(&shop, &mapping(purpose, BY_EMAIL)), expected, "{purpose}");
     }
     let purposes = |requested: &[&str]| {
         let of_row = |line| match line {
             Line::Row(_, row, _) => row.purposes.join(" "),
             _ => String::new(),
         };
-        let mapping = Mapping {
-            purposes: options(requested).purposes,
-            ..mapping(SMS, BY_EMAIL)
-        };
-        read_all(open(&shop, &mapping).unwrap())
-            .into_iter()
-            .map(of_row)
-            .collect::<Vec<_>>()
+        let mapping = Mapping { purposes: options(requested).purposes, ..mapping(SMS, BY_EMAIL) };
+        read_all(open(&shop, &mapping).unwrap()).into_iter().map(of_row).collect::<Vec<_>>()
     };
     assert_eq!(purposes(&["marketing"]), [SMS, EMAIL, "", "marketing"]);
-    assert_eq!(
-        purposes(&["sale", SMS])[..2],
-        ["sale marketing.sms", "sale"]
-    );
+    assert_eq!(purposes(&["sale", SMS])[..2], ["sale marketing.sms", "sale"]);
     assert!(question(&shop, &options(&["*"])).contains("--all-rows"));
 
     for header in ["Opt In", "Do Not Contact", "Blacklisted"] {
-        assert_eq!(
-            initials(list(header, &["yes", "no"]), &options(&["sale"])),
-            "ab",
-            "{header}"
-        );
+        assert_eq!(initials(list(header, &["yes", "no"]), &options(&["sale"])), "ab", "{header}");
     }
-    assert_eq!(
-        initials(list("Opted Out", &["yes", "no"]), &options(&["sale"])),
-        "a"
-    );
-    assert_eq!(
-        initials(
-            list("Push Opt In", &["yes", "no"]),
-            &options(&["marketing"])
-        ),
-        "ab"
-    );
-    let channels = list(
-        "Channel,Status",
-        &["sms,unsubscribed", "email,unsubscribed"],
-    );
+    assert_eq!(initials(list("Opted Out", &["yes", "no"]), &options(&["sale"])), "a");
+    assert_eq!(initials(list("Push Opt In", &["yes", "no"]), &options(&["marketing"])), "ab");
+    let channels = list("Channel,Status", &["sms,unsubscribed", "email,unsubscribed"]);
     assert!(question(&channels, &options(&[EMAIL])).contains("--only-if Channel=email"));
-    assert_eq!(
-        initials(
-            &channels,
-            &mapping(EMAIL, "only_if = { Channel = ['email'] }")
-        ),
-        "b"
-    );
+    assert_eq!(initials(&channels, &mapping(EMAIL, "only_if = { Channel = ['email'] }")), "b");
 
-    let text = list(
-        "status,Do Not Sell",
-        &["subscribed,true", "unsubscribed,false"],
-    );
+    let text = list("status,Do Not Sell", &["subscribed,true", "unsubscribed,false"]);
     assert_eq!(initials(&text, &options(&["sale"])), "a");
     assert_eq!(initials(&text, &options(&[EMAIL])), "b");
 }
@@ -316,13 +177,8 @@ fn user_rules_override_inference_but_markers_still_count() {
     mapping.set_rules(vec![Rule::opted_out_if("tier=gone,lft").unwrap()]);
     assert_eq!(initials(&text, &mapping), "acde");
     let notes = open(&text, &mapping).unwrap().notes().join("\n");
-    assert!(
-        notes.contains("no row has the value `lft` in `tier`"),
-        "{notes}"
-    );
-    mapping
-        .only_if
-        .insert("list".to_owned(), vec!["news".to_owned()]);
+    assert!(notes.contains("no row has the value `lft` in `tier`"), "{notes}");
+    mapping.only_if.insert("list".to_owned(), vec!["news".to_owned()]);
     mapping.set_column("optout", "ignore");
     assert_eq!(initials(&text, &mapping), "ad");
     mapping.set_rules(vec![Rule::opted_out_if("Teir=gone").unwrap()]);
@@ -340,18 +196,13 @@ fn several_possible_people_raise_a_question() {
     assert_eq!(opted_out(text, &selected), ["a@example.com"; 2]);
     let text = "From,To,Body\n+12025550101,+12025550190,STOP\n+12025550101,+12025550191,Stop\n";
     assert!(question(text, &options(&[SMS])).contains("--column phone=From"));
-    assert_eq!(
-        scrubbed(text, &Mapping::default())[0],
-        ["+12025550101", "+12025550190"]
-    );
+    assert_eq!(scrubbed(text, &Mapping::default())[0], ["+12025550101", "+12025550190"]);
 }
 
 #[test]
 fn whole_file_is_examined_before_the_first_row() {
     let rows = (0..4_000).map(|number| format!("p{number}@example.com,Active\n"));
-    let head = std::iter::once("email,status\n".to_owned())
-        .chain(rows)
-        .collect::<String>();
+    let head = std::iter::once("email,status\n".to_owned()).chain(rows).collect::<String>();
     let text = format!("{head}a@example.com,Unsubscribed\n");
     assert_eq!(initials(&text, &options(&[EMAIL])), "a");
     assert!(question(format!("{text}b@example.com,odd\n"), &options(&[EMAIL])).contains("`odd`"));
@@ -377,27 +228,16 @@ fn stream_holds_back_only_the_rows_outside_the_mapping() {
 
 #[test]
 fn row_with_shifted_status_is_never_skipped_silently() {
-    let text = list(
-        "name,status",
-        &[
-            "Doe, Ann,unsubscribed",
-            "Doe, Bob,subscribed",
-            "Cy,subscribed",
-        ],
-    );
+    let text =
+        list("name,status", &["Doe, Ann,unsubscribed", "Doe, Bob,subscribed", "Cy,subscribed"]);
     assert_eq!(initials(&text, &options(&[EMAIL])), "a");
-    assert_eq!(
-        rejections(&read(text.as_bytes(), &[EMAIL])),
-        [(3, "ROW_FIELD_COUNT")]
-    );
+    assert_eq!(rejections(&read(text.as_bytes(), &[EMAIL])), [(3, "ROW_FIELD_COUNT")]);
 }
 
 #[test]
 fn notes_list_every_column_that_matters() {
-    let text = list(
-        "id,Name,status,Tags,Accepts SMS Marketing",
-        &["1,Ann,subscribed,unsubscribed,no"],
-    );
+    let text =
+        list("id,Name,status,Tags,Accepts SMS Marketing", &["1,Ann,subscribed,unsubscribed,no"]);
     assert_eq!(
         open(text, &options(&[EMAIL])).unwrap().notes(),
         [
@@ -411,25 +251,15 @@ fn notes_list_every_column_that_matters() {
 #[test]
 fn invalid_mapping_names_the_line_without_quoting_it() {
     let error = Mapping::parse("purposes = ['sale']\nada@example.com,Ada\n").unwrap_err();
-    assert!(
-        error.starts_with("line 2: ") && !error.contains("ada@"),
-        "{error}"
-    );
-    assert!(
-        Mapping::parse("shet = 'x'")
-            .unwrap_err()
-            .contains("unknown field `shet`")
-    );
+    assert!(error.starts_with("line 2: ") && !error.contains("ada@"), "{error}");
+    assert!(Mapping::parse("shet = 'x'").unwrap_err().contains("unknown field `shet`"));
 }
 
 #[test]
 fn default_purpose_applies_to_rows_without_one() {
     let lines = read(b"email\na@example.com\n", &["sale"]);
     assert!(matches!(&lines[..], [Line::Row(2, row, _)] if row.purposes == ["sale"]));
-    let lines = read(
-        b"email,purposes\na@example.com,\nb@example.com,sharing\n",
-        &["sale"],
-    );
+    let lines = read(b"email,purposes\na@example.com,\nb@example.com,sharing\n", &["sale"]);
     let purposes: Vec<&str> = lines
         .iter()
         .map(|line| match line {

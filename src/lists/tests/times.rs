@@ -5,10 +5,9 @@ use super::*;
 /// Returns the time of each row, and whether it has a warning.
 fn times(text: &str, settings: &str) -> Vec<(Option<String>, bool)> {
     let time = |line| match line {
-        Line::Row(_, row, remarks) => (
-            row.expressed_at.map(|time| time.to_string()),
-            !remarks.is_empty(),
-        ),
+        Line::Row(_, row, remarks) => {
+            (row.expressed_at.map(|time| time.to_string()), !remarks.is_empty())
+        }
         other => panic!("{other:?}"),
     };
     let table = open(text, &mapping(EMAIL, settings)).unwrap();
@@ -22,16 +21,8 @@ fn exact(time: &str) -> (Option<String>, bool) {
 #[test]
 fn time_column_is_detected_by_name() {
     let march = "2026-03-02T09:14:02Z";
-    for name in [
-        "unsubscribed_at",
-        "UNSUB_TIME",
-        "OptOut_Date",
-        "Unsubscribe Date",
-    ] {
-        assert_eq!(
-            times(&format!("email,{name}\na@example.com,{march}\n"), ""),
-            [exact(march)]
-        );
+    for name in ["unsubscribed_at", "UNSUB_TIME", "OptOut_Date", "Unsubscribe Date"] {
+        assert_eq!(times(&format!("email,{name}\na@example.com,{march}\n"), ""), [exact(march)]);
     }
     let text = "address,created_at\na@example.com,\"Mon, 02 Mar 2026 09:14:02 UTC\"\n";
     assert_eq!(times(text, ""), [exact(march)]);
@@ -47,18 +38,10 @@ fn invalid_time_warns_and_missing_time_does_not() {
                 a@example.com,2026-03-02\n";
     let found = times(text, "all_rows = true");
     assert_eq!(found[0], (None, false));
-    assert!(
-        found[1..3]
-            .iter()
-            .all(|(time, warns)| time.is_some() && *warns),
-        "{found:?}"
-    );
+    assert!(found[1..3].iter().all(|(time, warns)| time.is_some() && *warns), "{found:?}");
     let unreadable = "email,unsub_time\na@example.com,week 9\n";
     assert!(question(unreadable, &options(&[EMAIL])).contains("--column ignore=unsub_time"));
-    assert_eq!(
-        times(unreadable, "columns = { unsub_time = 'ignore' }"),
-        [(None, false)]
-    );
+    assert_eq!(times(unreadable, "columns = { unsub_time = 'ignore' }"), [(None, false)]);
 }
 
 #[test]

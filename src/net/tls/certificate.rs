@@ -37,10 +37,7 @@ pub struct BadFile {
 impl BadFile {
     fn for_path(file: &Path) -> impl Fn(&dyn std::fmt::Display) -> Self {
         let file = file.to_owned();
-        move |error| Self {
-            file: file.clone(),
-            why: error.to_string(),
-        }
+        move |error| Self { file: file.clone(), why: error.to_string() }
     }
 }
 
@@ -62,10 +59,7 @@ pub struct Certificate {
 impl Certificate {
     pub fn load(files: Files) -> Result<Self, BadFile> {
         let loaded = Loaded::parse(&files, files.read()?)?;
-        Ok(Self {
-            files,
-            loaded: Arc::new(RwLock::new(loaded)),
-        })
+        Ok(Self { files, loaded: Arc::new(RwLock::new(loaded)) })
     }
 
     fn loaded(&self) -> RwLockReadGuard<'_, Loaded> {
@@ -105,9 +99,7 @@ impl Certificate {
             // Treat a certificate that cannot be parsed as expired.
             expires_at: expiry(leaf).unwrap_or(0),
         });
-        Ok(Connection::new(encrypted, remote)
-            .decrypted()
-            .with_client_certificate(presented))
+        Ok(Connection::new(encrypted, remote).decrypted().with_client_certificate(presented))
     }
 }
 
@@ -115,21 +107,15 @@ impl Files {
     fn read(&self) -> Result<[Vec<u8>; 3], BadFile> {
         let read = |path: &Path| fs::read(path).map_err(|error| BadFile::for_path(path)(&error));
         let ca_path = self.client_authorities.as_deref();
-        Ok([
-            read(&self.certificate)?,
-            read(&self.key)?,
-            ca_path.map_or(Ok(Vec::new()), read)?,
-        ])
+        Ok([read(&self.certificate)?, read(&self.key)?, ca_path.map_or(Ok(Vec::new()), read)?])
     }
 }
 
 impl Loaded {
     fn parse(files: &Files, contents: [Vec<u8>; 3]) -> Result<Self, BadFile> {
         let [certificate, key, ca_pem] = &contents;
-        let (chain_error, key_error) = (
-            BadFile::for_path(&files.certificate),
-            BadFile::for_path(&files.key),
-        );
+        let (chain_error, key_error) =
+            (BadFile::for_path(&files.certificate), BadFile::for_path(&files.key));
         let chain = certificates(certificate).map_err(|error| chain_error(&error))?;
         let expires_at = expiry(&chain[0]).map_err(|error| chain_error(&error))?;
         let key = key_in(key).map_err(|error| key_error(&error))?;
@@ -147,11 +133,7 @@ impl Loaded {
         let config = config.with_single_cert(chain, key);
         let mut config = config.map_err(|error| key_error(&Unusable::from(error)))?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Self {
-            config: Arc::new(config),
-            expires_at,
-            contents,
-        })
+        Ok(Self { config: Arc::new(config), expires_at, contents })
     }
 }
 

@@ -65,11 +65,8 @@ impl Trust {
     /// Builds a rustls client configuration that offers `protocol` (`h2` or `http/1.1`) through
     /// ALPN.
     pub fn config(&self, protocol: &str) -> Result<Arc<ClientConfig>, Unusable> {
-        let roots = if self.authorities.is_empty() {
-            system_roots()?
-        } else {
-            roots(&self.authorities)?
-        };
+        let roots =
+            if self.authorities.is_empty() { system_roots()? } else { roots(&self.authorities)? };
         self.config_with(roots, protocol).map(Arc::new)
     }
 
@@ -144,10 +141,7 @@ impl Connector {
                 let name = ServerName::try_from(host)
                     .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
                 let connection = connector.connect(address).await?;
-                connection
-                    .encrypted(config, name)
-                    .await
-                    .map_err(with_handshake_hint)
+                connection.encrypted(config, name).await.map_err(with_handshake_hint)
             }
             .boxed()
         })
@@ -167,10 +161,8 @@ fn with_handshake_hint(error: io::Error) -> io::Error {
 /// not read the whole greeting. A closed connection is ambiguous, because the server could also be
 /// shutting down.
 pub(crate) fn handshake_hint(error: &io::Error) -> Option<&'static str> {
-    let is_closed = matches!(
-        error.kind(),
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
-    );
+    let is_closed =
+        matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset);
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(_)) => {
             Some("the server does not use TLS: use http://, or configure a certificate on the node")

@@ -53,12 +53,8 @@ impl PeerTls {
         let mut roots = RootCertStore::empty();
         let mut resolver = ResolvesServerCertUsingSni::new();
         for secret in secrets {
-            let PeerIdentity {
-                name,
-                ca,
-                certificate,
-                key,
-            } = PeerIdentity::new(secret).map_err(|error| Unusable::Other(error.to_string()))?;
+            let PeerIdentity { name, ca, certificate, key } =
+                PeerIdentity::new(secret).map_err(|error| Unusable::Other(error.to_string()))?;
             let provider = provider();
             let signing = provider.key_provider.load_private_key(key.clone_key())?;
             resolver.add(&name, CertifiedKey::new(vec![certificate.clone()], signing))?;
@@ -75,18 +71,13 @@ impl PeerTls {
             clients.push((name, Arc::new(config)));
         }
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-        let verifier = verifier
-            .build()
-            .map_err(|error| Unusable::Other(error.to_string()))?;
+        let verifier = verifier.build().map_err(|error| Unusable::Other(error.to_string()))?;
         let mut server = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(resolver));
         server.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self {
-            server: Arc::new(server),
-            clients: clients.into(),
-        })
+        Ok(Self { server: Arc::new(server), clients: clients.into() })
     }
 
     /// Performs the server side of the TLS handshake with a peer.
@@ -136,10 +127,7 @@ impl PeerTls {
 /// alert or an invalid certificate.
 fn speaks_tls(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|source| source.downcast_ref());
-    matches!(
-        inner,
-        Some(rustls::Error::AlertReceived(_) | rustls::Error::InvalidCertificate(_))
-    )
+    matches!(inner, Some(rustls::Error::AlertReceived(_) | rustls::Error::InvalidCertificate(_)))
 }
 
 /// The CA, certificate and private key that a node generates from one secret.

@@ -51,9 +51,7 @@ struct Harness {
 fn harness(behavior: Behavior) -> Harness {
     let spans = SpanCounters::default();
     let (queue, waiting) = Queue::new(spans.clone());
-    let provider = SdkTracerProvider::builder()
-        .with_span_processor(queue)
-        .build();
+    let provider = SdkTracerProvider::builder().with_span_processor(queue).build();
     let batches = Arc::default();
     let sender = Sender {
         exporter: Collector(behavior, Arc::clone(&batches)),
@@ -66,10 +64,7 @@ fn harness(behavior: Behavior) -> Harness {
         tracer: provider.tracer("test"),
         spans,
         batches,
-        sending: Traces(Some(ExportTask {
-            stop,
-            task: AbortOnDropHandle::new(task),
-        })),
+        sending: Traces(Some(ExportTask { stop, task: AbortOnDropHandle::new(task) })),
         _provider: provider,
     }
 }
@@ -86,11 +81,7 @@ impl Harness {
     async fn shutdown(self) -> (u64, u64, Duration) {
         let started = Instant::now();
         self.sending.shutdown().await;
-        (
-            self.spans.total_sent(),
-            self.spans.total_lost(),
-            started.elapsed(),
-        )
+        (self.spans.total_sent(), self.spans.total_lost(), started.elapsed())
     }
 }
 
@@ -114,10 +105,7 @@ async fn queue_overflow_drops_and_counts_spans() {
     let harness = harness(Behavior::Accept);
     harness.emit(SPAN_QUEUE_CAPACITY + 7);
     let (sent, lost, _) = harness.shutdown().await;
-    assert_eq!(
-        (sent, lost),
-        (u64::try_from(SPAN_QUEUE_CAPACITY).unwrap(), 7)
-    );
+    assert_eq!((sent, lost), (u64::try_from(SPAN_QUEUE_CAPACITY).unwrap(), 7));
 }
 
 #[tokio::test(start_paused = true)]
@@ -164,10 +152,7 @@ async fn panic_marks_span_failed_without_leaking_data() {
     let _default = tracing::subscriber::set_default(subscriber);
     let panics = service_fn(|_: Request<Body>| async {
         tracing::error!("about lovelace@example.com");
-        assert!(
-            !refrain_telemetry::traces::enabled(),
-            "lovelace@example.com"
-        );
+        assert!(!refrain_telemetry::traces::enabled(), "lovelace@example.com");
         Ok::<_, Infallible>(Status::ok("").into_http())
     });
     let deadlines = Config::with_data_dir("data".as_ref()).deadlines;
@@ -188,9 +173,6 @@ async fn panic_marks_span_failed_without_leaking_data() {
     assert_eq!(span.name, "refrain.v1.DecisionService/Check");
     assert_eq!(span.status, opentelemetry::trace::Status::error(""));
     let debug = format!("{span:?}");
-    assert!(
-        debug.contains("INTERNAL") && debug.contains("I64(13)"),
-        "{debug}"
-    );
+    assert!(debug.contains("INTERNAL") && debug.contains("I64(13)"), "{debug}");
     assert!(!debug.contains("lovelace"), "{debug}");
 }

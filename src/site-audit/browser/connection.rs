@@ -24,11 +24,7 @@ pub struct Command {
 
 impl Command {
     pub fn new(session: &str, method: &'static str, params: Value) -> Self {
-        Self {
-            session: session.to_owned(),
-            method,
-            params,
-        }
+        Self { session: session.to_owned(), method, params }
     }
 }
 

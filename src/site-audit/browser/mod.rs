@@ -84,11 +84,7 @@ impl Browser {
         let (control, rest) = plan.scenarios.split_at(1);
         let (gpc, rest) = rest.split_at(if rest.len() > 2 { 2 } else { 1 });
         let sequences = [control, gpc, rest].map(|sequence| audit.play_in_order(sequence));
-        Ok(try_join_all(sequences)
-            .await?
-            .into_iter()
-            .flatten()
-            .collect())
+        Ok(try_join_all(sequences).await?.into_iter().flatten().collect())
     }
 }
 
@@ -107,9 +103,7 @@ impl Audit<'_> {
             let lacks_opt_out = *scenario == Scenario::SecondDevice
                 && runs.last().is_some_and(|run| run.failure.is_some());
             let result = if lacks_opt_out {
-                Err(anyhow!(
-                    "the test was skipped, because it did not finish on the first device"
-                ))
+                Err(anyhow!("the test was skipped, because it did not finish on the first device"))
             } else {
                 let tab = Tab::open(self.browser, self.plan).await;
                 let program = self.browser.program.display();

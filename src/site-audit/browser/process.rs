@@ -94,14 +94,8 @@ impl Process {
             .context("cannot create a temporary profile")?;
         let profile = directory.path().join("profile");
         let mut command = Command::new("/bin/sh");
-        command
-            .args(["-c", LAUNCHER])
-            .arg(program)
-            .args(FLAGS)
-            .args(arguments);
-        command
-            .arg(format!("--user-data-dir={}", profile.display()))
-            .arg("about:blank");
+        command.args(["-c", LAUNCHER]).arg(program).args(FLAGS).args(arguments);
+        command.arg(format!("--user-data-dir={}", profile.display())).arg("about:blank");
         for name in secrets {
             command.env_remove(name);
         }

@@ -26,12 +26,8 @@ impl Tab {
                 self.wait_until(deadline, has_changed).await?;
             }
             let deadline = Instant::now() + BROWSER_TIMEOUT;
-            self.evaluate_everywhere("markTimers()", BROWSER_TIMEOUT)
-                .await?;
-            while !self
-                .evaluate_everywhere("haveTimersRun()", FRAME_TIMEOUT)
-                .await?
-            {
+            self.evaluate_everywhere("markTimers()", BROWSER_TIMEOUT).await?;
+            while !self.evaluate_everywhere("haveTimersRun()", FRAME_TIMEOUT).await? {
                 if Instant::now() >= deadline {
                     return Ok(false);
                 }
@@ -47,9 +43,7 @@ impl Tab {
     /// Evaluates an expression in every frame, and waits for its effects.
     pub async fn trigger(&mut self, expression: &str) -> anyhow::Result<()> {
         ensure!(
-            self.evaluate_everywhere(expression, BROWSER_TIMEOUT)
-                .await?
-                && self.settle().await?,
+            self.evaluate_everywhere(expression, BROWSER_TIMEOUT).await? && self.settle().await?,
             "the page or one of its frames stopped responding"
         );
         Ok(())
@@ -69,23 +63,16 @@ impl Tab {
         let mut has_closed = true;
         for world in worlds.iter().rev() {
             let is_page = world.frame == self.targets.main.frame;
-            let timeout = if is_page {
-                BROWSER_TIMEOUT
-            } else {
-                FRAME_TIMEOUT
-            };
-            self.evaluate(world, "location.replace('about:blank')")
-                .await?;
+            let timeout = if is_page { BROWSER_TIMEOUT } else { FRAME_TIMEOUT };
+            self.evaluate(world, "location.replace('about:blank')").await?;
             let is_gone = |tab: &Self| !tab.targets.worlds.contains(world);
             has_closed &= self.wait_until(Instant::now() + timeout, is_gone).await? || !is_page;
         }
         let before = self.targets.main.navigations;
-        self.call_page("Page.navigate", json!({ "url": "about:blank" }))
-            .await?;
+        self.call_page("Page.navigate", json!({ "url": "about:blank" })).await?;
         let is_blank =
             |tab: &Self| tab.targets.main.navigations > before && tab.targets.main.is_loaded;
-        self.wait_until(Instant::now() + BROWSER_TIMEOUT, is_blank)
-            .await?;
+        self.wait_until(Instant::now() + BROWSER_TIMEOUT, is_blank).await?;
         // The browser reads a request's cookies before reporting it, so this call queues behind it.
         self.cookies().await?;
         Ok(has_closed)

@@ -36,13 +36,8 @@ impl Tab {
         site: Option<&Site>,
         timeout: Duration,
     ) -> anyhow::Result<()> {
-        let element = self
-            .locate(selector, false, site, Instant::now() + timeout)
-            .await?;
-        let function = format!(
-            "function() {{ return prepareField(this, {}) }}",
-            json!(value)
-        );
+        let element = self.locate(selector, false, site, Instant::now() + timeout).await?;
+        let function = format!("function() {{ return prepareField(this, {}) }}", json!(value));
         match text(&self.call_function(&element, &function).await?) {
             "chosen" => Ok(()),
             "focused" => {
@@ -65,8 +60,7 @@ impl Tab {
                     let params =
                         json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": 1 });
                     // The click may close the frame before it answers.
-                    self.call_on(&element, "Input.dispatchMouseEvent", params)
-                        .await?;
+                    self.call_on(&element, "Input.dispatchMouseEvent", params).await?;
                 }
                 return Ok(moment);
             }
@@ -81,26 +75,17 @@ impl Tab {
     /// Moves the pointer over an element. Returns its position if the element can be clicked there.
     async fn hover(&mut self, element: &Element) -> anyhow::Result<Option<(f64, f64)>> {
         let object = json!({ "objectId": element.object });
-        self.call_on(element, "DOM.scrollIntoViewIfNeeded", object.clone())
-            .await?;
-        let quads = self
-            .call_on(element, "DOM.getContentQuads", object.clone())
-            .await?;
+        self.call_on(element, "DOM.scrollIntoViewIfNeeded", object.clone()).await?;
+        let quads = self.call_on(element, "DOM.getContentQuads", object.clone()).await?;
         let corners = &quads["quads"][0];
-        let middle = |axis: usize| {
-            Some(
-                corners[axis]
-                    .as_f64()?
-                    .midpoint(corners[axis + 4].as_f64()?),
-            )
-        };
+        let middle =
+            |axis: usize| Some(corners[axis].as_f64()?.midpoint(corners[axis + 4].as_f64()?));
         let Some((x, y)) = middle(0).zip(middle(1)) else {
             return Ok(None);
         };
         self.pause(POLL_INTERVAL).await?;
         let params = json!({ "type": "mouseMoved", "x": x, "y": y });
-        self.call_on(element, "Input.dispatchMouseEvent", params)
-            .await?;
+        self.call_on(element, "Input.dispatchMouseEvent", params).await?;
         let function = "function() { return this.matches(':hover:not(:disabled)') }";
         let is_hit = self.call_function(element, function).await? == true;
         let is_still = self.call_on(element, "DOM.getContentQuads", object).await? == quads;
@@ -121,10 +106,7 @@ impl Tab {
                 if site.is_some_and(|site| !self.is_own(&world, site)) {
                     continue;
                 }
-                let response = self
-                    .evaluate(&world, &expression)
-                    .await?
-                    .unwrap_or_default();
+                let response = self.evaluate(&world, &expression).await?.unwrap_or_default();
                 let is_invalid = response["result"]["className"] == "DOMException";
                 ensure!(!is_invalid, "`{selector}` is not a valid CSS selector");
                 if response["result"]["subtype"] == "node" {
@@ -160,9 +142,7 @@ impl Tab {
 
     async fn call_function(&mut self, element: &Element, function: &str) -> anyhow::Result<Value> {
         let params = json!({ "objectId": element.object, "functionDeclaration": function });
-        let response = self
-            .call_on(element, "Runtime.callFunctionOn", params)
-            .await?;
+        let response = self.call_on(element, "Runtime.callFunctionOn", params).await?;
         Ok(response["result"]["value"].clone())
     }
 }

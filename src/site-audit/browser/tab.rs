@@ -62,13 +62,10 @@ impl Tab {
 
     async fn instrument(&mut self) -> anyhow::Result<()> {
         let version = self.call_browser("Browser.getVersion", json!({})).await?;
-        self.product = text(&version["product"])
-            .replace("Headless", "")
-            .replace('/', " ");
+        self.product = text(&version["product"]).replace("Headless", "").replace('/', " ");
         self.targets.user_agent = text(&version["userAgent"]).replace("Headless", "");
         let downloads = json!({ "behavior": "deny" });
-        self.call_browser("Browser.setDownloadBehavior", downloads)
-            .await?;
+        self.call_browser("Browser.setDownloadBehavior", downloads).await?;
         self.call_browser("Fetch.enable", json!({})).await?;
         self.call(auto_attach(BROWSER), BROWSER_TIMEOUT).await?;
         self.wait_for_tab().await
@@ -77,42 +74,30 @@ impl Tab {
     /// Continues in a new tab, which has no session storage.
     pub async fn replace(&mut self) -> anyhow::Result<()> {
         let old = std::mem::take(&mut self.targets.main).frame;
-        self.call_browser("Target.createTarget", json!({ "url": "about:blank" }))
-            .await?;
+        self.call_browser("Target.createTarget", json!({ "url": "about:blank" })).await?;
         self.wait_for_tab().await?;
-        self.call_browser("Target.closeTarget", json!({ "targetId": old }))
-            .await
-            .map(drop)
+        self.call_browser("Target.closeTarget", json!({ "targetId": old })).await.map(drop)
     }
 
     async fn wait_for_tab(&mut self) -> anyhow::Result<()> {
         let has_page = |tab: &Self| !tab.targets.main.session.is_empty();
-        let is_open = self
-            .wait_until(Instant::now() + BROWSER_TIMEOUT, has_page)
-            .await?;
+        let is_open = self.wait_until(Instant::now() + BROWSER_TIMEOUT, has_page).await?;
         ensure!(is_open, "the browser opened no tab");
         // Some sites start their trackers only in a focused tab.
         let focus = json!({ "enabled": true });
-        self.call_page("Emulation.setFocusEmulationEnabled", focus)
-            .await
-            .map(drop)
+        self.call_page("Emulation.setFocusEmulationEnabled", focus).await.map(drop)
     }
 
     /// Turns on Global Privacy Control for the pages that are opened from now on.
     pub async fn enable_gpc(&mut self) -> anyhow::Result<()> {
         self.targets.sends_gpc = true;
         let script = json!({ "source": hooks("enableGpc();") });
-        self.call_page("Page.addScriptToEvaluateOnNewDocument", script)
-            .await
-            .map(drop)
+        self.call_page("Page.addScriptToEvaluateOnNewDocument", script).await.map(drop)
     }
 
     /// Handles one event or returns one response. Returns `None` at the deadline.
     async fn next(&mut self, deadline: Instant) -> anyhow::Result<Option<Message>> {
-        ensure!(
-            !self.targets.main.has_crashed,
-            "the page crashed the browser's tab"
-        );
+        ensure!(!self.targets.main.has_crashed, "the page crashed the browser's tab");
         // `timeout_at` alone would never expire while messages keep arriving.
         if Instant::now() >= deadline {
             return Ok(None);
@@ -144,16 +129,11 @@ impl Tab {
     }
 
     pub fn now(&self) -> Moment {
-        Moment {
-            at: Instant::now(),
-            navigations: self.targets.main.navigations,
-        }
+        Moment { at: Instant::now(), navigations: self.targets.main.navigations }
     }
 
     pub async fn pause(&mut self, time: Duration) -> anyhow::Result<()> {
-        self.wait_until(Instant::now() + time, |_| false)
-            .await
-            .map(drop)
+        self.wait_until(Instant::now() + time, |_| false).await.map(drop)
     }
 
     pub async fn call(&mut self, command: Command, timeout: Duration) -> anyhow::Result<Value> {
@@ -162,10 +142,9 @@ impl Tab {
         while let Some(message) = self.next(deadline).await? {
             match message.error {
                 _ if message.id != Some(id) => {}
-                Some(error) => bail!(CommandError(format!(
-                    "{method} failed with code {}",
-                    error["code"]
-                ))),
+                Some(error) => {
+                    bail!(CommandError(format!("{method} failed with code {}", error["code"])))
+                }
                 None => return Ok(message.result),
             }
         }
@@ -208,8 +187,7 @@ impl Tab {
         method: &'static str,
         params: Value,
     ) -> anyhow::Result<Value> {
-        self.call(Command::new(BROWSER, method, params), BROWSER_TIMEOUT)
-            .await
+        self.call(Command::new(BROWSER, method, params), BROWSER_TIMEOUT).await
     }
 
     pub async fn call_page(
@@ -249,9 +227,7 @@ impl Tab {
             pending.push((self.connection.send(command).await?, world));
         }
         let mut failed = Vec::new();
-        while pending
-            .iter()
-            .any(|(_, world)| self.targets.worlds.contains(world))
+        while pending.iter().any(|(_, world)| self.targets.worlds.contains(world))
             && let Some(message) = self.next(deadline).await?
         {
             if let Some(index) = pending.iter().position(|(id, _)| message.id == Some(*id)) {

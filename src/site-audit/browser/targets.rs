@@ -96,12 +96,10 @@ impl Targets {
                     unique_id: text(&context["uniqueId"]).to_owned(),
                     frame: text(&context["auxData"]["frameId"]).to_owned(),
                 };
-                self.contexts
-                    .insert((world.session.clone(), world.id), world.frame.clone());
+                self.contexts.insert((world.session.clone(), world.id), world.frame.clone());
                 if context["name"] == WORLD {
                     let is_top = world.frame == self.main.frame;
-                    self.worlds
-                        .insert(if is_top { 0 } else { self.worlds.len() }, world);
+                    self.worlds.insert(if is_top { 0 } else { self.worlds.len() }, world);
                 }
             }
             "Page.frameNavigated" => {
@@ -111,8 +109,7 @@ impl Targets {
                     self.main.navigations += 1;
                     self.main.is_loaded = false;
                 } else {
-                    self.urls
-                        .extend(parse_url(url).map(|url| (id.to_owned(), url)));
+                    self.urls.extend(parse_url(url).map(|url| (id.to_owned(), url)));
                 }
             }
             "Page.frameDetached" if params["reason"] == "remove" => {
@@ -129,8 +126,7 @@ impl Targets {
     fn forget(&mut self, session: &str, context: Option<u64>) {
         let is_gone =
             |other: &str, id: u64| other == session && context.is_none_or(|gone| gone == id);
-        self.worlds
-            .retain(|world| !is_gone(&world.session, world.id));
+        self.worlds.retain(|world| !is_gone(&world.session, world.id));
         self.contexts.retain(|(other, id), _| !is_gone(other, *id));
     }
 
@@ -154,10 +150,7 @@ impl Targets {
             json!({ "maxTotalBufferSize": 1, "maxResourceBufferSize": 1, "maxPostDataSize": 1 });
         let mut commands = vec![
             command("Network.enable", buffers),
-            command(
-                "Network.setUserAgentOverride",
-                json!({ "userAgent": self.user_agent }),
-            ),
+            command("Network.setUserAgentOverride", json!({ "userAgent": self.user_agent })),
             command("Runtime.enable", json!({})),
             // Without this, a request for an image has no stack that leads to its script.
             command("Runtime.setAsyncCallStackDepth", json!({ "maxDepth": 2 })),
@@ -166,10 +159,7 @@ impl Targets {
         let calls = if self.sends_gpc { "enableGpc();" } else { "" };
         if is_worker {
             let expression = hooks(calls);
-            commands.push(command(
-                "Runtime.evaluate",
-                json!({ "expression": expression }),
-            ));
+            commands.push(command("Runtime.evaluate", json!({ "expression": expression })));
         } else {
             let hooks = hooks(&format!(
                 "{calls} trackTimers(); allowHiding(); traceCookies({COOKIE_BINDING});"
@@ -201,10 +191,7 @@ impl Targets {
             return Command::new(BROWSER, "Fetch.failRequest", reply);
         }
         if self.sends_gpc {
-            let headers = params["request"]["headers"]
-                .as_object()
-                .into_iter()
-                .flatten();
+            let headers = params["request"]["headers"].as_object().into_iter().flatten();
             reply["headers"] = headers
                 .filter(|(name, _)| !name.eq_ignore_ascii_case("sec-gpc"))
                 .map(|(name, value)| json!({ "name": name, "value": value }))

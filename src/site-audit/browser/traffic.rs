@@ -138,10 +138,7 @@ impl Traffic {
                 let id = params["transportId"].as_str().unwrap_or(id);
                 if let Some(entry) = self.entry(id, &params["url"]) {
                     let initiator = initiator_url(&params["initiator"]);
-                    entry.request.source = Source {
-                        initiator,
-                        frame: frame(""),
-                    };
+                    entry.request.source = Source { initiator, frame: frame("") };
                 }
             }
             "Network.responseReceived" => {
@@ -220,10 +217,7 @@ impl Traffic {
     fn entry(&mut self, id: &str, url: &Value) -> Option<&mut Entry> {
         let url = parse_url(text(url)).filter(is_network)?;
         let hops = self.by_id.entry(id.to_owned()).or_default();
-        if let Some(known) = hops
-            .iter()
-            .find(|hop| self.entries[**hop].request.url == url)
-        {
+        if let Some(known) = hops.iter().find(|hop| self.entries[**hop].request.url == url) {
             return self.entries.get_mut(*known);
         }
         hops.push(self.entries.len());
@@ -272,8 +266,7 @@ impl Traffic {
                 is_new: true,
                 source,
             };
-            self.cookie_writes
-                .insert(name.to_owned(), (navigation, cookie));
+            self.cookie_writes.insert(name.to_owned(), (navigation, cookie));
         }
     }
 
@@ -286,9 +279,7 @@ impl Traffic {
                 name: text(&cookie["name"]).to_owned(),
                 domain: text(&cookie["domain"]).trim_matches('.').to_owned(),
                 is_new: written.is_some() || !before.contains(cookie),
-                source: written
-                    .map(|(_, cookie)| cookie.source.clone())
-                    .unwrap_or_default(),
+                source: written.map(|(_, cookie)| cookie.source.clone()).unwrap_or_default(),
             }
         });
         let written = self.cookie_writes.values().map(|(_, cookie)| cookie);
@@ -301,10 +292,7 @@ impl Traffic {
     /// later requests that disclose a typed email address or, optionally, have a new URL.
     pub fn keep_after(&mut self, action: Moment, keeps_new_urls: bool) {
         let endpoint = |entry: &Entry| entry.request.url[..Position::AfterPath].to_owned();
-        let earlier = self
-            .entries
-            .iter()
-            .filter(|entry| entry.started_at < action.at);
+        let earlier = self.entries.iter().filter(|entry| entry.started_at < action.at);
         let known: HashSet<String> = earlier.map(endpoint).collect();
         for entry in &mut self.entries {
             let is_later = entry.started_at >= action.at;
@@ -314,8 +302,7 @@ impl Traffic {
                 (entry.is_ignored, entry.is_excused) = (true, is_later);
             }
         }
-        self.cookie_writes
-            .retain(|_, (own, _)| *own > action.navigations);
+        self.cookie_writes.retain(|_, (own, _)| *own > action.navigations);
     }
 
     /// Returns the time until which to wait for the scripts, frames and data that the open page
@@ -341,10 +328,7 @@ impl Traffic {
     /// Marks the requests that have been pending for more than a second as failed.
     pub fn fail_stalled(&mut self) {
         for entry in &mut self.entries {
-            if entry
-                .pending_since
-                .is_some_and(|since| since.elapsed() > Duration::from_secs(1))
-            {
+            if entry.pending_since.is_some_and(|since| since.elapsed() > Duration::from_secs(1)) {
                 entry.request.failure = Some(LoadFailure::Unfinished);
             }
         }

@@ -41,13 +41,8 @@ impl Visitor<'_> {
         let mut earlier_problems = Vec::new();
         if scenario == Scenario::GpcReturning {
             for url in &plan.pages {
-                earlier_problems.push(
-                    self.visit_unrecorded(url)
-                        .await
-                        .as_ref()
-                        .err()
-                        .map(sentence),
-                );
+                earlier_problems
+                    .push(self.visit_unrecorded(url).await.as_ref().err().map(sentence));
                 self.discard_page().await?;
             }
         }
@@ -58,9 +53,7 @@ impl Visitor<'_> {
         for (index, url) in plan.pages.iter().enumerate() {
             let cookies = self.tab.cookies().await?;
             let mut visit = Visit::new(Place::Listed(index));
-            visit
-                .problems
-                .extend(earlier_problems.get_mut(index).and_then(Option::take));
+            visit.problems.extend(earlier_problems.get_mut(index).and_then(Option::take));
             let opened = self.open(url).await;
             visit.problems.extend(opened.as_ref().err().map(sentence));
             // A page that has not finished loading may still have started trackers.
@@ -124,9 +117,7 @@ impl Visitor<'_> {
         }
         if !is_opted_out {
             // The site may store the consent or sign-in after a delay.
-            self.tab
-                .evaluate_everywhere("fastForward()", BROWSER_TIMEOUT)
-                .await?;
+            self.tab.evaluate_everywhere("fastForward()", BROWSER_TIMEOUT).await?;
             self.tab.settle().await?;
             return self.discard_page().await;
         }
@@ -149,11 +140,7 @@ impl Visitor<'_> {
         let mut visit = Visit::new(Place::FailedStep);
         let causes = self.broken_scripts(&mut visit).await;
         self.run.visits.push(visit);
-        bail!(
-            "{} failed: {error}{}",
-            step.label,
-            causes.unwrap_or_default()
-        )
+        bail!("{} failed: {error}{}", step.label, causes.unwrap_or_default())
     }
 
     async fn act(&mut self, action: &Action) -> anyhow::Result<Option<Moment>> {
@@ -165,11 +152,7 @@ impl Visitor<'_> {
                 moment
             }
             Action::Click(selector) => self.tab.click(selector, timeout).await?,
-            Action::Type {
-                selector,
-                text,
-                is_secret,
-            } => {
+            Action::Type { selector, text, is_secret } => {
                 let site = is_secret.then_some(&self.audit.plan.site);
                 self.tab.fill(selector, text, site, timeout).await?;
                 self.tab.now()
@@ -187,26 +170,16 @@ impl Visitor<'_> {
     /// Photographs the page on which a step failed, and lists its scripts that failed too.
     async fn broken_scripts(&mut self, visit: &mut Visit) -> Option<String> {
         let photographed = self.photograph(visit).await;
-        visit
-            .problems
-            .extend(photographed.as_ref().err().map(sentence));
+        visit.problems.extend(photographed.as_ref().err().map(sentence));
         let redactor = &self.audit.plan.redactor;
         let traffic = &mut self.tab.traffic;
         traffic.fail_stalled();
         let crashed = traffic.crashed_scripts.iter();
-        let crashed: BTreeSet<_> = crashed
-            .map(|url| format!("{} has an error", redactor.url(url)))
-            .collect();
-        let requests = traffic
-            .requests()
-            .into_iter()
-            .filter(|request| request.role == Role::Code);
+        let crashed: BTreeSet<_> =
+            crashed.map(|url| format!("{} has an error", redactor.url(url))).collect();
+        let requests = traffic.requests().into_iter().filter(|request| request.role == Role::Code);
         let missing = requests.filter_map(|request| {
-            Some(format!(
-                "{} did not load ({})",
-                redactor.url(&request.url),
-                request.failure?
-            ))
+            Some(format!("{} did not load ({})", redactor.url(&request.url), request.failure?))
         });
         let causes: Vec<_> = missing.chain(crashed).take(5).collect();
         let page = redactor.url(visit.url.as_ref()?);
@@ -218,29 +191,16 @@ impl Visitor<'_> {
 
     /// Opens a page, within the rate limit, and waits for it to load.
     async fn open(&mut self, url: &Url) -> anyhow::Result<()> {
-        self.tab
-            .wait_until(self.audit.next_turn(), |_| false)
-            .await?;
+        self.tab.wait_until(self.audit.next_turn(), |_| false).await?;
         // From an empty page, even a URL that differs only in its fragment loads a document.
-        if self
-            .tab
-            .targets
-            .main
-            .url
-            .as_ref()
-            .is_some_and(Url::has_host)
-        {
+        if self.tab.targets.main.url.as_ref().is_some_and(Url::has_host) {
             self.tab.leave().await?;
         }
         let timeout = self.audit.browser.timing.page_timeout;
         let main = &mut self.tab.targets.main;
         let (before, deadline) = (main.navigations, Instant::now() + timeout);
         main.blocked = None;
-        let command = Command::new(
-            &main.session,
-            "Page.navigate",
-            json!({ "url": url.as_str() }),
-        );
+        let command = Command::new(&main.session, "Page.navigate", json!({ "url": url.as_str() }));
         let response = self.tab.try_call(command, timeout).await?;
         let response = response.context("the page did not respond in time")?;
         if let Some(error) = response["errorText"].as_str() {
@@ -283,12 +243,9 @@ impl Visitor<'_> {
         let timing = self.audit.browser.timing;
         for reloads in 0.. {
             ensure!(reloads <= MAX_RELOADS, "the page keeps reloading");
-            self.wait_for_load(0, Instant::now() + timing.page_timeout)
-                .await?;
-            let (navigation, deadline) = (
-                self.tab.targets.main.navigations,
-                Instant::now() + timing.watch,
-            );
+            self.wait_for_load(0, Instant::now() + timing.page_timeout).await?;
+            let (navigation, deadline) =
+                (self.tab.targets.main.navigations, Instant::now() + timing.watch);
             self.interact().await?;
             let is_over =
                 |tab: &Tab| tab.targets.main.navigations != navigation || tab.traffic.is_full();
@@ -349,19 +306,10 @@ impl Visitor<'_> {
         let mask = format!("mask({})", json!(self.audit.plan.redactor.secrets()));
         if self.tab.evaluate_everywhere(&mask, FRAME_TIMEOUT).await? {
             let params = json!({ "format": "jpeg", "quality": 35 });
-            let command = Command::new(
-                &self.tab.targets.main.session,
-                "Page.captureScreenshot",
-                params,
-            );
-            let image = self
-                .tab
-                .try_call(command, 2 * FRAME_TIMEOUT)
-                .await?
-                .unwrap_or_default();
-            let data = image["data"]
-                .as_str()
-                .filter(|data| data.len() <= MAX_SCREENSHOT_BYTES);
+            let command =
+                Command::new(&self.tab.targets.main.session, "Page.captureScreenshot", params);
+            let image = self.tab.try_call(command, 2 * FRAME_TIMEOUT).await?.unwrap_or_default();
+            let data = image["data"].as_str().filter(|data| data.len() <= MAX_SCREENSHOT_BYTES);
             visit.screenshot = data.map(str::to_owned);
         }
         Ok(())
@@ -374,9 +322,7 @@ impl Visitor<'_> {
             Ok(has_closed) => {
                 let problem =
                     "The page did not close in time, so its last beacons were not tested.";
-                visit
-                    .problems
-                    .extend((!has_closed).then(|| problem.to_owned()));
+                visit.problems.extend((!has_closed).then(|| problem.to_owned()));
                 self.tab.cookies().await
             }
             Err(error) => Err(error),

@@ -42,10 +42,7 @@ pub fn collect(plan: &Plan, inventory: &Inventory, runs: &[Run]) -> Vec<Collecto
             }
         }
     }
-    let collector = |(endpoint, scenarios)| Collector {
-        endpoint,
-        scenarios,
-    };
+    let collector = |(endpoint, scenarios)| Collector { endpoint, scenarios };
     found.into_iter().map(collector).collect()
 }
 

@@ -29,9 +29,7 @@ pub fn evaluate(plan: &Plan, inventory: &Inventory, runs: &[Run], method: Method
         result: Verdict::Inconclusive,
         summary: String::new(),
         method,
-        pages: (0..plan.pages.len())
-            .map(|page| plan.page_label(page))
-            .collect(),
+        pages: (0..plan.pages.len()).map(|page| plan.page_label(page)).collect(),
         scenarios: runs.iter().map(denied).collect(),
         findings: findings(plan, &sightings),
         problems: problems::collect(plan, inventory, runs, &sightings),
@@ -107,22 +105,14 @@ fn findings(plan: &Plan, sightings: &[Sighting<'_>]) -> Vec<Finding> {
         }
         finding.consent_mode = finding.consent_mode.or(sighting.consent_mode);
         if let (None, Some(initiator)) = (&finding.initiator, &sighting.source.initiator) {
-            let document = sighting
-                .visit
-                .url
-                .as_ref()
-                .map(|url| &url[..url::Position::AfterPath]);
+            let document = sighting.visit.url.as_ref().map(|url| &url[..url::Position::AfterPath]);
             let is_page = document == Some(&initiator[..url::Position::AfterPath]);
             finding.initiator = Some(if is_page {
                 "the page itself".to_owned()
             } else {
                 plan.redactor.url(initiator)
             });
-            finding.frame = sighting
-                .source
-                .frame
-                .as_ref()
-                .map(|url| plan.redactor.url(url));
+            finding.frame = sighting.source.frame.as_ref().map(|url| plan.redactor.url(url));
         }
     }
     findings.into_values().collect()
@@ -132,42 +122,30 @@ fn trackers(report: &Report, sightings: &[Sighting<'_>]) -> Vec<Tracker> {
     let unseen = report.scenarios.keys().map(|scenario| {
         let mut problems = report.problems.iter();
         let is_incomplete = problems.any(|problem| problem.scenario == Some(*scenario));
-        (
-            *scenario,
-            if is_incomplete {
-                Status::Unknown
-            } else {
-                Status::Absent
-            },
-        )
+        (*scenario, if is_incomplete { Status::Unknown } else { Status::Absent })
     });
     let unseen: BTreeMap<_, _> = unseen.collect();
     let mut trackers: BTreeMap<&Subject, Tracker> = BTreeMap::new();
     for sighting in sightings {
-        let tracker = trackers
-            .entry(&sighting.subject)
-            .or_insert_with(|| Tracker {
-                subject: sighting.subject.clone(),
-                vendor: sighting.vendor,
-                purposes: sighting.listed_purposes.to_vec(),
-                scenarios: unseen.clone(),
-                consent_mode: BTreeMap::new(),
-                restricted_mode: unseen
-                    .keys()
-                    .filter_map(|scenario| {
-                        let mode = restricted_mode(sightings, &sighting.subject, *scenario)?;
-                        Some((*scenario, mode))
-                    })
-                    .collect(),
-                is_listable: !sighting.is_inferred,
-            });
+        let tracker = trackers.entry(&sighting.subject).or_insert_with(|| Tracker {
+            subject: sighting.subject.clone(),
+            vendor: sighting.vendor,
+            purposes: sighting.listed_purposes.to_vec(),
+            scenarios: unseen.clone(),
+            consent_mode: BTreeMap::new(),
+            restricted_mode: unseen
+                .keys()
+                .filter_map(|scenario| {
+                    let mode = restricted_mode(sightings, &sighting.subject, *scenario)?;
+                    Some((*scenario, mode))
+                })
+                .collect(),
+            is_listable: !sighting.is_inferred,
+        });
         if sighting.is_inferred {
             tracker.purposes.clone_from(&sighting.purposes);
         }
-        let status = tracker
-            .scenarios
-            .entry(sighting.scenario)
-            .or_insert(sighting.status);
+        let status = tracker.scenarios.entry(sighting.scenario).or_insert(sighting.status);
         *status = sighting.status.max(*status);
         if let Some(consent) = sighting.consent_mode {
             let seen = tracker.consent_mode.entry(sighting.scenario).or_default();
@@ -176,10 +154,7 @@ fn trackers(report: &Report, sightings: &[Sighting<'_>]) -> Vec<Tracker> {
     }
     let mut trackers: Vec<Tracker> = trackers.into_values().collect();
     trackers.sort_by_key(|tracker| {
-        let has_violation = tracker
-            .scenarios
-            .values()
-            .any(|status| *status == Status::Violation);
+        let has_violation = tracker.scenarios.values().any(|status| *status == Status::Violation);
         let is_minor = tracker.purposes.iter().all(|purpose| purpose == ESSENTIAL);
         (!has_violation, is_minor)
     });
@@ -187,9 +162,7 @@ fn trackers(report: &Report, sightings: &[Sighting<'_>]) -> Vec<Tracker> {
 }
 
 fn screenshots(plan: &Plan, runs: &[Run]) -> Vec<Screenshot> {
-    let visits = runs
-        .iter()
-        .flat_map(|run| run.visits.iter().map(|visit| (run.scenario, visit)));
+    let visits = runs.iter().flat_map(|run| run.visits.iter().map(|visit| (run.scenario, visit)));
     let screenshots = visits.filter_map(|(scenario, visit)| {
         Some(Screenshot {
             scenario,

@@ -69,9 +69,7 @@ fn note_trackers(notes: &mut Vec<String>, report: &Report, plan: &Plan, inventor
                 && statuses
                     .any(|(scenario, status)| scenario.control().is_some() && *status == wanted)
         });
-        trackers
-            .map(|tracker| tracker.subject.name().to_owned())
-            .collect()
+        trackers.map(|tracker| tracker.subject.name().to_owned()).collect()
     };
     note(
         notes,
@@ -83,26 +81,18 @@ fn note_trackers(notes: &mut Vec<String>, report: &Report, plan: &Plan, inventor
         "These cookies were not set again after the opt-out, but were not deleted either",
         after_opt_out(Status::Remained),
     );
-    let is_seen = |subject: &Subject| {
-        report
-            .trackers
-            .iter()
-            .any(|tracker| tracker.subject == *subject)
-    };
+    let is_seen =
+        |subject: &Subject| report.trackers.iter().any(|tracker| tracker.subject == *subject);
     let covered: Vec<String> = plan.purposes().cloned().collect();
     let unseen = inventory.entries.iter().filter(|entry| {
-        let is_covered = entry
-            .purposes
-            .iter()
-            .any(|purpose| purposes::is_denied(purpose, &covered));
+        let is_covered =
+            entry.purposes.iter().any(|purpose| purposes::is_denied(purpose, &covered));
         !entry.is_built_in && is_covered && !is_seen(&entry.subject)
     });
     note(
         notes,
         "These trackers are in the inventory, but did not run in any test",
-        unseen
-            .map(|entry| entry.subject.name().to_owned())
-            .collect(),
+        unseen.map(|entry| entry.subject.name().to_owned()).collect(),
     );
     let new = inventory
         .entries
@@ -124,36 +114,24 @@ fn note_visits(
 ) {
     let covered: Vec<String> = plan.purposes().cloned().collect();
     let visits = || runs.iter().flat_map(|run| &run.visits);
-    let missing = visits()
-        .flat_map(|visit| &visit.requests)
-        .filter(|request| {
-            request.role == Role::Code
-                && request
-                    .failure
-                    .as_ref()
-                    .is_some_and(|failure| !failure.is_transient())
-        });
+    let missing = visits().flat_map(|visit| &visit.requests).filter(|request| {
+        request.role == Role::Code
+            && request.failure.as_ref().is_some_and(|failure| !failure.is_transient())
+    });
     note(
         notes,
         "These scripts or frames did not load",
-        missing
-            .map(|request| plan.redactor.url(&request.url))
-            .collect(),
+        missing.map(|request| plan.redactor.url(&request.url)).collect(),
     );
     let excused = visits().flat_map(|visit| &visit.excused);
     let excused = excused.filter_map(|url| inventory.host(host(url), url.path()));
     let excused = excused.filter(|entry| {
-        entry
-            .purposes
-            .iter()
-            .any(|purpose| purposes::is_denied(purpose, &covered))
+        entry.purposes.iter().any(|purpose| purposes::is_denied(purpose, &covered))
     });
     note(
         notes,
         "These trackers still ran in the two seconds that a site has to apply an opt-out",
-        excused
-            .map(|entry| entry.subject.name().to_owned())
-            .collect(),
+        excused.map(|entry| entry.subject.name().to_owned()).collect(),
     );
     let pending = visits().flat_map(|visit| &visit.requests);
     let pending = pending.filter(|request| {
@@ -163,16 +141,11 @@ fn note_visits(
         notes,
         "These requests had no response when their page closed, so trackers that wait for \
          them were not tested",
-        pending
-            .map(|request| plan.redactor.url(&request.url))
-            .collect(),
+        pending.map(|request| plan.redactor.url(&request.url)).collect(),
     );
     let is_tracker = |sighting: &&Sighting<'_>| {
         sighting.is_current
-            && sighting
-                .purposes
-                .iter()
-                .any(|purpose| purposes::is_denied(purpose, &covered))
+            && sighting.purposes.iter().any(|purpose| purposes::is_denied(purpose, &covered))
     };
     let has_trackers = |page: &usize| {
         sightings
@@ -200,13 +173,9 @@ fn note_visits(
 }
 
 fn note_method(notes: &mut Vec<String>, report: &Report, plan: &Plan, runs: &[Run]) {
-    let dates = runs.iter().filter_map(|run| {
-        Some(format!(
-            "{} ({})",
-            run.recorded_on.as_ref()?,
-            run.scenario.name()
-        ))
-    });
+    let dates = runs
+        .iter()
+        .filter_map(|run| Some(format!("{} ({})", run.recorded_on.as_ref()?, run.scenario.name())));
     note(notes, "The recordings were made on", dates.collect());
     let scenarios = plan
         .scenarios
@@ -228,9 +197,7 @@ fn note_method(notes: &mut Vec<String>, report: &Report, plan: &Plan, runs: &[Ru
     if report.method.browser.is_none() && visits.all(|visit| visit.cookies.is_empty()) {
         notes.push("The recordings contain no cookies, so cookies were not tested.".to_owned());
     }
-    let mut after_signal = runs
-        .iter()
-        .skip_while(|run| run.scenario != Scenario::AccountGpc);
+    let mut after_signal = runs.iter().skip_while(|run| run.scenario != Scenario::AccountGpc);
     if report.method.browser.is_some()
         && after_signal.any(|run| run.scenario == Scenario::AccountOptOut)
     {

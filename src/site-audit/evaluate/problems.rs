@@ -21,19 +21,13 @@ struct Problems(Vec<Problem>);
 impl Problems {
     /// Adds a problem, or another page to an equal one.
     fn add(&mut self, scenario: Option<Scenario>, page: Option<String>, message: String) {
-        let same = self
-            .0
-            .iter_mut()
-            .find(|other| other.scenario == scenario && other.message == message);
+        let same =
+            self.0.iter_mut().find(|other| other.scenario == scenario && other.message == message);
         match same {
-            Some(problem) => problem
-                .pages
-                .extend(page.filter(|page| !problem.pages.contains(page))),
-            None => self.0.push(Problem {
-                scenario,
-                pages: page.into_iter().collect(),
-                message,
-            }),
+            Some(problem) => {
+                problem.pages.extend(page.filter(|page| !problem.pages.contains(page)))
+            }
+            None => self.0.push(Problem { scenario, pages: page.into_iter().collect(), message }),
         }
     }
 }
@@ -47,13 +41,8 @@ pub fn collect(
     let mut problems = Problems::default();
     for run in runs {
         let scenario = Some(run.scenario);
-        let control = runs
-            .iter()
-            .find(|other| Some(other.scenario) == run.scenario.control());
-        let outcomes = [
-            Outcomes::of(run),
-            control.map(Outcomes::of).unwrap_or_default(),
-        ];
+        let control = runs.iter().find(|other| Some(other.scenario) == run.scenario.control());
+        let outcomes = [Outcomes::of(run), control.map(Outcomes::of).unwrap_or_default()];
         for visit in &run.visits {
             for message in visit_problems(plan, inventory, visit, control, &outcomes) {
                 problems.add(scenario, Some(page_label(plan, visit)), message);
@@ -191,20 +180,13 @@ fn idle_control(
 ) -> Option<String> {
     let denied = plan.denied_purposes(scenario);
     let is_active = |sighting: &Sighting<'_>| {
-        let mut purposes = sighting
-            .purposes
-            .iter()
-            .filter(|purpose| purposes::is_denied(purpose, denied));
+        let mut purposes =
+            sighting.purposes.iter().filter(|purpose| purposes::is_denied(purpose, denied));
         // A tag that already reports a denial does not show that an opt-out changes anything.
-        purposes.any(|purpose| {
-            !sighting
-                .consent_mode
-                .is_some_and(|consent| consent.denies(purpose))
-        })
+        purposes
+            .any(|purpose| !sighting.consent_mode.is_some_and(|consent| consent.denies(purpose)))
     };
-    let mut seen = sightings
-        .iter()
-        .filter(|sighting| sighting.scenario == control.scenario);
+    let mut seen = sightings.iter().filter(|sighting| sighting.scenario == control.scenario);
     // A cookie that was set before the visits, such as on the sign-in page, shows nothing either.
     if seen.any(|sighting| sighting.is_current && is_active(sighting)) {
         return None;

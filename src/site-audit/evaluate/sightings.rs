@@ -46,29 +46,16 @@ struct Classifier<'a, 'b> {
 
 /// Returns the sightings of all runs. Those after an opt-out come first.
 pub fn collect<'a>(plan: &'a Plan, inventory: &'a Inventory, runs: &'a [Run]) -> Vec<Sighting<'a>> {
-    let anonymous = runs
-        .iter()
-        .filter(|run| run.scenario < Scenario::AccountControl);
-    let cookies = anonymous
-        .flat_map(|run| &run.visits)
-        .flat_map(|visit| &visit.cookies);
+    let anonymous = runs.iter().filter(|run| run.scenario < Scenario::AccountControl);
+    let cookies = anonymous.flat_map(|run| &run.visits).flat_map(|visit| &visit.cookies);
     let anonymous_cookies = &cookies.map(|cookie| &*cookie.name).collect();
     let mut sightings = Vec::new();
     for run in runs {
         for visit in &run.visits {
-            let classifier = Classifier {
-                plan,
-                inventory,
-                scenario: run.scenario,
-                visit,
-                anonymous_cookies,
-            };
-            sightings.extend(
-                visit
-                    .requests
-                    .iter()
-                    .filter_map(|request| classifier.request(request)),
-            );
+            let classifier =
+                Classifier { plan, inventory, scenario: run.scenario, visit, anonymous_cookies };
+            sightings
+                .extend(visit.requests.iter().filter_map(|request| classifier.request(request)));
             sightings.extend(visit.cookies.iter().map(|cookie| classifier.cookie(cookie)));
         }
     }
@@ -87,11 +74,8 @@ impl<'a> Classifier<'a, '_> {
             return None;
         }
         let listed_purposes = entry.map_or(&[][..], |entry| &entry.purposes);
-        let mut purposes = if is_own_tag {
-            purposes::to_owned(ANALYTICS)
-        } else {
-            listed_purposes.to_vec()
-        };
+        let mut purposes =
+            if is_own_tag { purposes::to_owned(ANALYTICS) } else { listed_purposes.to_vec() };
         for purpose in consent_mode.into_iter().flat_map(ConsentMode::granted) {
             if !purposes.iter().any(|listed| listed == purpose) {
                 purposes.push(purpose.to_owned());
@@ -177,8 +161,6 @@ impl<'a> Classifier<'a, '_> {
 
     fn denied<'p>(&self, purposes: &'p [String]) -> impl Iterator<Item = &'p String> {
         let denied = self.plan.denied_purposes(self.scenario);
-        purposes
-            .iter()
-            .filter(|purpose| purposes::is_denied(purpose, denied))
+        purposes.iter().filter(|purpose| purposes::is_denied(purpose, denied))
     }
 }

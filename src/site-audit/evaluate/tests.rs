@@ -26,20 +26,12 @@ fn with(mut entry: Value, message: &str, name: &str, value: &str) -> Value {
 }
 
 fn control(urls: &[&str]) -> (Scenario, Vec<Value>) {
-    (
-        Scenario::Control,
-        [PAGE].iter().chain(urls).map(|url| entry(url)).collect(),
-    )
+    (Scenario::Control, [PAGE].iter().chain(urls).map(|url| entry(url)).collect())
 }
 
 fn gpc(urls: &[&str]) -> (Scenario, Vec<Value>) {
     let entries = control(urls).1.into_iter();
-    (
-        Scenario::Gpc,
-        entries
-            .map(|entry| with(entry, "request", "Sec-GPC", "1"))
-            .collect(),
-    )
+    (Scenario::Gpc, entries.map(|entry| with(entry, "request", "Sec-GPC", "1")).collect())
 }
 
 fn try_audit(
@@ -97,10 +89,7 @@ fn audit_without_a_valid_comparison_is_inconclusive() {
     }
     assert_inconclusive(&audit(&[gpc(&[])]), "no control recording");
     assert_inconclusive(&audit(&[control(&[AD])]), "who has opted out");
-    assert_inconclusive(
-        &audit(&[control(&[AD]), (Scenario::Gpc, vec![])]),
-        "does not include",
-    );
+    assert_inconclusive(&audit(&[control(&[AD]), (Scenario::Gpc, vec![])]), "does not include");
     let unsignaled = (Scenario::Gpc, control(&[]).1);
     assert_inconclusive(&audit(&[control(&[AD]), unsignaled]), "without the header");
 }
@@ -121,10 +110,7 @@ fn data_that_loads_only_in_the_control_is_inconclusive() {
     let mut broken = gpc(&[data]);
     broken.1[1]["_resourceType"] = "fetch".into();
     broken.1[1]["response"]["status"] = 429.into();
-    assert_eq!(
-        audit(&[control(&[AD]), broken.clone()]).result,
-        Verdict::Pass
-    );
+    assert_eq!(audit(&[control(&[AD]), broken.clone()]).result, Verdict::Pass);
     assert_inconclusive(&audit(&[control(&[AD, data]), broken]), "status 429");
 }
 
@@ -138,10 +124,7 @@ fn unreachable_tracker_does_not_spoil_the_control() {
 #[test]
 fn page_without_trackers_is_noted() {
     let report = audit(&[control(&[]), gpc(&[])]);
-    assert!(
-        report.notes[0].contains("no tracker to stop"),
-        "{report:#?}"
-    );
+    assert!(report.notes[0].contains("no tracker to stop"), "{report:#?}");
 }
 
 #[test]
@@ -158,10 +141,7 @@ fn cookie_from_a_sign_in_loses_its_suffix() {
     let page = with(entry(PAGE), "request", "cookie", "user_janedoe=1");
     let report = audit(&[control(&[AD]), (Scenario::AccountControl, vec![page])]);
     let text = json!(report).to_string();
-    assert!(
-        text.contains("user_*") && !text.contains("janedoe"),
-        "{text}"
-    );
+    assert!(text.contains("user_*") && !text.contains("janedoe"), "{text}");
 }
 
 #[test]
@@ -173,18 +153,9 @@ fn unclassified_third_party_fails_until_the_draft_is_completed() {
         (Verdict::Fail, FindingKind::Unclassified)
     );
     let draft = Inventory::draft(&report).unwrap();
-    assert_eq!(
-        try_audit("", &draft, &recordings).unwrap().result,
-        Verdict::Fail
-    );
-    let completed = draft.replace(
-        "\"fonts.example\" = []",
-        "\"fonts.example\" = ['essential']",
-    );
-    assert_eq!(
-        try_audit("", &completed, &recordings).unwrap().result,
-        Verdict::Pass
-    );
+    assert_eq!(try_audit("", &draft, &recordings).unwrap().result, Verdict::Fail);
+    let completed = draft.replace("\"fonts.example\" = []", "\"fonts.example\" = ['essential']");
+    assert_eq!(try_audit("", &completed, &recordings).unwrap().result, Verdict::Pass);
 }
 
 #[test]
@@ -206,31 +177,11 @@ fn consent_mode_decides_for_google_tags() {
     let lenient = "allow_cookieless_pings = true";
     for (config, url, result) in [
         ("", "https://ad.doubleclick.net/?gcs=G100", Verdict::Fail),
-        (
-            lenient,
-            "https://ad.doubleclick.net/?gcs=G100",
-            Verdict::Pass,
-        ),
-        (
-            lenient,
-            "https://ad.doubleclick.net/?gcs=G1--",
-            Verdict::Fail,
-        ),
-        (
-            lenient,
-            "https://google-analytics.com/?gcs=G101",
-            Verdict::Pass,
-        ),
-        (
-            lenient,
-            "https://google-analytics.com/?gcs=G111",
-            Verdict::Fail,
-        ),
-        (
-            lenient,
-            "https://tags.shop.example/g?gcs=G111",
-            Verdict::Fail,
-        ),
+        (lenient, "https://ad.doubleclick.net/?gcs=G100", Verdict::Pass),
+        (lenient, "https://ad.doubleclick.net/?gcs=G1--", Verdict::Fail),
+        (lenient, "https://google-analytics.com/?gcs=G101", Verdict::Pass),
+        (lenient, "https://google-analytics.com/?gcs=G111", Verdict::Fail),
+        (lenient, "https://tags.shop.example/g?gcs=G111", Verdict::Fail),
         (lenient, "https://ib.adnxs.com/px?gcs=G100", Verdict::Fail),
         (lenient, "https://unknown.example/g?gcs=G101", Verdict::Fail),
     ] {
@@ -247,34 +198,10 @@ fn cookie_fails_only_if_it_is_set_after_the_opt_out() {
         audit(&[control(&[AD]), (Scenario::OptOut, vec![page, later])])
     };
     for (first, message, header, second, result) in [
-        (
-            "a=1",
-            "request",
-            "Cookie",
-            "a=1; _fbp=secret",
-            Verdict::Fail,
-        ),
-        (
-            "a=1",
-            "response",
-            "Set-Cookie",
-            "_gcl_au=secret",
-            Verdict::Fail,
-        ),
-        (
-            "_fbp=secret",
-            "request",
-            "Cookie",
-            "_fbp=secret",
-            Verdict::Pass,
-        ),
-        (
-            "_fbp=secret",
-            "response",
-            "Set-Cookie",
-            "_fbp=x; Max-Age=0",
-            Verdict::Pass,
-        ),
+        ("a=1", "request", "Cookie", "a=1; _fbp=secret", Verdict::Fail),
+        ("a=1", "response", "Set-Cookie", "_gcl_au=secret", Verdict::Fail),
+        ("_fbp=secret", "request", "Cookie", "_fbp=secret", Verdict::Pass),
+        ("_fbp=secret", "response", "Set-Cookie", "_fbp=x; Max-Age=0", Verdict::Pass),
     ] {
         let report = opted_out(first, message, header, second);
         assert_eq!(report.result, result, "{first} {second}");
@@ -328,55 +255,19 @@ fn invalid_settings_are_rejected() {
         ("pages = ['file:///etc/passwd']", "", "must be a path"),
         (&(many_pages + "]"), "", "at most 100 pages"),
         ("first_party = ['co.uk']", "", "of your own"),
-        (
-            "",
-            "hosts = { 'a.example' = ['marketing'] }",
-            "unknown purpose",
-        ),
+        ("", "hosts = { 'a.example' = ['marketing'] }", "unknown purpose"),
         ("gpc_purposes = []", "", "at least one"),
-        (
-            "steps.opt_out = [{ type = 'a', text = 4711 }]",
-            "",
-            "line 1: expected a string",
-        ),
+        ("steps.opt_out = [{ type = 'a', text = 4711 }]", "", "line 1: expected a string"),
         ("gpc_purposes = ['sale', 'sharring']", "", "`sharring`"),
         ("steps.opt_out = []", "", "is empty"),
-        (
-            "steps.opt_out = [{ click = 'a', wait = '1s' }]",
-            "",
-            "step 1 of opt_out",
-        ),
+        ("steps.opt_out = [{ click = 'a', wait = '1s' }]", "", "step 1 of opt_out"),
         ("steps.opt_out = [{ wait = '5' }]", "", "such as 2s"),
-        (
-            "steps.opt_out = [{ type = 'a', env = 'NO_SUCH_NAME' }]",
-            "",
-            "is not set",
-        ),
-        (
-            "steps.account_opt_in = [{ click = 'a' }]",
-            "",
-            "require steps.sign_in",
-        ),
-        (
-            "",
-            "hosts = { 'a.example' = ['advertising.targetd'] }",
-            "unknown purpose",
-        ),
-        (
-            "",
-            "hosts = { '*.a.example' = ['sale'] }",
-            "must be a host name",
-        ),
-        (
-            "",
-            "hosts = { 'https://a.example' = ['sale'] }",
-            "must be a host name",
-        ),
-        (
-            "",
-            "hosts = { 'a.example' = ['sale'], 'A.example' = ['essential'] }",
-            "twice",
-        ),
+        ("steps.opt_out = [{ type = 'a', env = 'NO_SUCH_NAME' }]", "", "is not set"),
+        ("steps.account_opt_in = [{ click = 'a' }]", "", "require steps.sign_in"),
+        ("", "hosts = { 'a.example' = ['advertising.targetd'] }", "unknown purpose"),
+        ("", "hosts = { '*.a.example' = ['sale'] }", "must be a host name"),
+        ("", "hosts = { 'https://a.example' = ['sale'] }", "must be a host name"),
+        ("", "hosts = { 'a.example' = ['sale'], 'A.example' = ['essential'] }", "twice"),
     ] {
         let error = format!("{:#}", try_audit(config, inventory, &[]).unwrap_err());
         assert!(error.contains(expected), "{error}");

@@ -19,12 +19,7 @@ impl Report {
             Verdict::Fail => ("bad", "Opt-outs do not stop all tracking"),
             Verdict::Inconclusive => ("warn", "The test is incomplete"),
         };
-        let time = self
-            .method
-            .started_at
-            .get(..16)
-            .unwrap_or_default()
-            .replace('T', " ");
+        let time = self.method.started_at.get(..16).unwrap_or_default().replace('T', " ");
         let page = html! {
             (DOCTYPE)
             html lang="en" {
@@ -69,11 +64,7 @@ impl Report {
     }
 
     fn findings_of(&self, kind: FindingKind) -> Markup {
-        let findings: Vec<_> = self
-            .findings
-            .iter()
-            .filter(|found| found.kind == kind)
-            .collect();
+        let findings: Vec<_> = self.findings.iter().filter(|found| found.kind == kind).collect();
         let (heading, advice) = match kind {
             FindingKind::OptOutIgnored => (
                 "Tracking after an opt-out",
@@ -176,22 +167,15 @@ impl Report {
     }
 
     fn needs_attention(&self, scenario: Scenario) -> bool {
-        self.findings
-            .iter()
-            .any(|finding| finding.scenario == scenario)
-            || self
-                .problems
-                .iter()
-                .any(|problem| problem.scenario == Some(scenario))
+        self.findings.iter().any(|finding| finding.scenario == scenario)
+            || self.problems.iter().any(|problem| problem.scenario == Some(scenario))
     }
 }
 
 fn row(tracker: &Tracker) -> Markup {
     let is_cookie = matches!(tracker.subject, Subject::Cookie(_));
     let cell = |scenario: Scenario, status: Status| {
-        let control = scenario
-            .control()
-            .and_then(|control| tracker.scenarios.get(&control));
+        let control = scenario.control().and_then(|control| tracker.scenarios.get(&control));
         match status {
             Status::Violation if is_cookie => ("bad", "Still set"),
             Status::Violation if tracker.restricted_mode.contains_key(&scenario) => {

@@ -57,9 +57,7 @@ impl Report {
     }
 
     pub(crate) fn tests_only_gpc(&self) -> bool {
-        self.scenarios
-            .keys()
-            .all(|scenario| !scenario.steps_opt_out())
+        self.scenarios.keys().all(|scenario| !scenario.steps_opt_out())
     }
 }
 

@@ -91,10 +91,7 @@ impl Report {
         };
         let ignored = Some(count(FindingKind::OptOutIgnored)).filter(|count| *count > 0);
         let ignored = ignored.map(|count| {
-            format!(
-                "{} ran for visitors who had opted out.",
-                pluralize(count, "tracker")
-            )
+            format!("{} ran for visitors who had opted out.", pluralize(count, "tracker"))
         });
         let failures: Vec<_> = ignored.into_iter().chain(unclassified).collect();
         (self.result, self.summary) = if !failures.is_empty() {
@@ -103,10 +100,9 @@ impl Report {
             let pages = pluralize(self.pages.len() as u64, "page");
             let review = match self.collectors_to_review().count() as u64 {
                 0 => String::new(),
-                count => format!(
-                    " Review {} on your own site.",
-                    pluralize(count, "possible collector")
-                ),
+                count => {
+                    format!(" Review {} on your own site.", pluralize(count, "possible collector"))
+                }
             };
             (
                 Verdict::Pass,

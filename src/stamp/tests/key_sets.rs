@@ -10,10 +10,8 @@ use crate::{KeySet, PublicKey};
 fn key_set_round_trips_and_ignores_unsupported_keys() {
     let json = keys().to_json();
     assert_eq!(KeySet::from_json(json.as_bytes()), Ok(keys()));
-    let (x, kid) = (
-        "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",
-        key(2).public().kid().to_owned(),
-    );
+    let (x, kid) =
+        ("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA", key(2).public().kid().to_owned());
     let with = |key: String| {
         let set = json.replacen("\"keys\":[", &format!("\"keys\":[{key},"), 1);
         assert_ne!(set, json);

@@ -20,10 +20,7 @@ fn keys() -> KeySet {
 }
 
 fn claims() -> Claims {
-    let tokens = vec![
-        format!("1:{}", "0f".repeat(16)),
-        format!("2:{}", "1e".repeat(16)),
-    ];
+    let tokens = vec![format!("1:{}", "0f".repeat(16)), format!("2:{}", "1e".repeat(16))];
     Claims {
         cluster_id: hex::encode(CLUSTER),
         subject: tokens[0].clone(),
@@ -55,10 +52,7 @@ fn payload() -> String {
 
 fn assert_malformed(stamp: &str) {
     let found = keys().verify(stamp, NOW);
-    assert!(
-        matches!(found, Err(StampError::Malformed(_))),
-        "{stamp}: {found:?}"
-    );
+    assert!(matches!(found, Err(StampError::Malformed(_))), "{stamp}: {found:?}");
 }
 
 /// Uses the key, thumbprint and signature from RFC 8037, appendix A.
@@ -120,10 +114,7 @@ fn stamp_is_valid_only_within_lifetime() {
 fn unknown_key_other_cluster_and_forgery_are_rejected() {
     let stamp = key(3).sign(&claims()).expect("valid claims");
     assert_eq!(keys().verify(&stamp, NOW), Err(StampError::UnknownKey));
-    let other = Claims {
-        cluster_id: hex::encode([0xcd; 16]),
-        ..claims()
-    };
+    let other = Claims { cluster_id: hex::encode([0xcd; 16]), ..claims() };
     let stamp = key(1).sign(&other).expect("valid claims");
     assert_eq!(keys().verify(&stamp, NOW), Err(StampError::OtherCluster));
     // Signed with key 2, but the header references key 1.
@@ -143,15 +134,9 @@ fn modified_or_truncated_stamp_is_rejected() {
             }
             forged[at] = other;
             let forged = String::from_utf8(forged).expect("ascii");
-            assert!(
-                keys().verify(&forged, NOW).is_err(),
-                "byte {at} changed to {other}"
-            );
+            assert!(keys().verify(&forged, NOW).is_err(), "byte {at} changed to {other}");
         }
-        assert!(
-            keys().verify(&stamp[..at], NOW).is_err(),
-            "truncated at byte {at}"
-        );
+        assert!(keys().verify(&stamp[..at], NOW).is_err(), "truncated at byte {at}");
     }
 }
 
@@ -224,52 +209,19 @@ fn signed_but_malformed_stamp_is_rejected() {
 fn invalid_claims_are_not_signed() {
     let assert_rejected = |claims: Claims| {
         let result = key(1).sign(&claims);
-        assert!(
-            matches!(result, Err(StampError::Malformed(_))),
-            "{claims:?}"
-        );
+        assert!(matches!(result, Err(StampError::Malformed(_))), "{claims:?}");
     };
-    assert_rejected(Claims {
-        expires_at: NOW + 901,
-        ..claims()
-    });
-    assert_rejected(Claims {
-        expires_at: NOW - 1,
-        ..claims()
-    });
-    assert_rejected(Claims {
-        tokens: Vec::new(),
-        ..claims()
-    });
-    assert_rejected(Claims {
-        purposes: Vec::new(),
-        ..claims()
-    });
-    assert_rejected(Claims {
-        purposes: vec!["a".to_owned(); 65],
-        ..claims()
-    });
-    assert_rejected(Claims {
-        namespace: String::new(),
-        ..claims()
-    });
-    assert_rejected(Claims {
-        service: "a".repeat(129),
-        ..claims()
-    });
-    assert_rejected(Claims {
-        decision_id: "a".repeat(257),
-        ..claims()
-    });
-    assert_rejected(Claims {
-        cluster_id: String::new(),
-        ..claims()
-    });
+    assert_rejected(Claims { expires_at: NOW + 901, ..claims() });
+    assert_rejected(Claims { expires_at: NOW - 1, ..claims() });
+    assert_rejected(Claims { tokens: Vec::new(), ..claims() });
+    assert_rejected(Claims { purposes: Vec::new(), ..claims() });
+    assert_rejected(Claims { purposes: vec!["a".to_owned(); 65], ..claims() });
+    assert_rejected(Claims { namespace: String::new(), ..claims() });
+    assert_rejected(Claims { service: "a".repeat(129), ..claims() });
+    assert_rejected(Claims { decision_id: "a".repeat(257), ..claims() });
+    assert_rejected(Claims { cluster_id: String::new(), ..claims() });
     // Each claim is within its own limit, but the whole stamp is too long.
-    assert_rejected(Claims {
-        purposes: vec!["a".repeat(128); 64],
-        ..claims()
-    });
+    assert_rejected(Claims { purposes: vec!["a".repeat(128); 64], ..claims() });
 }
 
 #[test]
@@ -285,37 +237,13 @@ fn offline_evaluation_checks_decision_namespace_purpose_and_expiry() {
     assert_eq!(allowed.tokens(), claims().tokens);
     assert!(allowed.lives_at(NOW + 899) && !allowed.lives_at(NOW + 900));
     let assert_denied = |claims: &Claims, namespace, purpose, now, reason: Denied| {
-        assert_eq!(
-            evaluate(claims, namespace, purpose, now),
-            Offline::Deny(reason)
-        );
+        assert_eq!(evaluate(claims, namespace, purpose, now), Offline::Deny(reason));
     };
-    let deny = Claims {
-        decision: Stamped::Deny,
-        ..claims()
-    };
-    assert_denied(
-        &deny,
-        "",
-        "marketing.email",
-        NOW,
-        Denied::Said { revision: 42 },
-    );
-    assert_denied(
-        &claims(),
-        "other",
-        "marketing.email",
-        NOW,
-        Denied::NamespaceDiffers,
-    );
+    let deny = Claims { decision: Stamped::Deny, ..claims() };
+    assert_denied(&deny, "", "marketing.email", NOW, Denied::Said { revision: 42 });
+    assert_denied(&claims(), "other", "marketing.email", NOW, Denied::NamespaceDiffers);
     for purpose in ["marketing", "marketing.sms", "marketing.email.x", "*", ""] {
         assert_denied(&claims(), "default", purpose, NOW, Denied::PurposeDiffers);
     }
-    assert_denied(
-        &claims(),
-        "",
-        "marketing.email",
-        NOW + 900,
-        StampError::Expired.into(),
-    );
+    assert_denied(&claims(), "", "marketing.email", NOW + 900, StampError::Expired.into());
 }

@@ -45,10 +45,7 @@ fn unusable_path_is_named_in_error() {
     fs::write(&path, "x").unwrap();
     let error = DataDir::open(&path).unwrap_err();
     assert!(matches!(error, DataDirError::Io { .. }));
-    assert!(
-        error.to_string().contains(&*path.to_string_lossy()),
-        "{error}"
-    );
+    assert!(error.to_string().contains(&*path.to_string_lossy()), "{error}");
 }
 
 #[test]

@@ -74,11 +74,7 @@ fn streamed_file_appears_only_after_finish() {
         writer.write_all(b"one ").unwrap();
         writer.write_all(b"two").unwrap();
         let mut contents = String::new();
-        writer
-            .read_back()
-            .unwrap()
-            .read_to_string(&mut contents)
-            .unwrap();
+        writer.read_back().unwrap().read_to_string(&mut contents).unwrap();
         assert_eq!(contents, "one two");
         assert_eq!(read(files, "a/pieces"), None);
         writer.finish().unwrap();
@@ -115,12 +111,7 @@ fn paths_outside_data_dir_are_rejected() {
             let path = Path::new(path);
             let assert_rejected = |result: io::Result<()>| {
                 let error = result.unwrap_err();
-                assert_eq!(
-                    error.kind(),
-                    io::ErrorKind::InvalidInput,
-                    "{}",
-                    path.display()
-                );
+                assert_eq!(error.kind(), io::ErrorKind::InvalidInput, "{}", path.display());
             };
             assert_rejected(files.write(path, b"x"));
             assert_rejected(files.write_durably(path, b"x"));

@@ -25,10 +25,7 @@ pub const MAX_LEAF: usize = tiles::MAX_ENTRY;
 /// Number of events in a full bundle.
 const BUNDLE_SIZE: u16 = 256;
 
-const EVIDENCE: Envelope = Envelope {
-    kind: b"RFJV\0\0",
-    format: 1,
-};
+const EVIDENCE: Envelope = Envelope { kind: b"RFJV\0\0", format: 1 };
 
 /// A full bundle with its leaf hashes and evidence.
 #[derive(Debug)]
@@ -65,12 +62,8 @@ impl Bundle {
         evidence: Bytes,
         expected: &BundleDigests,
     ) -> Result<Self, JournalError> {
-        let bundle = Self {
-            number,
-            hashes: expected.hashes_of(number, &entries)?,
-            entries,
-            evidence,
-        };
+        let bundle =
+            Self { number, hashes: expected.hashes_of(number, &entries)?, entries, evidence };
         if bundle.evidence_digest() != expected.evidence {
             let path = path::evidence(number);
             return Err(JournalError::damaged(
@@ -86,10 +79,7 @@ impl Bundle {
     pub(super) fn events(&self) -> Option<Vec<Entry>> {
         let leaves = leaves(&self.entries)?.into_iter();
         let mut events: Vec<Entry> = leaves
-            .map(|leaf| Entry {
-                leaf: self.entries.slice_ref(leaf),
-                evidence: None,
-            })
+            .map(|leaf| Entry { leaf: self.entries.slice_ref(leaf), evidence: None })
             .collect();
         let mut evidence = match &self.evidence[..] {
             [] => Bytes::new(),
@@ -120,12 +110,9 @@ impl Bundle {
     pub(super) fn files(&self) -> impl Iterator<Item = (PathBuf, &[u8])> {
         let [entries, tile, evidence] = path::of_bundle(self.number);
         let evidence = (!self.evidence.is_empty()).then_some((evidence, &self.evidence[..]));
-        [
-            (entries, &self.entries[..]),
-            (tile, self.hashes.as_flattened()),
-        ]
-        .into_iter()
-        .chain(evidence)
+        [(entries, &self.entries[..]), (tile, self.hashes.as_flattened())]
+            .into_iter()
+            .chain(evidence)
     }
 }
 
@@ -202,14 +189,9 @@ impl BundleDigests {
         path: PathBuf,
         hashes: Option<Vec<Hash>>,
     ) -> Result<Vec<Hash>, JournalError> {
-        hashes
-            .filter(|hashes| perfect_root(hashes) == self.root)
-            .ok_or_else(|| {
-                JournalError::damaged(
-                    path,
-                    "the file contents do not match the journal's Merkle root",
-                )
-            })
+        hashes.filter(|hashes| perfect_root(hashes) == self.root).ok_or_else(|| {
+            JournalError::damaged(path, "the file contents do not match the journal's Merkle root")
+        })
     }
 
     /// Reads and verifies a bundle's entries.
@@ -260,10 +242,7 @@ impl BundleDigests {
         let evidence = self.read_evidence(files, number)?;
         let checksum = checksums::checksum(&self.root, &entries, &tile);
         if (known.matches(number, checksum) && evidence_digest(&evidence) == self.evidence)
-            || tile
-                == Bundle::verify(number, entries, evidence, self)?
-                    .hashes
-                    .as_flattened()
+            || tile == Bundle::verify(number, entries, evidence, self)?.hashes.as_flattened()
         {
             return Ok(checksum);
         }

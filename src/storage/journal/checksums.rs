@@ -12,10 +12,7 @@ use refrain_proof::merkle::Hash;
 use super::{path::CHECKSUM_FILE, tree::as_index};
 use crate::{envelope::Envelope, files::Files};
 
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFJK\0\0",
-    format: 1,
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFJK\0\0", format: 1 };
 
 /// The checksum that stands for an unknown value. It never matches.
 const UNKNOWN: u32 = 0;
@@ -27,12 +24,10 @@ pub(super) struct Checksums(Vec<u32>);
 impl Checksums {
     /// Loads the checksums. A missing, unreadable or damaged file yields none.
     pub(super) fn load(files: &dyn Files) -> Self {
-        let bytes = files
-            .read(Path::new(CHECKSUM_FILE))
-            .unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot read the journal's checksums; hashing every event");
-                None
-            });
+        let bytes = files.read(Path::new(CHECKSUM_FILE)).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the journal's checksums; hashing every event");
+            None
+        });
         let bytes = bytes.unwrap_or_default();
         let (checksums, _) = ENVELOPE.unwrap(&bytes).unwrap_or_default().as_chunks();
         Self(checksums.iter().copied().map(u32::from_be_bytes).collect())
@@ -65,7 +60,5 @@ impl Checksums {
 /// root, so that a checksum from a different history does not match.
 pub(super) fn checksum(root: &Hash, entries: &[u8], tile: &[u8]) -> u32 {
     let length = (entries.len() as u64).to_be_bytes();
-    [root, &length[..], entries, tile]
-        .into_iter()
-        .fold(0, crc32c::crc32c_append)
+    [root, &length[..], entries, tile].into_iter().fold(0, crc32c::crc32c_append)
 }

@@ -7,10 +7,7 @@ use std::{io, path::Path};
 use super::{error::JournalError, path::COMPLETION_FILE, ranges::RangeSet};
 use crate::{envelope::Envelope, files::Files};
 
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFJC\0\0",
-    format: 1,
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFJC\0\0", format: 1 };
 
 /// Encodes each range as its inclusive start and exclusive end (big-endian u64), wrapped in an
 /// envelope.

@@ -16,16 +16,10 @@ use super::{
 };
 use crate::envelope::Envelope;
 
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFJE\0\0",
-    format: 1,
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFJE\0\0", format: 1 };
 
 /// The format of a frontier with removals.
-const REMOVALS_ENVELOPE: Envelope = Envelope {
-    format: 2,
-    ..ENVELOPE
-};
+const REMOVALS_ENVELOPE: Envelope = Envelope { format: 2, ..ENVELOPE };
 
 /// A stored event: the Merkle leaf and its encrypted evidence, if any.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,7 +128,7 @@ impl JournalFrontier {
         let tree = Tree::new(&frontier.bundle_roots);
         if tree.root(tree.bundles(), &frontier.tail()) != frontier.root {
             return Err(
-                "the journal's Merkle frontier does not match the stored root hash".to_owned(),
+                "the journal's Merkle frontier does not match the stored root hash".to_owned()
             );
         }
         Ok(frontier)
@@ -154,9 +148,7 @@ fn take_frontier(input: &mut &[u8], has_removals: bool) -> Option<JournalFrontie
     let mut evidence = BTreeMap::new();
     for _ in 0..input.try_get_u64().ok()? {
         let bundle = input.try_get_u64().ok()?;
-        let ascending = evidence
-            .last_key_value()
-            .is_none_or(|(last, _)| *last < bundle);
+        let ascending = evidence.last_key_value().is_none_or(|(last, _)| *last < bundle);
         if !ascending || bundle >= size / WIDTH {
             return None;
         }
@@ -183,16 +175,13 @@ fn take_frontier(input: &mut &[u8], has_removals: bool) -> Option<JournalFrontie
         Removals::default()
     };
     let leaves = partial.iter().map(|entry| &entry.leaf[..]);
-    removals
-        .mask(size / WIDTH)
-        .covers(leaves)
-        .then(|| JournalFrontier {
-            root,
-            bundle_roots: bundle_roots.to_vec(),
-            evidence,
-            partial,
-            removals,
-        })
+    removals.mask(size / WIDTH).covers(leaves).then(|| JournalFrontier {
+        root,
+        bundle_roots: bundle_roots.to_vec(),
+        evidence,
+        partial,
+        removals,
+    })
 }
 
 fn take_hash(input: &mut &[u8]) -> Option<Hash> {

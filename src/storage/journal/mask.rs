@@ -11,9 +11,7 @@ pub(super) struct Mask([u8; 32]);
 
 impl Mask {
     pub(super) fn contains(&self, index: usize) -> bool {
-        self.0
-            .get(index / 8)
-            .is_some_and(|byte| byte & (1 << (index % 8)) != 0)
+        self.0.get(index / 8).is_some_and(|byte| byte & (1 << (index % 8)) != 0)
     }
 
     /// Returns whether every marker among a bundle's leaves is authorized.
@@ -24,19 +22,14 @@ impl Mask {
 
     /// Returns the leaf, or its marker if its removal is authorized.
     pub(super) fn hide(&self, index: usize, leaf: Bytes) -> Bytes {
-        if self.contains(index) {
-            tiles::marker(&tiles::entry_hash(&leaf)).into()
-        } else {
-            leaf
-        }
+        if self.contains(index) { tiles::marker(&tiles::entry_hash(&leaf)).into() } else { leaf }
     }
 
     /// Returns the encoded bundle with markers, or `None` if it would not change.
     pub(super) fn redact(&self, entries: &Bytes) -> Option<Bytes> {
         let leaves = tiles::entries(entries, 256)?.into_iter().enumerate();
-        let leaves: Vec<Bytes> = leaves
-            .map(|(index, leaf)| self.hide(index, entries.slice_ref(leaf)))
-            .collect();
+        let leaves: Vec<Bytes> =
+            leaves.map(|(index, leaf)| self.hide(index, entries.slice_ref(leaf))).collect();
         let redacted = tiles::bundle(leaves.iter().map(|leaf| &leaf[..]));
         (redacted != *entries).then(|| redacted.into())
     }

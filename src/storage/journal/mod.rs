@@ -141,9 +141,9 @@ impl View {
     /// Like `expected`, but returns an error if the bundle has not been backfilled from a peer yet.
     fn on_disk(&self, bundle: u64) -> Result<Option<BundleDigests>, JournalError> {
         match self.expected(bundle) {
-            Some(_) if !self.complete.contains(bundle) => Err(JournalError::Missing {
-                earliest: self.earliest(),
-            }),
+            Some(_) if !self.complete.contains(bundle) => {
+                Err(JournalError::Missing { earliest: self.earliest() })
+            }
             expected => Ok(expected),
         }
     }
@@ -243,11 +243,7 @@ impl Journal {
             let frontier = self.view().frontier();
             let mut view = self.view_mut();
             view.check_running()?;
-            (
-                frontier,
-                mem::take(&mut view.unsynced),
-                view.complete.clone(),
-            )
+            (frontier, mem::take(&mut view.unsynced), view.complete.clone())
         };
         let synced = self.files.sync(&unsynced).and_then(|()| {
             if *recorded != complete {

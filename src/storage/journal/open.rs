@@ -124,10 +124,7 @@ fn load_completion(
     let loaded = completion::load(files)?;
     // Once a snapshot has been taken, the completion file must exist.
     if loaded.is_none() && frontier.size() > 0 {
-        return Err(JournalError::damaged(
-            path::COMPLETION_FILE,
-            "the file is missing",
-        ));
+        return Err(JournalError::damaged(path::COMPLETION_FILE, "the file is missing"));
     }
     let mut recorded = loaded.clone().unwrap_or_default();
     recorded.truncate(frontier.bundle_roots.len() as u64);
@@ -152,23 +149,15 @@ fn find_intact_bundles(
     let per_thread = end.saturating_sub(from).div_ceil(threads);
     let check = |thread: u64| {
         let start = from + thread * per_thread;
-        check_bundles(
-            files,
-            frontier,
-            start,
-            end.min(start + per_thread),
-            recorded,
-            known,
-        )
+        check_bundles(files, frontier, start, end.min(start + per_thread), recorded, known)
     };
     if threads == 1 {
         return check(0);
     }
     thread::scope(|scope| {
         let check = &check;
-        let workers: Vec<_> = (0..threads)
-            .map(|thread| scope.spawn(move || check(thread)))
-            .collect();
+        let workers: Vec<_> =
+            (0..threads).map(|thread| scope.spawn(move || check(thread))).collect();
         let mut intact = Vec::new();
         for worker in workers {
             let checked = worker.join();
@@ -241,11 +230,7 @@ fn check_prefix(view: &View, frontier: &JournalFrontier) -> Result<(), JournalEr
         return Err(JournalError::diverged(path::entries(bundle as u64), REASON));
     }
     let common = ..view.tree.bundles();
-    if view
-        .evidence
-        .range(common)
-        .ne(frontier.evidence.range(common))
-    {
+    if view.evidence.range(common).ne(frontier.evidence.range(common)) {
         return Err(JournalError::diverged("journal/evidence", REASON));
     }
     // Compare the events in this node's last, partially filled bundle with the snapshot. This is

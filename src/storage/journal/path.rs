@@ -39,14 +39,8 @@ mod tests {
 
     #[test]
     fn paths_follow_tlog_tiles_layout() {
-        assert_eq!(
-            super::tile(1, 1_234_067),
-            Path::new("journal/tile/1/x001/x234/067")
-        );
-        assert_eq!(
-            super::entries(1_234_067),
-            Path::new("journal/tile/entries/x001/x234/067")
-        );
+        assert_eq!(super::tile(1, 1_234_067), Path::new("journal/tile/1/x001/x234/067"));
+        assert_eq!(super::entries(1_234_067), Path::new("journal/tile/entries/x001/x234/067"));
         assert_eq!(super::evidence(5), Path::new("journal/evidence/005"));
     }
 }

@@ -100,11 +100,7 @@ impl Journal {
                 let events = view.partial.get(skip..).unwrap_or_default();
                 return Ok(events.iter().map(|event| event.leaf.clone()).collect());
             }
-            (
-                view.recent.get(bundle),
-                view.on_disk(bundle)?,
-                view.removals.mask(bundle),
-            )
+            (view.recent.get(bundle), view.on_disk(bundle)?, view.removals.mask(bundle))
         };
         let entries = match (recent, on_disk) {
             (Some(entries), _) => entries,
@@ -120,9 +116,7 @@ impl Journal {
             )
         })?;
         let leaves = leaves.into_iter().enumerate().skip(skip);
-        Ok(leaves
-            .map(|(index, leaf)| mask.hide(index, entries.slice_ref(leaf)))
-            .collect())
+        Ok(leaves.map(|(index, leaf)| mask.hide(index, entries.slice_ref(leaf))).collect())
     }
 
     /// Returns the Merkle root of the first `revision` events, or `None` if the journal has fewer
@@ -135,16 +129,9 @@ impl Journal {
         use refrain_proof::tree::Part;
 
         let (bundle, count) = (revision / WIDTH, revision % WIDTH);
-        let part = Part {
-            level: 0,
-            first: bundle * WIDTH,
-            count,
-        };
-        let tail = if count == 0 {
-            (revision <= self.size()).then(Vec::new)
-        } else {
-            self.hashes(&part)?
-        };
+        let part = Part { level: 0, first: bundle * WIDTH, count };
+        let tail =
+            if count == 0 { (revision <= self.size()).then(Vec::new) } else { self.hashes(&part)? };
         Ok(tail.map(|tail| self.view().tree.root(bundle, &tail)))
     }
 }

@@ -29,10 +29,7 @@ impl RecentBundles {
     }
 
     pub(super) fn get(&self, number: u64) -> Option<Bytes> {
-        let at = self
-            .bundles
-            .binary_search_by_key(&number, |(number, _)| *number)
-            .ok()?;
+        let at = self.bundles.binary_search_by_key(&number, |(number, _)| *number).ok()?;
         self.bundles.get(at).map(|(_, entries)| entries.clone())
     }
 }
@@ -52,9 +49,6 @@ mod tests {
         assert_eq!(recent.get(2), Some(quarter.clone()));
         assert_eq!(recent.get(5), Some(quarter));
         recent.push(6, Bytes::from(vec![0; MAX_BYTES + 1]));
-        assert_eq!(
-            (recent.get(5), recent.get(6), recent.bytes),
-            (None, None, 0)
-        );
+        assert_eq!((recent.get(5), recent.get(6), recent.bytes), (None, None, 0));
     }
 }

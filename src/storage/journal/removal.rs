@@ -18,10 +18,7 @@ impl Journal {
         let _writing = lock(&self.writing);
         let view = &mut *self.view_mut();
         let size = view.size();
-        for revision in revisions
-            .iter()
-            .filter(|revision| (1..=size).contains(revision))
-        {
+        for revision in revisions.iter().filter(|revision| (1..=size).contains(revision)) {
             let (bundle, index) = ((revision - 1) / WIDTH, as_index((revision - 1) % WIDTH));
             view.removals.insert(bundle, index);
             // Snapshots contain the partial bundle.
@@ -64,9 +61,7 @@ impl Journal {
         let (expected, mask) = {
             let view = self.view();
             view.check_running()?;
-            let expected = view
-                .expected(number)
-                .filter(|_| view.complete.contains(number));
+            let expected = view.expected(number).filter(|_| view.complete.contains(number));
             (expected, view.durable.1.mask(number))
         };
         let Some(expected) = expected else {

@@ -32,11 +32,7 @@ impl Journal {
         let Some(first) = number.checked_mul(WIDTH) else {
             return Ok(None);
         };
-        let tile = self.hashes(&Part {
-            level,
-            first,
-            count: width,
-        })?;
+        let tile = self.hashes(&Part { level, first, count: width })?;
         Ok(tile.map(|hashes| Bytes::copy_from_slice(hashes.as_flattened())))
     }
 

@@ -25,12 +25,7 @@ use crate::memory::MemoryFiles;
 /// Generates the event for a revision. Lengths vary, and some events are empty.
 fn leaf(revision: Revision) -> Vec<u8> {
     let length = usize::try_from(revision * 7 % 61).unwrap();
-    format!("event {revision}")
-        .into_bytes()
-        .into_iter()
-        .cycle()
-        .take(length)
-        .collect()
+    format!("event {revision}").into_bytes().into_iter().cycle().take(length).collect()
 }
 
 /// Generates the evidence for a revision. Few events have evidence, and every third bundle has
@@ -56,9 +51,7 @@ fn naive_root(hashes: &[Hash]) -> Hash {
 }
 
 fn naive_root_at(revision: Revision) -> Hash {
-    let hashes: Vec<Hash> = (1..=revision)
-        .map(|revision| leaf_hash(&leaf(revision)))
-        .collect();
+    let hashes: Vec<Hash> = (1..=revision).map(|revision| leaf_hash(&leaf(revision))).collect();
     naive_root(&hashes)
 }
 
@@ -117,10 +110,7 @@ fn assert_matches_reference(journal: &Journal, disk: &MemoryFiles, size: Revisio
         if path == std::path::Path::new(super::path::COMPLETION_FILE) {
             continue;
         }
-        let (actual, expected) = (
-            disk.read(&path).unwrap(),
-            reference_disk.read(&path).unwrap(),
-        );
+        let (actual, expected) = (disk.read(&path).unwrap(), reference_disk.read(&path).unwrap());
         assert!(actual == expected, "{} differs", path.display());
     }
 }

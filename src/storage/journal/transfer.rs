@@ -52,9 +52,7 @@ impl Journal {
         let Some(expected) = expected else {
             return Ok(Vec::new());
         };
-        let events = self
-            .note_damage(expected.read(&*self.files, number))?
-            .events();
+        let events = self.note_damage(expected.read(&*self.files, number))?.events();
         let events = events.ok_or_else(|| {
             JournalError::damaged(
                 path::evidence(number),

@@ -96,10 +96,7 @@ impl Tree {
 /// Returns the range of bundles that a tile covers, as an inclusive start and an exclusive end.
 pub(super) fn bundles_under(level: u8, number: u64) -> (u64, u64) {
     let per_tile = WIDTH.saturating_pow(u32::from(level));
-    (
-        number.saturating_mul(per_tile),
-        number.saturating_add(1).saturating_mul(per_tile),
-    )
+    (number.saturating_mul(per_tile), number.saturating_add(1).saturating_mul(per_tile))
 }
 
 /// Converts a count to an index. Saturates on overflow, which yields an index that is always out of

@@ -17,20 +17,14 @@ pub(super) struct Assembler {
 
 impl Assembler {
     pub fn new(next: Option<u64>) -> Self {
-        Self {
-            next,
-            partial: None,
-        }
+        Self { next, partial: None }
     }
 
     /// Processes the next record and appends any completed entries to `out`.
     pub fn accept(&mut self, record: &Record, out: &mut Vec<LogEntry>) -> io::Result<()> {
         let (header, mut entries) = decode(record)?;
         let is_next_piece = self.partial.as_ref().is_some_and(|(previous, _)| {
-            let next = Header {
-                piece: previous.piece + 1,
-                ..*previous
-            };
+            let next = Header { piece: previous.piece + 1, ..*previous };
             header == next
         });
         if !is_next_piece {
@@ -45,10 +39,7 @@ impl Assembler {
                 self.partial = Some((header, payload));
                 return Ok(());
             }
-            entries.push(LogEntry {
-                payload: payload.into(),
-                ..piece
-            });
+            entries.push(LogEntry { payload: payload.into(), ..piece });
         }
         self.next = Some(header.last + 1);
         out.extend(entries);
@@ -86,8 +77,6 @@ pub(super) fn decode(record: &Record) -> io::Result<(Header, Vec<LogEntry>)> {
     record::decode(record).map_err(|error| {
         let [index @ .., high, low] = record.key;
         let (index, piece) = (u64::from_be_bytes(index), u16::from_be_bytes([high, low]));
-        damaged(format!(
-            "invalid record for entry {index}, piece {piece}: {error}"
-        ))
+        damaged(format!("invalid record for entry {index}, piece {piece}: {error}"))
     })
 }

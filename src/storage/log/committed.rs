@@ -51,10 +51,7 @@ impl CommittedFile {
         file.read_to_end(&mut slot)?;
         let found = Mark::decode(&slot).ok().flatten();
         let mark = found.map(|(_, mark)| mark).unwrap_or_default();
-        let state = Mutex::new(State {
-            committed: mark.committed,
-            ..State::default()
-        });
+        let state = Mutex::new(State { committed: mark.committed, ..State::default() });
         Ok((Self { file, state }, mark))
     }
 

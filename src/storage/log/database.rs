@@ -21,16 +21,10 @@ use crate::envelope::Envelope;
 const RECORDS_TREE: &str = "records";
 /// Key of the last purged position in sled's default tree.
 const PURGED_KEY: &str = "purged";
-const PURGED: Envelope = Envelope {
-    kind: b"RFPG",
-    format: 1,
-};
+const PURGED: Envelope = Envelope { kind: b"RFPG", format: 1 };
 /// Key of the ring's head at the last flush, in sled's default tree.
 const RING_HEAD_KEY: &str = "ring_head";
-const RING_HEAD: Envelope = Envelope {
-    kind: b"RFRH",
-    format: 1,
-};
+const RING_HEAD: Envelope = Envelope { kind: b"RFRH", format: 1 };
 /// Maximum total size of the records removed between two syncs, in bytes. Removals are limited
 /// because sled rewrites about as much page data as is removed.
 const MAX_REMOVED_BYTES: usize = 1 << 20;
@@ -265,9 +259,7 @@ impl Database {
                     continue;
                 }
                 if entry.index > next {
-                    return Err(damaged(format!(
-                        "the log has a gap starting at entry {next}"
-                    )));
+                    return Err(damaged(format!("the log has a gap starting at entry {next}")));
                 }
                 if !page.push(entry) {
                     return Ok(page);
@@ -285,18 +277,11 @@ pub(super) fn encode_purged((term, index): Position) -> Vec<u8> {
 }
 
 pub(super) fn decode_purged(bytes: &[u8]) -> io::Result<Position> {
-    let malformed = |reason: String| {
-        damaged(format!(
-            "cannot decode the last purged log position: {reason}"
-        ))
-    };
-    let body = PURGED
-        .unwrap(bytes)
-        .map_err(|error| malformed(error.to_string()))?;
+    let malformed =
+        |reason: String| damaged(format!("cannot decode the last purged log position: {reason}"));
+    let body = PURGED.unwrap(bytes).map_err(|error| malformed(error.to_string()))?;
     match body.as_chunks() {
         (&[term, index], []) => Ok((u64::from_be_bytes(term), u64::from_be_bytes(index))),
-        _ => Err(malformed(
-            "expected 16 bytes (a term and an index)".to_owned(),
-        )),
+        _ => Err(malformed("expected 16 bytes (a term and an index)".to_owned())),
     }
 }

@@ -1,10 +1,7 @@
 //! The `log_records` fuzz target, which exercises valid and corrupt log records and high-water mark
 //! slots.
 
-#![allow(
-    clippy::expect_used,
-    reason = "fuzz targets report failures by panicking"
-)]
+#![allow(clippy::expect_used, reason = "fuzz targets report failures by panicking")]
 
 use super::{
     LogEntry,
@@ -53,17 +50,12 @@ fn fuzz_assembler(mut bytes: &[u8]) {
         let Ok(header) = record::Header::read(&value) else {
             return;
         };
-        let record = Record {
-            key: record::key(header.first, header.piece),
-            value: value.into(),
-        };
+        let record = Record { key: record::key(header.first, header.piece), value: value.into() };
         if assembler.accept(&record, &mut entries).is_err() {
             return;
         }
     }
-    let dense = entries
-        .windows(2)
-        .all(|pair| pair[0].index.checked_add(1) == Some(pair[1].index));
+    let dense = entries.windows(2).all(|pair| pair[0].index.checked_add(1) == Some(pair[1].index));
     assert!(dense, "reassembled entries must have consecutive indexes");
     round_trip(&entries);
 }
@@ -111,18 +103,10 @@ fn round_trip(entries: &[LogEntry]) -> Vec<Record> {
     let mut assembler = Assembler::new(entries.first().map(|first| first.index));
     let mut decoded = Vec::new();
     for record in &records {
-        assert!(
-            record.value.len() <= RECORD_BYTES,
-            "record exceeds the size limit"
-        );
-        assembler
-            .accept(record, &mut decoded)
-            .expect("records produced by the packer must decode");
+        assert!(record.value.len() <= RECORD_BYTES, "record exceeds the size limit");
+        assembler.accept(record, &mut decoded).expect("records produced by the packer must decode");
     }
-    assert_eq!(
-        decoded, entries,
-        "entries differ after encoding and decoding"
-    );
+    assert_eq!(decoded, entries, "entries differ after encoding and decoding");
     records
 }
 
@@ -145,16 +129,7 @@ fn mark(bytes: &[u8]) {
     }
     let tail_copy = TailCopy(bytes.to_vec());
     let records = tail_copy.records();
-    let read: usize = records
-        .map(|record| record.key.len() + record.value.len())
-        .sum();
-    assert!(
-        read <= bytes.len(),
-        "decoded records are larger than the input"
-    );
-    let _ = Mark {
-        tail_copy,
-        ..Mark::default()
-    }
-    .end();
+    let read: usize = records.map(|record| record.key.len() + record.value.len()).sum();
+    assert!(read <= bytes.len(), "decoded records are larger than the input");
+    let _ = Mark { tail_copy, ..Mark::default() }.end();
 }

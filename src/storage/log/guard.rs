@@ -62,10 +62,8 @@ pub(super) fn with_watchdog<T: Send + 'static>(
         }
     }
     thread.join().unwrap_or_else(|panic| {
-        let reason = format!(
-            "sled panicked while opening the database: {}",
-            panic_message(&*panic)
-        );
+        let reason =
+            format!("sled panicked while opening the database: {}", panic_message(&*panic));
         Err(OpenError::damaged(path, reason))
     })
 }
@@ -85,9 +83,8 @@ fn install_panic_hook() {
     ONCE.call_once(|| {
         let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
-            let is_sled_thread = thread::current()
-                .name()
-                .is_some_and(|name| name.starts_with("sled-io-"));
+            let is_sled_thread =
+                thread::current().name().is_some_and(|name| name.starts_with("sled-io-"));
             if is_sled_thread || GUARDED.get() {
                 tracing::debug!(panic = %info, "panic in the Raft log's sled database");
             } else {

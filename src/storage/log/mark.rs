@@ -52,14 +52,8 @@ use crate::{
 pub(super) const MARK_FILE: &str = "log.mark";
 
 /// The magic string and format version of each header in the high-water mark file.
-const ENVELOPE: Envelope = Envelope {
-    kind: b"RFMK",
-    format: 1,
-};
-const RING_ENVELOPE: Envelope = Envelope {
-    format: 2,
-    ..ENVELOPE
-};
+const ENVELOPE: Envelope = Envelope { kind: b"RFMK", format: 1 };
+const RING_ENVELOPE: Envelope = Envelope { format: 2, ..ENVELOPE };
 const SLOT_BYTES: usize = 52;
 /// Size of the header and the ring position, in format 2.
 const RING_SLOT_BYTES: usize = SLOT_BYTES + 12;
@@ -105,10 +99,7 @@ impl Mark {
             | flag(self.committed.is_some(), HAS_COMMITTED)
             | flag(self.creating, CREATING)
             | (self.ring_blocks << RING_BLOCKS_SHIFT);
-        let (last, committed) = (
-            self.last.unwrap_or_default(),
-            self.committed.unwrap_or_default(),
-        );
+        let (last, committed) = (self.last.unwrap_or_default(), self.committed.unwrap_or_default());
         let mut body = Vec::with_capacity(SLOT_BYTES);
         body.put_u16(flags);
         for number in [sequence, last.0, last.1, committed.0, committed.1] {
@@ -218,9 +209,7 @@ impl TailCopy {
     /// slot in the high-water mark file. That block is always written, so keeping older records in
     /// it costs no extra I/O. The new records are never evicted.
     pub fn push(&mut self, records: &[Record], max_bytes: usize) -> bool {
-        let sizes = records
-            .iter()
-            .map(|record| RECORD_HEAD_BYTES + record.value.len());
+        let sizes = records.iter().map(|record| RECORD_HEAD_BYTES + record.value.len());
         let bytes: usize = sizes.sum();
         if bytes > max_bytes {
             self.0.clear();
@@ -238,8 +227,7 @@ impl TailCopy {
         for Record { key, value } in records {
             self.0.put_slice(key);
             // Records are far smaller than `u32::MAX`, so the conversion cannot fail.
-            self.0
-                .put_u32(u32::try_from(value.len()).unwrap_or(u32::MAX));
+            self.0.put_u32(u32::try_from(value.len()).unwrap_or(u32::MAX));
             self.0.put_slice(value);
         }
         true
@@ -276,10 +264,7 @@ pub(super) struct MarkFile {
 impl MarkFile {
     /// Durably creates the high-water mark file for a log that is about to be created.
     pub fn create(files: &dyn Files, path: &Path) -> Result<(Self, Mark), OpenError> {
-        let mark = Mark {
-            creating: true,
-            ..Mark::default()
-        };
+        let mark = Mark { creating: true, ..Mark::default() };
         let mut bytes = vec![0; FILE_BYTES];
         mark.encode(0, &mut bytes);
         let written = files.write_durably(Path::new(MARK_FILE), &bytes);
@@ -301,11 +286,8 @@ impl MarkFile {
         let mut best: Option<(u64, Mark)> = None;
         for slot in 0..SLOTS {
             let (first, overflow) = slot_offsets(slot);
-            let slot = [
-                &bytes[first..first + BLOCK],
-                &bytes[overflow..overflow + OVERFLOW_BYTES],
-            ]
-            .concat();
+            let slot = [&bytes[first..first + BLOCK], &bytes[overflow..overflow + OVERFLOW_BYTES]]
+                .concat();
             let found = Mark::decode(&slot)
                 .map_err(|format| OpenError::new(path, Cause::NewerFormat(format)))?;
             if found.as_ref().map(|candidate| candidate.0) > best.as_ref().map(|current| current.0)
@@ -314,17 +296,12 @@ impl MarkFile {
             }
         }
         let Some((sequence, mark)) = best else {
-            return Err(OpenError::damaged(
-                path,
-                "both copies of the high-water mark are invalid",
-            ));
+            return Err(OpenError::damaged(path, "both copies of the high-water mark are invalid"));
         };
         if length < FILE_BYTES {
             // Older versions created a shorter file without overflow areas. Extend it now, so that
             // later in-place writes do not require a metadata sync.
-            file.write_all(&bytes[length..])
-                .and_then(|()| file.sync_all())
-                .map_err(io)?;
+            file.write_all(&bytes[length..]).and_then(|()| file.sync_all()).map_err(io)?;
         }
         let file = Self {
             file,

@@ -50,21 +50,13 @@ impl MarkWriter {
         self.wait()?;
         let requests = self.requests.as_ref();
         self.busy = requests.is_some_and(|requests| requests.send((mark, with_log_sync)).is_ok());
-        if self.busy {
-            Ok(())
-        } else {
-            Err(thread_exited())
-        }
+        if self.busy { Ok(()) } else { Err(thread_exited()) }
     }
 
     /// If the log's fsync also makes the high-water mark durable, waits for the pending write of
     /// the mark. That write must complete before the fsync starts, or the fsync would not cover it.
     pub fn before_sync(&mut self) -> io::Result<()> {
-        if self.shares_sync {
-            self.wait()
-        } else {
-            Ok(())
-        }
+        if self.shares_sync { self.wait() } else { Ok(()) }
     }
 
     /// Waits for the pending write, if any, to complete.

@@ -44,9 +44,7 @@ impl Default for Inner {
 impl Inner {
     fn check_usable(&self) -> io::Result<()> {
         if self.failed {
-            return Err(io::Error::other(
-                "the log is unavailable after an earlier failure",
-            ));
+            return Err(io::Error::other("the log is unavailable after an earlier failure"));
         }
         Ok(())
     }
@@ -144,10 +142,7 @@ impl MemoryLog {
     /// Returns an independent copy of the durable state, like a backup of the disk.
     #[must_use]
     pub fn copy(&self) -> Self {
-        let mut copy = Inner {
-            durable: self.lock().durable.clone(),
-            ..Inner::default()
-        };
+        let mut copy = Inner { durable: self.lock().durable.clone(), ..Inner::default() };
         copy.reopen();
         Self(Arc::new(Mutex::new(copy)))
     }
@@ -182,9 +177,7 @@ impl MemoryLog {
 impl Log for MemoryLog {
     fn submit(&self, change: Change, done: Done) -> Result<(), (io::Error, Done)> {
         let mut inner = self.lock();
-        let applied = inner
-            .check_usable()
-            .and_then(|()| inner.current.apply(&change));
+        let applied = inner.check_usable().and_then(|()| inner.current.apply(&change));
         if let Err(error) = applied {
             return Err((error, done));
         }

@@ -51,12 +51,8 @@ pub(super) fn open(
     if !is_new && !log_dir.join("db").exists() {
         return Err(OpenError::damaged(LOG_DIR, "the `db` file is missing"));
     }
-    let ring = stored_mark
-        .ring_start
-        .map(|start| Ring::recover(dir, start, options));
-    let ring = ring
-        .transpose()
-        .map_err(|error| OpenError::io(RING_FILE, error))?;
+    let ring = stored_mark.ring_start.map(|start| Ring::recover(dir, start, options));
+    let ring = ring.transpose().map_err(|error| OpenError::io(RING_FILE, error))?;
     let (ring, ring_entries) = ring.unzip();
     // Recovery skips one position after the last frame.
     let replayed_to = ring.as_ref().map(|ring| ring.head() - 1);
@@ -74,9 +70,7 @@ pub(super) fn open(
             check(&scan.view, stored_mark.end(), voted)?;
             rollback::check_ring_and_database(replayed_to, &database)?;
             rollback::check_committed(&scan.view, last_committed)?;
-            let next = unsaved
-                .first()
-                .map_or(scan.view.next(), |entry| entry.index);
+            let next = unsaved.first().map_or(scan.view.next(), |entry| entry.index);
             let scanned_bytes = database.bytes();
             finish_recovery(&dir, &database, next, &missing).map_err(io)?;
             save_replayed(&database, &unsaved, &mut scan.tail_copy, &options).map_err(io)?;
@@ -89,8 +83,7 @@ pub(super) fn open(
     // The commit index hint is stored in two files, and either may be stale after a power failure.
     // Use the later value.
     let hints = [hint, mark_committed].into_iter().flatten();
-    scan.view
-        .recover_committed(hints.max_by_key(|(_, index)| *index));
+    scan.view.recover_committed(hints.max_by_key(|(_, index)| *index));
     let ends = scan.view.ends();
     committed.set_durable(ends.last);
     let mark = Mark {
@@ -167,9 +160,7 @@ fn read_all(
     before_open(&log_dir).map_err(io)?;
     let database = Database::open(&log_dir, options).map_err(map_sled_error)?;
     heartbeat();
-    database
-        .check_no_blobs()
-        .map_err(|error| OpenError::damaged(LOG_DIR, error.to_string()))?;
+    database.check_no_blobs().map_err(|error| OpenError::damaged(LOG_DIR, error.to_string()))?;
     let mut scan = Scan::new(database.purged().map_err(io)?, options);
     for (count, item) in database.scan().enumerate() {
         let (key, value) = item.map_err(|error| io(error.into()))?;

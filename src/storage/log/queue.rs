@@ -74,10 +74,7 @@ impl Shared {
             database: Mutex::new(database),
             committed,
             fatal,
-            state: Mutex::new(State {
-                view,
-                ..State::default()
-            }),
+            state: Mutex::new(State { view, ..State::default() }),
             wake: Condvar::new(),
         }
     }
@@ -104,12 +101,7 @@ impl Shared {
             Err(error) => return Err((error, done)),
         };
         let (end, epoch) = (state.view.ends().last, state.view.epoch);
-        state.queue.push_back(Op {
-            change,
-            end,
-            epoch,
-            done,
-        });
+        state.queue.push_back(Op { change, end, epoch, done });
         drop(state);
         self.wake.notify_one();
         Ok(())
@@ -161,9 +153,7 @@ impl Shared {
             let mut state = self.lock();
             let is_first = state.failed.is_none();
             state.closed = true;
-            state
-                .failed
-                .get_or_insert_with(|| (error.kind(), error.to_string()));
+            state.failed.get_or_insert_with(|| (error.kind(), error.to_string()));
             (is_first, std::mem::take(&mut state.queue))
         };
         if is_first {

@@ -88,12 +88,8 @@ impl Header {
             let reason = format!("unsupported record format version {format}");
             return Err(damaged(reason));
         }
-        let (kind, piece, pieces, _) = (
-            head.get_u8(),
-            head.get_u16(),
-            head.get_u16(),
-            head.get_u16(),
-        );
+        let (kind, piece, pieces, _) =
+            (head.get_u8(), head.get_u16(), head.get_u16(), head.get_u16());
         Ok(Self {
             kind,
             piece,
@@ -128,10 +124,7 @@ impl Header {
         head.put_u64(self.first);
         head.put_u64(self.last);
         reseal(&mut value);
-        Record {
-            key: key(self.first, self.piece),
-            value: value.into(),
-        }
+        Record { key: key(self.first, self.piece), value: value.into() }
     }
 }
 
@@ -173,11 +166,9 @@ pub(super) fn decode(record: &Record) -> io::Result<(Header, Vec<LogEntry>)> {
     }
     let entries = match header.kind {
         RUN => decode_run(header.first, body),
-        PIECE if header.piece < header.pieces && header.last < u64::MAX => Some(vec![LogEntry {
-            term: header.term,
-            index: header.first,
-            payload: body,
-        }]),
+        PIECE if header.piece < header.pieces && header.last < u64::MAX => {
+            Some(vec![LogEntry { term: header.term, index: header.first, payload: body }])
+        }
         _ => None,
     };
     let entries = entries.ok_or_else(malformed)?;
@@ -195,11 +186,7 @@ fn decode_run(mut index: u64, mut body: Bytes) -> Option<Vec<LogEntry>> {
         if body.len() < length {
             return None;
         }
-        entries.push(LogEntry {
-            term,
-            index,
-            payload: body.split_to(length),
-        });
+        entries.push(LogEntry { term, index, payload: body.split_to(length) });
         // Reject an entry at `u64::MAX`, so that callers can compute the next index without
         // overflow.
         index = index.checked_add(1)?;
@@ -222,13 +209,7 @@ impl Packer {
     /// size of the entries.
     pub fn new(limit: usize, expected: usize) -> Self {
         debug_assert!(limit > HEADER_BYTES + ENTRY_HEADER_BYTES);
-        Self {
-            limit,
-            expected: expected + HEADER_BYTES,
-            value: Vec::new(),
-            first: 0,
-            last: (0, 0),
-        }
+        Self { limit, expected: expected + HEADER_BYTES, value: Vec::new(), first: 0, last: (0, 0) }
     }
 
     /// Adds the next entry, and calls `store` for each record that becomes full.

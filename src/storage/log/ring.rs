@@ -266,9 +266,7 @@ fn read_frame(sectors: &[Option<Sector<'_>>], position: u64) -> io::Result<Optio
     let sector = |number: usize| sectors[(first + number) % sectors.len()].as_ref();
     let current = |number: usize| sector(number).filter(|sector| sector.frame == position);
     let shortest = frame_blocks(0) * SECTORS_PER_BLOCK;
-    let length = (0..sectors.len())
-        .find_map(current)
-        .map(|sector| sector.length);
+    let length = (0..sectors.len()).find_map(current).map(|sector| sector.length);
     let extent = length.map_or(shortest, |length| frame_blocks(length) * SECTORS_PER_BLOCK);
     let extent = extent.min(sectors.len());
     if let Some(length) = length {
@@ -280,10 +278,7 @@ fn read_frame(sectors: &[Option<Sector<'_>>], position: u64) -> io::Result<Optio
             return Ok(Some(value));
         }
     }
-    if (0..extent)
-        .filter_map(sector)
-        .any(|old| old.frame < position)
-    {
+    if (0..extent).filter_map(sector).any(|old| old.frame < position) {
         Ok(None)
     } else {
         Err(damaged("both copies of a batch are invalid"))

@@ -31,11 +31,7 @@ pub(super) fn check_ring_and_mark(
         let was_written = Ring::was_written(dir).map_err(|error| OpenError::io(RING_FILE, error));
         return ensure(!was_written?, MARK_FILE, RING_FILE);
     };
-    ensure(
-        end >= start + u64::from(mark.ring_blocks),
-        RING_FILE,
-        MARK_FILE,
-    )
+    ensure(end >= start + u64::from(mark.ring_blocks), RING_FILE, MARK_FILE)
 }
 
 /// Compares the ring with sled. This reveals a ring that was replaced together with the mark.

@@ -90,11 +90,7 @@ impl Scan {
             }
             missing.push(record);
         }
-        if self
-            .assembler
-            .as_ref()
-            .is_some_and(Assembler::has_partial_entry)
-        {
+        if self.assembler.as_ref().is_some_and(Assembler::has_partial_entry) {
             // Recovery is about to delete the records of the incomplete entry, and their database
             // keys will be reused. Clear the backup copy of the newest records, so that the deleted
             // records cannot be restored later.

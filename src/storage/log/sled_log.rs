@@ -35,22 +35,14 @@ impl SledLog {
         let io = |error| OpenError::io(LOG_DIR, error).with_data_dir(dir);
         let marks = MarkWriter::start(opened.mark_file, options.probe.clone()).map_err(io)?;
         let synced = opened.view.ends().last;
-        let shared = Shared::new(
-            Arc::new(opened.database),
-            opened.committed,
-            opened.view,
-            fatal,
-        );
+        let shared = Shared::new(Arc::new(opened.database), opened.committed, opened.view, fatal);
         let shared = Arc::new(shared);
         let mut writer = Writer::new(Arc::clone(&shared), files, dir, marks, options);
         writer.ring = opened.ring;
         writer.tail_copy = opened.tail_copy;
         writer.synced = synced;
         let thread = thread::Builder::new().name("refrain-storage".to_owned());
-        Ok(Self {
-            shared,
-            thread: Some(thread.spawn(move || writer.run()).map_err(io)?),
-        })
+        Ok(Self { shared, thread: Some(thread.spawn(move || writer.run()).map_err(io)?) })
     }
 
     fn try_read(&self, range: &Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {

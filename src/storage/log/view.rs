@@ -50,11 +50,7 @@ pub(super) struct Page {
 
 impl Page {
     pub fn new(remaining: usize) -> Self {
-        Self {
-            entries: Vec::new(),
-            remaining,
-            is_full: false,
-        }
+        Self { entries: Vec::new(), remaining, is_full: false }
     }
 
     /// Adds an entry if it fits, and returns whether it was added. The first entry always fits.
@@ -76,10 +72,7 @@ impl View {
     pub fn new(purged: Option<Position>, recent_limit: usize) -> Self {
         let first = purged.map_or(0, |(_, index)| index + 1);
         Self {
-            ends: LogEnds {
-                purged,
-                last: purged,
-            },
+            ends: LogEnds { purged, last: purged },
             first,
             on_disk: first,
             recent_limit,
@@ -290,11 +283,7 @@ mod tests {
         let payload = Bytes::from(vec![0; RECOVERED_BYTES / 3]);
         for index in 0..10 {
             let (term, payload) = (1, payload.clone());
-            view.push_recovered(LogEntry {
-                term,
-                index,
-                payload,
-            });
+            view.push_recovered(LogEntry { term, index, payload });
         }
         let (on_disk, cached) = view.read(&(0..10), usize::MAX);
         assert_eq!((on_disk, cached.len()), (0..8, 2));
@@ -304,11 +293,7 @@ mod tests {
     fn term_lookup_survives_truncation_and_purge() {
         let mut view = View::new(None, usize::MAX);
         let entries = [(1, 3), (1, 4), (2, 5), (4, 6), (4, 7)];
-        let entries = entries.map(|(term, index)| LogEntry {
-            term,
-            index,
-            payload: Bytes::new(),
-        });
+        let entries = entries.map(|(term, index)| LogEntry { term, index, payload: Bytes::new() });
         assert_eq!(view.term_at(3), None);
         view.apply(&Change::Append(entries.to_vec())).unwrap();
         assert_eq!(view.terms.len(), 3);
@@ -318,10 +303,7 @@ mod tests {
         view.purge((1, 3));
         assert_eq!([3, 4].map(|at| view.term_at(at)), [Some(1); 2]);
         view.purge((2, 5));
-        assert_eq!(
-            [4, 5, 6].map(|at| view.term_at(at)),
-            [None, Some(2), Some(4)]
-        );
+        assert_eq!([4, 5, 6].map(|at| view.term_at(at)), [None, Some(2), Some(4)]);
         view.truncate_after(Some(6));
         assert_eq!([6, 7].map(|at| view.term_at(at)), [Some(4), None]);
         view.truncate_after(Some(5));

@@ -141,10 +141,7 @@ impl Writer {
         while let Some(op) = self.ops.front() {
             // Flush before queuing the callback. Otherwise, the callback would run before the
             // truncation or purge is durable.
-            if matches!(
-                op.change,
-                Change::TruncateAfter(_) | Change::Purge(_) | Change::Scrub
-            ) {
+            if matches!(op.change, Change::TruncateAfter(_) | Change::Purge(_) | Change::Scrub) {
                 self.flush_ring()?;
             }
             let Some(op) = self.ops.pop_front() else {

@@ -16,9 +16,7 @@ fn read(files: &MemoryFiles, path: &str) -> Option<Vec<u8>> {
 fn crash_loses_only_unsynced_writes() {
     let files = MemoryFiles::new();
     files.write_durably(Path::new("f/durable"), b"1").unwrap();
-    files
-        .write_durably(Path::new("f/replaced"), b"old")
-        .unwrap();
+    files.write_durably(Path::new("f/replaced"), b"old").unwrap();
     files.write(Path::new("f/replaced"), b"new").unwrap();
     files.write(Path::new("f/synced"), b"2").unwrap();
     files.sync(&["f/synced".into()]).unwrap();
@@ -86,10 +84,7 @@ fn full_disk_rejects_writes_and_keeps_data() {
     assert_eq!(error.kind(), ErrorKind::StorageFull);
     let mut writer = files.create(Path::new("c")).unwrap();
     writer.write_all(b"123").unwrap();
-    assert_eq!(
-        writer.write_all(b"45").unwrap_err().kind(),
-        ErrorKind::StorageFull
-    );
+    assert_eq!(writer.write_all(b"45").unwrap_err().kind(), ErrorKind::StorageFull);
     files.write(Path::new("b"), b"1234").unwrap();
     assert_eq!(files.free_bytes().unwrap(), 0);
     files.remove(Path::new("a")).unwrap();

@@ -102,7 +102,7 @@ impl Parser {
             }
             None => {
                 return Err(
-                    "the file is not a snapshot, or uses an unsupported format version".into(),
+                    "the file is not a snapshot, or uses an unsupported format version".into()
                 );
             }
         };
@@ -153,10 +153,7 @@ impl Parser {
         if self.ended && self.buffer.is_empty() {
             return Ok(());
         }
-        Err(format!(
-            "the snapshot is truncated after record {}",
-            self.records
-        ))
+        Err(format!("the snapshot is truncated after record {}", self.records))
     }
 
     fn record_error(&self, problem: &str) -> String {

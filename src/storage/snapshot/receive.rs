@@ -29,12 +29,7 @@ impl SnapshotReceiver {
     /// dropped.
     pub fn push(&mut self, piece: &[u8]) -> io::Result<()> {
         self.parser.feed(piece);
-        while self
-            .parser
-            .next()
-            .map_err(|reason| invalid(&reason))?
-            .is_some()
-        {}
+        while self.parser.next().map_err(|reason| invalid(&reason))?.is_some() {}
         self.received.file.write_all(piece)
     }
 

@@ -46,10 +46,7 @@ fn format_matches_golden_bytes() {
     let disk = MemoryFiles::new();
     write(&open_store(&disk), 7, b"meta", &some_chunks());
     let file = disk.read(&path(7)).unwrap().unwrap();
-    assert_eq!(
-        path(7),
-        Path::new("snapshots/00000000000000000007.snapshot")
-    );
+    assert_eq!(path(7), Path::new("snapshots/00000000000000000007.snapshot"));
     // The `RFSN` magic and format version 1, followed by the kind, length, CRC and body of each
     // record.
     let golden = concat!(
@@ -124,10 +121,7 @@ fn corruption_is_detected_by_reader_and_receiver() {
         let mut receiver = peer.receive(7).unwrap();
         let result = receiver.push(&bytes).and_then(|()| receiver.finish());
         assert_eq!(result.err().unwrap().kind(), io::ErrorKind::InvalidData);
-        assert!(
-            peer_disk.paths().is_empty(),
-            "a rejected snapshot must leave no files"
-        );
+        assert!(peer_disk.paths().is_empty(), "a rejected snapshot must leave no files");
     }
 }
 
@@ -140,10 +134,7 @@ fn corrupt_length_is_rejected_before_allocation() {
     bytes[9..13].copy_from_slice(&u32::MAX.to_be_bytes());
     disk.write_durably(&path(7), &bytes).unwrap();
     let error = snapshots.read(7).err().unwrap().to_string();
-    assert!(
-        error.contains("record 1 exceeds the maximum record size"),
-        "{error}"
-    );
+    assert!(error.contains("record 1 exceeds the maximum record size"), "{error}");
     assert!(error.contains("add the node back"), "{error}");
 }
 
@@ -152,9 +143,7 @@ fn oversized_chunk_is_rejected() {
     let snapshots = open_store(&MemoryFiles::new());
     let mut writer = snapshots.create(1, b"").unwrap();
     writer.push(Section::State, &vec![1; MAX_CHUNK]).unwrap();
-    let error = writer
-        .push(Section::State, &vec![1; MAX_CHUNK + 1])
-        .unwrap_err();
+    let error = writer.push(Section::State, &vec![1; MAX_CHUNK + 1]).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
 }
 
@@ -176,8 +165,7 @@ fn only_newest_snapshot_is_kept() {
     // An old snapshot that was deleted can reappear after a crash. Opening the store must delete
     // that snapshot again.
     disk.write_durably(&path(9), b"old").unwrap();
-    disk.write_durably(Path::new("snapshots/readme"), b"not ours")
-        .unwrap();
+    disk.write_durably(Path::new("snapshots/readme"), b"not ours").unwrap();
     let snapshots = open_store(&disk);
     assert_eq!(snapshots.latest().unwrap(), Some(20));
     assert_eq!(disk.paths(), [path(20), "snapshots/readme".into()]);

@@ -21,12 +21,7 @@ impl SnapshotWriter {
     pub(super) fn create(snapshots: Snapshots, position: u64, meta: &[u8]) -> io::Result<Self> {
         let mut file = snapshots.files.create(&path(position))?;
         file.write_all(&MAGIC)?;
-        let mut writer = Self {
-            snapshots,
-            file,
-            checksum: Checksum::default(),
-            records: 0,
-        };
+        let mut writer = Self { snapshots, file, checksum: Checksum::default(), records: 0 };
         writer.put(Kind::Meta, meta)?;
         Ok(writer)
     }
@@ -47,10 +42,8 @@ impl SnapshotWriter {
 
     fn put(&mut self, kind: Kind, body: &[u8]) -> io::Result<()> {
         if body.len() > MAX_CHUNK {
-            let message = format!(
-                "chunk is {} bytes, which exceeds the limit of {MAX_CHUNK}",
-                body.len()
-            );
+            let message =
+                format!("chunk is {} bytes, which exceeds the limit of {MAX_CHUNK}", body.len());
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
         self.file.write_all(&self.checksum.header(kind, body))?;

@@ -71,18 +71,13 @@ impl CrashDisk {
 
     /// Makes the cached changes that match `chosen` durable.
     fn write_back(&mut self, chosen: impl Fn(&Change) -> bool) {
-        let (durable, left) = std::mem::take(&mut self.cache)
-            .into_iter()
-            .partition(chosen);
+        let (durable, left) = std::mem::take(&mut self.cache).into_iter().partition(chosen);
         self.cache = left;
         let changes: Vec<Change> = durable;
         persist(&mut self.contents, &mut self.names, changes.iter());
         // Discard files that have no durable or pending directory entry, since they are
         // unreachable.
-        if changes
-            .iter()
-            .any(|change| matches!(change, Change::Name(..)))
-        {
+        if changes.iter().any(|change| matches!(change, Change::Name(..))) {
             let named: BTreeSet<FileId> = self
                 .names
                 .values()
@@ -140,10 +135,7 @@ impl CrashDisk {
             .into_iter()
             .map(|(path, file)| (path, contents.get(&file).cloned().unwrap_or_default()))
             .collect();
-        CrashState {
-            files,
-            acked: self.acked,
-        }
+        CrashState { files, acked: self.acked }
     }
 }
 

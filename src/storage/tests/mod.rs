@@ -70,11 +70,7 @@ fn acknowledged_writes_survive_any_power_failure() {
          were reported as damaged, and the rest lost no data",
         tally.opened, tally.steps, tally.exhaustive, tally.damaged, tally.rejected
     );
-    assert!(
-        tally.opened >= wanted,
-        "tested only {} of {wanted} states",
-        tally.opened
-    );
+    assert!(tally.opened >= wanted, "tested only {} of {wanted} states", tally.opened);
 }
 
 #[derive(Default)]
@@ -150,9 +146,7 @@ fn states(disk: &CrashDisk, rng: &mut StdRng) -> Vec<CrashState> {
     let pending = disk.pending();
     if pending <= MAX_EXHAUSTIVE_CHANGES {
         let all = 0..1_u32 << pending;
-        return all
-            .map(|subset| disk.crash(|change| subset >> change & 1 == 1))
-            .collect();
+        return all.map(|subset| disk.crash(|change| subset >> change & 1 == 1)).collect();
     }
     // Include the reorderings that commonly expose bugs: only the last change survives, or all
     // changes except the first survive.
@@ -228,10 +222,7 @@ fn check_damaged_recovery(
     state: &CrashState,
 ) -> Result<bool, String> {
     match recover(dir) {
-        Ok(node) => workload
-            .history
-            .allows_damaged(state.acked(), &node.state)
-            .map(|()| false),
+        Ok(node) => workload.history.allows_damaged(state.acked(), &node.state).map(|()| false),
         Err(text) if text.starts_with("refusing to start") => Ok(true),
         Err(other) => Err(other),
     }

@@ -86,11 +86,7 @@ pub fn entry(term: u64, index: u64) -> LogEntry {
     if index % 53 == 11 {
         payload.resize(2000, 7);
     }
-    LogEntry {
-        term,
-        index,
-        payload: payload.into(),
-    }
+    LogEntry { term, index, payload: payload.into() }
 }
 
 /// Returns a completion callback and a closure that waits for the callback to run.
@@ -142,17 +138,11 @@ impl Node {
             None => (JournalFrontier::default(), Vec::new()),
         };
         let ends = log.ends();
-        if ends
-            .purged
-            .is_some_and(|(_, index)| index >= terms.len() as u64)
-        {
+        if ends.purged.is_some_and(|(_, index)| index >= terms.len() as u64) {
             return Err(format!("purged up to {:?} without a snapshot", ends.purged));
         }
         let journal = Journal::open(Arc::clone(&files), &frontier).map_err(|error| text(&error))?;
-        for found in log
-            .read(0..u64::MAX, usize::MAX)
-            .map_err(|error| text(&error))?
-        {
+        for found in log.read(0..u64::MAX, usize::MAX).map_err(|error| text(&error))? {
             if found != entry(found.term, found.index) {
                 return Err(format!("entry {} has unexpected contents", found.index));
             }
@@ -160,18 +150,12 @@ impl Node {
                 Some(term) if *term == found.term => {}
                 None if found.index == terms.len() as u64 => terms.push(found.term),
                 other => {
-                    return Err(format!(
-                        "unexpected term {other:?} at entry {}",
-                        found.index
-                    ));
+                    return Err(format!("unexpected term {other:?} at entry {}", found.index));
                 }
             }
         }
         if ends.last.map_or(0, |(_, index)| index + 1) != terms.len() as u64 {
-            return Err(format!(
-                "the log ends at {:?}, behind the snapshot",
-                ends.last
-            ));
+            return Err(format!("the log ends at {:?}, behind the snapshot", ends.last));
         }
         let state = NodeState {
             identity,
@@ -179,13 +163,7 @@ impl Node {
             secrets: secrets.iter().map(|secret| secret[0]).collect(),
             terms,
         };
-        Ok(Self {
-            state,
-            files,
-            log,
-            journal,
-            snapshots,
-        })
+        Ok(Self { state, files, log, journal, snapshots })
     }
 
     /// Applies the log entries before index `end` by appending their events to the journal. Skips
@@ -193,9 +171,7 @@ impl Node {
     pub fn replay(&self, end: u64) -> Result<(), String> {
         for index in self.journal.size()..end {
             let term = self.state.terms[usize::try_from(index).unwrap()];
-            let appended = self
-                .journal
-                .append(&leaf(term, index), evidence(index).as_deref());
+            let appended = self.journal.append(&leaf(term, index), evidence(index).as_deref());
             appended.map_err(|error| error.to_string())?;
         }
         Ok(())
@@ -262,9 +238,7 @@ impl Node {
         self.snapshot(next + 290);
         self.purge(next + 280);
         self.state.secrets = vec![99];
-        STAMPS
-            .save(&*self.files, &[Zeroizing::new([99; 32])])
-            .unwrap();
+        STAMPS.save(&*self.files, &[Zeroizing::new([99; 32])]).unwrap();
     }
 }
 
@@ -272,19 +246,14 @@ fn read_snapshot(
     snapshots: &Snapshots,
     position: u64,
 ) -> Result<(JournalFrontier, Vec<u64>), String> {
-    let mut reader = snapshots
-        .read(position)
-        .map_err(|error| error.to_string())?;
+    let mut reader = snapshots.read(position).map_err(|error| error.to_string())?;
     let (mut frontier, mut terms) = (JournalFrontier::default(), Vec::new());
     while let Some((section, chunk)) = reader.next_chunk().map_err(|error| error.to_string())? {
         match section {
             Section::Journal => frontier = JournalFrontier::decode(&chunk)?,
             Section::State => {
                 let (numbers, _) = chunk.as_chunks::<8>();
-                terms = numbers
-                    .iter()
-                    .map(|term| u64::from_be_bytes(*term))
-                    .collect();
+                terms = numbers.iter().map(|term| u64::from_be_bytes(*term)).collect();
             }
         }
     }

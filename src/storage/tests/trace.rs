@@ -24,11 +24,7 @@ pub type FileId = usize;
 #[derive(Clone, Debug)]
 pub enum DiskStep {
     /// A block of a file was written to the page cache.
-    Block {
-        file: FileId,
-        at: usize,
-        bytes: Vec<u8>,
-    },
+    Block { file: FileId, at: usize, bytes: Vec<u8> },
     /// A file's length changed, but is not durable yet.
     Length { file: FileId, length: usize },
     /// A file's contents and length became durable.
@@ -75,10 +71,7 @@ const DB: &str = "log/db";
 impl Trace {
     /// Creates an empty trace for the data directory `root`.
     pub fn new(root: &Path) -> Self {
-        Self {
-            root: root.to_owned(),
-            inner: Arc::default(),
-        }
+        Self { root: root.to_owned(), inner: Arc::default() }
     }
 
     pub fn record_ack(&self) {
@@ -123,10 +116,7 @@ impl Trace {
                 // The write may have reached the disk at any time after it started. Record it at
                 // the earliest possible point in the trace, by replacing the placeholder that was
                 // added for `MarkBegun`.
-                let position = inner
-                    .mark_at
-                    .take()
-                    .expect("`MarkBegun` precedes every mark write");
+                let position = inner.mark_at.take().expect("`MarkBegun` precedes every mark write");
                 let before = inner.steps.len();
                 inner.scan_file(&self.root, MARK);
                 let written = inner.steps.split_off(before);
@@ -183,9 +173,7 @@ impl Inner {
         if !self.seen.contains_key(mark) && root.join(mark).exists() {
             let bytes = fs::read(root.join(mark)).unwrap();
             self.replaced(mark, &bytes, true);
-            self.seen
-                .entry(mark.to_owned())
-                .and_modify(|entry| entry.1 = bytes);
+            self.seen.entry(mark.to_owned()).and_modify(|entry| entry.1 = bytes);
         }
         let Ok(entries) = fs::read_dir(root.join("log")) else {
             return;

@@ -100,11 +100,7 @@ impl History {
             "{acked} operations were acknowledged, resulting in {} entries and {:?}, but recovery \
              found {} entries and {:?}",
             acknowledged.terms.len(),
-            (
-                acknowledged.identity,
-                acknowledged.vote,
-                acknowledged.secrets
-            ),
+            (acknowledged.identity, acknowledged.vote, acknowledged.secrets),
             found.terms.len(),
             (&found.identity, &found.vote, &found.secrets),
         ))
@@ -142,9 +138,7 @@ impl History {
 pub fn new_temp_dir() -> TempDir {
     let memory = Path::new("/dev/shm");
     let in_memory = memory.is_dir().then(|| tempfile::tempdir_in(memory).ok());
-    in_memory
-        .flatten()
-        .unwrap_or_else(|| tempfile::tempdir().unwrap())
+    in_memory.flatten().unwrap_or_else(|| tempfile::tempdir().unwrap())
 }
 
 /// Runs and records the workload for `seed`.
@@ -162,10 +156,7 @@ pub fn run(seed: u64) -> Workload {
     driver.wait();
     let history = driver.history;
     drop(driver.node);
-    Workload {
-        steps: trace.take(),
-        history,
-    }
+    Workload { steps: trace.take(), history }
 }
 
 struct Driver<'a> {
@@ -196,11 +187,7 @@ impl<'a> Driver<'a> {
             term: 1,
         };
         driver.open();
-        let mut identity = Identity {
-            node_id: 42,
-            cluster_id: None,
-            format: 1,
-        };
+        let mut identity = Identity { node_id: 42, cluster_id: None, format: 1 };
         driver.identity(identity);
         driver.vote();
         driver.append();
@@ -273,14 +260,10 @@ impl<'a> Driver<'a> {
 
     fn secrets(&mut self) {
         self.wait();
-        let secrets: Vec<u8> = (0..self.rng.random_range(1..3))
-            .map(|_| self.rng.random())
-            .collect();
+        let secrets: Vec<u8> =
+            (0..self.rng.random_range(1..3)).map(|_| self.rng.random()).collect();
         let done = self.begin_op(Op::Secrets(secrets.clone()));
-        let secrets: Vec<_> = secrets
-            .iter()
-            .map(|byte| Zeroizing::new([*byte; 32]))
-            .collect();
+        let secrets: Vec<_> = secrets.iter().map(|byte| Zeroizing::new([*byte; 32])).collect();
         STAMPS.save(&*self.node().files, &secrets).unwrap();
         done(Ok(()));
     }
@@ -298,9 +281,7 @@ impl<'a> Driver<'a> {
             let term = self.term;
             let next = self.node().state.terms.len() as u64;
             let done = self.begin_op(Op::Append(vec![term; count]));
-            let entries = (next..next + count as u64)
-                .map(|index| entry(term, index))
-                .collect();
+            let entries = (next..next + count as u64).map(|index| entry(term, index)).collect();
             self.node().log.append(entries, done).unwrap();
         }
     }

@@ -113,10 +113,7 @@ mod tests {
         let effect_of = |kind: i32, token: &str| {
             effect(&Event {
                 kind,
-                tokens: vec![EventToken {
-                    token: token.to_owned(),
-                    ..EventToken::default()
-                }],
+                tokens: vec![EventToken { token: token.to_owned(), ..EventToken::default() }],
                 ..Event::default()
             })
         };

@@ -65,8 +65,7 @@ impl Index {
             has_warning: false,
         });
         self.by_key.insert_unique(hash, id, |id| {
-            self.hasher
-                .hash_one(key_text(&self.arena, &self.members, *id))
+            self.hasher.hash_one(key_text(&self.arena, &self.members, *id))
         });
         Ok((id, true))
     }
@@ -77,10 +76,7 @@ impl Index {
 
     pub fn key(&self, id: MemberId) -> Key {
         let (kind, value) = self.parts(id);
-        Key {
-            kind: kind.to_owned(),
-            value: value.to_owned(),
-        }
+        Key { kind: kind.to_owned(), value: value.to_owned() }
     }
 
     /// Returns a member's type and value.
@@ -144,10 +140,7 @@ mod tests {
     use super::*;
 
     fn key(kind: &str, value: &str) -> Key {
-        Key {
-            kind: kind.to_owned(),
-            value: value.to_owned(),
-        }
+        Key { kind: kind.to_owned(), value: value.to_owned() }
     }
 
     #[test]

@@ -94,9 +94,7 @@ impl<'a, T: Target> Mirror<'a, T> {
     /// Mirrors the audience until an error occurs, or until the target is current if `once` is set.
     pub async fn run(settings: &Settings<'_>, target: &mut T) -> Result<()> {
         while let Stop::Invalidated = Mirror::start(settings, target).await? {
-            settings
-                .status
-                .log("the namespace has changed; checking all identifiers again");
+            settings.status.log("the namespace has changed; checking all identifiers again");
         }
         Ok(())
     }
@@ -195,9 +193,7 @@ impl<'a, T: Target> Mirror<'a, T> {
             }
             Effect::Everything => return false,
         };
-        let ids = tokens
-            .iter()
-            .flat_map(|token| self.index.with_token(*token));
+        let ids = tokens.iter().flat_map(|token| self.index.with_token(*token));
         for id in ids.collect::<Vec<_>>() {
             self.enqueue(id);
         }
@@ -220,19 +216,14 @@ impl<'a, T: Target> Mirror<'a, T> {
         // This also keeps the target's connection alive while no barrier can be raised.
         let target_time = self.target.now().await?;
         if let Some(barrier) = self.barrier {
-            self.feed
-                .reopen_if_stalled(barrier.revision, barrier.started_at);
+            self.feed.reopen_if_stalled(barrier.revision, barrier.started_at);
             return Ok(());
         }
         let started_at = Instant::now();
         let Some(response) = self.check(&[&[]]).await?.pop().flatten() else {
             return Ok(());
         };
-        self.barrier = Some(Barrier {
-            target_time,
-            started_at,
-            revision: response.revision,
-        });
+        self.barrier = Some(Barrier { target_time, started_at, revision: response.revision });
         // Consents expire without an event.
         let now = self.seconds(Instant::now());
         if self.next_expiry <= now {
@@ -249,9 +240,7 @@ impl<'a, T: Target> Mirror<'a, T> {
 
     /// Renews the target if the barrier has been passed. The queue must be empty.
     async fn renew(&mut self) -> Result<bool> {
-        let passed = self
-            .barrier
-            .take_if(|barrier| barrier.revision <= self.feed.revision);
+        let passed = self.barrier.take_if(|barrier| barrier.revision <= self.feed.revision);
         let (Some(barrier), Some(_)) = (passed, self.run.full_run_at) else {
             return Ok(false);
         };
@@ -332,17 +321,14 @@ impl<'a, T: Target> Mirror<'a, T> {
     fn record(&mut self, id: MemberId, result: &AudienceDecision, at: Instant) -> Option<Change> {
         let tokens = result.tokens.chunks(TOKEN_BYTES);
         for prefix in tokens.filter_map(<[u8]>::first_chunk) {
-            self.index
-                .add_token(TokenPrefix::from_be_bytes(*prefix), id);
+            self.index.add_token(TokenPrefix::from_be_bytes(*prefix), id);
         }
         let expiry = at.checked_add(Duration::from_millis(result.valid_for_ms));
         let expiry = expiry.filter(|_| result.valid_for_ms > 0);
         let expires = expiry.map_or(u32::MAX, |at| self.seconds(at));
         self.next_expiry = self.next_expiry.min(expires);
-        let outcome = Outcome {
-            allowed: result.decision() == Decision::Allow,
-            reason: result.reason(),
-        };
+        let outcome =
+            Outcome { allowed: result.decision() == Decision::Allow, reason: result.reason() };
         let member = self.index.member(id);
         (member.is_queued, member.expires) = (false, expires);
         let before = std::mem::replace(&mut member.stored, Stored::Is(outcome));

@@ -198,9 +198,7 @@ impl<T: Target> Mirror<'_, T> {
         self.run.read += count as u64;
         if self.run.logged_at.elapsed() >= limits::PROGRESS_INTERVAL {
             self.run.logged_at = Instant::now();
-            self.settings
-                .status
-                .log(&format!("read {} {noun}", self.run.read));
+            self.settings.status.log(&format!("read {} {noun}", self.run.read));
         }
     }
 
@@ -240,11 +238,7 @@ impl<T: Target> Mirror<'_, T> {
         }
         let (status, total) = (self.settings.status, live + self.run.unstorable);
         status.finish_run(self.run.is_full, total, invalid);
-        status.set_skipped(
-            "empty_audience",
-            usize::from(total == 0),
-            "audience is empty",
-        );
+        status.set_skipped("empty_audience", usize::from(total == 0), "audience is empty");
         let is_useless = total > 0 && total == invalid;
         let error = anyhow!("no identifier is valid; check the columns and their types");
         status.set("audience", if is_useless { Err(error) } else { Ok(()) });

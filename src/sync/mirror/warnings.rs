@@ -59,25 +59,14 @@ impl<T: Target> Mirror<'_, T> {
             }
         }
         let status = self.settings.status;
-        let noun = if others.len() == 1 {
-            "mistake"
-        } else {
-            "mistakes"
-        };
+        let noun = if others.len() == 1 { "mistake" } else { "mistakes" };
         let message = format!("likely {noun} in identifiers: {}", abridge(&others));
         status.set_skipped("identifier_warning", others.len(), &message);
         let error = anyhow!(
             "{}; correct the type or add its column to `verified_columns`",
             abridge(&errors)
         );
-        status.set(
-            "columns",
-            if errors.is_empty() {
-                Ok(())
-            } else {
-                Err(error)
-            },
-        );
+        status.set("columns", if errors.is_empty() { Ok(()) } else { Err(error) });
     }
 }
 
@@ -134,13 +123,7 @@ mod tests {
             ("account", &hash[..32], "", 1, true),
             ("device", uuid, "", 1, true),
             ("account", "4711", "", 1, true),
-            (
-                "account",
-                "11111111-1111-1111-1111-111111111111",
-                "",
-                1,
-                true,
-            ),
+            ("account", "11111111-1111-1111-1111-111111111111", "", 1, true),
         ] {
             let response = CheckAudienceResponse {
                 results: vec![AudienceDecision {

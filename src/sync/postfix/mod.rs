@@ -79,8 +79,7 @@ impl<'a> PolicyService<'a> {
         // until that has failed once.
         self.probe().await;
         self.status.set_listening();
-        self.status
-            .log(&format!("listening on {}", listener.local_addr()?));
+        self.status.log(&format!("listening on {}", listener.local_addr()?));
         let accepted = stream::repeat(()).then(async |()| listener.accept().await);
         // At the limit, further connections wait in the listen backlog.
         let serve = accepted.for_each_concurrent(self.config.max_connections, async |accepted| {
@@ -115,11 +114,7 @@ impl<'a> PolicyService<'a> {
             let action = self.decide(&request).await;
             self.count(action);
             let response = format!("action={action}\n\n");
-            timeout(
-                limits::POLICY_IO_TIMEOUT,
-                socket.write_all(response.as_bytes()),
-            )
-            .await??;
+            timeout(limits::POLICY_IO_TIMEOUT, socket.write_all(response.as_bytes())).await??;
         }
         Ok(())
     }
@@ -127,18 +122,15 @@ impl<'a> PolicyService<'a> {
     /// Counts an action that is not based on a decision.
     fn count(&self, action: &str) {
         let (reason, message) = match action {
-            INVALID => (
-                "invalid_address",
-                "recipients were rejected because the address is invalid",
-            ),
-            NO_DECISION => (
-                "no_decision",
-                "recipients were deferred because there was no decision",
-            ),
-            WRONG_STAGE => (
-                "wrong_stage",
-                "requests were deferred because they came at the wrong SMTP stage",
-            ),
+            INVALID => {
+                ("invalid_address", "recipients were rejected because the address is invalid")
+            }
+            NO_DECISION => {
+                ("no_decision", "recipients were deferred because there was no decision")
+            }
+            WRONG_STAGE => {
+                ("wrong_stage", "requests were deferred because they came at the wrong SMTP stage")
+            }
             _ => return,
         };
         self.status.skip(reason, 1, message);
@@ -243,10 +235,7 @@ impl<'a> PolicyService<'a> {
 
     async fn keep_probing(&self) -> Infallible {
         loop {
-            if timeout(limits::REPORT_INTERVAL, self.until_outage())
-                .await
-                .is_ok()
-            {
+            if timeout(limits::REPORT_INTERVAL, self.until_outage()).await.is_ok() {
                 sleep(OUTAGE_PROBE_INTERVAL).await;
             }
             self.probe().await;

@@ -84,10 +84,7 @@ mod tests {
             recipient=a=b%0A@example.com\nserver_port=587\n\nrequest=smtpd_access_policy\n\n";
         let first = Request::read(&mut input, IDLE).await.unwrap().unwrap();
         assert_eq!(first.recipient.unwrap(), "a=b%0A@example.com");
-        assert_eq!(
-            (first.is_about_recipient, first.server_port),
-            (true, Some(587))
-        );
+        assert_eq!((first.is_about_recipient, first.server_port), (true, Some(587)));
         let second = Request::read(&mut input, IDLE).await.unwrap().unwrap();
         assert!(!second.is_about_recipient && second.recipient.is_none());
         assert!(Request::read(&mut input, IDLE).await.unwrap().is_none());
@@ -96,12 +93,7 @@ mod tests {
     #[tokio::test]
     async fn malformed_or_oversized_request_is_an_error() {
         let oversized = format!("request=smtpd_access_policy\n{}\n", "a=b\n".repeat(5_000));
-        for input in [
-            "GET / HTTP/1.1\n\n",
-            "request=other\n\n",
-            "request=smtpd",
-            &oversized,
-        ] {
+        for input in ["GET / HTTP/1.1\n\n", "request=other\n\n", "request=smtpd", &oversized] {
             assert!(Request::read(&mut input.as_bytes(), IDLE).await.is_err());
         }
     }

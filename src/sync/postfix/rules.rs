@@ -67,24 +67,18 @@ pub(super) struct Candidate<'a> {
 
 impl Rule {
     fn matches_sender(&self, sender: &str) -> bool {
-        self.sender
-            .as_ref()
-            .is_none_or(|pattern| match pattern.strip_prefix('@') {
-                Some(domain) => sender
-                    .rsplit_once('@')
-                    .is_some_and(|(_, actual)| actual.eq_ignore_ascii_case(domain)),
-                None if pattern == "<>" => sender.is_empty(),
-                None => sender.eq_ignore_ascii_case(pattern),
-            })
+        self.sender.as_ref().is_none_or(|pattern| match pattern.strip_prefix('@') {
+            Some(domain) => sender
+                .rsplit_once('@')
+                .is_some_and(|(_, actual)| actual.eq_ignore_ascii_case(domain)),
+            None if pattern == "<>" => sender.is_empty(),
+            None => sender.eq_ignore_ascii_case(pattern),
+        })
     }
 
     fn matches_client(&self, request: &Request) -> bool {
-        self.sasl_username
-            .as_ref()
-            .is_none_or(|name| *name == request.sasl_username)
-            && self
-                .port
-                .is_none_or(|port| Some(port) == request.server_port)
+        self.sasl_username.as_ref().is_none_or(|name| *name == request.sasl_username)
+            && self.port.is_none_or(|port| Some(port) == request.server_port)
     }
 }
 
@@ -95,10 +89,7 @@ impl PostfixConfig {
             "the policy protocol has no authentication and reveals opt-outs; listen on a loopback \
              address, or set `allow_remote = true` and restrict the port with a firewall"
         );
-        ensure!(
-            self.max_connections > 0,
-            "`max_connections` must be at least 1"
-        );
+        ensure!(self.max_connections > 0, "`max_connections` must be at least 1");
         Namespace::parse(&self.namespace).context("`namespace`")?;
         for (purpose, _) in self.purposes() {
             PurposeName::parse(purpose).context("`purpose`")?;
@@ -135,11 +126,7 @@ impl PostfixConfig {
                 return candidates;
             }
         }
-        candidates.push(Candidate {
-            purpose: &self.purpose,
-            is_essential: false,
-            is_guess: false,
-        });
+        candidates.push(Candidate { purpose: &self.purpose, is_essential: false, is_guess: false });
         candidates
     }
 
@@ -154,10 +141,7 @@ impl PostfixConfig {
     }
 
     pub(super) fn purposes(&self) -> impl Iterator<Item = (&str, bool)> {
-        let rules = self
-            .rules
-            .iter()
-            .map(|rule| (&*rule.purpose, rule.essential));
+        let rules = self.rules.iter().map(|rule| (&*rule.purpose, rule.essential));
         rules.chain([(&*self.purpose, false)])
     }
 }
@@ -223,10 +207,7 @@ mod tests {
                 ]"
             );
             let config: PostfixConfig = toml::from_str(&config).unwrap();
-            let request = Request {
-                sender: sender.to_owned(),
-                ..Request::default()
-            };
+            let request = Request { sender: sender.to_owned(), ..Request::default() };
             assert_eq!(purposes(&config, &request), [expected], "{sender}");
         }
     }
@@ -248,11 +229,8 @@ mod tests {
             ("news@a.example", vec!["shop"]),
             ("news@b.example", vec!["port", "other"]),
         ] {
-            let request = Request {
-                sender: sender.to_owned(),
-                is_reinjected: true,
-                ..Request::default()
-            };
+            let request =
+                Request { sender: sender.to_owned(), is_reinjected: true, ..Request::default() };
             assert_eq!(purposes(&config, &request), expected, "{sender}");
         }
     }

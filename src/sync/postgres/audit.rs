@@ -20,19 +20,13 @@ use crate::{
 /// The findings that leave opt-outs unenforced, with their messages. `{}` stands for the names.
 const ERRORS: [(&str, &str); 10] = [
     ("layout", "the configuration has changed; {setup}"),
-    (
-        "policy",
-        "the policy is missing, disabled or changed on {}; {setup}",
-    ),
+    ("policy", "the policy is missing, disabled or changed on {}; {setup}"),
     (
         "foreign_key",
         "the policy on {} ignores a foreign key to itself or to a later table; reorder \
          `related_tables` or add the constraint to `exempt`",
     ),
-    (
-        "view",
-        "the view is missing or reads another table; {setup}",
-    ),
+    ("view", "the view is missing or reads another table; {setup}"),
     (
         "bypass",
         "row security does not apply to {}; remove the role's privilege, or add a member to `exempt`",
@@ -41,10 +35,7 @@ const ERRORS: [(&str, &str); 10] = [
         "exposed",
         "a restricted role can read opted-out rows in {}; revoke its access or add it to `exempt`",
     ),
-    (
-        "reader",
-        "{} can access the decisions; revoke the access or add it to `exempt`",
-    ),
+    ("reader", "{} can access the decisions; revoke the access or add it to `exempt`"),
     ("blind", "a policy hides rows of {} from the connector"),
     (
         "column",
@@ -70,10 +61,7 @@ const WARNINGS: [(&str, &str); 4] = [
         "restore_conflict",
         "materialized views need `pg_restore --enable-row-security`, or an owner with BYPASSRLS:",
     ),
-    (
-        "unindexed_poll",
-        "poll column has no index, so each poll reads the whole table:",
-    ),
+    ("unindexed_poll", "poll column has no index, so each poll reads the whole table:"),
 ];
 
 impl PostgresConfig {
@@ -89,25 +77,23 @@ impl PostgresConfig {
 
     /// Audits once, and records the findings in the status.
     pub async fn audit(&self, name: &str, status: &Status) {
-        let result = bounded(Box::pin(self.findings(name)))
-            .await
-            .and_then(|findings| {
-                for (kind, message) in WARNINGS {
-                    let names = findings.get(kind).map_or(&[][..], Vec::as_slice);
-                    status.set_skipped(kind, names.len(), &format!("{message} {}", abridge(names)));
-                }
-                if let Some(path) = findings.get("query_path").and_then(|paths| paths.first()) {
-                    status.set_note("query_path", query_path::describe(path));
-                }
-                let errors = ERRORS.iter().filter_map(|(kind, message)| {
-                    let message = message.replace("{setup}", SETUP_HINT);
-                    Some(message.replace("{}", &abridge(findings.get(*kind)?)))
-                });
-                match errors.collect::<Vec<_>>().join("; ") {
-                    errors if errors.is_empty() => Ok(()),
-                    errors => Err(anyhow!(errors)),
-                }
+        let result = bounded(Box::pin(self.findings(name))).await.and_then(|findings| {
+            for (kind, message) in WARNINGS {
+                let names = findings.get(kind).map_or(&[][..], Vec::as_slice);
+                status.set_skipped(kind, names.len(), &format!("{message} {}", abridge(names)));
+            }
+            if let Some(path) = findings.get("query_path").and_then(|paths| paths.first()) {
+                status.set_note("query_path", query_path::describe(path));
+            }
+            let errors = ERRORS.iter().filter_map(|(kind, message)| {
+                let message = message.replace("{setup}", SETUP_HINT);
+                Some(message.replace("{}", &abridge(findings.get(*kind)?)))
             });
+            match errors.collect::<Vec<_>>().join("; ") {
+                errors if errors.is_empty() => Ok(()),
+                errors => Err(anyhow!(errors)),
+            }
+        });
         status.set("audit", result);
     }
 
@@ -140,10 +126,7 @@ impl PostgresConfig {
             .await;
         let mut findings = BTreeMap::<_, Vec<_>>::new();
         for row in rows.map_err(describe)? {
-            findings
-                .entry(row.try_get(0)?)
-                .or_default()
-                .push(row.try_get(1)?);
+            findings.entry(row.try_get(0)?).or_default().push(row.try_get(1)?);
         }
         Ok(findings)
     }

@@ -76,10 +76,7 @@ impl RowSet {
         );
         let columns: Vec<_> = config.columns.keys().collect();
         let (table, layout) = (config.audience_source(), config.layout());
-        let row = connection
-            .client
-            .query_opt(&query, &[&table, &layout, &columns])
-            .await;
+        let row = connection.client.query_opt(&query, &[&table, &layout, &columns]).await;
         Ok(row.map_err(describe)?.map(|row| Self {
             key_column: row.get(0),
             table_oid: row.get(1),
@@ -99,8 +96,7 @@ impl RowSet {
                 let hashes = keys.iter().map(|key| bitmap.hasher.hash_one(key));
                 self.hashes.extend(hashes.cycle().take(self.width));
             } else {
-                self.hashes
-                    .extend(std::iter::repeat_n(NEVER_ALLOWED, self.width));
+                self.hashes.extend(std::iter::repeat_n(NEVER_ALLOWED, self.width));
             }
         }
         Ok(())
@@ -184,11 +180,7 @@ impl Bitmap {
                 None => self.removed.insert(hash),
             };
         }
-        if is_changed {
-            self.compute()
-        } else {
-            Chunks::default()
-        }
+        if is_changed { self.compute() } else { Chunks::default() }
     }
 
     pub fn offer(&mut self, rows: Option<RowSet>, status: &Status) {
@@ -204,10 +196,7 @@ impl Bitmap {
         for hash in self.removed.drain() {
             self.denied.remove(&hash);
         }
-        self.rows = self
-            .offered
-            .take()
-            .and_then(|rows| rows.range().map(|range| (rows, range)));
+        self.rows = self.offered.take().and_then(|rows| rows.range().map(|range| (rows, range)));
         let chunks = self.compute();
         let (rows, (first, last)) = self.rows.as_ref()?;
         let header = Header {
@@ -231,10 +220,7 @@ impl Bitmap {
         for (key, hashes) in rows.keys.iter().zip(rows.hashes.chunks(rows.width)) {
             let offset = offset(*key);
             bits[offset / 8] |= 1 << (offset % 8);
-            if hashes
-                .iter()
-                .any(|hash| *hash == NEVER_ALLOWED || self.denied.contains(hash))
-            {
+            if hashes.iter().any(|hash| *hash == NEVER_ALLOWED || self.denied.contains(hash)) {
                 denied.push(offset);
             }
         }
@@ -262,9 +248,7 @@ impl Chunks {
                 "INSERT INTO {table} SELECT * FROM unnest($1::int8[], $2::bytea[]) \
                  ON CONFLICT (chunk) DO UPDATE SET bits = excluded.bits"
             );
-            transaction
-                .execute(&upsert, &[&self.numbers, &self.bits])
-                .await?;
+            transaction.execute(&upsert, &[&self.numbers, &self.bits]).await?;
         }
         Ok(())
     }

@@ -135,16 +135,11 @@ impl Database {
                 let (client, connection) = connected.map_err(describe)?;
                 (client, tokio::spawn(connection))
             };
-            let connection = Connection {
-                client,
-                _task: AbortOnDropHandle::new(task),
-            };
+            let connection = Connection { client, _task: AbortOnDropHandle::new(task) };
             connection.override_defaults().await.map_err(describe)?;
             Ok(connection)
         };
-        bounded(connect)
-            .await
-            .context("cannot connect to the database")
+        bounded(connect).await.context("cannot connect to the database")
     }
 }
 
@@ -178,9 +173,7 @@ pub fn describe(error: Error) -> anyhow::Error {
 
 /// Returns whether an error indicates a pooler in transaction mode.
 pub fn is_pooler_error(error: &Error) -> bool {
-    error
-        .code()
-        .is_some_and(|state| POOLER_ERRORS.contains(&state.code()))
+    error.code().is_some_and(|state| POOLER_ERRORS.contains(&state.code()))
 }
 
 /// Converts an error whose message could quote an identifier.
@@ -188,9 +181,7 @@ pub fn redact(error: Error) -> anyhow::Error {
     let is_safe = |state: &SqlState| {
         *state == SqlState::INSUFFICIENT_PRIVILEGE
             || POOLER_ERRORS.contains(&state.code())
-            || SAFE_ERROR_CLASSES
-                .iter()
-                .any(|class| state.code().starts_with(class))
+            || SAFE_ERROR_CLASSES.iter().any(|class| state.code().starts_with(class))
     };
     match error.code() {
         Some(state) if !is_safe(state) => anyhow!(

@@ -89,9 +89,7 @@ impl Links<'_> {
                 members.iter().all(|(_, result)| !result.person.is_empty()),
                 "the cluster is older than the connector; upgrade it"
             );
-            let is_urgent = members
-                .iter()
-                .any(|(_, one)| one.reason() == Reason::OptedOut);
+            let is_urgent = members.iter().any(|(_, one)| one.reason() == Reason::OptedOut);
             // One identifier of each person is enough to join them.
             members.sort_by(|(_, one), (_, other)| one.person.cmp(&other.person));
             members.dedup_by(|(_, one), (_, other)| one.person == other.person);

@@ -114,14 +114,8 @@ impl PostgresConfig {
         for kind in self.columns.values() {
             IdentifierType::parse(kind).context("`columns`")?;
         }
-        ensure!(
-            self.query.is_none() || self.file.is_none(),
-            "set either `query` or `file`"
-        );
-        ensure!(
-            self.freshness >= MIN_FRESHNESS,
-            "`freshness` must be at least {MIN_FRESHNESS:?}"
-        );
+        ensure!(self.query.is_none() || self.file.is_none(), "set either `query` or `file`");
+        ensure!(self.freshness >= MIN_FRESHNESS, "`freshness` must be at least {MIN_FRESHNESS:?}");
         Ok(())
     }
 

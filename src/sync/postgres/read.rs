@@ -44,9 +44,7 @@ impl Connection {
 
     fn read_pages(self, columns: &str, table: &str, key: &[Row]) -> Batches<Row> {
         let list = |item: &dyn Fn(usize, &str, &str) -> String| {
-            let items = (1..)
-                .zip(key)
-                .map(|(number, row)| item(number, row.get(0), row.get(1)));
+            let items = (1..).zip(key).map(|(number, row)| item(number, row.get(0), row.get(1)));
             items.collect::<Vec<_>>().join(", ")
         };
         let names = list(&|_, name, _| format!("source.{name}"));

@@ -149,11 +149,7 @@ impl Poller {
         let source = config.audience_source();
         let probe = format!("SELECT {column} FROM {source}");
         let probe = connection.client.prepare(&probe).await.map_err(describe)?;
-        let kind = probe
-            .columns()
-            .first()
-            .context("the column is missing")?
-            .type_();
+        let kind = probe.columns().first().context("the column is missing")?.type_();
         // A time in the future would hide all rows until then.
         let limit = if kind.name().starts_with("timestamp") {
             "< now() + interval '1 minute'"
@@ -163,22 +159,14 @@ impl Poller {
         let kind = format!("{}.{}", quote(kind.schema()), quote(kind.name()));
         // The qualified name refers to the column, not to its text in the result.
         let column = format!("source.{column}");
-        let alias = if config.is_whole_table() {
-            "AS source"
-        } else {
-            ""
-        };
+        let alias = if config.is_whole_table() { "AS source" } else { "" };
         let query = format!(
             "SELECT {}, {column}::text FROM {source} {alias} WHERE {column} {limit} AND \
              ($1::text IS NULL OR {column} > $1::text::{kind}) ORDER BY {column} DESC LIMIT {}",
             config.identifier_columns(),
             limits::STEP_IDENTIFIERS
         );
-        Ok(Self {
-            connection,
-            query,
-            history: VecDeque::new(),
-        })
+        Ok(Self { connection, query, history: VecDeque::new() })
     }
 
     async fn next(&mut self) -> Result<Vec<Row>> {

@@ -11,11 +11,7 @@ use crate::limits::MAX_BITMAP_KEYS;
 pub fn relation(connector: &str, suffix: &str) -> String {
     // Only the view is in a schema that readers may use. The other relations would reveal
     // identifiers that a reader's grants on the original table do not cover.
-    let schema = if suffix.is_empty() {
-        "refrain"
-    } else {
-        "refrain_internal"
-    };
+    let schema = if suffix.is_empty() { "refrain" } else { "refrain_internal" };
     format!("{schema}.{}", quote(&format!("{connector}{suffix}")))
 }
 
@@ -25,10 +21,7 @@ pub fn quote(name: &str) -> String {
 
 fn literal(text: &str) -> String {
     let prefix = if text.contains('\\') { "E" } else { "" };
-    format!(
-        "{prefix}'{}'",
-        text.replace('\\', "\\\\").replace('\'', "''")
-    )
+    format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
 fn join<T: AsRef<str>>(
@@ -100,9 +93,8 @@ impl PostgresConfig {
             ];
             // The all-zero ID is ignored beside a real identifier.
             let others = self.columns.keys().filter(|other| *other != column);
-            let others = join(others, |other| {
-                format!("btrim(coalesce({}, ''))", self.identifier(other))
-            });
+            let others =
+                join(others, |other| format!("btrim(coalesce({}, ''))", self.identifier(other)));
             if !others.is_empty() {
                 accepted.push(format!(
                     "btrim({value}) IN ({zeros})\n      AND NOT ARRAY[{others}] <@ \
@@ -111,11 +103,7 @@ impl PostgresConfig {
             }
             conditions.push(format!("({})", accepted.join(" OR ")));
         }
-        format!(
-            "({})\n    AND {}",
-            present.join(" OR "),
-            conditions.join("\n    AND ")
-        )
+        format!("({})\n    AND {}", present.join(" OR "), conditions.join("\n    AND "))
     }
 
     /// Returns one outer join per identifier, which the planner can hash for a scan or look up for
@@ -126,19 +114,15 @@ impl PostgresConfig {
     /// reveal a match.
     fn joins(&self, name: &str) -> String {
         let joined = relation(name, "_joined");
-        let joins = self
-            .columns
-            .iter()
-            .enumerate()
-            .map(|(place, (column, kind))| {
-                let (kind, value) = (literal(kind), self.identifier(column));
-                format!(
-                    "
+        let joins = self.columns.iter().enumerate().map(|(place, (column, kind))| {
+            let (kind, value) = (literal(kind), self.identifier(column));
+            format!(
+                "
     LEFT JOIN {joined} AS refrain_{place}
       ON refrain_{place}.identifier_type = (SELECT {kind})
       AND refrain_{place}.identifier = CASE WHEN (SELECT true) THEN {value} END"
-                )
-            });
+            )
+        });
         joins.collect::<Vec<_>>().concat()
     }
 
@@ -181,28 +165,16 @@ impl PostgresConfig {
                  refrain_allowed.identifier = {value})"
             )
         });
-        let related: Vec<_> = self
-            .related_tables
-            .iter()
-            .map(|name| quote_table(name))
-            .collect();
+        let related: Vec<_> = self.related_tables.iter().map(|name| quote_table(name)).collect();
         // The connector locks the status before the other tables, as the script must.
         let internal =
             ["_status", "_allowed", "_joined", "_bitmap"].map(|suffix| relation(name, suffix));
-        let locked = [&source]
-            .into_iter()
-            .chain(&related)
-            .chain(&internal)
-            .chain([&view]);
+        let locked = [&source].into_iter().chain(&related).chain(&internal).chain([&view]);
         let columns = self.columns.keys();
         let columns = columns.chain(self.poll_column.iter().filter(|_| self.is_whole_table()));
         let mut grants = String::new();
         if let Some((schema, _)) = self.table.split_once('.').filter(|_| self.file.is_none()) {
-            grants = format!(
-                "GRANT USAGE ON SCHEMA {} TO {};\n",
-                quote(schema),
-                quote(&user)
-            );
+            grants = format!("GRANT USAGE ON SCHEMA {} TO {};\n", quote(schema), quote(&user));
         }
         if self.query.is_some() {
             grants += "-- Also grant any other columns that the audience query reads.\n";
@@ -241,16 +213,8 @@ impl PostgresConfig {
             ("view", view),
             ("grants", grants),
         ];
-        let internal = [
-            "decisions",
-            "status",
-            "chunks",
-            "allowed",
-            "joined",
-            "bitmap",
-            "stale",
-            "allows",
-        ];
+        let internal =
+            ["decisions", "status", "chunks", "allowed", "joined", "bitmap", "stale", "allows"];
         values.extend(internal.map(|suffix| (suffix, relation(name, &format!("_{suffix}")))));
         let template = concat!(
             include_str!("script/tables.sql"),

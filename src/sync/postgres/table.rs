@@ -56,10 +56,7 @@ impl<'a> Table<'a> {
             bitmap: Rc::default(),
             has_bitmap: false,
         };
-        let (client, timeout) = (
-            &table.connection.client,
-            limits::DATABASE_TIMEOUT.as_millis(),
-        );
+        let (client, timeout) = (&table.connection.client, limits::DATABASE_TIMEOUT.as_millis());
         let scope = bounded(async {
             // The server ends the session of a connector that hangs, which releases the lock.
             let settings = format!(
@@ -90,9 +87,7 @@ impl<'a> Table<'a> {
         bounded(async {
             let client = &self.connection.client;
             let lock = "SELECT pg_try_advisory_lock($1, $2::text::regclass::oid::int)";
-            let row = client
-                .query_one(lock, &[&LOCK_CLASS, &self.decisions])
-                .await;
+            let row = client.query_one(lock, &[&LOCK_CLASS, &self.decisions]).await;
             if !row.map_err(describe)?.try_get::<_, bool>(0)? {
                 return self.check_lock_holder().await.map(|()| false);
             }
@@ -165,10 +160,7 @@ impl<'a> Table<'a> {
         transaction.execute(&clear, &[]).await?;
         self.has_bitmap = published.is_some();
         if let Some((header, chunks)) = published {
-            let trim = format!(
-                "DELETE FROM {} WHERE chunk NOT BETWEEN $1 AND $2",
-                self.chunks
-            );
+            let trim = format!("DELETE FROM {} WHERE chunk NOT BETWEEN $1 AND $2", self.chunks);
             let [first, last] = header.chunks();
             transaction.execute(&trim, &[&first, &last]).await?;
             chunks.store(&transaction, &self.chunks).await?;
@@ -179,18 +171,9 @@ impl<'a> Table<'a> {
                  WHERE script_id::text = $5 AND to_regclass($6)::oid = $1"
             );
             let table = self.config.audience_source();
-            let Header {
-                script_id,
-                table_oid,
-                horizon,
-                first,
-                last,
-            } = &header;
+            let Header { script_id, table_oid, horizon, first, last } = &header;
             transaction
-                .execute(
-                    &update,
-                    &[table_oid, horizon, first, last, script_id, &table],
-                )
+                .execute(&update, &[table_oid, horizon, first, last, script_id, &table])
                 .await?;
         }
         transaction.commit().await.map(|()| true)
@@ -217,16 +200,11 @@ impl<'a> Table<'a> {
         if !added.is_empty() {
             let copy = format!("COPY {decisions} {columns} FROM STDIN (FORMAT binary)");
             let types = [Type::TEXT, Type::TEXT, Type::BOOL, Type::TEXT];
-            let mut writer = pin!(BinaryCopyInWriter::new(
-                transaction.copy_in(&copy).await?,
-                &types
-            ));
+            let mut writer =
+                pin!(BinaryCopyInWriter::new(transaction.copy_in(&copy).await?, &types));
             for (key, outcome) in added {
                 let reason = outcome.reason_name();
-                writer
-                    .as_mut()
-                    .write(&[&key.kind, &key.value, &outcome.allowed, &reason])
-                    .await?;
+                writer.as_mut().write(&[&key.kind, &key.value, &outcome.allowed, &reason]).await?;
             }
             writer.finish().await?;
         }
@@ -239,9 +217,7 @@ impl<'a> Table<'a> {
             let (kinds, values) = split(updated.iter().map(|(key, _)| *key));
             let outcomes = updated.iter().map(|(_, to)| (to.allowed, to.reason_name()));
             let (allowed, reasons): (Vec<bool>, Vec<&str>) = outcomes.unzip();
-            transaction
-                .execute(&upsert, &[&kinds, &values, &allowed, &reasons])
-                .await?;
+            transaction.execute(&upsert, &[&kinds, &values, &allowed, &reasons]).await?;
         }
         if !removed.is_empty() {
             let delete = format!(
@@ -266,8 +242,7 @@ async fn is_writer(
 }
 
 fn split<'a>(keys: impl Iterator<Item = &'a Key>) -> (Vec<&'a str>, Vec<&'a str>) {
-    keys.map(|key| (key.kind.as_str(), key.value.as_str()))
-        .unzip()
+    keys.map(|key| (key.kind.as_str(), key.value.as_str())).unzip()
 }
 
 impl Target for Table<'_> {
@@ -296,10 +271,7 @@ impl Target for Table<'_> {
 
     async fn finish_run(&mut self) -> Result<()> {
         let is_writer = bounded(async { self.publish().await.map_err(describe) });
-        ensure!(
-            is_writer.await.context("cannot write the row bitmap")?,
-            FENCED
-        );
+        ensure!(is_writer.await.context("cannot write the row bitmap")?, FENCED);
         Ok(())
     }
 
@@ -313,10 +285,7 @@ impl Target for Table<'_> {
     }
 
     async fn now(&mut self) -> Result<SystemTime> {
-        let query = self
-            .connection
-            .client
-            .query_one("SELECT clock_timestamp()", &[]);
+        let query = self.connection.client.query_one("SELECT clock_timestamp()", &[]);
         let now = bounded(async { Ok(query.await.map_err(describe)?.try_get(0)?) });
         now.await.context("lost the database connection")
     }
@@ -329,9 +298,7 @@ impl Target for Table<'_> {
         let (until, revision) = (as_of + self.config.freshness, i64::try_from(revision)?);
         let client = &self.connection.client;
         let updated = bounded(async {
-            let updated = client
-                .execute(&update, &[&until, &revision, &self.writer])
-                .await;
+            let updated = client.execute(&update, &[&until, &revision, &self.writer]).await;
             updated.map_err(describe)
         });
         ensure!(updated.await? == 1, FENCED);

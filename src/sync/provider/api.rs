@@ -32,11 +32,7 @@ use crate::{limits, status::Status};
 pub const NOT_FOUND: &str = "the provider returned HTTP 404; check the connector's settings";
 
 /// Every character that RFC 3986 does not call unreserved.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// The way in which the API key authenticates a request.
 #[derive(Clone)]
@@ -95,18 +91,12 @@ impl Api {
 
     /// Returns a new handle, whose requests overtake the others if `is_urgent` is set.
     pub fn with_priority(&self, is_urgent: bool) -> Self {
-        Self {
-            is_urgent,
-            first_turn: Cell::new(None),
-            ..self.clone()
-        }
+        Self { is_urgent, first_turn: Cell::new(None), ..self.clone() }
     }
 
     /// Returns the time since this handle's first request.
     pub fn elapsed(&self) -> Duration {
-        self.first_turn
-            .get()
-            .map_or(Duration::ZERO, |at| at.elapsed())
+        self.first_turn.get().map_or(Duration::ZERO, |at| at.elapsed())
     }
 
     pub fn secret(&self, file: &Path) -> Result<String> {
@@ -187,27 +177,18 @@ impl Api {
     /// Waits until the rate limit permits a request, and reserves it.
     pub async fn wait_for_turn(&self) {
         self.limiter.wait(self.is_urgent, self.interval()).await;
-        self.first_turn
-            .set(self.first_turn.get().or(Some(Instant::now())));
+        self.first_turn.set(self.first_turn.get().or(Some(Instant::now())));
     }
 
     /// Sends a write once. Call [`Self::wait_for_turn`] first.
     pub async fn send(&self, mut request: Request) -> Result<Response> {
         *request.timeout_mut() = Some(limits::PROVIDER_TIMEOUT);
-        receive(
-            self.execute(request).await?,
-            limits::MAX_PROVIDER_RESPONSE_BYTES,
-        )
-        .await
+        receive(self.execute(request).await?, limits::MAX_PROVIDER_RESPONSE_BYTES).await
     }
 
     /// Sends a request to another server, without credentials or a rate limit.
     pub async fn send_external(&self, request: Request) -> Result<Response> {
-        receive(
-            self.exchange(request).await?,
-            limits::MAX_WEBHOOK_BYTES as u64,
-        )
-        .await
+        receive(self.exchange(request).await?, limits::MAX_WEBHOOK_BYTES as u64).await
     }
 
     async fn execute(&self, mut request: Request) -> Result<reqwest::Response> {
@@ -222,11 +203,7 @@ impl Api {
     }
 
     async fn exchange(&self, request: Request) -> Result<reqwest::Response> {
-        let client = if is_loopback(request.url()) {
-            &self.direct
-        } else {
-            &self.remote
-        };
+        let client = if is_loopback(request.url()) { &self.direct } else { &self.remote };
         let response = client.execute(request).await;
         response.map_err(|error| anyhow!("request failed: {}", net::cause(error)))
     }
@@ -241,9 +218,8 @@ impl Api {
             }
             Auth::Header(name) => (*name, self.key()?),
             Auth::Aws { region, source } => {
-                let credentials = source
-                    .credentials(|file| self.secret(file), || self.key(), region)
-                    .await?;
+                let credentials =
+                    source.credentials(|file| self.secret(file), || self.key(), region).await?;
                 return sigv4::sign(request, region, &credentials);
             }
         };
@@ -254,11 +230,7 @@ impl Api {
 async fn receive(response: reqwest::Response, max_bytes: u64) -> Result<Response> {
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let body = net::read(response, max_bytes).await;
-    Ok(Response {
-        status,
-        headers,
-        body: body.map_err(anyhow::Error::msg)?.into(),
-    })
+    Ok(Response { status, headers, body: body.map_err(anyhow::Error::msg)?.into() })
 }
 
 /// Reads a secret anew, so that it can be rotated.

@@ -46,10 +46,7 @@ impl ArrayReader {
                 self.push_syntax(byte, rows)?;
             }
         }
-        ensure!(
-            self.text.len() <= MAX_ROW_BYTES,
-            "a row of the provider's response is too large"
-        );
+        ensure!(self.text.len() <= MAX_ROW_BYTES, "a row of the provider's response is too large");
         Ok(())
     }
 
@@ -126,13 +123,7 @@ mod tests {
 
     #[test]
     fn truncated_or_unexpected_document_is_not_an_empty_listing() {
-        for text in [
-            r#"{"Rows": [{}, {"#,
-            r#"{"Rows": null}"#,
-            "[]",
-            "",
-            r#"{"Rows": [x]}"#,
-        ] {
+        for text in [r#"{"Rows": [{}, {"#, r#"{"Rows": null}"#, "[]", "", r#"{"Rows": [x]}"#] {
             assert!(read(Some("Rows"), text, 3).is_err(), "{text}");
         }
         assert!(read(None, r#"{"errors": []}"#, 3).is_err());

@@ -33,11 +33,7 @@ impl Source {
         region: &str,
     ) -> Result<Arc<AwsCredential>> {
         match self {
-            Self::Files {
-                key_id,
-                key_id_file,
-                session_token_file,
-            } => {
+            Self::Files { key_id, key_id_file, session_token_file } => {
                 let read = |file: &Option<PathBuf>| file.as_deref().map(&secret);
                 let key_id = read(key_id_file).transpose()?.or(key_id.clone());
                 Ok(Arc::new(AwsCredential {
@@ -65,10 +61,7 @@ fn role_provider(region: &str) -> Result<AwsCredentialProvider> {
         options = options.with_root_certificate(Certificate::from_der(root)?);
     }
     let builder = AmazonS3Builder::from_env().with_client_options(options);
-    let bucket = builder
-        .with_region(region)
-        .with_bucket_name("unused")
-        .build();
+    let bucket = builder.with_region(region).with_bucket_name("unused").build();
     let bucket = bucket.context("the AWS environment variables are invalid")?;
     Ok(Arc::clone(bucket.credentials()))
 }

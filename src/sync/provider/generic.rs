@@ -45,12 +45,10 @@ pub struct Generic {
 /// Returns the value at a path such as `$.data.to[0]`, or null.
 fn select<'a>(value: &'a Value, path: &str) -> &'a Value {
     let steps = path.trim_start_matches('$').split(['.', '[', ']']);
-    steps
-        .filter(|step| !step.is_empty())
-        .fold(value, |value, step| match step.parse::<usize>() {
-            Ok(index) if value.is_array() => &value[index],
-            _ => &value[step],
-        })
+    steps.filter(|step| !step.is_empty()).fold(value, |value, step| match step.parse::<usize>() {
+        Ok(index) if value.is_array() => &value[index],
+        _ => &value[step],
+    })
 }
 
 /// Returns a signature according to the Standard Webhooks specification.
@@ -74,9 +72,7 @@ impl Generic {
         let [id, timestamp, signatures] = ["webhook-id", "webhook-timestamp", "webhook-signature"]
             .map(|name| request.header(name));
         let expected = sign(api, file, id, timestamp, &request.body)?;
-        Ok(signatures
-            .split(' ')
-            .any(|signature| is_equal(signature, &expected)))
+        Ok(signatures.split(' ').any(|signature| is_equal(signature, &expected)))
     }
 
     fn event(&self, api: &Api, item: &Value, request: &Request) -> Option<Event> {
@@ -89,16 +85,12 @@ impl Generic {
             let is_suspect = kind.is_empty() || hints.iter().any(|hint| kind.contains(hint));
             let message = "events had no type, or one that suggests an opt-out but is not in \
                            `opt_out_types`";
-            api.status
-                .skip("unknown_type", usize::from(is_suspect), message);
+            api.status.skip("unknown_type", usize::from(is_suspect), message);
             return None;
         }
         let address = field(&self.identifier_path).unwrap_or(&item["data"]["identifier"]);
-        let scope = Scope::or_account(
-            field(&self.scope_path)
-                .map(text)
-                .filter(|name| !name.is_empty()),
-        );
+        let scope =
+            Scope::or_account(field(&self.scope_path).map(text).filter(|name| !name.is_empty()));
         let time = field(&self.time_path).unwrap_or(&Value::Null);
         let mut event = Event::new(Kind::Suppressed, address, scope, time);
         if event.time == Time::Unknown {
@@ -118,20 +110,9 @@ impl Provider for Generic {
         Profile {
             polling: Polling::None,
             // A query often contains a secret, which may be rotated.
-            fingerprint: self
-                .url
-                .iter()
-                .flat_map(|url| url.split('?').take(1))
-                .collect(),
-            identifier_type: self
-                .identifier_type
-                .as_deref()
-                .unwrap_or("email")
-                .to_owned(),
-            files: vec![
-                self.webhook_secret_file.clone(),
-                self.url_secret_file.clone(),
-            ],
+            fingerprint: self.url.iter().flat_map(|url| url.split('?').take(1)).collect(),
+            identifier_type: self.identifier_type.as_deref().unwrap_or("email").to_owned(),
+            files: vec![self.webhook_secret_file.clone(), self.url_secret_file.clone()],
             ..Profile::default()
         }
     }
@@ -155,9 +136,7 @@ impl Provider for Generic {
             writes || self.webhook_secret_file.is_some(),
             "set `webhook_secret_file` to receive opt-outs, or `audience` to send them"
         );
-        self.url
-            .as_ref()
-            .map_or(Ok(()), |url| parse_url("url", url).map(drop))
+        self.url.as_ref().map_or(Ok(()), |url| parse_url("url", url).map(drop))
     }
 
     fn api_url(&self, _: &str) -> Result<String> {
@@ -172,14 +151,10 @@ impl Provider for Generic {
             Value::Array(items) => items.as_slice(),
             item @ Value::Object(_) => std::slice::from_ref(item),
             _ => {
-                return Err(Rejection::Malformed(
-                    "the body has nothing at `events_path`",
-                ));
+                return Err(Rejection::Malformed("the body has nothing at `events_path`"));
             }
         };
-        let events = items
-            .iter()
-            .filter_map(|item| self.event(api, item, request));
+        let events = items.iter().filter_map(|item| self.event(api, item, request));
         let events: Vec<_> = events.collect();
         // A wrong path must not acknowledge every opt-out without recording it.
         require(

@@ -83,15 +83,8 @@ impl Api {
 }
 
 fn check_progress(pages: usize, cursor: Option<&String>, next: Option<&String>) -> Result<()> {
-    ensure!(
-        next.is_none() || next != cursor,
-        "the provider returned the same page twice"
-    );
-    ensure!(
-        pages < limits::MAX_PAGES,
-        "the listing has more than {} pages",
-        limits::MAX_PAGES
-    );
+    ensure!(next.is_none() || next != cursor, "the provider returned the same page twice");
+    ensure!(pages < limits::MAX_PAGES, "the listing has more than {} pages", limits::MAX_PAGES);
     Ok(())
 }
 

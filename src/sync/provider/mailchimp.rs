@@ -23,10 +23,7 @@ use super::{
 };
 
 #[derive(Deserialize)]
-#[allow(
-    clippy::unsafe_derive_deserialize,
-    reason = "only the stream macro is unsafe"
-)]
+#[allow(clippy::unsafe_derive_deserialize, reason = "only the stream macro is unsafe")]
 pub struct Mailchimp {
     list: String,
     webhook_secret_file: Option<PathBuf>,
@@ -42,34 +39,22 @@ impl Mailchimp {
     ) -> Result<Page<Value>> {
         let fields = "members.email_address,members.status,members.last_changed,\
                       members.unsubscribe_reason,total_items";
-        let page = [
-            ("count", "1000"),
-            ("offset", offset.as_deref().unwrap_or("0")),
-            ("fields", fields),
-        ];
+        let page =
+            [("count", "1000"), ("offset", offset.as_deref().unwrap_or("0")), ("fields", fields)];
         let path = ["3.0", "lists", &self.list, "members"];
         let page = api.read(api.get(&path, &[filter, &page].concat())).await?;
         let members = rows(&page["members"])?;
-        let read = offset
-            .as_ref()
-            .and_then(|offset| offset.parse().ok())
-            .unwrap_or(0);
+        let read = offset.as_ref().and_then(|offset| offset.parse().ok()).unwrap_or(0);
         let is_short = members.is_empty() && page["total_items"].as_u64() > Some(read);
         let message =
             "listings ended before their `total_items`; the next full run reads them again";
-        api.status
-            .skip("incomplete_listing", usize::from(is_short), message);
+        api.status.skip("incomplete_listing", usize::from(is_short), message);
         Ok((members.to_vec(), next_offset(offset.as_deref(), members)))
     }
 
     fn event(&self, member: &Value) -> Event {
         let (address, time) = (&member["email_address"], &member["last_changed"]);
-        Event::new(
-            Kind::Suppressed,
-            address,
-            Scope::Named(self.list.clone()),
-            time,
-        )
+        Event::new(Kind::Suppressed, address, Scope::Named(self.list.clone()), time)
     }
 
     fn unsubscribed<'a>(&'a self, api: &'a Api, since: Option<u64>) -> Listing<'a, Event> {
@@ -78,10 +63,7 @@ impl Mailchimp {
         api.pages(async move |offset| {
             let filter = [("status", "unsubscribed"), ("unsubscribed_since", &*since)];
             let (members, next) = self.members(api, &filter, offset).await?;
-            Ok((
-                members.iter().map(|member| self.event(member)).collect(),
-                next,
-            ))
+            Ok((members.iter().map(|member| self.event(member)).collect(), next))
         })
     }
 
@@ -107,11 +89,7 @@ impl Mailchimp {
 }
 
 pub fn is_signed(secret: &str, header: &str, body: &[u8]) -> bool {
-    let fields = |name| {
-        header
-            .split(',')
-            .filter_map(move |part| part.trim().strip_prefix(name))
-    };
+    let fields = |name| header.split(',').filter_map(move |part| part.trim().strip_prefix(name));
     let time = fields("t=").next().unwrap_or_default();
     let parts = [time.as_bytes(), b".", body];
     let expected = mac(HMAC_SHA256, secret.as_bytes(), &parts);
@@ -128,10 +106,7 @@ impl Provider for Mailchimp {
             updates_contacts: true,
             accepts_probes: true,
             account: Some(self.list.clone()),
-            files: vec![
-                self.webhook_secret_file.clone(),
-                self.url_secret_file.clone(),
-            ],
+            files: vec![self.webhook_secret_file.clone(), self.url_secret_file.clone()],
             ..Profile::default()
         }
     }
@@ -157,10 +132,7 @@ impl Provider for Mailchimp {
         if request.method != Method::POST || request.body.is_empty() {
             return Ok(Delivery::default());
         }
-        require(
-            self.webhook_secret_file.is_some() || self.url_secret_file.is_some(),
-            NO_SECRET,
-        )?;
+        require(self.webhook_secret_file.is_some() || self.url_secret_file.is_some(), NO_SECRET)?;
         if let Some(file) = &self.url_secret_file {
             let presented = text(&form(request.query.as_bytes())["secret"]);
             require(
@@ -170,10 +142,7 @@ impl Provider for Mailchimp {
         }
         if let Some(file) = &self.webhook_secret_file {
             let header = request.header("x-mailchimp-signature");
-            require(
-                is_signed(&api.secret(file)?, header, &request.body),
-                BAD_SIGNATURE,
-            )?;
+            require(is_signed(&api.secret(file)?, header, &request.body), BAD_SIGNATURE)?;
         }
         let form = form(&request.body);
         let time = Value::from(text(&form["fired_at"]) + " UTC");
@@ -196,10 +165,7 @@ impl Provider for Mailchimp {
     fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
         // A member has only the time of its last edit.
         let recent = poll.previous.map(|previous| {
-            let recent = |event: Event| Event {
-                time: Time::Recent(event.time.or(now())),
-                ..event
-            };
+            let recent = |event: Event| Event { time: Time::Recent(event.time.or(now())), ..event };
             let events = self.unsubscribed(api, Some(previous.saturating_sub(10_000)));
             events.map_ok(move |events| events.into_iter().map(recent).collect())
         });
@@ -207,10 +173,7 @@ impl Provider for Mailchimp {
             let events = self.unsubscribed(api, None).chain(self.archived(api));
             events.map_ok(|events| events.into_iter().map(Event::at_most).collect())
         });
-        stream::iter(recent)
-            .flatten()
-            .chain(stream::iter(all).flatten())
-            .boxed_local()
+        stream::iter(recent).flatten().chain(stream::iter(all).flatten()).boxed_local()
     }
 
     async fn began_after(&self, api: &Api, address: &str, time: u64) -> Result<bool> {

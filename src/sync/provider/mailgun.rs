@@ -47,12 +47,7 @@ impl Mailgun {
             return Ok(Vec::new());
         }
         let request = api.get(&["v3", &self.domain, "unsubscribes", address], &[]);
-        Ok(api
-            .find(request)
-            .await?
-            .as_ref()
-            .map(tags)
-            .unwrap_or_default())
+        Ok(api.find(request).await?.as_ref().map(tags).unwrap_or_default())
     }
 
     /// Returns the scopes that the recipient of an `unsubscribed` event has left.
@@ -67,8 +62,7 @@ impl Mailgun {
         // The next poll adds the whole domain if the person left that.
         let message = "unsubscribes were recorded for the message's own list or tags, because the \
                        API did not return the tags that the person left";
-        api.status
-            .skip("failed_lookup", usize::from(left.is_none()), message);
+        api.status.skip("failed_lookup", usize::from(left.is_none()), message);
         let left = left.unwrap_or_default();
         let was_sent = |tag: &str| sent.iter().any(|other| other.eq_ignore_ascii_case(tag));
         let left = left.iter().filter(|tag| *tag == ALL_TAGS || was_sent(tag));
@@ -152,10 +146,7 @@ impl Provider for Mailgun {
     }
 
     fn validate(&self, writes: bool) -> Result<()> {
-        ensure!(
-            !matches!(self.tag.as_deref(), Some("" | ALL_TAGS)),
-            "`tag` must name one tag"
-        );
+        ensure!(!matches!(self.tag.as_deref(), Some("" | ALL_TAGS)), "`tag` must name one tag");
         ensure!(
             !writes || self.tag.is_some() != self.account_wide,
             "an audience needs either `tag`, or `account_wide = true`, which also stops password \
@@ -179,10 +170,7 @@ impl Provider for Mailgun {
             signed_at.saturating_mul(1_000).abs_diff(now()) < NONCE_LIFETIME_MS / 2,
             Rejection::Unauthenticated("the signature has expired"),
         )?;
-        require(
-            data.is_object(),
-            Rejection::Malformed("`event-data` is missing"),
-        )?;
+        require(data.is_object(), Rejection::Malformed("`event-data` is missing"))?;
         let mut scopes = Vec::new();
         if data["event"] == "complained" {
             scopes.push(Scope::Complaint);
@@ -194,13 +182,8 @@ impl Provider for Mailgun {
             events: scopes.into_iter().map(event).collect(),
             nonce: Some(Nonce {
                 value: timestamp + &text(&signature["token"]),
-                content: json!([
-                    data["event"],
-                    data["recipient"],
-                    data["timestamp"],
-                    data["tags"]
-                ])
-                .to_string(),
+                content: json!([data["event"], data["recipient"], data["timestamp"], data["tags"]])
+                    .to_string(),
             }),
         })
     }
@@ -209,23 +192,13 @@ impl Provider for Mailgun {
         let unsubscribes = api.pages(async move |link| {
             let path = ["v3", &self.domain, "unsubscribes"];
             let (rows, next) = read_page(api, &path, "", link).await?;
-            Ok((
-                rows.iter()
-                    .flat_map(|row| unsubscribes(row, poll))
-                    .collect(),
-                next,
-            ))
+            Ok((rows.iter().flat_map(|row| unsubscribes(row, poll)).collect(), next))
         });
         let complaints = api.pages(async move |link| {
             let path = ["v3", &self.domain, "complaints"];
             let (rows, next) = read_page(api, &path, "", link).await?;
             let event = |row: &Value| {
-                Event::new(
-                    Kind::OptOut,
-                    &row["address"],
-                    Scope::Complaint,
-                    &row["created_at"],
-                )
+                Event::new(Kind::OptOut, &row["address"], Scope::Complaint, &row["created_at"])
             };
             Ok((rows.iter().map(event).collect(), next))
         });
@@ -242,10 +215,7 @@ impl Provider for Mailgun {
                 Ok((left.map(event).collect(), next))
             })
         });
-        unsubscribes
-            .chain(complaints)
-            .chain(stream::iter(members).flatten())
-            .boxed_local()
+        unsubscribes.chain(complaints).chain(stream::iter(members).flatten()).boxed_local()
     }
 
     async fn contacts(&self, api: &Api, link: Option<String>) -> Result<Page<String>> {

@@ -37,9 +37,9 @@ fn suppression(row: &Value, address: &Value, stream: Scope, time: &Value) -> Vec
     let event = |kind, scope| Event::new(kind, address, scope, time);
     match row["SuppressionReason"].as_str() {
         Some("HardBounce") => vec![event(Kind::Bounced, stream)],
-        Some("SpamComplaint") => [stream, Scope::Complaint]
-            .map(|scope| event(Kind::OptOut, scope))
-            .into(),
+        Some("SpamComplaint") => {
+            [stream, Scope::Complaint].map(|scope| event(Kind::OptOut, scope)).into()
+        }
         _ if row["Origin"] == "Recipient" => vec![event(Kind::OptOut, stream)],
         _ => vec![event(Kind::Suppressed, stream)],
     }
@@ -106,8 +106,7 @@ impl Provider for Postmark {
             let stream = Scope::Named(self.stream.clone());
             suppression(row, &row["EmailAddress"], stream, &row["CreatedAt"])
         };
-        dump.map_ok(move |rows| rows.iter().flat_map(events).collect())
-            .boxed_local()
+        dump.map_ok(move |rows| rows.iter().flat_map(events).collect()).boxed_local()
     }
 
     async fn prepare(&self, api: &Api, write: Write<'_>) -> Result<Option<reqwest::Request>> {
@@ -121,23 +120,15 @@ impl Provider for Postmark {
                 self.stream
             );
         }
-        let rows = write
-            .addresses
-            .iter()
-            .map(|address| json!({ "EmailAddress": address }));
+        let rows = write.addresses.iter().map(|address| json!({ "EmailAddress": address }));
         let body = json!({ "Suppressions": rows.collect::<Vec<_>>() });
-        Ok(Some(with_json(
-            api.request(Method::POST, &path, &[]),
-            &body,
-        )))
+        Ok(Some(with_json(api.request(Method::POST, &path, &[]), &body)))
     }
 
     fn confirmed(&self, response: &Response) -> Result<Option<Vec<String>>> {
         let body = parse_json(response)?;
         let rows = rows(&body["Suppressions"])?.iter();
         let suppressed = rows.filter(|row| row["Status"] == "Suppressed");
-        Ok(Some(
-            suppressed.map(|row| text(&row["EmailAddress"])).collect(),
-        ))
+        Ok(Some(suppressed.map(|row| text(&row["EmailAddress"])).collect()))
     }
 }

@@ -22,10 +22,7 @@ use super::{
 const PAGE_SIZE: usize = 500;
 
 #[derive(Deserialize)]
-#[allow(
-    clippy::unsafe_derive_deserialize,
-    reason = "only the stream macro is unsafe"
-)]
+#[allow(clippy::unsafe_derive_deserialize, reason = "only the stream macro is unsafe")]
 pub struct SendGrid {
     public_key: Option<String>,
     group: Option<u64>,
@@ -59,18 +56,10 @@ impl SendGrid {
             let request = api.get(&["v3", "suppression", list], &query);
             let page = api.read(self.on_behalf(request)?).await?;
             let event = |row: &Value| {
-                Event::new(
-                    Kind::Suppressed,
-                    &row["email"],
-                    scope.clone(),
-                    &row["created"],
-                )
+                Event::new(Kind::Suppressed, &row["email"], scope.clone(), &row["created"])
             };
             let rows = rows(&page)?;
-            Ok((
-                rows.iter().map(event).collect(),
-                next_offset(offset.as_deref(), rows),
-            ))
+            Ok((rows.iter().map(event).collect(), next_offset(offset.as_deref(), rows)))
         })
     }
 
@@ -160,10 +149,7 @@ impl Provider for SendGrid {
         let key = self.public_key.as_ref().ok_or(NO_SECRET)?;
         let timestamp = request.header("x-twilio-email-event-webhook-timestamp");
         let signature = request.header("x-twilio-email-event-webhook-signature");
-        require(
-            is_signed(key, timestamp, &request.body, signature),
-            BAD_SIGNATURE,
-        )?;
+        require(is_signed(key, timestamp, &request.body, signature), BAD_SIGNATURE)?;
         let body = request.json()?;
         let items = body.as_array();
         let items = items.ok_or(Rejection::Malformed("the body must be a JSON array"))?;
@@ -203,8 +189,6 @@ impl Provider for SendGrid {
 
     fn confirmed(&self, response: &Response) -> Result<Option<Vec<String>>> {
         let body = parse_json(response)?;
-        Ok(Some(
-            rows(&body["recipient_emails"])?.iter().map(text).collect(),
-        ))
+        Ok(Some(rows(&body["recipient_emails"])?.iter().map(text).collect()))
     }
 }

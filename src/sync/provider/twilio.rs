@@ -55,11 +55,7 @@ pub fn twilio_signature(auth_token: &str, url: &str, form: &[u8]) -> String {
 pub fn sign(algorithm: Algorithm, secret: &str, url: &str, form: &[u8]) -> String {
     let fields: BTreeSet<_> = form_urlencoded::parse(form).collect();
     let mut parts = vec![url.as_bytes()];
-    parts.extend(
-        fields
-            .iter()
-            .flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]),
-    );
+    parts.extend(fields.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
     STANDARD.encode(mac(algorithm, secret.as_bytes(), &parts))
 }
 
@@ -69,19 +65,14 @@ fn spellings(url: &str) -> Option<[String; 2]> {
     let (scheme, host) = (parsed.scheme(), parsed.host_str()?);
     let (_, rest) = url.split_once("://")?.1.split_once('/')?;
     let port = parsed.port_or_known_default()?;
-    Some([
-        format!("{scheme}://{host}/{rest}"),
-        format!("{scheme}://{host}:{port}/{rest}"),
-    ])
+    Some([format!("{scheme}://{host}/{rest}"), format!("{scheme}://{host}:{port}/{rest}")])
 }
 
 fn event(kind: Kind, [id, from, to, time]: [&Value; 4]) -> Event {
     // Of the other channels, only these identify a person by phone number.
     let number = |value| {
         let text = text(value);
-        let number = text
-            .trim_start_matches("whatsapp:")
-            .trim_start_matches("rcs:");
+        let number = text.trim_start_matches("whatsapp:").trim_start_matches("rcs:");
         (!number.contains(':')).then(|| number.to_owned())
     };
     let scope = Scope::or_account(number(to));
@@ -122,10 +113,7 @@ impl Twilio {
     fn listed_event(&self, message: &Value) -> Option<Event> {
         let [id, from, to, time] = ["sid", "from", "to", "date_sent"].map(|name| &message[name]);
         if message["direction"] == "inbound" {
-            return Some(event(
-                self.classify(&message["body"])?,
-                [id, from, to, time],
-            ));
+            return Some(event(self.classify(&message["body"])?, [id, from, to, time]));
         }
         // The error reveals an opt-out that is older than the message history.
         let is_blocked = message["error_code"] == UNSUBSCRIBED_RECIPIENT;
@@ -144,15 +132,10 @@ impl Twilio {
             let path = ["2010-04-01", "Accounts", &self.account_sid, "Messages.json"];
             let request = match link {
                 Some(link) => api.follow(&link)?,
-                None => api.get(
-                    &path,
-                    &[("PageSize", "1000"), ("DateSent>", &since), filter],
-                ),
+                None => api.get(&path, &[("PageSize", "1000"), ("DateSent>", &since), filter]),
             };
             let page = api.read(request).await?;
-            let events = rows(&page["messages"])?
-                .iter()
-                .filter_map(|row| self.listed_event(row));
+            let events = rows(&page["messages"])?.iter().filter_map(|row| self.listed_event(row));
             let next = Some(text(&page["next_page_uri"])).filter(|link| !link.is_empty());
             Ok((events.collect(), next))
         })
@@ -217,12 +200,7 @@ impl Provider for Twilio {
             Some("STOP") => Some(Kind::OptOut),
             _ => self.classify(&form["Body"]),
         };
-        let fields = [
-            &form["MessageSid"],
-            &form["From"],
-            &form["To"],
-            &Value::Null,
-        ];
+        let fields = [&form["MessageSid"], &form["From"], &form["To"], &Value::Null];
         Ok(Vec::from_iter(kind.map(|kind| event(kind, fields))).into())
     }
 
@@ -235,14 +213,10 @@ impl Provider for Twilio {
     }
 
     fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
-        let filters = ["To", "From"].into_iter().flat_map(|name| {
-            self.numbers
-                .iter()
-                .map(move |number| (name, number.as_str()))
-        });
+        let filters = ["To", "From"]
+            .into_iter()
+            .flat_map(|name| self.numbers.iter().map(move |number| (name, number.as_str())));
         let filters = filters.chain(self.numbers.is_empty().then_some(("To", "")));
-        stream::iter(filters)
-            .flat_map(move |filter| self.messages(api, filter, poll))
-            .boxed_local()
+        stream::iter(filters).flat_map(move |filter| self.messages(api, filter, poll)).boxed_local()
     }
 }

@@ -16,20 +16,14 @@ fn assert_verifies(content: &str, is_signed: impl Fn(&str) -> bool) {
 fn check_sendgrid(vector: &Value) {
     let [key, time, body, signature] =
         ["public_key", "timestamp", "body", "signature"].map(|name| text(&vector[name]));
-    assert_verifies(&body, |body| {
-        sendgrid::is_signed(&key, &time, body.as_bytes(), &signature)
-    });
+    assert_verifies(&body, |body| sendgrid::is_signed(&key, &time, body.as_bytes(), &signature));
 }
 
 #[test]
 fn signatures_match_the_projects_vectors() {
     let vectors: Value = serde_json::from_str(VECTORS).unwrap();
     check_sendgrid(&vectors["sendgrid"]);
-    for name in [
-        "v2_notification",
-        "v1_notification_with_subject",
-        "v1_confirmation",
-    ] {
+    for name in ["v2_notification", "v1_notification_with_subject", "v1_confirmation"] {
         let vector = &vectors[format!("sns_{name}")];
         let key = sns::public_key(text(&vector["certificate"]).as_bytes()).unwrap();
         assert_verifies(&text(&vector["body"]), |body| {
@@ -43,12 +37,8 @@ fn signatures_match_the_projects_vectors() {
     let sha256 = twilio::sign(HMAC_SHA256, &secret, &url, body.as_bytes());
     assert_eq!(sha256, vector["HMAC_SHA256"]);
     let vector = &vectors["mailgun"];
-    assert_verifies(&text(&vector["secret"]), |secret| {
-        mailgun::is_signed(secret, vector)
-    });
+    assert_verifies(&text(&vector["secret"]), |secret| mailgun::is_signed(secret, vector));
     let vector = &vectors["mailchimp"];
     let [secret, header, body] = ["secret", "header", "body"].map(|name| text(&vector[name]));
-    assert_verifies(&body, |body| {
-        mailchimp::is_signed(&secret, &header, body.as_bytes())
-    });
+    assert_verifies(&body, |body| mailchimp::is_signed(&secret, &header, body.as_bytes()));
 }

@@ -58,10 +58,7 @@ impl From<anyhow::Error> for Rejection {
 
 impl From<Vec<Event>> for Delivery {
     fn from(events: Vec<Event>) -> Self {
-        Self {
-            events,
-            nonce: None,
-        }
+        Self { events, nonce: None }
     }
 }
 
@@ -75,9 +72,7 @@ impl Request {
     pub fn json(&self) -> Result<Value, Rejection> {
         match serde_json::from_slice(&self.body) {
             Ok(value @ (Value::Object(_) | Value::Array(_))) => Ok(value),
-            _ => Err(Rejection::Malformed(
-                "the body must be a JSON object or array",
-            )),
+            _ => Err(Rejection::Malformed("the body must be a JSON object or array")),
         }
     }
 }

@@ -65,10 +65,7 @@ impl Budget {
 
     /// Starts a run in which `count` writes are confirmed.
     pub fn confirm(count: u64) -> Self {
-        Self {
-            confirmed: count,
-            ..Self::default()
-        }
+        Self { confirmed: count, ..Self::default() }
     }
 
     pub fn spend(mut self, count: u64, now: u64) -> Self {

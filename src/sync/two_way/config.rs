@@ -71,15 +71,8 @@ fn default_max_share() -> f64 {
 )]
 pub enum Audience {
     Provider(Keyword),
-    File {
-        file: PathBuf,
-    },
-    Query {
-        url: String,
-        query: String,
-        password_file: Option<PathBuf>,
-        ca_file: Option<PathBuf>,
-    },
+    File { file: PathBuf },
+    Query { url: String, query: String, password_file: Option<PathBuf>, ca_file: Option<PathBuf> },
 }
 
 #[derive(Deserialize)]
@@ -125,26 +118,16 @@ impl ProviderConfig {
             !self.purposes(&Scope::Unknown).is_empty(),
             "`fallback_purposes` must not be empty"
         );
-        ensure!(
-            (0.0..=1.0).contains(&settings.max_share),
-            "`max_share` must be between 0 and 1"
-        );
+        ensure!((0.0..=1.0).contains(&settings.max_share), "`max_share` must be between 0 and 1");
         ensure!(
             (settings.requests_per_second).is_none_or(|rate| (0.01..=10_000.0).contains(&rate)),
             "`requests_per_second` must be between 0.01 and 10000"
         );
         let needs_key = !matches!(
             self.profile.auth,
-            Auth::None
-                | Auth::Aws {
-                    source: aws::Source::Role(_),
-                    ..
-                }
+            Auth::None | Auth::Aws { source: aws::Source::Role(_), .. }
         );
-        ensure!(
-            settings.api_key_file.is_some() || !needs_key,
-            "`api_key_file` is required"
-        );
+        ensure!(settings.api_key_file.is_some() || !needs_key, "`api_key_file` is required");
         ensure!(
             self.profile.has_contacts || !matches!(settings.audience, Some(Audience::Provider(_))),
             "this connector has no contacts to list; set `audience` to a file or a query"
@@ -193,14 +176,8 @@ impl ProviderConfig {
         }
         let mut scopes = self.settings.scopes.iter();
         let mapped = scopes.find(|(other, _)| self.is_same_name(name, other));
-        let is_second = self
-            .profile
-            .second_scope
-            .iter()
-            .any(|other| self.is_same(scope, other));
-        mapped
-            .map(|(_, purposes)| &**purposes)
-            .or(is_second.then_some(own))
+        let is_second = self.profile.second_scope.iter().any(|other| self.is_same(scope, other));
+        mapped.map(|(_, purposes)| &**purposes).or(is_second.then_some(own))
     }
 
     /// Returns whether a scope is a choice of its own whose purposes are not configured.
@@ -233,11 +210,7 @@ impl ProviderConfig {
     pub fn quota(&self, api: &api::Settings) -> Result<Digest> {
         // One AWS account can have any number of keys. Its quota applies per region.
         let has_own_quota = !matches!(self.profile.auth, Auth::Aws { .. });
-        let file = self
-            .settings
-            .api_key_file
-            .as_ref()
-            .filter(|_| has_own_quota);
+        let file = self.settings.api_key_file.as_ref().filter(|_| has_own_quota);
         let key = file.map(|file| read_secret(&self.directory.join(file)));
         let key = key.transpose()?.unwrap_or_default();
         Ok(digest(&[api.url.as_str().as_bytes(), key.as_bytes()]))
@@ -254,9 +227,7 @@ impl ProviderConfig {
 
     /// Returns the settings of the HTTP client. Fails if a secret cannot be read.
     pub fn api(&self) -> Result<api::Settings> {
-        let (settings, read) = (&self.settings, |file| {
-            read_secret(&self.directory.join(file))
-        });
+        let (settings, read) = (&self.settings, |file| read_secret(&self.directory.join(file)));
         let key = settings.api_key_file.as_ref().map(read).transpose()?;
         for file in self.profile.files.iter().flatten() {
             read(file)?;
@@ -265,9 +236,7 @@ impl ProviderConfig {
             Some(url) => url.clone(),
             None => self.provider.api_url(&key.unwrap_or_default())?,
         };
-        let rate = settings
-            .requests_per_second
-            .unwrap_or(self.profile.requests_per_second.into());
+        let rate = settings.requests_per_second.unwrap_or(self.profile.requests_per_second.into());
         Ok(api::Settings {
             url: parse_url("api_url", &url)?,
             auth: self.profile.auth.clone(),

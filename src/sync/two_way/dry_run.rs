@@ -19,10 +19,7 @@ impl Connector<'_> {
         for (row, person) in std::mem::take(&mut append.rows).into_iter().zip(people) {
             if !person.is_empty() {
                 let rows = assumed.entry((append.namespace.clone(), person.to_vec()));
-                rows.or_default().push(AppendOptOutsRequest {
-                    rows: vec![row],
-                    ..append.clone()
-                });
+                rows.or_default().push(AppendOptOutsRequest { rows: vec![row], ..append.clone() });
             }
         }
     }
@@ -42,21 +39,15 @@ impl Connector<'_> {
                 continue;
             };
             let count = |(_, call): &(_, CheckAudienceRequest)| call.assumed.len() + rows.len();
-            if calls
-                .last()
-                .is_none_or(|call| count(call) > MAX_IMPORT_CHUNK_ROWS)
-            {
-                let call = CheckAudienceRequest {
-                    explain: request.explain,
-                    ..self.config.request()
-                };
+            if calls.last().is_none_or(|call| count(call) > MAX_IMPORT_CHUNK_ROWS) {
+                let call =
+                    CheckAudienceRequest { explain: request.explain, ..self.config.request() };
                 calls.push((Vec::new(), call));
             }
             if let Some((positions, call)) = calls.last_mut() {
                 positions.push(position);
                 call.identifiers.push(request.identifiers[position].clone());
-                call.assumed
-                    .extend(rows.iter().take(MAX_IMPORT_CHUNK_ROWS).cloned());
+                call.assumed.extend(rows.iter().take(MAX_IMPORT_CHUNK_ROWS).cloned());
             }
         }
         for (positions, call) in calls {
@@ -86,8 +77,7 @@ impl Connector<'_> {
     pub(super) async fn show_writes(&self) -> Result<()> {
         let (mut pending, mut missing) = (Vec::new(), HashSet::new());
         if let Err(error) = self.apply_brake(Class::Missing) {
-            self.status
-                .log(&format!("warning: a real run would wait: {error}"));
+            self.status.log(&format!("warning: a real run would wait: {error}"));
         }
         loop {
             let queue = &mut self.state.borrow_mut().queue;
@@ -112,11 +102,7 @@ impl Connector<'_> {
                 self.show(&address, Action::Suppress)?;
             }
         }
-        state
-            .queue
-            .withheld
-            .iter()
-            .try_for_each(|address| self.show(address, Action::Withhold))
+        state.queue.withheld.iter().try_for_each(|address| self.show(address, Action::Withhold))
     }
 
     /// Returns the addresses, in lowercase, for which a write would find no contact.

@@ -46,23 +46,12 @@ enum Verdict {
 /// Classifies a suppression, given the ledger's entry for its address and scope.
 fn classify(event: &Event, entry: Entry, source: Source, margin: u64) -> Verdict {
     let mut writes = entry.writes().filter(|_| event.kind == Kind::Suppressed);
-    let (
-        Time::AtMost(time),
-        Source::Poll {
-            started_at,
-            is_first,
-        },
-    ) = (event.time, source)
-    else {
+    let (Time::AtMost(time), Source::Poll { started_at, is_first }) = (event.time, source) else {
         let time = event.time.or(u64::MAX);
         let is_near = |(from, until): (u64, u64)| {
             (from.saturating_sub(margin)..=until + margin).contains(&time)
         };
-        return if writes.any(is_near) {
-            Verdict::Ignore
-        } else {
-            Verdict::Append
-        };
+        return if writes.any(is_near) { Verdict::Ignore } else { Verdict::Append };
     };
     // Without its own time, a row is identified by the state in which the ledger last saw it.
     let is_ours = writes.any(|(from, _)| time + margin >= from);
@@ -97,9 +86,7 @@ impl Connector<'_> {
         recorded.context("the request timed out")??;
         let respond = self.config.provider.respond(&self.api, request);
         let response = timeout(limits::FORWARD_TIMEOUT, respond).await;
-        let response = response
-            .context("forwarding the message timed out")
-            .flatten();
+        let response = response.context("forwarding the message timed out").flatten();
         Ok(response.unwrap_or_else(|error| {
             let message = format!("messages got no response from `forward_url`: {error:#}");
             self.status.skip("failed_forward", 1, &message);
@@ -114,9 +101,9 @@ impl Connector<'_> {
         match ledger.nonces.get(&key) {
             None => Ok(ledger.commit(&[Record::Nonce(key, now(), content)])?),
             Some((_, first)) if *first == content => Ok(()),
-            Some(_) => Err(Rejection::Unauthenticated(
-                "the signature was already used for another event",
-            )),
+            Some(_) => {
+                Err(Rejection::Unauthenticated("the signature was already used for another event"))
+            }
         }
     }
 
@@ -176,10 +163,8 @@ impl Connector<'_> {
     /// Gives the connector's own scope its configured spelling, and notes the unmapped scopes.
     fn identify_scopes(&self, events: &mut [Event]) -> Result<()> {
         let (mut all, mut records) = (self.unmapped.borrow_mut(), Vec::new());
-        let (own, names) = (
-            &self.config.profile.scope,
-            all.names.entry(unmapped_list(self.name)).or_default(),
-        );
+        let (own, names) =
+            (&self.config.profile.scope, all.names.entry(unmapped_list(self.name)).or_default());
         for event in events {
             if self.config.is_same(&event.scope, own) {
                 event.scope.clone_from(own);
@@ -211,9 +196,7 @@ impl Connector<'_> {
             let (known, provider) = (entry.as_of.max(written), &self.config.provider);
             if entry.state != State::Absent
                 && time / 1_000 > known / 1_000
-                && provider
-                    .began_after(&self.api, &event.address, known)
-                    .await?
+                && provider.began_after(&self.api, &event.address, known).await?
             {
                 event.time = Time::Exact(time);
             }
@@ -307,15 +290,12 @@ impl Connector<'_> {
             let is_unmapped = |(event, ..): &Row<'_>| self.config.is_unmapped(&event.scope);
             let (unmapped, mapped): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_unmapped);
             self.append(self.name, &mapped, keep_times).await?;
-            self.append(&unmapped_list(self.name), &unmapped, keep_times)
-                .await?;
+            self.append(&unmapped_list(self.name), &unmapped, keep_times).await?;
         }
         self.update_entries(events, &slots, source)?;
         // A dry run checks the addresses after all of its imports.
         if self.preview.is_some() {
-            let allowed = allowed
-                .into_iter()
-                .map(|(address, slot)| (slot, address.to_owned()));
+            let allowed = allowed.into_iter().map(|(address, slot)| (slot, address.to_owned()));
             self.state.borrow_mut().drift.extend(allowed);
             self.show_repeated_imports(&repeated).await?;
         } else {
@@ -350,23 +330,14 @@ impl Connector<'_> {
             keep_times,
         };
         let response = if self.preview.is_some() {
-            self.assume(
-                request,
-                &events
-                    .iter()
-                    .map(|(.., person)| *person)
-                    .collect::<Vec<_>>(),
-            );
+            self.assume(request, &events.iter().map(|(.., person)| *person).collect::<Vec<_>>());
             AppendOptOutsResponse::default()
         } else {
             let response = self.client.append_opt_outs(request).await;
             response.context("cannot record opt-outs")?
         };
         // Any other rejection, such as an unknown purpose, can be fixed, so the event must return.
-        if let Some(other) = response
-            .refusals
-            .iter()
-            .find(|one| one.reason != "IDENTIFIER_INVALID")
+        if let Some(other) = response.refusals.iter().find(|one| one.reason != "IDENTIFIER_INVALID")
         {
             bail!("cannot record opt-outs: {}", other.message);
         }
@@ -387,8 +358,7 @@ impl Connector<'_> {
     }
 
     fn skip_invalid(&self, count: usize) {
-        self.status
-            .skip("invalid_address", count, "events had an invalid address");
+        self.status.skip("invalid_address", count, "events had an invalid address");
     }
 
     /// Notes the provider's state in the ledger, unless the ledger has a newer one.
@@ -421,12 +391,7 @@ impl Connector<'_> {
             }
         }
         records.sort_by_key(|(as_of, _)| *as_of);
-        self.commit(
-            &records
-                .into_iter()
-                .map(|(_, record)| record)
-                .collect::<Vec<_>>(),
-        )
+        self.commit(&records.into_iter().map(|(_, record)| record).collect::<Vec<_>>())
     }
 
     /// Records the suppressed addresses that are still allowed after their opt-outs were appended.
@@ -451,10 +416,7 @@ impl Connector<'_> {
     /// Checks the drifted addresses again, because later imports may have opted them out.
     pub(super) async fn recheck_drift(&self) -> Result<()> {
         let drift = self.state.borrow().drift.clone();
-        let drift: Vec<_> = drift
-            .iter()
-            .map(|(slot, address)| (&**address, *slot))
-            .collect();
+        let drift: Vec<_> = drift.iter().map(|(slot, address)| (&**address, *slot)).collect();
         for batch in drift.chunks(MAX_BATCH_ITEMS) {
             self.find_drift(batch).await?;
         }
@@ -479,37 +441,13 @@ mod tests {
             (Kind::Suppressed, AtMost(90), Writing, 100, written, Append),
             (Kind::Suppressed, AtMost(190), Absent, 150, written, Append),
             (Kind::Suppressed, AtMost(190), Absent, 210, None, Ignore),
-            (
-                Kind::Suppressed,
-                AtMost(190),
-                Listed,
-                50,
-                None,
-                AppendIfMissing,
-            ),
+            (Kind::Suppressed, AtMost(190), Listed, 50, None, AppendIfMissing),
         ] {
-            let event = Event {
-                kind,
-                address: String::new(),
-                scope: Scope::Account,
-                time,
-                id: None,
-            };
-            let entry = Entry {
-                state,
-                as_of,
-                written,
-                ..Entry::default()
-            };
-            let source = Source::Poll {
-                started_at: 200,
-                is_first: false,
-            };
-            assert_eq!(
-                classify(&event, entry, source, 5),
-                expected,
-                "{time:?} {entry:?}"
-            );
+            let event =
+                Event { kind, address: String::new(), scope: Scope::Account, time, id: None };
+            let entry = Entry { state, as_of, written, ..Entry::default() };
+            let source = Source::Poll { started_at: 200, is_first: false };
+            assert_eq!(classify(&event, entry, source, 5), expected, "{time:?} {entry:?}");
         }
     }
 }

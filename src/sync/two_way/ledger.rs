@@ -78,11 +78,7 @@ impl Entry {
     }
 
     fn listed(as_of: u64) -> Self {
-        Self {
-            state: State::Listed,
-            as_of,
-            ..Self::default()
-        }
+        Self { state: State::Listed, as_of, ..Self::default() }
     }
 
     pub fn writes(self) -> impl Iterator<Item = (u64, u64)> {
@@ -96,11 +92,7 @@ impl Entry {
             Self {
                 state,
                 as_of,
-                since: if state == State::Absent {
-                    0
-                } else {
-                    self.since
-                },
+                since: if state == State::Absent { 0 } else { self.since },
                 is_missing: false,
                 ..self
             },
@@ -217,10 +209,7 @@ impl Ledger {
 
     /// Opens a ledger for writing, and locks it against other processes.
     pub fn open(directory: &Path) -> Result<Self> {
-        let created = DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(directory);
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
         let lock = created.and_then(|()| File::create(directory.join("lock")));
         let failed = || format!("cannot write to {}", directory.display());
         let lock = lock.with_context(failed)?;
@@ -246,18 +235,11 @@ impl Ledger {
 
     pub fn entry(&self, slot: Digest) -> Entry {
         let listed = || self.listed.get(&slot).copied().map(Entry::listed);
-        self.others
-            .get(&slot)
-            .copied()
-            .or_else(listed)
-            .unwrap_or_default()
+        self.others.get(&slot).copied().or_else(listed).unwrap_or_default()
     }
 
     pub fn entries(&self) -> impl Iterator<Item = (Digest, Entry)> {
-        let listed = self
-            .listed
-            .iter()
-            .map(|(slot, as_of)| (*slot, Entry::listed(*as_of)));
+        let listed = self.listed.iter().map(|(slot, as_of)| (*slot, Entry::listed(*as_of)));
         listed.chain(self.others.iter().map(|(slot, entry)| (*slot, *entry)))
     }
 
@@ -326,8 +308,7 @@ impl Ledger {
 
     fn drop_expired(&mut self) {
         let oldest = now().saturating_sub(limits::NONCE_LIFETIME_MS);
-        self.others
-            .retain(|_, entry| entry.state != State::Absent || entry.as_of > oldest);
+        self.others.retain(|_, entry| entry.state != State::Absent || entry.as_of > oldest);
         self.nonces.retain(|_, (time, _)| *time > oldest);
         if let Some(excess) = self.messages.len().checked_sub(limits::MAX_MESSAGE_IDS) {
             let mut times: Vec<u64> = self.messages.values().copied().collect();
@@ -338,27 +319,16 @@ impl Ledger {
 
     /// Replaces the log with the current records, and returns the new file.
     fn compact(&mut self, directory: &Path) -> io::Result<File> {
-        let entries = self
-            .entries()
-            .map(|(slot, entry)| Record::Entry(slot, entry));
-        let messages = self
-            .messages
-            .iter()
-            .map(|(id, time)| Record::Message(*id, *time));
-        let nonces = self
-            .nonces
-            .iter()
-            .map(|(id, (time, hash))| Record::Nonce(*id, *time, *hash));
+        let entries = self.entries().map(|(slot, entry)| Record::Entry(slot, entry));
+        let messages = self.messages.iter().map(|(id, time)| Record::Message(*id, *time));
+        let nonces = self.nonces.iter().map(|(id, (time, hash))| Record::Nonce(*id, *time, *hash));
         let records = entries
             .chain(messages)
             .chain(nonces)
             .chain(self.unmapped.iter().cloned().map(Record::Unmapped))
             .chain(self.fingerprint.map(Record::Fingerprint))
             .chain(self.checkpoint.map(Record::Checkpoint))
-            .chain([
-                Record::Paused(self.paused_until),
-                Record::Overflow(self.overflow),
-            ])
+            .chain([Record::Paused(self.paused_until), Record::Overflow(self.overflow)])
             .chain(self.polled_at.map(Record::Polled))
             .chain([Record::Budget(self.budget)]);
         remove_temp_files(directory, "ledger")?;
@@ -388,12 +358,7 @@ mod tests {
     use super::*;
 
     fn listed(as_of: u64) -> Entry {
-        Entry {
-            state: State::Listed,
-            as_of,
-            written: Some((1, 2)),
-            ..Entry::default()
-        }
+        Entry { state: State::Listed, as_of, written: Some((1, 2)), ..Entry::default() }
     }
 
     #[test]
@@ -406,14 +371,8 @@ mod tests {
         let mut ledger = Ledger::open(directory.path()).unwrap();
         ledger.commit(&[Record::Paused(7)]).unwrap();
         let ledger = Ledger::read(directory.path()).unwrap();
-        assert_eq!(
-            [ledger.entry(1), ledger.entry(2)],
-            [listed(5), Entry::listed(6)]
-        );
-        assert_eq!(
-            (ledger.polled_at, ledger.paused_until, ledger.damaged),
-            (Some(9), 7, 0)
-        );
+        assert_eq!([ledger.entry(1), ledger.entry(2)], [listed(5), Entry::listed(6)]);
+        assert_eq!((ledger.polled_at, ledger.paused_until, ledger.damaged), (Some(9), 7, 0));
     }
 
     #[test]

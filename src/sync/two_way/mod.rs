@@ -121,12 +121,7 @@ impl<'a> Connector<'a> {
         log: Log,
         preview: Option<Preview<'a>>,
     ) -> Result<Self> {
-        let status = Rc::new(Status::new(
-            name,
-            config.kind,
-            limits::PROVIDER_MAX_LAG,
-            log,
-        ));
+        let status = Rc::new(Status::new(name, config.kind, limits::PROVIDER_MAX_LAG, log));
         let mut ledger = match preview {
             Some(_) => Ledger::read(&directory.0)?,
             None => Ledger::open(&directory.0)?,
@@ -135,23 +130,13 @@ impl<'a> Connector<'a> {
             ledger.set_receiver(digest(&[config.profile.fingerprint.as_bytes()]))?;
         }
         let damaged = usize::try_from(ledger.damaged)?;
-        status.skip(
-            "damaged_state",
-            damaged,
-            "records in the state directory were damaged",
-        );
+        status.skip("damaged_state", damaged, "records in the state directory were damaged");
         let settings = config.api()?;
-        let limiter = siblings
-            .limiters
-            .entry(config.quota(&settings)?)
-            .or_default();
+        let limiter = siblings.limiters.entry(config.quota(&settings)?).or_default();
         limiter.pause_until(ledger.paused_until);
         let api = Api::new(settings, Rc::clone(&status), Rc::clone(limiter))?;
         let account = (config.kind, config.profile.account.clone());
-        siblings
-            .unmapped
-            .borrow_mut()
-            .add_list(unmapped_list(name), config, &ledger.unmapped);
+        siblings.unmapped.borrow_mut().add_list(unmapped_list(name), config, &ledger.unmapped);
         Ok(Self {
             name,
             config,
@@ -215,9 +200,7 @@ impl<'a> Connector<'a> {
             written.and(self.save_pause())?;
         }
         let drift: BTreeSet<_> = self.state.borrow().drift.values().cloned().collect();
-        drift
-            .iter()
-            .try_for_each(|address| self.show(address, Action::Drift))?;
+        drift.iter().try_for_each(|address| self.show(address, Action::Drift))?;
         Ok(self.state.borrow().totals)
     }
 
@@ -234,8 +217,7 @@ impl<'a> Connector<'a> {
                 // The first check sets the baseline. The mirror reports any error.
                 drop(self.check(&[]).await);
             }
-            self.status
-                .set("state", self.count().await.and(self.save_pause()));
+            self.status.set("state", self.count().await.and(self.save_pause()));
             sleep(limits::RETRY_DELAY).await;
         }
     }
@@ -248,10 +230,8 @@ impl<'a> Connector<'a> {
     }
 
     fn save_pause(&self) -> Result<()> {
-        let (until, ledger) = (
-            self.api.limiter.paused_until(),
-            &mut self.state.borrow_mut().ledger,
-        );
+        let (until, ledger) =
+            (self.api.limiter.paused_until(), &mut self.state.borrow_mut().ledger);
         let record = (until > ledger.paused_until).then_some(Record::Paused(until));
         ledger.commit(record.as_slice())
     }
@@ -262,11 +242,7 @@ impl<'a> Connector<'a> {
         let (to_review, wait) = review.await??;
         let (state, status) = (self.state.borrow(), &self.status);
         status.set_review(to_review, wait);
-        status.set_counts(
-            state.queue.len(),
-            state.drift.len(),
-            state.queue.busy_since(),
-        );
+        status.set_counts(state.queue.len(), state.drift.len(), state.queue.busy_since());
         let message = "opted-out addresses have no contact at the provider; each full run retries";
         status.set_skipped("missing_contact", state.queue.missing.len(), message);
         // A failed export often leaves only a header.
@@ -308,9 +284,7 @@ impl<'a> Connector<'a> {
     /// Checks up to 1,000 addresses.
     async fn check(&self, addresses: &[&str]) -> Result<Vec<AudienceDecision>> {
         let kind = &self.config.profile.identifier_type;
-        let identifiers = addresses
-            .iter()
-            .map(|address| identifier::value(kind, *address));
+        let identifiers = addresses.iter().map(|address| identifier::value(kind, *address));
         let request = CheckAudienceRequest {
             identifiers: identifiers.collect(),
             explain: self.writes() || self.preview.is_some(),
@@ -340,13 +314,9 @@ impl<'a> Connector<'a> {
     }
 
     fn show(&self, address: &str, action: Action) -> Result<()> {
-        let key = Key {
-            kind: self.config.profile.identifier_type.clone(),
-            value: address.to_owned(),
-        };
-        self.preview
-            .as_ref()
-            .map_or(Ok(()), |preview| preview(&key, action))
+        let key =
+            Key { kind: self.config.profile.identifier_type.clone(), value: address.to_owned() };
+        self.preview.as_ref().map_or(Ok(()), |preview| preview(&key, action))
     }
 }
 
@@ -367,10 +337,5 @@ fn slot(result: &AudienceDecision, scope: &Scope, address: &str) -> Option<Diges
         Scope::Named(name) => (3, name.as_str()),
     };
     let (token, address) = (result.tokens.get(..16)?, address.trim().to_lowercase());
-    Some(digest(&[
-        token,
-        &[kind],
-        name.as_bytes(),
-        address.as_bytes(),
-    ]))
+    Some(digest(&[token, &[kind], name.as_bytes(), address.as_bytes()]))
 }

@@ -74,11 +74,7 @@ impl Target for &Connector<'_> {
             // The mirror does not know the imports of a dry run.
             let is_undecided = self.preview.is_some() && after.is_some();
             if is_opted_out || may_drift && is_allowed || is_undecided {
-                let priority = if is_live {
-                    Priority::Live
-                } else {
-                    Priority::Run
-                };
+                let priority = if is_live { Priority::Live } else { Priority::Run };
                 queue.add_candidate(key.value.clone(), priority);
                 self.wake_comparer.notify_one();
             }
@@ -155,12 +151,7 @@ impl Connector<'_> {
                 };
                 keys.map_ok(of_kind).boxed_local()
             }
-            Some(Audience::Query {
-                url,
-                query,
-                password_file,
-                ca_file,
-            }) => {
+            Some(Audience::Query { url, query, password_file, ca_file }) => {
                 let database = Database {
                     url: url.clone(),
                     password_file: password_file.as_ref().map(path),
@@ -207,11 +198,7 @@ impl Connector<'_> {
         let state = &mut *self.state.borrow_mut();
         for (position, address) in batch.into_iter().enumerate() {
             match needed.as_ref().map(|needed| needed[position]) {
-                Ok(Some(Needed {
-                    slot,
-                    since,
-                    is_direct,
-                })) => {
+                Ok(Some(Needed { slot, since, is_direct })) => {
                     let (entry, is_live) = (state.ledger.entry(slot), priority == Priority::Live);
                     let class = match (is_live || Some(since) > state.baseline, is_direct) {
                         _ if entry.is_missing && entry.since == since => Class::Missing,
@@ -252,16 +239,11 @@ impl Connector<'_> {
     ) -> Option<Needed> {
         let state = &mut *self.state.borrow_mut();
         let origin = result.origin.clone().unwrap_or_default();
-        let (since, is_blind) = (
-            origin.since_revision,
-            self.config.profile.polling == Polling::None,
-        );
+        let (since, is_blind) =
+            (origin.since_revision, self.config.profile.polling == Polling::None);
         let scopes = [&self.config.profile.scope, &Scope::Account];
         let slots = scopes.map(|scope| slot(result, scope, address));
-        let mut entries = slots
-            .into_iter()
-            .flatten()
-            .map(|slot| (slot, state.ledger.entry(slot)));
+        let mut entries = slots.into_iter().flatten().map(|slot| (slot, state.ledger.entry(slot)));
         let current = entries.find(|(_, entry)| entry.state == State::Listed);
         // After a drift, someone may have lifted the suppression since the last poll.
         let current = current.filter(|(slot, _)| !state.drift.contains_key(slot));
@@ -293,10 +275,6 @@ impl Connector<'_> {
             state.queue.withheld.insert(address.to_owned());
             return None;
         }
-        Some(Needed {
-            slot: slots[0]?,
-            since,
-            is_direct: origin.direct,
-        })
+        Some(Needed { slot: slots[0]?, since, is_direct: origin.direct })
     }
 }

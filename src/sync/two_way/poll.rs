@@ -39,11 +39,7 @@ impl Connector<'_> {
             // Even a slow poll leaves part of the rate limit to others.
             let mut next = (started_at + settings.poll).max(Instant::now() + settings.poll / 2);
             if result.is_ok() {
-                full_at = if is_full {
-                    Some(Instant::now())
-                } else {
-                    full_at
-                };
+                full_at = if is_full { Some(Instant::now()) } else { full_at };
                 // The poll has recorded the opt-outs of any failed webhook.
                 self.status.set("webhook", Ok(()));
             } else {
@@ -58,17 +54,11 @@ impl Connector<'_> {
     async fn keep_polling_recent(&self, full_started_at: u64) -> Infallible {
         let interval = self.config.settings.poll;
         let is_first = self.state.borrow().ledger.polled_at.is_none();
-        sleep(if is_first {
-            interval.max(SLOW_POLL)
-        } else {
-            SLOW_POLL
-        })
-        .await;
+        sleep(if is_first { interval.max(SLOW_POLL) } else { SLOW_POLL }).await;
         loop {
             let next = Instant::now() + interval;
             if !self.is_always_full() {
-                self.status
-                    .set("poll", self.poll(false, Some(full_started_at)).await);
+                self.status.set("poll", self.poll(false, Some(full_started_at)).await);
             }
             sleep_until(next.max(Instant::now() + interval / 2)).await;
         }
@@ -91,10 +81,7 @@ impl Connector<'_> {
             previous: previous.map(|time| retried.into_iter().flatten().fold(time, u64::min)),
             is_full,
         };
-        let source = Source::Poll {
-            started_at,
-            is_first: previous.is_none(),
-        };
+        let source = Source::Poll { started_at, is_first: previous.is_none() };
         let mut seen = BTreeSet::new();
         self.read(extent, source, &mut seen).await?;
         if is_full {
@@ -140,10 +127,7 @@ impl Connector<'_> {
                 }
             };
             count += events.len();
-            ensure!(
-                count <= limits::MAX_POLLED_ROWS,
-                "the listing has too many rows"
-            );
+            ensure!(count <= limits::MAX_POLLED_ROWS, "the listing has too many rows");
             seen.extend(self.record(events, source).await?);
             if logged_at.elapsed() >= limits::PROGRESS_INTERVAL {
                 logged_at = Instant::now();

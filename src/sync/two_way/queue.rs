@@ -121,14 +121,8 @@ impl Queue {
         self.rejected.remove(address);
         self.withheld.remove(address);
         // An address keeps its place when a full run finds it again.
-        let class = self
-            .unqueue(address)
-            .map_or(class, |rank| rank.class.max(class));
-        let rank = Rank {
-            class,
-            is_trusted: !self.suspects.contains(address),
-            since,
-        };
+        let class = self.unqueue(address).map_or(class, |rank| rank.class.max(class));
+        let rank = Rank { class, is_trusted: !self.suspects.contains(address), since };
         let address = Rc::from(address);
         self.pending.insert((rank, Rc::clone(&address)));
         self.ranks.insert(address, rank);
@@ -158,34 +152,18 @@ impl Queue {
         let Some(first) = self.first() else {
             return Vec::new();
         };
-        let size = if first.is_trusted {
-            size
-        } else {
-            size.min(1 << self.successes.min(10))
-        };
+        let size = if first.is_trusted { size } else { size.min(1 << self.successes.min(10)) };
         let is_alike =
             |rank: Rank| (rank.class, rank.is_trusted) == (first.class, first.is_trusted);
-        let batch = self
-            .pending
-            .iter()
-            .rev()
-            .take_while(|(rank, _)| is_alike(*rank));
-        batch
-            .take(size)
-            .map(|(_, address)| address.to_string())
-            .collect()
+        let batch = self.pending.iter().rev().take_while(|(rank, _)| is_alike(*rank));
+        batch.take(size).map(|(_, address)| address.to_string()).collect()
     }
 
     /// Removes an address that needs no write.
     pub fn remove(&mut self, address: &str) {
         self.unqueue(address);
         self.settled.remove(address);
-        for set in [
-            &mut self.suspects,
-            &mut self.rejected,
-            &mut self.missing,
-            &mut self.withheld,
-        ] {
+        for set in [&mut self.suspects, &mut self.rejected, &mut self.missing, &mut self.withheld] {
             set.remove(address);
         }
     }
@@ -237,10 +215,7 @@ impl Queue {
     /// Queues the opted-out addresses whose suppression has ended.
     pub fn lifted(&mut self, slots: &HashSet<Digest>) {
         let lifted = self.settled.iter().filter(|(_, slot)| slots.contains(slot));
-        for address in lifted
-            .map(|(address, _)| address.to_string())
-            .collect::<Vec<_>>()
-        {
+        for address in lifted.map(|(address, _)| address.to_string()).collect::<Vec<_>>() {
             self.remove(&address);
             self.add_candidate(address, Priority::Live);
         }
@@ -263,10 +238,7 @@ mod tests {
         ] {
             queue.add_pending(address, class, since);
         }
-        assert_eq!(
-            (queue.next_batch(9), queue.len()),
-            (vec!["newest".into(), "new".into()], 4)
-        );
+        assert_eq!((queue.next_batch(9), queue.len()), (vec!["newest".into(), "new".into()], 4));
         queue.fail(&queue.next_batch(9), String::new());
         queue.add_pending("later", Class::Direct, 3);
         let order = std::iter::from_fn(|| {
@@ -274,9 +246,6 @@ mod tests {
             queue.remove(&batch);
             Some(batch).filter(|address| !address.is_empty())
         });
-        assert_eq!(
-            order.collect::<Vec<_>>().join(" "),
-            "later newest new imported old absent"
-        );
+        assert_eq!(order.collect::<Vec<_>>().join(" "), "later newest new imported old absent");
     }
 }

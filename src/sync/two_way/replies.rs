@@ -38,11 +38,7 @@ impl Connector<'_> {
             let (listed, excess) = messages.split_at(capacity.min(messages.len()));
             let ids: Vec<_> = listed.iter().map(|(id, ..)| *id).collect();
             self.directory.add_to_review(section, &ids)?;
-            records.extend(
-                listed
-                    .iter()
-                    .map(|(_, key, time)| Record::Message(*key, *time)),
-            );
+            records.extend(listed.iter().map(|(_, key, time)| Record::Message(*key, *time)));
             // The others stay unknown, so that a later poll lists them.
             let times = excess.iter().map(|(.., time)| *time);
             overflow[section] = times.chain(overflow[section]).min();

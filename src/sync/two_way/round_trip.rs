@@ -33,26 +33,14 @@ impl Connector<'_> {
         report: Report<'_>,
     ) -> Result<()> {
         let reason = self.reason(address).await.context("check")?;
-        ensure!(
-            reason != Reason::Unspecified,
-            "check: the address is invalid"
-        );
+        ensure!(reason != Reason::Unspecified, "check: the address is invalid");
         report("check", reason.as_str_name())?;
-        ensure!(
-            reason != Reason::OptedOut,
-            "the address has opted out already; use a new one"
-        );
+        ensure!(reason != Reason::OptedOut, "the address has opted out already; use a new one");
         let (started_at, polls) = (now(), self.config.profile.polling != Polling::None);
         if polls {
             let (rows, found) = self.find(address, started_at).await.context("list")?;
-            report(
-                "list",
-                &format!("the provider lists {rows} recent opt-outs"),
-            )?;
-            ensure!(
-                found.is_none(),
-                "the provider suppresses the address already; use a new one"
-            );
+            report("list", &format!("the provider lists {rows} recent opt-outs"))?;
+            ensure!(found.is_none(), "the provider suppresses the address already; use a new one");
         }
         if self.writes() {
             let own = std::slice::from_ref(&self.config.settings.purpose);
@@ -60,16 +48,10 @@ impl Connector<'_> {
             report("opt out", &opted_out.context("opt out")?)?;
             self.send_test(address, report).await.context("write")?;
             if !polls {
-                return report(
-                    "read back",
-                    "not possible; look the address up in the receiver",
-                );
+                return report("read back", "not possible; look the address up in the receiver");
             }
         } else {
-            report(
-                "wait",
-                "now unsubscribe at the provider, or reply STOP from this number",
-            )?;
+            report("wait", "now unsubscribe at the provider, or reply STOP from this number")?;
         }
         let deadline = Instant::now() + wait;
         while Instant::now() < deadline {
@@ -78,10 +60,7 @@ impl Connector<'_> {
             }
             if let (_, Some(event)) = self.find(address, started_at).await.context("read back")? {
                 let time = event.time.or(now());
-                report(
-                    "read back",
-                    &format!("{:?} at {}", event.scope, rfc3339(time)),
-                )?;
+                report("read back", &format!("{:?} at {}", event.scope, rfc3339(time)))?;
                 let imported = self.record_test(address, self.config.purposes(&event.scope), time);
                 report("import", &imported.await.context("import")?)?;
                 return report("webhook", "not tested; see the provider's guide");
@@ -98,15 +77,10 @@ impl Connector<'_> {
 
     /// Returns the number of listed opt-outs, and the one for `address`.
     async fn find(&self, address: &str, since: u64) -> Result<(usize, Option<Event>)> {
-        let extent = Poll {
-            previous: Some(since),
-            is_full: false,
-        };
+        let extent = Poll { previous: Some(since), is_full: false };
         let scopes = [&self.config.profile.scope, &Scope::Account];
         let is_match = |event: &Event| {
-            let is_covered = scopes
-                .iter()
-                .any(|scope| self.config.is_same(scope, &event.scope));
+            let is_covered = scopes.iter().any(|scope| self.config.is_same(scope, &event.scope));
             matches!(event.kind, Kind::OptOut | Kind::Suppressed)
                 && event.address.eq_ignore_ascii_case(address)
                 && (is_covered || !self.writes())
@@ -127,10 +101,7 @@ impl Connector<'_> {
             namespace: self.config.settings.namespace.clone(),
             list: list.clone(),
             rows: vec![ImportRow {
-                identifiers: vec![identifier::value(
-                    &self.config.profile.identifier_type,
-                    address,
-                )],
+                identifiers: vec![identifier::value(&self.config.profile.identifier_type, address)],
                 purposes: purposes.to_vec(),
                 expressed_at: Some(Millis(time).timestamp()),
             }],
@@ -141,15 +112,8 @@ impl Connector<'_> {
             bail!("{}", refusal.message);
         }
         let reason = self.reason(address).await?;
-        ensure!(
-            reason == Reason::OptedOut,
-            "a check then returned {}",
-            reason.as_str_name()
-        );
-        Ok(format!(
-            "recorded in the list {list} at revision {}",
-            response.revision
-        ))
+        ensure!(reason == Reason::OptedOut, "a check then returned {}", reason.as_str_name());
+        Ok(format!("recorded in the list {list} at revision {}", response.revision))
     }
 
     async fn send_test(&self, address: &str, report: Report<'_>) -> Result<()> {
@@ -164,10 +128,7 @@ impl Connector<'_> {
         }
         let body = body.chars().filter(|character| !character.is_control());
         let body: String = body.take(SHOWN_CHARACTERS).collect();
-        report(
-            "write",
-            &format!("{method} returned HTTP {} {body}", response.status),
-        )?;
+        report("write", &format!("{method} returned HTTP {} {body}", response.status))?;
         check_status(response.status)?;
         ensure!(
             self.confirmed(&batch, &response)? == [true],

@@ -37,16 +37,12 @@ pub struct Unmapped {
 impl Unmapped {
     /// Compares the scopes in a connector's ledger with its configuration.
     pub fn add_list(&mut self, list: String, config: &ProviderConfig, seen: &BTreeSet<String>) {
-        let (own, scope) = (&config.settings.purpose, |name: &String| {
-            Scope::Named(name.clone())
-        });
+        let (own, scope) = (&config.settings.purpose, |name: &String| Scope::Named(name.clone()));
         let covers = |purpose: &String| {
             purpose == "*" || purpose == own || own.starts_with(&format!("{purpose}."))
         };
         if !seen.is_empty()
-            && seen
-                .iter()
-                .all(|name| config.purposes(&scope(name)).iter().any(covers))
+            && seen.iter().all(|name| config.purposes(&scope(name)).iter().any(covers))
         {
             self.confirmed.insert(list.clone());
         }

@@ -68,10 +68,7 @@ impl Connector<'_> {
     fn check_rejections(&self) -> Result<()> {
         let queue = &self.state.borrow().queue;
         let (count, reason) = (queue.rejected(), &queue.last_failure);
-        ensure!(
-            count == 0,
-            "{count} addresses are waiting for a retry: {reason}"
-        );
+        ensure!(count == 0, "{count} addresses are waiting for a retry: {reason}");
         Ok(())
     }
 
@@ -116,10 +113,7 @@ impl Connector<'_> {
     async fn write_batch(&self, first: Rank) -> Result<()> {
         let (batch, is_urgent) = {
             let queue = &self.state.borrow().queue;
-            (
-                queue.next_batch(self.config.profile.batch),
-                queue.is_urgent(first),
-            )
+            (queue.next_batch(self.config.profile.batch), queue.is_urgent(first))
         };
         let failed = |error: Error| {
             self.state.borrow_mut().queue.note_error(&batch, &error);
@@ -133,11 +127,7 @@ impl Connector<'_> {
                 None
             };
             // The request may carry a time from its preparation.
-            (
-                exclusive,
-                now(),
-                self.prepare(&batch, first.since, is_urgent).await,
-            )
+            (exclusive, now(), self.prepare(&batch, first.since, is_urgent).await)
         };
         // Preparing changes nothing, so a new opt-out can interrupt it.
         let (_exclusive, from, request) = tokio::select! {
@@ -161,9 +151,7 @@ impl Connector<'_> {
         };
         // The write is recorded first, so that its echo is recognized even after a crash.
         let deadline = now() + limits::PROVIDER_TIMEOUT.as_secs() * 1_000;
-        self.note(&before, |at, entry| {
-            after_write(at, entry, State::Writing, deadline)
-        })?;
+        self.note(&before, |at, entry| after_write(at, entry, State::Writing, deadline))?;
         let interrupted = async {
             sleep(limits::SLOW_WRITE).await;
             self.outranked(Some(first)).await;
@@ -174,18 +162,12 @@ impl Connector<'_> {
             () = interrupted => return Ok(()),
         };
         if response.status >= 500 {
-            self.note(&before, |at, entry| {
-                after_write(at, entry, State::Writing, now())
-            })?;
+            self.note(&before, |at, entry| after_write(at, entry, State::Writing, now()))?;
             return check_status(response.status).map_err(failed);
         }
         let confirmed = self.confirmed(&batch, &response).map_err(failed)?;
         self.note(&before, |at, entry| {
-            if confirmed[at] {
-                after_write(at, entry, State::Listed, now())
-            } else {
-                entry
-            }
+            if confirmed[at] { after_write(at, entry, State::Listed, now()) } else { entry }
         })?;
         let Err(error) = check_status(response.status) else {
             return self.settle(&batch, &before, &confirmed);
@@ -229,9 +211,7 @@ impl Connector<'_> {
         for _ in 0..2 {
             let api = self.api.with_priority(is_urgent);
             let request = self.config.provider.prepare(&api, write).await?;
-            api.with_priority(is_urgent || replaces_records)
-                .wait_for_turn()
-                .await;
+            api.with_priority(is_urgent || replaces_records).wait_for_turn().await;
             // The records may have changed during a long wait.
             if !replaces_records || api.elapsed() <= max_age {
                 return Ok(request);

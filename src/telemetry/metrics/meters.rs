@@ -14,9 +14,8 @@ const CALL_SECONDS: [f64; 14] = [
 ];
 
 /// Histogram bucket bounds for disk syncs and quorum round trips, in seconds.
-const STEP_SECONDS: [f64; 13] = [
-    0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0,
-];
+const STEP_SECONDS: [f64; 13] =
+    [0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
 
 /// Latency histogram for one internal operation. Clones share the same histogram.
 #[derive(Debug, Clone)]
@@ -133,11 +132,7 @@ impl Default for Meters {
 impl Meters {
     /// Creates meters that use an existing log sync timer and span counters.
     pub fn with(log_sync: Timer, spans: SpanCounters) -> Self {
-        Self {
-            log_sync,
-            spans,
-            ..Self::default()
-        }
+        Self { log_sync, spans, ..Self::default() }
     }
 
     /// Records a completed call. `took` is the time from the start of the call until the response
@@ -145,24 +140,16 @@ impl Meters {
     pub fn record_call(&self, call: Call, took: Duration) {
         self.calls.get_or_create(&call).inc();
         let labels = MethodLabels { call: call.call };
-        self.call_seconds
-            .get_or_create(&labels)
-            .observe(took.as_secs_f64());
+        self.call_seconds.get_or_create(&labels).observe(took.as_secs_f64());
     }
 
     pub fn record_decisions(&self, decision: &'static str, reason: &'static str, count: u64) {
-        self.decisions
-            .get_or_create(&DecisionLabels { decision, reason })
-            .inc_by(count);
+        self.decisions.get_or_create(&DecisionLabels { decision, reason }).inc_by(count);
     }
 
     /// Returns the counter of the links that a key has verified, and exports it even if it is 0.
     pub fn link_key_uses(&self, kind: &'static str, position: u64, fingerprint: String) -> Counter {
-        let labels = KeyLabels {
-            kind,
-            position,
-            fingerprint,
-        };
+        let labels = KeyLabels { kind, position, fingerprint };
         self.link_key_uses.get_or_create(&labels).clone()
     }
 
@@ -242,21 +229,13 @@ impl Meters {
             self.spans.lost.clone(),
         );
         for (name, help, timer) in [
-            (
-                "log_sync",
-                "Time taken to make a batch of Raft log entries durable",
-                &self.log_sync,
-            ),
+            ("log_sync", "Time taken to make a batch of Raft log entries durable", &self.log_sync),
             (
                 "commit",
                 "Time from proposing a write to applying it, measured on the leader",
                 &self.commit,
             ),
-            (
-                "read_round",
-                "Time taken for a quorum to confirm a batch of reads",
-                &self.read_round,
-            ),
+            ("read_round", "Time taken for a quorum to confirm a batch of reads", &self.read_round),
         ] {
             registry.register_with_unit(name, help, Unit::Seconds, timer.0.clone());
         }

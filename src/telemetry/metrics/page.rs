@@ -49,9 +49,7 @@ impl MetricsPage {
     ) {
         let counters = Family::<[(&'static str, String); 1], Counter>::default();
         for (value, count) in values {
-            counters
-                .get_or_create(&[(label, value.to_string())])
-                .inc_by(*count);
+            counters.get_or_create(&[(label, value.to_string())]).inc_by(*count);
         }
         self.0.register(name, help, counters);
     }
@@ -64,9 +62,7 @@ impl MetricsPage {
         label: &'static str,
         values: impl IntoIterator<Item = (String, f64)>,
     ) {
-        let series = values
-            .into_iter()
-            .map(|(value, number)| ([(label, value)], number));
+        let series = values.into_iter().map(|(value, number)| ([(label, value)], number));
         self.labeled_gauges(name, help, series);
     }
 
@@ -109,11 +105,8 @@ mod tests {
         let spans = SpanCounters::default();
         spans.lost(2);
         let meters = Meters::with(timer.clone(), spans);
-        let call = Call {
-            transport: "grpc",
-            call: "DecisionService/Check".to_owned(),
-            code: "OK".into(),
-        };
+        let call =
+            Call { transport: "grpc", call: "DecisionService/Check".to_owned(), code: "OK".into() };
         meters.record_call(call, Duration::from_millis(2));
         meters.record_decisions("DENY", "OPTED_OUT", 1);
         timer.observe(Duration::from_millis(3));
@@ -135,10 +128,7 @@ mod tests {
             r#"refrain_node_info{version="1.2.3"} 1"#,
             "# EOF",
         ] {
-            assert!(
-                text.lines().any(|actual| actual == line),
-                "{line} not found in\n{text}"
-            );
+            assert!(text.lines().any(|actual| actual == line), "{line} not found in\n{text}");
         }
     }
 }

@@ -19,11 +19,7 @@ pub const NAV_ITEM: NavItem = NavItem {
     path: "/console/anomalies",
     name: "Anomalies",
     permissions: &[Audit],
-    equivalents: &[
-        "refrain anomalies",
-        "refrain anomalies settings",
-        "GET /admin/v1/anomalies",
-    ],
+    equivalents: &["refrain anomalies", "refrain anomalies settings", "GET /admin/v1/anomalies"],
 };
 
 const LIST: CallPolicy = CallPolicy::of("MonitorService/ListAnomalies");
@@ -57,15 +53,11 @@ fn by_day(newest_first: &[Event]) -> Vec<(String, u64)> {
         .filter_map(|event| event.received_at.as_ref().map(labels::day))
         .collect();
     let days = days.chunk_by(|one, other| one == other).take(7);
-    days.map(|same| (same[0].clone(), same.len() as u64))
-        .collect()
+    days.map(|same| (same[0].clone(), same.len() as u64)).collect()
 }
 
 pub async fn newest(visitor: &Visitor, limit: u32) -> Result<Vec<Event>, Failure> {
-    let request = ListAnomaliesRequest {
-        limit,
-        ..Default::default()
-    };
+    let request = ListAnomaliesRequest { limit, ..Default::default() };
     let response = visitor.web.list_anomalies(visitor.call(LIST)?, request);
     Ok(response.await?.events)
 }
@@ -97,9 +89,5 @@ fn list(events: &[Event]) -> Markup {
             },
         ]
     });
-    table(
-        "Anomalies",
-        &["Time", "Anomaly", "Count", "Principal", "Person"],
-        rows,
-    )
+    table("Anomalies", &["Time", "Anomaly", "Count", "Principal", "Person"], rows)
 }

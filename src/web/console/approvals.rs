@@ -55,11 +55,7 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
     for pending in &changes {
         cards.push(change(visitor, pending, &titles).await?);
     }
-    cards.extend(
-        proposed
-            .iter()
-            .map(|proposal| override_card(visitor, proposal, &titles)),
-    );
+    cards.extend(proposed.iter().map(|proposal| override_card(visitor, proposal, &titles)));
     Ok(html! {
         h1 { "Approvals" }
         p.soft { "Changes that permit additional use of personal data must be approved by a \
@@ -104,9 +100,8 @@ fn setup_steps() -> Markup {
 pub async fn list_pending(visitor: &Visitor) -> Result<(Vec<Pending>, Vec<v1::Override>), Failure> {
     let (mut changes, mut proposed) = (Vec::new(), Vec::new());
     if visitor.has_permission(LIST.permissions) {
-        let response = visitor
-            .web
-            .list_pending_changes(visitor.call(LIST)?, ListPendingChangesRequest {});
+        let response =
+            visitor.web.list_pending_changes(visitor.call(LIST)?, ListPendingChangesRequest {});
         changes = if_permitted(response.await)?.unwrap_or_default().changes;
     }
     if overrides::can_list(visitor) {
@@ -137,10 +132,7 @@ fn override_card(visitor: &Visitor, proposal: &v1::Override, titles: &Titles) ->
 }
 
 async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result<Markup, Failure> {
-    let change = pending
-        .change
-        .as_ref()
-        .and_then(|wrapper| wrapper.change.as_ref());
+    let change = pending.change.as_ref().and_then(|wrapper| wrapper.change.as_ref());
     let warning = match change {
         Some(Change::Purpose(purpose)) if purpose.essential => Some(html! {
             "If you approve, every existing opt-out of " (titles.list([&purpose.name])) " stops \
@@ -258,41 +250,27 @@ pub async fn decide(visitor: Visitor, fields: Fields) -> Response {
         let message = match fields.get("what") {
             "approve-change" => {
                 let change_id = id;
-                let request = ApproveChangeRequest {
-                    request_id,
-                    change_id,
-                };
+                let request = ApproveChangeRequest { request_id, change_id };
                 web.approve_change(visitor.call(APPROVE)?, request).await?;
                 "Change approved and applied."
             }
             "approve-override" => {
                 let override_id = id;
-                let request = ApproveOverrideRequest {
-                    request_id,
-                    override_id,
-                };
+                let request = ApproveOverrideRequest { request_id, override_id };
                 let call = visitor.call(APPROVE_OVERRIDE)?;
                 web.approve_override(call, request).await?;
                 "Override approved and active."
             }
             "withdraw-override" => {
                 let override_id = id;
-                let request = RevokeOverrideRequest {
-                    request_id,
-                    override_id,
-                };
-                web.revoke_override(visitor.call(REVOKE_OVERRIDE)?, request)
-                    .await?;
+                let request = RevokeOverrideRequest { request_id, override_id };
+                web.revoke_override(visitor.call(REVOKE_OVERRIDE)?, request).await?;
                 "Override withdrawn."
             }
             _ => {
                 let change_id = id;
-                let request = WithdrawChangeRequest {
-                    request_id,
-                    change_id,
-                };
-                web.withdraw_change(visitor.call(WITHDRAW)?, request)
-                    .await?;
+                let request = WithdrawChangeRequest { request_id, change_id };
+                web.withdraw_change(visitor.call(WITHDRAW)?, request).await?;
                 "Change withdrawn."
             }
         };

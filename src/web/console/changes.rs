@@ -56,16 +56,10 @@ where
     F: Future<Output = Result<Markup, Failure>>,
 {
     if fields.get("what") == "propose" {
-        return propose(visitor, fields, change)
-            .await
-            .map(FormOutcome::Submitted);
+        return propose(visitor, fields, change).await.map(FormOutcome::Submitted);
     }
     let effect = effect(visitor, &change, &Titles::new(visitor)).await?;
-    if visitor
-        .web
-        .needs_approval(visitor.call(PROPOSE)?, change)
-        .await?
-    {
+    if visitor.web.needs_approval(visitor.call(PROPOSE)?, change).await? {
         return Ok(FormOutcome::NeedsApproval(html! {
             p { "Nothing has changed yet. This change permits additional use of personal data, so \
                 a second person must approve it. To continue, "
@@ -130,15 +124,10 @@ pub async fn propose(
 ) -> Result<Markup, Failure> {
     let request = ProposeChangeRequest {
         request_id: String::new(),
-        change: Some(PendingChange {
-            change: Some(change.clone()),
-        }),
+        change: Some(PendingChange { change: Some(change.clone()) }),
         reason: fields.get("reason").to_owned(),
     };
-    let response = visitor
-        .web
-        .propose_change(visitor.call(PROPOSE)?, request)
-        .await?;
+    let response = visitor.web.propose_change(visitor.call(PROPOSE)?, request).await?;
     Ok(html! {
         p { "Approval requested. The change takes effect once someone else approves it." }
         @for line in labels::change_effect(&change, response.unlink_effect.as_ref()) {
@@ -247,9 +236,7 @@ pub async fn read_current<T>(
 ) -> Result<Option<T>, Failure> {
     let (namespace, call) = (convert::namespace(namespace)?, visitor.call(PROPOSE)?);
     let need = Requirement::within(Permission::Registry, &namespace, AccessScope::Any);
-    let result = visitor
-        .web
-        .read(&call, need, |state, _| Ok(read(state, &namespace)));
+    let result = visitor.web.read(&call, need, |state, _| Ok(read(state, &namespace)));
     result.await
 }
 

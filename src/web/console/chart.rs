@@ -14,12 +14,7 @@ use super::components::{DAY, number, table, unix_timestamp};
 
 /// Renders one labeled bar per entry.
 pub fn bars(title: &str, numbers: &[(String, u64)]) -> Markup {
-    let largest = numbers
-        .iter()
-        .map(|entry| entry.1)
-        .max()
-        .unwrap_or_default()
-        .max(1);
+    let largest = numbers.iter().map(|entry| entry.1).max().unwrap_or_default().max(1);
     html! {
         table.chart {
             caption { (title) }
@@ -81,11 +76,7 @@ impl Trend {
             let index = usize::try_from((day_number(day.day) - start) / days_per_column);
             if let Some(column) = index.ok().and_then(|index| columns.get_mut(index)) {
                 let counts = day.counts.unwrap_or_default();
-                column.opt_outs += if listed {
-                    counts.listed
-                } else {
-                    counts.opt_outs
-                };
+                column.opt_outs += if listed { counts.listed } else { counts.opt_outs };
                 column.opt_ins += counts.opt_ins;
             }
         }
@@ -106,10 +97,7 @@ impl Trend {
     }
 
     pub fn chart(&self) -> Markup {
-        let totals = self
-            .columns
-            .iter()
-            .map(|column| column.opt_outs + column.opt_ins);
+        let totals = self.columns.iter().map(|column| column.opt_outs + column.opt_ins);
         let top = axis_maximum(totals.max().unwrap_or(0));
         // Round up, so that every nonzero value is visible.
         let height = |count: u64| (count * 200).div_ceil(top);
@@ -154,16 +142,8 @@ impl Trend {
             let date = html! { (day(&column.first_day)) };
             vec![date, number(column.opt_outs), number(column.opt_ins)]
         });
-        let heading = if self.days_per_column == 1 {
-            "Day"
-        } else {
-            "Starting on"
-        };
-        table(
-            "Requests over time",
-            &[heading, self.series, "Opt-ins"],
-            rows,
-        )
+        let heading = if self.days_per_column == 1 { "Day" } else { "Starting on" };
+        table("Requests over time", &[heading, self.series, "Opt-ins"], rows)
     }
 }
 

@@ -60,9 +60,7 @@ async fn try_check(visitor: &Visitor) -> Result<TrialCheck, Failure> {
     if !visitor.web.authority().health().borrow().ready {
         return Ok(TrialCheck::Skipped("this node is not ready".to_owned()));
     }
-    let purposes = visitor
-        .web
-        .list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
+    let purposes = visitor.web.list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
     let request = match TrialCheck::request(&purposes.await?) {
         Ok(request) => request,
         Err(skipped) => return Ok(skipped),
@@ -72,23 +70,12 @@ async fn try_check(visitor: &Visitor) -> Result<TrialCheck, Failure> {
 }
 
 fn content(response: &StatusResponse, trial: &TrialCheck) -> Markup {
-    let rows = response
-        .members
-        .iter()
-        .map(|node| member_row(node, &response.leader_id));
+    let rows = response.members.iter().map(|node| member_row(node, &response.leader_id));
     let mut findings = examine(response, None);
     findings.retain(|(_, finding)| !response.alarms.contains(finding));
     findings.extend(trial.caveat().map(|caveat| (Severity::Note, caveat)));
-    let columns = [
-        "Node",
-        "Ready",
-        "Lag",
-        "Log size",
-        "Free disk",
-        "State hash",
-        "Certificate",
-        "Version",
-    ];
+    let columns =
+        ["Node", "Ready", "Lag", "Log size", "Free disk", "State hash", "Certificate", "Version"];
     html! {
         h1 { "Cluster" }
         p.soft {

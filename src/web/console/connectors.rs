@@ -18,10 +18,7 @@ pub const NAV_ITEM: NavItem = NavItem {
     path: "/console/connectors",
     name: "Connectors",
     permissions: &[Watch, Cluster],
-    equivalents: &[
-        "refrain sync status",
-        "refrain.v1.SyncService/ListConnectors",
-    ],
+    equivalents: &["refrain sync status", "refrain.v1.SyncService/ListConnectors"],
 };
 
 const LIST: CallPolicy = CallPolicy::of("SyncService/ListConnectors");

@@ -42,11 +42,7 @@ pub fn violations(events: &[Event], titles: &Titles) -> Markup {
             html! { (event.principal) },
         ]
     });
-    table(
-        "Violations",
-        &["Time", "Service", "Violation", "Purpose", "Reported by"],
-        rows,
-    )
+    table("Violations", &["Time", "Service", "Violation", "Purpose", "Reported by"], rows)
 }
 
 /// Renders a human-readable description of an event.

@@ -8,13 +8,8 @@ use refrain_proto::v1::{Channel, Signal};
 use super::{titles::Titles, visitor::Visitor};
 use crate::fields::Fields;
 
-const SOURCES: [Signal; 5] = [
-    Signal::User,
-    Signal::ListUnsubscribe,
-    Signal::Gpc,
-    Signal::Operator,
-    Signal::Import,
-];
+const SOURCES: [Signal; 5] =
+    [Signal::User, Signal::ListUnsubscribe, Signal::Gpc, Signal::Operator, Signal::Import];
 
 fn source_name(source: Signal) -> &'static str {
     labels::short_enum_name(source.as_str_name(), "SIGNAL_")

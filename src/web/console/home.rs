@@ -84,10 +84,7 @@ impl Overview {
     /// Loads all parts concurrently. If one fails, the others are still shown, because the alarms
     /// in particular may explain the failure.
     async fn load(visitor: &Visitor) -> Self {
-        let request = GetStatisticsRequest {
-            totals: true,
-            ..Default::default()
-        };
+        let request = GetStatisticsRequest { totals: true, ..Default::default() };
         let (status, connectors, pending, overrides, scores, types, anomalies, statistics) = tokio::join!(
             cluster::status(visitor),
             connectors::list(visitor),
@@ -108,17 +105,13 @@ impl Overview {
         let pending = loaded(pending, failure).unwrap_or_default();
         page.pending = pending.0.len() + pending.1.len();
         page.overrides = loaded(overrides, failure).unwrap_or_default();
-        page.overrides
-            .retain(|entry| entry.state() == OverrideState::Active);
+        page.overrides.retain(|entry| entry.state() == OverrideState::Active);
         page.scores = loaded(scores, failure);
-        let mut findings = loaded(types, failure)
-            .into_iter()
-            .flat_map(|report| report.findings());
+        let mut findings = loaded(types, failure).into_iter().flat_map(|report| report.findings());
         page.has_type_mistakes = findings.any(|(severity, _)| severity == Severity::Fix);
         page.anomalies = loaded(anomalies, failure).unwrap_or_default();
         let week_ago = visitor.now() - 7 * DAY;
-        page.anomalies
-            .retain(|event| event.received_at.is_some_and(|at| at.seconds >= week_ago));
+        page.anomalies.retain(|event| event.received_at.is_some_and(|at| at.seconds >= week_ago));
         page.statistics = loaded(statistics, &mut page.statistics_failure);
         page
     }
@@ -188,20 +181,14 @@ impl Overview {
             items.push(item(true, text, cluster::NAV_ITEM.path, "View cluster"));
         }
         let scores = self.scores.iter().flatten();
-        let mut violators: Vec<_> = scores
-            .filter(|score| !score.violations.is_empty())
-            .collect();
+        let mut violators: Vec<_> = scores.filter(|score| !score.violations.is_empty()).collect();
         violators.sort_by_key(|score| services::rank(Some(score)));
         for score in violators.iter().take(MAX_NAMED) {
             let kinds = score.violations.iter().map(|tally| {
                 let times = pluralize(tally.count, "time");
                 format!("{} ({times})", events::violation(tally.kind()))
             });
-            let name = if score.service.is_empty() {
-                "Other services"
-            } else {
-                &score.service
-            };
+            let name = if score.service.is_empty() { "Other services" } else { &score.service };
             let text = html! {
                 strong { (name) } " " (kinds.collect::<Vec<_>>().join(" and "))
                 " in the last 7 days."
@@ -229,12 +216,7 @@ impl Overview {
         }
         let reports = self.connectors.as_deref().unwrap_or_default();
         for text in connector_problems(reports) {
-            items.push(item(
-                true,
-                text,
-                connectors::NAV_ITEM.path,
-                "View connectors",
-            ));
+            items.push(item(true, text, connectors::NAV_ITEM.path, "View connectors"));
         }
         for text in site_audits::problems(&self.site_audits) {
             items.push(item(true, text, site_audits::PATH, "View audits"));
@@ -243,21 +225,12 @@ impl Overview {
             let text = html! { (pluralize(self.pending as u64, "proposal")) " awaiting approval." };
             items.push(item(false, text, approvals::NAV_ITEM.path, "Review"));
         }
-        if let Some(latest) = self
-            .anomalies
-            .first()
-            .and_then(|event| event.anomaly.as_ref())
-        {
+        if let Some(latest) = self.anomalies.first().and_then(|event| event.anomaly.as_ref()) {
             let text = html! {
                 "Unusual activity: " (labels::anomaly(latest.kind()))
                 @if self.anomalies.len() > 1 { ", among others" } "."
             };
-            items.push(item(
-                false,
-                text,
-                anomalies::NAV_ITEM.path,
-                "View anomalies",
-            ));
+            items.push(item(false, text, anomalies::NAV_ITEM.path, "View anomalies"));
         }
         items
     }
@@ -327,10 +300,7 @@ fn cluster_health(status: &StatusResponse) -> Markup {
 }
 
 fn connector_health(connectors: &[Connector]) -> Markup {
-    let unhealthy = connectors
-        .iter()
-        .filter(|connector| !connector.healthy)
-        .count();
+    let unhealthy = connectors.iter().filter(|connector| !connector.healthy).count();
     let shown = unhealthy.max(MAX_NAMED);
     html! {
         section aria-labelledby="connectors" {

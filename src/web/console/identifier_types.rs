@@ -16,14 +16,9 @@ const NAMESPACES: CallPolicy = CallPolicy::of("RegistryService/ListNamespaces");
 pub async fn type_report(visitor: &Visitor) -> Result<TypeReport, Failure> {
     let web = &visitor.web;
     let services = web.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
-    let namespaces = async {
-        web.list_namespaces(visitor.call(NAMESPACES)?, ListNamespacesRequest {})
-            .await
-    };
-    Ok(TypeReport {
-        services: services.await?,
-        namespaces: namespaces.await.unwrap_or_default(),
-    })
+    let namespaces =
+        async { web.list_namespaces(visitor.call(NAMESPACES)?, ListNamespacesRequest {}).await };
+    Ok(TypeReport { services: services.await?, namespaces: namespaces.await.unwrap_or_default() })
 }
 
 /// Renders a warning if the types that `update` declares omit one that has been written.
@@ -37,9 +32,9 @@ pub async fn omitted_types(
     };
     let warning = match type_report(visitor).await {
         Ok(report) => report.omitted_types(namespace, update),
-        Err(failure) => Some(format!(
-            "cannot compare the declared types with the written ones: {failure}"
-        )),
+        Err(failure) => {
+            Some(format!("cannot compare the declared types with the written ones: {failure}"))
+        }
     };
     html! { @if let Some(warning) = warning { strong { (capitalize(&warning)) "." } " " } }
 }

@@ -26,10 +26,7 @@ impl Visitor {
         // The principal may have been revoked while the content was read.
         let content = self.ensure_valid().and(content);
         let (error_status, content) = match (notice, content) {
-            (_, Err(failure)) => (
-                Some(failure.info().status),
-                components::error_notice(&failure),
-            ),
+            (_, Err(failure)) => (Some(failure.info().status), components::error_notice(&failure)),
             (Notice::Failed(failure), Ok(content)) => (Some(failure.info().status), content),
             (_, Ok(content)) => (None, content),
         };
@@ -77,10 +74,7 @@ impl Visitor {
     /// Renders the role switch of a demo node, and nothing on any other node.
     fn demo_role_switch(&self, current: &NavItem) -> Markup {
         let principals = self.web.parts().principals.current();
-        let mut names = principals
-            .demo_roles()
-            .iter()
-            .map(|role| role.principal().as_str());
+        let mut names = principals.demo_roles().iter().map(|role| role.principal().as_str());
         let other = names.find(|name| *name != self.name());
         html! {
             @if let Some(other) = other {

@@ -70,13 +70,7 @@ const MENU: [(&str, &[(&NavItem, Icon)]); 4] = [
             (&audit::NAV_ITEM, Icon::CLOCK),
         ],
     ),
-    (
-        "Governance",
-        &[
-            (&approvals::NAV_ITEM, Icon::CHECK),
-            (&overrides::NAV_ITEM, Icon::PAUSE),
-        ],
-    ),
+    ("Governance", &[(&approvals::NAV_ITEM, Icon::CHECK), (&overrides::NAV_ITEM, Icon::PAUSE)]),
     (
         "Settings",
         &[
@@ -94,27 +88,15 @@ pub fn routes() -> Router<WebState> {
         .route("/console/", get(erased(home::show)))
         .merge(person::routes())
         .merge(reports::routes())
-        .route(
-            lists::NAV_ITEM.path,
-            get(erased(lists::show)).post(erased(lists::undo)),
-        )
-        .route(
-            lists::import::PATH,
-            get(erased(lists::show)).post(erased(lists::import::handle)),
-        )
-        .route(
-            lists::scrub::PATH,
-            get(erased(lists::show)).post(erased(lists::scrub::handle)),
-        )
+        .route(lists::NAV_ITEM.path, get(erased(lists::show)).post(erased(lists::undo)))
+        .route(lists::import::PATH, get(erased(lists::show)).post(erased(lists::import::handle)))
+        .route(lists::scrub::PATH, get(erased(lists::show)).post(erased(lists::scrub::handle)))
         .route(
             namespaces::NAV_ITEM.path,
             get(erased(namespaces::show)).post(erased(namespaces::submit)),
         )
         .route(namespaces::PREVIEW_PATH, get(erased(namespaces::preview)))
-        .route(
-            "/console/receipts/{revision}",
-            get(erased(receipts::download)),
-        )
+        .route("/console/receipts/{revision}", get(erased(receipts::download)))
         .route(
             approvals::NAV_ITEM.path,
             get(erased(approvals::show)).post(erased(approvals::decide)),
@@ -123,24 +105,15 @@ pub fn routes() -> Router<WebState> {
             overrides::NAV_ITEM.path,
             get(erased(overrides::show)).post(erased(overrides::submit)),
         )
-        .route(
-            purposes::NAV_ITEM.path,
-            get(erased(purposes::show)).post(erased(purposes::submit)),
-        )
+        .route(purposes::NAV_ITEM.path, get(erased(purposes::show)).post(erased(purposes::submit)))
         .route(services::NAV_ITEM.path, get(erased(services::show)))
         .route(connectors::NAV_ITEM.path, get(erased(connectors::show)))
         .route(anomalies::NAV_ITEM.path, get(erased(anomalies::show)))
         .route(audit::NAV_ITEM.path, get(erased(audit::show)))
-        .route(
-            EXPORT_PATH,
-            get(erased(audit::export)).post(erased(audit::export)),
-        )
+        .route(EXPORT_PATH, get(erased(audit::export)).post(erased(audit::export)))
         .route(cluster::NAV_ITEM.path, get(erased(cluster::show)))
         .route("/console/revision", get(erased(revision)))
-        .route(
-            "/console/sign-in",
-            get(erased(home::show)).post(erased(sign_in::submit)),
-        )
+        .route("/console/sign-in", get(erased(home::show)).post(erased(sign_in::submit)))
         .route("/console/sign-out", post(erased(sign_in::sign_out)))
         .route(sign_in::SSO_PATH, get(erased(sso::begin)))
         .route(OIDC_CALLBACK_PATH, get(erased(sso::callback)))
@@ -151,10 +124,6 @@ pub fn routes() -> Router<WebState> {
 async fn revision(visitor: Visitor) -> (StatusCode, String) {
     let authority = visitor.web.authority();
     let is_ready = authority.health().borrow().ready;
-    let status = if is_ready {
-        StatusCode::OK
-    } else {
-        StatusCode::SERVICE_UNAVAILABLE
-    };
+    let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, authority.revision().to_string())
 }

@@ -53,15 +53,9 @@ const ADD: CallPolicy = CallPolicy::of("RegistryService/AddNamespace");
 const CONFIGURE: CallPolicy = CallPolicy::of("RegistryService/ConfigureNamespace");
 
 async fn list_all(visitor: &Visitor) -> Result<Vec<(String, NamespaceSettings)>, Failure> {
-    let response = visitor
-        .web
-        .list_namespaces(visitor.call(LIST)?, ListNamespacesRequest {})
-        .await?;
-    Ok(response
-        .namespaces
-        .into_iter()
-        .zip(response.settings)
-        .collect())
+    let response =
+        visitor.web.list_namespaces(visitor.call(LIST)?, ListNamespacesRequest {}).await?;
+    Ok(response.namespaces.into_iter().zip(response.settings).collect())
 }
 
 /// Returns a namespace's declared identifier types, if the visitor may read them.
@@ -100,11 +94,7 @@ pub async fn selector(visitor: &Visitor, selected_name: &str) -> Markup {
 }
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    visitor.page(
-        &NAV_ITEM,
-        &Notice::None,
-        content(&visitor, &fields, false).await,
-    )
+    visitor.page(&NAV_ITEM, &Notice::None, content(&visitor, &fields, false).await)
 }
 
 pub async fn preview(visitor: Visitor, ctx: PageContext, Path(name): Path<String>) -> Response {
@@ -120,9 +110,7 @@ async fn authorize_preview(visitor: &Visitor, name: &str) -> Result<(), Failure>
     let need = Requirement::within(Check, &namespace, AccessScope::Any);
     visitor
         .web
-        .read(&call, need, |state, _| {
-            state.namespace_settings(&namespace).map(drop)
-        })
+        .read(&call, need, |state, _| state.namespace_settings(&namespace).map(drop))
         .await?;
     visitor.ensure_valid()
 }
@@ -151,11 +139,7 @@ async fn content(
 ) -> Result<Markup, Failure> {
     let mut namespaces = list_all(visitor).await?;
     namespaces.sort_by_cached_key(|(name, settings)| {
-        if has_parent(settings) {
-            (settings.parent.clone(), true)
-        } else {
-            (name.clone(), false)
-        }
+        if has_parent(settings) { (settings.parent.clone(), true) } else { (name.clone(), false) }
     });
     let titles = Titles::new(visitor);
     let can_edit = |name: &str| visitor.has_all_purposes(Registry, name);
@@ -181,9 +165,8 @@ async fn content(
             },
         ]
     });
-    let selected_name = namespaces
-        .iter()
-        .find(|(name, _)| name == fields.get("name") && can_edit(name));
+    let selected_name =
+        namespaces.iter().find(|(name, _)| name == fields.get("name") && can_edit(name));
     Ok(html! {
         h1 { "Namespaces" }
         p.soft { "Use namespaces to keep the data of different companies or brands separate. An \
@@ -214,28 +197,12 @@ fn edit_form(
     needs_approval: bool,
 ) -> Markup {
     let days = current.ask_again_after_days().to_string();
-    let parent = if has_parent(current) {
-        &current.parent
-    } else {
-        ""
-    };
+    let parent = if has_parent(current) { &current.parent } else { "" };
     let inputs = [
         ("parent", "Parent namespace", parent),
-        (
-            "gpc",
-            "Global Privacy Control purposes",
-            &current.gpc_purposes.join(" "),
-        ),
-        (
-            "linked",
-            "Linked identifier types",
-            &current.linked_types.join(" "),
-        ),
-        (
-            "days",
-            "Days to wait after an opt-out before asking for consent again",
-            &days,
-        ),
+        ("gpc", "Global Privacy Control purposes", &current.gpc_purposes.join(" ")),
+        ("linked", "Linked identifier types", &current.linked_types.join(" ")),
+        ("days", "Days to wait after an opt-out before asking for consent again", &days),
         ("country", "Default phone country", &current.phone_country),
         (
             "identifier_types",
@@ -269,11 +236,7 @@ fn edit_form(
 pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
     let (notice, fields, needs_approval) =
         changes::form_state(handle_form(&visitor, &fields).await, fields);
-    visitor.page(
-        &NAV_ITEM,
-        &notice,
-        content(&visitor, &fields, needs_approval).await,
-    )
+    visitor.page(&NAV_ITEM, &notice, content(&visitor, &fields, needs_approval).await)
 }
 
 async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, Failure> {
@@ -282,29 +245,14 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
             request_id: String::new(),
             namespace: fields.get("new").to_owned(),
         };
-        let response = visitor
-            .web
-            .add_namespace(visitor.call(ADD)?, request)
-            .await?;
-        let message = if response.changed {
-            " was added."
-        } else {
-            " already exists."
-        };
-        return Ok(FormOutcome::Submitted(
-            html! { p { (names([fields.get("new")])) (message) } },
-        ));
+        let response = visitor.web.add_namespace(visitor.call(ADD)?, request).await?;
+        let message = if response.changed { " was added." } else { " already exists." };
+        return Ok(FormOutcome::Submitted(html! { p { (names([fields.get("new")])) (message) } }));
     }
     let namespace = fields.get("name").to_owned();
-    let parent = if fields.has("parent") {
-        fields.get("parent")
-    } else {
-        NO_PARENT
-    };
+    let parent = if fields.has("parent") { fields.get("parent") } else { NO_PARENT };
     let current = changes::read_current(visitor, &namespace, |state, namespace| {
-        Some(responses::settings(
-            &state.namespace_settings(namespace).ok()?,
-        ))
+        Some(responses::settings(&state.namespace_settings(namespace).ok()?))
     });
     let current = current.await?.unwrap_or_default();
     // The API needs a reserved word to empty a list, but rejects it at older feature levels.
@@ -337,15 +285,8 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
             );
         }
         let omitted = omitted_types(visitor, &namespace, settings.as_ref()).await;
-        let request = ConfigureNamespaceRequest {
-            request_id: String::new(),
-            namespace,
-            settings,
-        };
-        visitor
-            .web
-            .configure_namespace(visitor.call(CONFIGURE)?, request)
-            .await?;
+        let request = ConfigureNamespaceRequest { request_id: String::new(), namespace, settings };
+        visitor.web.configure_namespace(visitor.call(CONFIGURE)?, request).await?;
         Ok(html! { p { "Settings saved." } p { (omitted) } })
     };
     changes::submit(visitor, fields, change, apply).await

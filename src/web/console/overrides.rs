@@ -117,10 +117,7 @@ pub async fn list(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
         visitor.web.audit_overrides(visitor.call(AUDIT)?).await
     } else {
         let call = visitor.call(LIST)?;
-        visitor
-            .web
-            .list_overrides(call, ListOverridesRequest {})
-            .await
+        visitor.web.list_overrides(call, ListOverridesRequest {}).await
     };
     Ok(response?.overrides)
 }
@@ -194,10 +191,7 @@ fn unseen_warning(services: &[String]) -> Markup {
 
 /// Renders a checkbox per purpose, or a text input if the user is not permitted to list purposes.
 fn purposes_input(visitor: &Visitor, fields: &Fields, titles: &Titles) -> Markup {
-    let (registry, selected) = (
-        visitor.web.authority().registry(),
-        selected_purposes(fields),
-    );
+    let (registry, selected) = (visitor.web.authority().registry(), selected_purposes(fields));
     html! {
         @if visitor.has_permission(PURPOSES.permissions) {
             fieldset.choices {
@@ -275,9 +269,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             visitor.web.revoke_override(call, request).await?;
             return Ok(html! { p { "Override revoked. Opt-outs apply again." } });
         }
-        let hours = fields
-            .optional_number("hours")?
-            .ok_or(Input::NumberInvalid)?;
+        let hours = fields.optional_number("hours")?.ok_or(Input::NumberInvalid)?;
         let request = ProposeOverrideRequest {
             request_id: String::new(),
             scope: Some(OverrideScope {
@@ -298,11 +290,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
     };
     let result: Result<Markup, Failure> = result.await;
     // Keep the user's input if the request failed.
-    let form_values = if result.is_ok() {
-        Fields::default()
-    } else {
-        fields
-    };
+    let form_values = if result.is_ok() { Fields::default() } else { fields };
     let notice = result.map_or_else(Notice::Failed, Notice::Success);
     render(&visitor, &form_values, &notice).await
 }

@@ -16,10 +16,7 @@ const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
 
 pub async fn download(visitor: Visitor, Path(revision): Path<u64>, fields: Fields) -> Response {
     let result = async {
-        let request = GetReceiptRequest {
-            revision,
-            namespace: fields.get("namespace").to_owned(),
-        };
+        let request = GetReceiptRequest { revision, namespace: fields.get("namespace").to_owned() };
         let result = visitor.web.get_receipt(visitor.call(RECEIPT)?, request);
         let receipt = result.await?.receipt.ok_or(Failure::Panicked)?;
         receipt::to_json(&receipt).map_err(|_| Failure::Panicked)

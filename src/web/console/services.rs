@@ -53,19 +53,14 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
     let mistakes = mistakes(&report);
     let mut services = report.services.services;
     let scores = scores(visitor).await?;
-    let scores: BTreeMap<&str, &ServiceScore> = scores
-        .iter()
-        .map(|entry| (entry.service.as_str(), entry))
-        .collect();
+    let scores: BTreeMap<&str, &ServiceScore> =
+        scores.iter().map(|entry| (entry.service.as_str(), entry)).collect();
     let violations = violations(visitor, service, 50).await?;
     // Also list services that report using personal data but never perform checks. Those services
     // are the most important ones to review.
     for name in scores.keys() {
         if !services.iter().any(|seen| seen.service == *name) {
-            services.push(ServiceSeen {
-                service: (*name).to_owned(),
-                ..Default::default()
-            });
+            services.push(ServiceSeen { service: (*name).to_owned(), ..Default::default() });
         }
     }
     services.sort_by_key(|seen| {
@@ -76,25 +71,13 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
         (rank(score), below_floor, is_assessed, calls)
     });
     let mut kinds = BTreeMap::<String, u64>::new();
-    let chosen = scores
-        .values()
-        .filter(|entry| service.is_empty() || entry.service == service);
+    let chosen = scores.values().filter(|entry| service.is_empty() || entry.service == service);
     for tally in chosen.flat_map(|entry| &entry.violations) {
-        *kinds
-            .entry(capitalize(events::violation(tally.kind())))
-            .or_default() += tally.count;
+        *kinds.entry(capitalize(events::violation(tally.kind()))).or_default() += tally.count;
     }
-    let rows = services
-        .iter()
-        .map(|seen| service_row(seen, scores.get(seen.service.as_str()).copied()));
-    let columns = [
-        "Service",
-        "Last 7 days",
-        "Score",
-        "Calls",
-        "Purpose list",
-        "Last call",
-    ];
+    let rows =
+        services.iter().map(|seen| service_row(seen, scores.get(seen.service.as_str()).copied()));
+    let columns = ["Service", "Last 7 days", "Score", "Calls", "Purpose list", "Last call"];
     Ok(html! {
         h1 { "Services" }
         p.soft { "See which services check people's preferences before using their data, and \
@@ -160,23 +143,15 @@ fn service_row(seen: &ServiceSeen, assessed: Option<&ServiceScore>) -> Vec<Marku
 
 /// Returns the most recent violations of `service`, or of all services if `service` is empty.
 async fn violations(visitor: &Visitor, service: &str, limit: u32) -> Result<Vec<Event>, Failure> {
-    let request = ListViolationsRequest {
-        service: service.to_owned(),
-        limit,
-        ..Default::default()
-    };
-    let response = visitor
-        .web
-        .list_violations(visitor.call(VIOLATIONS)?, request);
+    let request =
+        ListViolationsRequest { service: service.to_owned(), limit, ..Default::default() };
+    let response = visitor.web.list_violations(visitor.call(VIOLATIONS)?, request);
     Ok(response.await?.events)
 }
 
 /// Returns each service's score for the last week.
 pub async fn scores(visitor: &Visitor) -> Result<Vec<ServiceScore>, Failure> {
-    let request = GetScoresRequest {
-        service: String::new(),
-        hours: SCORE_WINDOW_HOURS,
-    };
+    let request = GetScoresRequest { service: String::new(), hours: SCORE_WINDOW_HOURS };
     let response = visitor.web.get_scores(visitor.call(SCORES)?, request);
     Ok(response.await?.scores)
 }
@@ -184,16 +159,10 @@ pub async fn scores(visitor: &Visitor) -> Result<Vec<ServiceScore>, Failure> {
 /// Returns the number of violations that ignored an opt-out, and the number of all violations.
 fn count_violations(score: &ServiceScore) -> (u64, u64) {
     use ViolationKind::{AfterOptOut, ExpiredOverride, StaleStamp};
-    score
-        .violations
-        .iter()
-        .fold((0, 0), |(ignored, all), tally| {
-            let is_ignored = matches!(tally.kind(), AfterOptOut | StaleStamp | ExpiredOverride);
-            (
-                ignored + tally.count * u64::from(is_ignored),
-                all + tally.count,
-            )
-        })
+    score.violations.iter().fold((0, 0), |(ignored, all), tally| {
+        let is_ignored = matches!(tally.kind(), AfterOptOut | StaleStamp | ExpiredOverride);
+        (ignored + tally.count * u64::from(is_ignored), all + tally.count)
+    })
 }
 
 /// Returns a key that sorts the worst service first.

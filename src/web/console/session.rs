@@ -153,18 +153,14 @@ fn three_parts(text: &[u8]) -> Option<[&[u8]; 3]> {
 /// Uses the cookie name as associated data, so that a value cannot be replayed in a different
 /// cookie.
 fn payload<'a>(cookie: &'a str, msg: &'a [u8]) -> Payload<'a, 'a> {
-    Payload {
-        msg,
-        aad: cookie.as_bytes(),
-    }
+    Payload { msg, aad: cookie.as_bytes() }
 }
 
 /// Returns the value of the named request cookie, if present.
 pub fn cookie_value<'a>(headers: &'a HeaderMap, cookie: &str) -> Option<&'a str> {
     let cookies = headers.get_all(header::COOKIE).iter();
-    let mut pairs = cookies
-        .filter_map(|value| value.to_str().ok())
-        .flat_map(|line| line.split(';'));
+    let mut pairs =
+        cookies.filter_map(|value| value.to_str().ok()).flat_map(|line| line.split(';'));
     pairs.find_map(|pair| pair.trim().strip_prefix(cookie)?.strip_prefix('='))
 }
 
@@ -172,11 +168,7 @@ pub fn cookie_value<'a>(headers: &'a HeaderMap, cookie: &str) -> Option<&'a str>
 pub fn session_value(headers: &HeaderMap) -> Option<String> {
     let mut value = cookie_value(headers, SESSION)?.to_owned();
     if value.starts_with(COMPRESSED) {
-        value.extend(
-            OVERFLOW_COOKIES
-                .iter()
-                .filter_map(|name| cookie_value(headers, name)),
-        );
+        value.extend(OVERFLOW_COOKIES.iter().filter_map(|name| cookie_value(headers, name)));
     }
     Some(value)
 }
@@ -184,27 +176,17 @@ pub fn session_value(headers: &HeaderMap) -> Option<String> {
 /// Returns the `Set-Cookie` headers that store `value`, or that delete the cookie if `value` is
 /// empty. For the session cookie, also replaces or deletes the overflow cookies.
 pub fn set(cookie: &str, mut value: &str, encrypted: bool) -> impl Iterator<Item = HeaderValue> {
-    let overflow = OVERFLOW_COOKIES
-        .into_iter()
-        .filter(move |_| cookie == SESSION);
-    [cookie]
-        .into_iter()
-        .chain(overflow)
-        .filter_map(move |name| {
-            let (part, rest) = value
-                .split_at_checked(limits::MAX_SESSION_COOKIE_BYTES)
-                .unwrap_or((value, ""));
-            value = rest;
-            set_one(name, part, encrypted)
-        })
+    let overflow = OVERFLOW_COOKIES.into_iter().filter(move |_| cookie == SESSION);
+    [cookie].into_iter().chain(overflow).filter_map(move |name| {
+        let (part, rest) =
+            value.split_at_checked(limits::MAX_SESSION_COOKIE_BYTES).unwrap_or((value, ""));
+        value = rest;
+        set_one(name, part, encrypted)
+    })
 }
 
 fn set_one(cookie: &str, value: &str, encrypted: bool) -> Option<HeaderValue> {
-    let seconds = if value.is_empty() {
-        0
-    } else {
-        limits::SESSION_TTL_MS / 1_000
-    };
+    let seconds = if value.is_empty() { 0 } else { limits::SESSION_TTL_MS / 1_000 };
     let secure = if encrypted { "; Secure" } else { "" };
     let cookie = format!(
         "{cookie}={value}; Path=/console; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}"
@@ -225,9 +207,7 @@ mod tests {
             sso_login_at: None,
             token: Zeroizing::new(token.to_vec()),
         };
-        let value = key
-            .seal(SESSION, &contents(b"a token"), [1; NONCE])
-            .unwrap();
+        let value = key.seal(SESSION, &contents(b"a token"), [1; NONCE]).unwrap();
         assert!(!value.contains("token"));
         let opened = |key: &SessionKey, value: &str, now| {
             let contents = key.open(SESSION, value, Millis(now));
@@ -248,10 +228,7 @@ mod tests {
         let long = vec![b'a'; limits::MAX_SESSION_COOKIE_BYTES];
         assert_eq!(key.seal(SESSION, &contents(&long), [1; NONCE]), None);
         let other = key.open(SSO_LOGIN, &value, Millis(0));
-        assert!(
-            other.is_none(),
-            "a session must not decrypt under another cookie name"
-        );
+        assert!(other.is_none(), "a session must not decrypt under another cookie name");
     }
 
     #[test]

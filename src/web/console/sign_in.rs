@@ -79,11 +79,7 @@ fn sso_url(issuer: &Issuer, next: &str) -> String {
 /// Renders an error page for a failure that signing in would not fix.
 pub fn failure_page(failure: &Failure) -> Response {
     let status = failure.info().status;
-    standalone_page(
-        status,
-        "Unable to continue",
-        &components::error_message(failure),
-    )
+    standalone_page(status, "Unable to continue", &components::error_message(failure))
 }
 
 /// Renders the error page that is shown when a node with no configured principals receives a
@@ -117,13 +113,7 @@ pub async fn submit(State(web): State<WebState>, headers: HeaderMap, fields: Fie
         return with_cookie(redirect, session::DEMO_ROLE, name, is_encrypted(&headers));
     }
     let token = fields.get("token").as_bytes();
-    start_session(
-        &web,
-        token,
-        None,
-        fields.get("next"),
-        is_encrypted(&headers),
-    )
+    start_session(&web, token, None, fields.get("next"), is_encrypted(&headers))
 }
 
 /// Authenticates `token` and starts a session. `sso_login_at` is set if the token was just issued
@@ -174,12 +164,7 @@ fn landing_page(next: &str) -> &'static str {
 
 /// Signs out by clearing the session cookie.
 pub async fn sign_out(headers: HeaderMap) -> Response {
-    with_cookie(
-        components::see_other("/console"),
-        SESSION,
-        "",
-        is_encrypted(&headers),
-    )
+    with_cookie(components::see_other("/console"), SESSION, "", is_encrypted(&headers))
 }
 
 pub fn with_cookie(mut response: Response, cookie: &str, value: &str, encrypted: bool) -> Response {

@@ -52,10 +52,7 @@ async fn redirect_to_issuer(web: &WebState, issuer: &str, next: &str) -> anyhow:
         discovered.1.authorization_endpoint
     };
     let url = url.context("the issuer's discovery document has no `authorization_endpoint`")?;
-    ensure!(
-        issuer.allows_endpoint(&url),
-        "the issuer's `authorization_endpoint` must use HTTPS"
-    );
+    ensure!(issuer.allows_endpoint(&url), "the issuer's `authorization_endpoint` must use HTTPS");
     let mut random = [0; 32 + 24];
     web.parts().entropy.fill(&mut random);
     let (verifier, nonce) = random.split_at(32);
@@ -83,12 +80,7 @@ async fn redirect_to_issuer(web: &WebState, issuer: &str, next: &str) -> anyhow:
         ("code_challenge_method", "S256"),
     ];
     let redirect = components::see_other(&with_query(&url, &fields));
-    Ok(with_cookie(
-        redirect,
-        SSO_LOGIN,
-        &cookie,
-        is_encrypted(&redirect_url),
-    ))
+    Ok(with_cookie(redirect, SSO_LOGIN, &cookie, is_encrypted(&redirect_url)))
 }
 
 /// Handles the redirect back from the issuer.
@@ -112,10 +104,7 @@ pub async fn callback(
     };
     if fields.has("error") {
         let message = [fields.get("error"), fields.get("error_description")].join(" ");
-        let message = format!(
-            "Your identity provider rejected the sign-in: {}",
-            message.trim()
-        );
+        let message = format!("Your identity provider rejected the sign-in: {}", message.trim());
         return sign_in_page(&web, Some(&message), &login.next);
     }
     match exchange_code(&web, &login, fields.get("code").to_owned()).await {
@@ -147,10 +136,7 @@ async fn exchange_code(
         let (http, configuration) = configuration(&issuer)?;
         let url = configuration.token_endpoint.as_deref();
         let url = url.context("the issuer's discovery document has no `token_endpoint`")?;
-        ensure!(
-            issuer.allows_endpoint(url),
-            "the issuer's `token_endpoint` must use HTTPS"
-        );
+        ensure!(issuer.allows_endpoint(url), "the issuer's `token_endpoint` must use HTTPS");
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", &*code),

@@ -31,11 +31,7 @@ impl Titles {
             .map(|purpose| title(&pages, &registry, purpose.name.as_str()))
             .filter_map(|title| seen.replace(title))
             .collect();
-        Self {
-            pages,
-            registry,
-            ambiguous,
-        }
+        Self { pages, registry, ambiguous }
     }
 
     /// Returns a purpose's title, followed by its name if another purpose has the same title.
@@ -44,11 +40,7 @@ impl Titles {
             return "all purposes".to_owned();
         }
         let title = title(&self.pages, &self.registry, name);
-        if self.ambiguous.contains(&title) {
-            format!("{title} ({name})")
-        } else {
-            title
-        }
+        if self.ambiguous.contains(&title) { format!("{title} ({name})") } else { title }
     }
 
     /// Renders comma-separated titles, each with the purpose's name as its tooltip.

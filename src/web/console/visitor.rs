@@ -76,10 +76,7 @@ impl Visitor {
     /// for approvals.
     pub fn has_global_permission(&self, permission: Permission) -> bool {
         let needs = Requirement::everywhere(permission).into();
-        self.web
-            .authority()
-            .authorize(self.call.caller(), &needs)
-            .is_ok()
+        self.web.authority().authorize(self.call.caller(), &needs).is_ok()
     }
 
     pub fn caller(&self) -> &Caller {
@@ -125,9 +122,8 @@ impl FromRequestParts<WebState> for Visitor {
     async fn from_request_parts(parts: &mut Parts, web: &WebState) -> Result<Self, Response> {
         let cookie = session::session_value(&parts.headers);
         let now = web.parts().clock.now();
-        let session = cookie
-            .as_ref()
-            .and_then(|value| web.shared.session.open(session::SESSION, value, now));
+        let session =
+            cookie.as_ref().and_then(|value| web.shared.session.open(session::SESSION, value, now));
         let bearer = match &session {
             Some(contents) => Bearer::Token(&contents.token),
             None => Bearer::Missing,
@@ -184,9 +180,7 @@ fn demo_role(web: &WebState, caller: &Caller, headers: &HeaderMap) -> Option<Cal
     let principals = is_local(caller).then(|| web.parts().principals.current())?;
     let roles = principals.demo_roles();
     let name = session::cookie_value(headers, session::DEMO_ROLE);
-    let selected = roles
-        .iter()
-        .find(|role| Some(role.principal().as_str()) == name);
+    let selected = roles.iter().find(|role| Some(role.principal().as_str()) == name);
     selected.or(roles.first()).cloned()
 }
 
@@ -257,14 +251,7 @@ mod tests {
             (&[("sec-fetch-site", "same-origin")][..], true),
             (&[("sec-fetch-site", "same-site")], false),
             (&[("sec-fetch-site", "cross-site")], false),
-            (
-                &[
-                    ("sec-fetch-site", "cross-site"),
-                    ("origin", "http://a:1"),
-                    ("host", "a:1"),
-                ],
-                false,
-            ),
+            (&[("sec-fetch-site", "cross-site"), ("origin", "http://a:1"), ("host", "a:1")], false),
             (&[("origin", "http://a:1"), ("host", "a:1")], true),
             (&[("origin", "http://a:2"), ("host", "a:1")], false),
             (&[("origin", "null"), ("host", "a:1")], false),

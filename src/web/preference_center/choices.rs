@@ -39,11 +39,7 @@ pub async fn visit(
     let holder = LinkHolder {
         tokens,
         namespace,
-        call: Call::new(
-            Caller::link(page_link_permissions(link.for_site))?,
-            ctx.deadline,
-            None,
-        ),
+        call: Call::new(Caller::link(page_link_permissions(link.for_site))?, ctx.deadline, None),
         link,
     };
     if mailer::is_link_request(ctx) {
@@ -112,9 +108,8 @@ impl LinkHolder {
             tokens: self.writable_tokens(),
             purposes: convert::purposes(&ctx.form.all("off"))?,
         };
-        let (purposes, outcome) = web
-            .unsubscribe(link, Vec::new(), Signal::User, ctx.deadline.step())
-            .await?;
+        let (purposes, outcome) =
+            web.unsubscribe(link, Vec::new(), Signal::User, ctx.deadline.step()).await?;
         // If the preferences cannot be shown, fall through to a plain confirmation of the opt-out.
         if let SubmitOutcome::Applied(CommandOutcome::Preference(result)) = &outcome
             && ctx.accepts_html()
@@ -122,18 +117,9 @@ impl LinkHolder {
         {
             let (receipt, _) = web.receipt_for_write(&self.call, namespace, result).await;
             let notice = receipts::saved(ctx, receipt.as_ref());
-            return Ok(page(
-                ctx,
-                StatusCode::OK,
-                &switches.form(ctx, purpose, &notice),
-            ));
+            return Ok(page(ctx, StatusCode::OK, &switches.form(ctx, purpose, &notice)));
         }
-        Ok(one_click::accepted(
-            ctx,
-            &purposes,
-            &outcome,
-            &mailer::request_button(ctx),
-        ))
+        Ok(one_click::accepted(ctx, &purposes, &outcome, &mailer::request_button(ctx)))
     }
 
     async fn turn_on(&self, ctx: &PageContext, purpose: &str) -> Result<Response, Failure> {
@@ -143,11 +129,7 @@ impl LinkHolder {
         let changed = html! { p.said role="alert" { (ctx.text("changed")) } };
         let consent = switches.consent(ctx, purpose);
         let Some(consent) = consent.filter(|_| switches.match_submitted_form(ctx)) else {
-            return Ok(page(
-                ctx,
-                StatusCode::CONFLICT,
-                &switches.form(ctx, purpose, &changed),
-            ));
+            return Ok(page(ctx, StatusCode::CONFLICT, &switches.form(ctx, purpose, &changed)));
         };
         let request = SetOptInRequest {
             request_id: ctx.form.get("request_id").to_owned(),
@@ -155,10 +137,7 @@ impl LinkHolder {
             identifiers: self.link.subject.identifiers.clone(),
             purposes: consent.purposes,
             consent_text: consent.text,
-            evidence: Some(Evidence {
-                statement: consent.statement,
-                ..ctx.client_evidence()
-            }),
+            evidence: Some(Evidence { statement: consent.statement, ..ctx.client_evidence() }),
             // Prevents a resubmitted form from revoking a newer opt-out.
             if_last_revision: Some(ctx.form.number("last_revision")),
             schema_version: ctx.web.authority().registry().schema_version(),
@@ -174,10 +153,7 @@ impl LinkHolder {
             "REQUEST_ID_REUSED",
         ];
         let (code, notice) = match ctx.web.set_opt_in(self.call.clone(), request).await {
-            Ok(result) => (
-                StatusCode::OK,
-                receipts::saved(ctx, result.receipt.as_ref()),
-            ),
+            Ok(result) => (StatusCode::OK, receipts::saved(ctx, result.receipt.as_ref())),
             Err(Failure::Rejected(rejection)) if stale_reasons.contains(&rejection.reason()) => {
                 (StatusCode::CONFLICT, changed)
             }

@@ -11,10 +11,7 @@ use super::context::PageContext;
 const CONFIRM: (&str, &str) = ("Confirm", "Yes");
 
 pub async fn visit(ctx: &mut PageContext, text: &str, body: Body) -> Result<Response, Failure> {
-    let opt_in = ctx
-        .web
-        .verify_confirmation_link(text, ctx.deadline.step())
-        .await?;
+    let opt_in = ctx.web.verify_confirmation_link(text, ctx.deadline.step()).await?;
     ctx.namespace = opt_in.namespace.to_string();
     let purposes = ctx.list(&ctx.web.describe_purposes(&opt_in.opt_in));
     if !ctx.is_post() {
@@ -29,19 +26,14 @@ pub async fn visit(ctx: &mut PageContext, text: &str, body: Body) -> Result<Resp
     if !ctx.form.pairs().any(|field| field == CONFIRM) {
         return Err(Input::LinkBodyInvalid.into());
     }
-    let confirmed = ctx
-        .web
-        .confirm(opt_in, ctx.client_evidence(), ctx.deadline.step());
+    let confirmed = ctx.web.confirm(opt_in, ctx.client_evidence(), ctx.deadline.step());
     let Err(failure) = confirmed.await else {
         let content = html! { (purposes) p.note { (ctx.text("confirmed_note")) } };
         return Ok(ctx.page(StatusCode::OK, "confirmed", &content));
     };
     let name = match &failure {
         Failure::Rejected(rejection)
-            if matches!(
-                rejection.reason(),
-                "OPTED_OUT_SINCE" | "EXPRESSED_AT_REQUIRED"
-            ) =>
+            if matches!(rejection.reason(), "OPTED_OUT_SINCE" | "EXPRESSED_AT_REQUIRED") =>
         {
             "left_since"
         }

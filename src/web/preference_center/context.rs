@@ -37,11 +37,8 @@ impl FromRequestParts<WebState> for PageContext {
 
     async fn from_request_parts(parts: &mut Parts, web: &WebState) -> Result<Self, Infallible> {
         let query = Fields::from_query(&parts.uri);
-        let preferred = format!(
-            "{},{}",
-            query.get("lang"),
-            header_value(&parts.headers, "accept-language")
-        );
+        let preferred =
+            format!("{},{}", query.get("lang"), header_value(&parts.headers, "accept-language"));
         let pages = web.parts().pages.current();
         Ok(Self {
             web: web.clone(),
@@ -87,9 +84,7 @@ impl PageContext {
         let key = self.pages.description_key(&registry, &self.language, name);
         let text = match name {
             "*" => self.text("everything"),
-            _ => self
-                .pages()
-                .purpose_description(&self.language, &key, description),
+            _ => self.pages().purpose_description(&self.language, &key, description),
         };
         text.replace(['\n', '\r', '\t'], " ")
     }
@@ -131,9 +126,7 @@ impl PageContext {
         Evidence {
             statement: String::new(),
             ip_address: address.map_or_else(String::new, |address| address.to_string()),
-            user_agent: user_agent
-                .take(limits::MAX_EVIDENCE_USER_AGENT_BYTES)
-                .collect(),
+            user_agent: user_agent.take(limits::MAX_EVIDENCE_USER_AGENT_BYTES).collect(),
         }
     }
 }

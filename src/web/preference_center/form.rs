@@ -93,12 +93,7 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
             r#type: "email".to_owned(),
             form: Some(Form::Value(ctx.form.get("email").to_owned())),
         }]);
-        if ctx
-            .web
-            .local_converter(&link.namespace)
-            .tokens(&address)
-            .is_ok()
-        {
+        if ctx.web.local_converter(&link.namespace).tokens(&address).is_ok() {
             ctx.web.shared.public.forms.count()?;
             // Without a quorum, the opt-out is spooled with the local settings. An address has the
             // same token under any settings, and a child that is missed consults its parent.
@@ -107,10 +102,8 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
             let converter = converter.unwrap_or_else(|_| ctx.web.local_converter(&link.namespace));
             link.tokens = converter.write_tokens(&address)?;
             let children = converter.child_tokens(&address).await;
-            let (purposes, outcome) = ctx
-                .web
-                .unsubscribe(link, children, Signal::User, deadline)
-                .await?;
+            let (purposes, outcome) =
+                ctx.web.unsubscribe(link, children, Signal::User, deadline).await?;
             // Replay discards a misspelled name, so do not acknowledge one that this node lacks.
             let has_namespace = converter.settings.index.is_some() || ctx.namespace == "default";
             if matches!(outcome, SubmitOutcome::Spooled)
@@ -144,22 +137,15 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
             button type="submit" { (ctx.text("form_button")) }
         }
     };
-    let code = if ctx.is_post() {
-        StatusCode::BAD_REQUEST
-    } else {
-        StatusCode::OK
-    };
+    let code = if ctx.is_post() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
     // A browser cannot stop email, for example, so such a form always needs an address.
-    let (registry, tags) = (
-        ctx.web.authority().registry(),
-        ctx.pages().tag_purposes(&ctx.namespace),
-    );
+    let (registry, tags) =
+        (ctx.web.authority().registry(), ctx.pages().tag_purposes(&ctx.namespace));
     let related = tags.iter().flat_map(|tag| registry.related(tag));
-    let stops_tags = tags.iter().chain(related).any(|tag| {
-        purposes
-            .iter()
-            .any(|(name, _)| name.is_within(tag) || tag.is_within(name))
-    });
+    let stops_tags = tags
+        .iter()
+        .chain(related)
+        .any(|tag| purposes.iter().any(|(name, _)| name.is_within(tag) || tag.is_within(name)));
     let script = stops_tags.then_some(include_str!("form.js"));
     Ok(ctx.page_with_script(code, "form", &content, script))
 }

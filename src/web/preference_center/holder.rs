@@ -70,9 +70,7 @@ impl LinkHolder {
                     region,
                 };
                 let is_valid = state.evaluation_time(at) < self.link.expires_at;
-                is_valid
-                    .then(|| map(state, state.preferences_of(tokens, &query)?))
-                    .transpose()
+                is_valid.then(|| map(state, state.preferences_of(tokens, &query)?)).transpose()
             },
         );
         result.await

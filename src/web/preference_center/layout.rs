@@ -18,18 +18,9 @@ use crate::sanitize;
 /// Headers set on every response, including non-HTML responses.
 const HEADERS: [(HeaderName, HeaderValue); 4] = [
     (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-    (
-        header::REFERRER_POLICY,
-        HeaderValue::from_static("no-referrer"),
-    ),
-    (
-        HeaderName::from_static("x-robots-tag"),
-        HeaderValue::from_static("noindex"),
-    ),
-    (
-        header::X_CONTENT_TYPE_OPTIONS,
-        HeaderValue::from_static("nosniff"),
-    ),
+    (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
+    (HeaderName::from_static("x-robots-tag"), HeaderValue::from_static("noindex")),
+    (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
 ];
 
 impl PageContext {
@@ -98,15 +89,8 @@ impl PageContext {
             "default-src 'none'; style-src {}; {}img-src data:; form-action 'self'; \
              frame-ancestors {}; base-uri 'none'",
             hash(&style),
-            script.map_or_else(String::new, |script| format!(
-                "script-src {}; ",
-                hash(script)
-            )),
-            if framed {
-                pages.sites.join(" ")
-            } else {
-                "'none'".to_owned()
-            },
+            script.map_or_else(String::new, |script| format!("script-src {}; ", hash(script))),
+            if framed { pages.sites.join(" ") } else { "'none'".to_owned() },
         );
         let headers = [
             (header::CONTENT_TYPE, "text/html; charset=utf-8"),
@@ -165,9 +149,7 @@ impl PageContext {
             // Allowing any origin is safe here, because the signed link is the only credential and
             // cookies are not used.
             let any_origin = HeaderValue::from_static("*");
-            response
-                .headers_mut()
-                .insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, any_origin);
+            response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, any_origin);
         }
         response
     }
@@ -186,11 +168,7 @@ impl PageContext {
             Failure::Input(_) | Failure::Transport(_) | Failure::Denied(_) => "refused",
             // Offer a retry, which is safe whether or not the first attempt was applied.
             _ if self.is_post() => {
-                return self.page(
-                    code,
-                    "later",
-                    &self.button("later_button", self.form.pairs()),
-                );
+                return self.page(code, "later", &self.button("later_button", self.form.pairs()));
             }
             _ => {
                 return self.page(
@@ -207,18 +185,11 @@ impl PageContext {
 fn style(brand: &Brand) -> String {
     let colors = |color: Option<Color>| {
         color.map_or_else(String::new, |color| {
-            format!(
-                ":root {{ --act: #{}; --on: {}; }}",
-                hex::encode(color.0),
-                text_color(color)
-            )
+            format!(":root {{ --act: #{}; --on: {}; }}", hex::encode(color.0), text_color(color))
         })
     };
     let (light, dark) = (colors(brand.color), colors(brand.color_dark));
-    format!(
-        "{}{light} @media (prefers-color-scheme: dark) {{ {dark} }}",
-        include_str!("style.css")
-    )
+    format!("{}{light} @media (prefers-color-scheme: dark) {{ {dark} }}", include_str!("style.css"))
 }
 
 /// Returns black or white, whichever is more legible on the given color. One of the two always has
@@ -228,9 +199,5 @@ fn text_color(Color(parts): Color) -> &'static str {
         dark @ ..=0.04045 => dark / 12.92,
         light => ((light + 0.055) / 1.055).powf(2.4),
     });
-    if 0.2126 * red + 0.7152 * green + 0.0722 * blue > 0.179 {
-        "#000"
-    } else {
-        "#fff"
-    }
+    if 0.2126 * red + 0.7152 * green + 0.0722 * blue > 0.179 { "#000" } else { "#fff" }
 }

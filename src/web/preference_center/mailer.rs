@@ -127,11 +127,7 @@ pub async fn request_link(
             })
         });
         if !matches!(result.await, Ok(Ok(()))) {
-            return Ok(ctx.page(
-                StatusCode::BAD_GATEWAY,
-                "later",
-                &ctx.button("later_button", []),
-            ));
+            return Ok(ctx.page(StatusCode::BAD_GATEWAY, "later", &ctx.button("later_button", [])));
         }
     }
     Ok(ctx.page(StatusCode::OK, "sent", &html! {}))
@@ -140,27 +136,19 @@ pub async fn request_link(
 /// Posts `body` to the mailer, signed according to the Standard Webhooks specification.
 fn send_webhook(web: &WebState, body: &str) -> anyhow::Result<()> {
     let pages = web.parts().pages.current();
-    let mailer = pages
-        .mailer
-        .as_ref()
-        .context("no mailer is configured in the `pages` file")?;
+    let mailer = pages.mailer.as_ref().context("no mailer is configured in the `pages` file")?;
     let (id, at) = (web.request_id("")?, web.parts().clock.now().0 / 1_000);
     let mac =
         Hmac::<Sha256>::new_from_slice(&mailer.secret)?.chain_update(format!("{id}.{at}.{body}"));
     let headers = [
         ("webhook-id", id.to_string()),
         ("webhook-timestamp", at.to_string()),
-        (
-            "webhook-signature",
-            format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes())),
-        ),
+        ("webhook-signature", format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()))),
     ];
     let is_local = mailer.url.starts_with("http:");
-    Web::new(
-        mailer.ca_file.as_deref(),
-        is_local,
-        limits::MAILER_TIMEOUT,
-        0,
-    )?
-    .tell(&mailer.url, &headers, body)
+    Web::new(mailer.ca_file.as_deref(), is_local, limits::MAILER_TIMEOUT, 0)?.tell(
+        &mailer.url,
+        &headers,
+        body,
+    )
 }

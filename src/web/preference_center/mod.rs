@@ -61,31 +61,13 @@ impl PublicLimits {
 /// Returns the preference center's routes. Trailing characters that mail clients append to links,
 /// such as `/`, `.` or `>`, are ignored.
 pub fn routes() -> Router<WebState> {
-    let visit = || {
-        get(erased(visit))
-            .post(erased(visit))
-            .fallback(other_method)
-    };
+    let visit = || get(erased(visit)).post(erased(visit)).fallback(other_method);
     Router::new()
-        .route(
-            "/u/",
-            get(erased(home))
-                .post(erased(self::visit))
-                .fallback(other_method),
-        )
+        .route("/u/", get(erased(home)).post(erased(self::visit)).fallback(other_method))
         .route("/u/refrain.js", get(erased(site::script::serve)))
-        .route(
-            "/u/defaults/{namespace}",
-            get(erased(site::defaults::serve)),
-        )
-        .route(
-            "/u/verify",
-            get(erased(receipts::visit)).post(erased(receipts::visit)),
-        )
-        .route(
-            "/u/form/{name}",
-            get(erased(form::visit)).post(erased(form::visit)),
-        )
+        .route("/u/defaults/{namespace}", get(erased(site::defaults::serve)))
+        .route("/u/verify", get(erased(receipts::visit)).post(erased(receipts::visit)))
+        .route("/u/form/{name}", get(erased(form::visit)).post(erased(form::visit)))
         .route("/u/{link}", visit())
         .route("/u/{link}/", visit())
         .route("/u/{link}/{*rest}", visit())
@@ -117,9 +99,7 @@ async fn visit(mut ctx: PageContext, params: PathParams, body: Body) -> Response
     // Redirect to the same URL without the `send` parameter. Forms post to the current URL, so if
     // `send` remained, submitting a form would request another email.
     if !ctx.is_post() && ctx.query.has("send") {
-        return ctx.response(Ok(
-            Redirect::to(&format!("?lang={}", ctx.language)).into_response()
-        ));
+        return ctx.response(Ok(Redirect::to(&format!("?lang={}", ctx.language)).into_response()));
     }
     let text = link_from_path(params);
     let web = ctx.web.clone();

@@ -45,15 +45,9 @@ async fn unsubscribe(ctx: &PageContext, link: UnsubscribeLink) -> Result<Respons
     // mail clients. Mail clients do not retry, so the opt-out is spooled if it cannot be committed
     // now.
     if ctx.is_post() {
-        let (purposes, outcome) = web
-            .unsubscribe(link, Vec::new(), Signal::ListUnsubscribe, deadline)
-            .await?;
-        return Ok(accepted(
-            ctx,
-            &purposes,
-            &outcome,
-            &mailer::request_button(ctx),
-        ));
+        let (purposes, outcome) =
+            web.unsubscribe(link, Vec::new(), Signal::ListUnsubscribe, deadline).await?;
+        return Ok(accepted(ctx, &purposes, &outcome, &mailer::request_button(ctx)));
     }
     let purposes = web.unsubscribe_purposes(&link, deadline).await?;
     let content = html! {

@@ -51,11 +51,8 @@ pub fn entries<'a>(
         let steps = path(name).filter(|step| shown.contains_key(step));
         let mut position: Vec<_> = steps.map(|step| (ranks.get(step), step)).collect();
         position.reverse();
-        let entry = Entry {
-            purpose,
-            depth: position.len() - 1,
-            covers_hidden: covering.contains(name),
-        };
+        let entry =
+            Entry { purpose, depth: position.len() - 1, covers_hidden: covering.contains(name) };
         ordered.insert(position, entry);
     }
     ordered.into_values().collect()

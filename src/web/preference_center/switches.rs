@@ -61,20 +61,13 @@ impl Switches {
     ) -> Self {
         let mut decisions = BTreeMap::<&str, Vec<_>>::new();
         for decision in preferences.iter().flat_map(|response| &response.decisions) {
-            decisions
-                .entry(&decision.purpose)
-                .or_default()
-                .push(decision);
+            decisions.entry(&decision.purpose).or_default().push(decision);
         }
         let mut switches = Self::build(ctx, |purpose| {
             let decisions = decisions.get(purpose.name.as_str())?;
             Some((
-                decisions
-                    .iter()
-                    .any(|decision| decision.decision() == Decision::Allow),
-                decisions
-                    .iter()
-                    .any(|decision| decision.reason() == Reason::DefaultDeny),
+                decisions.iter().any(|decision| decision.decision() == Decision::Allow),
+                decisions.iter().any(|decision| decision.reason() == Reason::DefaultDeny),
             ))
         });
         for switch in switches.items.iter_mut().filter(|switch| switch.allowed) {
@@ -95,9 +88,7 @@ impl Switches {
 
     /// Builds the switches of a person without preferences.
     pub fn defaults(ctx: &PageContext) -> Self {
-        Self::build(ctx, |purpose| {
-            Some((!purpose.default_deny, purpose.default_deny))
-        })
+        Self::build(ctx, |purpose| Some((!purpose.default_deny, purpose.default_deny)))
     }
 
     /// `decide` returns whether a purpose is allowed, and whether its default denies it.
@@ -160,14 +151,8 @@ impl Switches {
     /// rejected.
     fn digest(&self, ctx: &PageContext) -> String {
         let switches = self.items.iter().filter(|switch| !switch.covers_hidden);
-        let texts = switches.map(|switch| {
-            (
-                &switch.name,
-                &switch.title,
-                &switch.description,
-                &switch.consent_text,
-            )
-        });
+        let texts = switches
+            .map(|switch| (&switch.name, &switch.title, &switch.description, &switch.consent_text));
         let displayed = format!("{} {:?}", heading(ctx), texts.collect::<Vec<_>>());
         hex::encode(&Sha256::digest(displayed)[..16])
     }
@@ -181,16 +166,10 @@ impl Switches {
         if self.group(name).next()?.covers_hidden {
             return None;
         }
-        let mut consent = Consent {
-            purposes: Vec::new(),
-            text: String::new(),
-            statement: heading(ctx),
-        };
+        let mut consent =
+            Consent { purposes: Vec::new(), text: String::new(), statement: heading(ctx) };
         for switch in self.group(name).take(limits::MAX_PURPOSES_PER_REQUEST) {
-            let line = format!(
-                "\n{} ({}): {}",
-                switch.name, switch.title, switch.description
-            );
+            let line = format!("\n{} ({}): {}", switch.name, switch.title, switch.description);
             let fits = consent.statement.len() + line.len() <= limits::MAX_EVIDENCE_STATEMENT_BYTES;
             let text = &switch.consent_text;
             let same_text = text.is_empty() || consent.text.is_empty() || *text == consent.text;
@@ -300,12 +279,8 @@ fn toggle(ctx: &PageContext, switch: &Switch, on: bool, pressed: &str) -> Markup
 }
 
 fn heading(ctx: &PageContext) -> String {
-    let displayed = [
-        &ctx.brand().name,
-        ctx.text("choices_title"),
-        ctx.text("choices"),
-        ctx.text("consent"),
-    ];
+    let displayed =
+        [&ctx.brand().name, ctx.text("choices_title"), ctx.text("choices"), ctx.text("consent")];
     format!(
         "The person turned on a switch in the preference center, which showed this text \
          (language `{}`):\n{}",

@@ -25,24 +25,14 @@ async fn put_purpose_is_listed_by_rest_and_grpc() {
     assert_eq!(done["changed"], true);
     assert_eq!(done["purpose"]["name"], "marketing.post");
     let again = json(&node, "PUT", path, &definition).await.ok();
-    assert_eq!(
-        (&again["changed"], again.get("event_id")),
-        (&json!(false), None)
-    );
+    assert_eq!((&again["changed"], again.get("event_id")), (&json!(false), None));
 
     let listed = get(&node, "/admin/v1/purposes").await.ok();
     let grpc = node.registry().list_purposes(ListPurposesRequest {}).await;
     let grpc = grpc.expect("purposes").into_inner();
     assert_eq!(listed["schema_version"], grpc.schema_version);
-    assert_eq!(
-        listed["purposes"].as_array().expect("purposes").len(),
-        grpc.purposes.len()
-    );
-    assert!(
-        grpc.purposes
-            .iter()
-            .any(|one| one.name == "marketing.post" && one.default_deny())
-    );
+    assert_eq!(listed["purposes"].as_array().expect("purposes").len(), grpc.purposes.len());
+    assert!(grpc.purposes.iter().any(|one| one.name == "marketing.post" && one.default_deny()));
 }
 
 #[tokio::test]
@@ -52,39 +42,14 @@ async fn invalid_purposes_change_nothing() {
         |deny: bool, essential: bool| json!({ "default_deny": deny, "essential": essential });
     for (name, body, status, reason) in [
         ("Post", definition(true, false), 400, "PURPOSE_INVALID"),
-        (
-            "nothing.post",
-            definition(true, false),
-            409,
-            "PARENT_UNKNOWN",
-        ),
+        ("nothing.post", definition(true, false), 409, "PARENT_UNKNOWN"),
         ("profiling", definition(false, false), 409, "WIDENS_ALLOW"),
         ("marketing", definition(false, true), 409, "WIDENS_ALLOW"),
-        (
-            "sale.post",
-            definition(false, true),
-            409,
-            "ESSENTIAL_MISPLACED",
-        ),
+        ("sale.post", definition(false, true), 409, "ESSENTIAL_MISPLACED"),
         // An omitted field must not default to a value that allows processing.
-        (
-            "post",
-            json!({ "essential": false }),
-            400,
-            "MESSAGE_INVALID",
-        ),
-        (
-            "post",
-            json!({ "default_deny": true }),
-            400,
-            "MESSAGE_INVALID",
-        ),
-        (
-            "post",
-            json!({ "default_deny": 1, "essential": false }),
-            400,
-            "MESSAGE_INVALID",
-        ),
+        ("post", json!({ "essential": false }), 400, "MESSAGE_INVALID"),
+        ("post", json!({ "default_deny": true }), 400, "MESSAGE_INVALID"),
+        ("post", json!({ "default_deny": 1, "essential": false }), 400, "MESSAGE_INVALID"),
     ] {
         let response = json(&node, "PUT", &format!("/admin/v1/purposes/{name}"), &body).await;
         response.assert_rejected(status, reason);
@@ -97,10 +62,7 @@ async fn namespace_is_added_and_configured() {
     let node = Node::start().await;
     let path = "/admin/v1/namespaces/shop";
     let added = json(&node, "PUT", path, &json!({})).await.ok();
-    assert_eq!(
-        (&added["changed"], &added["revision"]),
-        (&json!(true), &json!(2))
-    );
+    assert_eq!((&added["changed"], &added["revision"]), (&json!(true), &json!(2)));
     let again = json(&node, "PUT", path, &json!({})).await.ok();
     assert_eq!(again["changed"], false);
     assert_eq!(again.get("event_id"), None);
@@ -115,35 +77,16 @@ async fn namespace_is_added_and_configured() {
     let settings = json!({ "gpc_purposes": more }).to_string();
     let put = |path: &'static str| {
         let (node, key, settings) = (&node, key.clone(), settings.clone());
-        async move {
-            send(
-                node,
-                "PUT",
-                path,
-                &[JSON, ("idempotency-key", &key)],
-                settings,
-            )
-            .await
-        }
+        async move { send(node, "PUT", path, &[JSON, ("idempotency-key", &key)], settings).await }
     };
     let set = put(path).await.ok();
-    assert_eq!(
-        (&set["changed"], &set["request_id"]),
-        (&json!(true), &json!(key))
-    );
+    assert_eq!((&set["changed"], &set["request_id"]), (&json!(true), &json!(key)));
     assert_eq!(put(path).await.ok(), set, "a retry is idempotent");
-    put("/admin/v1/namespaces/bank")
-        .await
-        .assert_rejected(409, "REQUEST_ID_REUSED");
+    put("/admin/v1/namespaces/bank").await.assert_rejected(409, "REQUEST_ID_REUSED");
 
     let both = json!({ "gpc_purposes": ["sale", "sharing", "advertising"] });
-    let both = json(&node, "PUT", "/admin/v1/namespaces/bank", &both)
-        .await
-        .ok();
-    assert_eq!(
-        (&both["changed"], &both["revision"]),
-        (&json!(true), &json!(5))
-    );
+    let both = json(&node, "PUT", "/admin/v1/namespaces/bank", &both).await.ok();
+    assert_eq!((&both["changed"], &both["revision"]), (&json!(true), &json!(5)));
 
     let listed = get(&node, "/admin/v1/namespaces").await.ok();
     let named = |name: &str| -> Value {
@@ -152,14 +95,8 @@ async fn namespace_is_added_and_configured() {
     };
     assert_eq!(named("shop"), json!(more));
     assert_eq!(named("bank"), json!(["sale", "sharing", "advertising"]));
-    let grpc = node
-        .registry()
-        .list_namespaces(ListNamespacesRequest {})
-        .await;
-    assert_eq!(
-        grpc.expect("namespaces").into_inner().namespaces,
-        ["bank", "default", "shop"]
-    );
+    let grpc = node.registry().list_namespaces(ListNamespacesRequest {}).await;
+    assert_eq!(grpc.expect("namespaces").into_inner().namespaces, ["bank", "default", "shop"]);
 }
 
 #[tokio::test]
@@ -177,10 +114,7 @@ async fn namespace_settings_are_listed() {
     .await;
     let listed = get(&node, "/admin/v1/namespaces").await.ok();
     let brand = &listed["namespaces"][0];
-    assert_eq!(
-        (&brand["name"], &brand["parent"]),
-        (&json!("brand"), &json!("company"))
-    );
+    assert_eq!((&brand["name"], &brand["parent"]), (&json!("brand"), &json!("company")));
     assert_eq!(brand["linked_types"][3], "card");
     assert_eq!(listed["namespaces"][1]["ask_again_after_days"], 30);
 }
@@ -192,20 +126,14 @@ async fn invalid_namespace_requests_report_their_outcome() {
         let node = &node;
         async move { json(node, "PUT", path, &body).await }
     };
-    put("/admin/v1/namespaces/No", json!({}))
-        .await
-        .assert_rejected(400, "NAMESPACE_INVALID");
+    put("/admin/v1/namespaces/No", json!({})).await.assert_rejected(400, "NAMESPACE_INVALID");
     put("/admin/v1/namespaces/shop", json!({ "gpc": [] }))
         .await
         .assert_rejected(400, "MESSAGE_INVALID");
     assert_eq!(revision(&node).await, 1, "the state must not change");
     // This request adds the namespace and then fails on the invalid settings. Because the request
     // was partly applied, its outcome must not be `not_applied`.
-    let half = put(
-        "/admin/v1/namespaces/shop",
-        json!({ "gpc_purposes": ["nothing"] }),
-    )
-    .await;
+    let half = put("/admin/v1/namespaces/shop", json!({ "gpc_purposes": ["nothing"] })).await;
     half.assert_status(404);
     assert_eq!(half.json()["outcome"], "unknown");
     assert_eq!(revision(&node).await, 2);
@@ -220,18 +148,9 @@ async fn schema_floor_is_previewed_raised_and_enforced() {
     let version = listed["schema_version"].clone();
     let floor = json!({ "purpose": "marketing", "version": version });
 
-    let dry = json(&node, "PUT", &format!("{path}?dry_run=true"), &floor)
-        .await
-        .ok();
-    assert_eq!(
-        (&dry["changed"], dry["refused"].is_array()),
-        (&json!(false), true)
-    );
-    assert_eq!(
-        revision(&node).await,
-        1,
-        "a dry run must not change the state"
-    );
+    let dry = json(&node, "PUT", &format!("{path}?dry_run=true"), &floor).await.ok();
+    assert_eq!((&dry["changed"], dry["refused"].is_array()), (&json!(false), true));
+    assert_eq!(revision(&node).await, 1, "a dry run must not change the state");
     let set = json(&node, "PUT", path, &floor).await.ok();
     assert_eq!(set["changed"], true);
     assert_eq!(get(&node, path).await.ok()["floors"], json!([floor]));
@@ -244,51 +163,22 @@ async fn schema_floor_is_previewed_raised_and_enforced() {
     let problem = old.assert_rejected(409, "SCHEMA_TOO_OLD");
     assert_eq!(problem["schema_version_needed"], version.to_string());
     let follow = "/v1/default/changes?from=1&purpose=marketing&service=page";
-    get(&node, follow)
-        .await
-        .assert_rejected(409, "SCHEMA_TOO_OLD");
+    get(&node, follow).await.assert_rejected(409, "SCHEMA_TOO_OLD");
     let everything = json!({ "version": version });
     json(&node, "PUT", path, &everything).await.ok();
     let token = format!("1:{}", "0".repeat(32));
     let history = format!("/v1/default/subjects/{token}/events?service=page");
-    get(&node, &history)
-        .await
-        .assert_rejected(409, "SCHEMA_TOO_OLD");
+    get(&node, &history).await.assert_rejected(409, "SCHEMA_TOO_OLD");
     let history = format!("{history}&schema_version={version}");
     assert_eq!(get(&node, &history).await.ok()["events"], json!([]));
 
     for (query, body, status, reason) in [
-        (
-            "",
-            json!({ "purpose": "marketing", "version": 0 }),
-            409,
-            "WIDENS_ALLOW",
-        ),
+        ("", json!({ "purpose": "marketing", "version": 0 }), 409, "WIDENS_ALLOW"),
         ("", json!({ "version": 99 }), 409, "SCHEMA_UNKNOWN"),
-        (
-            "",
-            json!({ "purpose": "nothing", "version": 1 }),
-            404,
-            "PURPOSE_UNKNOWN",
-        ),
-        (
-            "",
-            json!({ "purpose": "marketing" }),
-            400,
-            "MESSAGE_INVALID",
-        ),
-        (
-            "?dry_run=maybe",
-            json!({ "version": 1 }),
-            400,
-            "QUERY_INVALID",
-        ),
-        (
-            "?dryrun=true",
-            json!({ "version": 1 }),
-            400,
-            "QUERY_INVALID",
-        ),
+        ("", json!({ "purpose": "nothing", "version": 1 }), 404, "PURPOSE_UNKNOWN"),
+        ("", json!({ "purpose": "marketing" }), 400, "MESSAGE_INVALID"),
+        ("?dry_run=maybe", json!({ "version": 1 }), 400, "QUERY_INVALID"),
+        ("?dryrun=true", json!({ "version": 1 }), 400, "QUERY_INVALID"),
     ] {
         let response = json(&node, "PUT", &format!("{path}{query}"), &body).await;
         response.assert_rejected(status, reason);
@@ -311,17 +201,12 @@ async fn widening_change_needs_second_approver() {
     let listed = send_as(&node, "bob", "GET", path, &json!(null)).await.ok();
     assert_eq!(listed["changes"][0]["change_id"], id);
     assert_eq!(listed["changes"][0]["proposed_by"], "ada");
-    assert_eq!(
-        listed["changes"][0]["change"]["purpose"]["name"],
-        "profiling"
-    );
+    assert_eq!(listed["changes"][0]["change"]["purpose"]["name"], "profiling");
 
     let approve = format!("{path}/{id}/approve");
     let alone = send_as(&node, "ada", "POST", &approve, &json!(null)).await;
     alone.assert_rejected(409, "SECOND_PRINCIPAL_REQUIRED");
-    let approved = send_as(&node, "bob", "POST", &approve, &json!(null))
-        .await
-        .ok();
+    let approved = send_as(&node, "bob", "POST", &approve, &json!(null)).await.ok();
     assert!(approved["event_id"].is_string());
     let again = send_as(&node, "bob", "POST", &approve, &json!(null)).await;
     again.assert_rejected(404, "CHANGE_UNKNOWN");
@@ -331,23 +216,13 @@ async fn widening_change_needs_second_approver() {
     let proposed = send_as(&node, "ada", "POST", path, &less).await.ok();
     let listed = send_as(&node, "bob", "GET", path, &json!(null)).await.ok();
     assert_eq!(listed["changes"][0]["change"], less);
-    let approve = format!(
-        "{path}/{}/approve",
-        proposed["change_id"].as_str().expect("id")
-    );
-    send_as(&node, "bob", "POST", &approve, &json!(null))
-        .await
-        .ok();
+    let approve = format!("{path}/{}/approve", proposed["change_id"].as_str().expect("id"));
+    send_as(&node, "bob", "POST", &approve, &json!(null)).await.ok();
     let namespaces = send_as(&node, "ada", "GET", "/admin/v1/namespaces", &json!(null)).await;
-    assert_eq!(
-        namespaces.ok()["namespaces"][0]["gpc_purposes"],
-        json!(["sale"])
-    );
+    assert_eq!(namespaces.ok()["namespaces"][0]["gpc_purposes"], json!(["sale"]));
 
     let floor = json!({ "floor": { "version": 0 } });
-    send_as(&node, "ada", "POST", path, &floor)
-        .await
-        .assert_rejected(400, "CHANGE_WIDENS_NOTHING");
+    send_as(&node, "ada", "POST", path, &floor).await.assert_rejected(400, "CHANGE_WIDENS_NOTHING");
     for body in [
         json!({}),
         json!({ "purpose": {}, "floor": {} }),
@@ -355,9 +230,7 @@ async fn widening_change_needs_second_approver() {
         json!("floor"),
         json!({ "other": 1 }),
     ] {
-        send_as(&node, "ada", "POST", path, &body)
-            .await
-            .assert_rejected(400, "MESSAGE_INVALID");
+        send_as(&node, "ada", "POST", path, &body).await.assert_rejected(400, "MESSAGE_INVALID");
     }
 
     let other = json!({
@@ -368,15 +241,8 @@ async fn widening_change_needs_second_approver() {
     });
     let proposed = send_as(&node, "ada", "POST", path, &other).await.ok();
     let id = proposed["change_id"].as_str().expect("id");
-    let withdrawn = send_as(
-        &node,
-        "ada",
-        "POST",
-        &format!("{path}/{id}/withdraw"),
-        &json!(null),
-    )
-    .await
-    .ok();
+    let withdrawn =
+        send_as(&node, "ada", "POST", &format!("{path}/{id}/withdraw"), &json!(null)).await.ok();
     assert!(withdrawn["event_id"].is_string());
     let listed = send_as(&node, "bob", "GET", path, &json!(null)).await.ok();
     assert_eq!(listed["changes"], json!([]));
@@ -397,11 +263,7 @@ async fn unread_query_parameter_is_rejected_unless_unrelated() {
         ("POST", "/v1/default/check?min_revision=99999", &check),
         ("POST", "/v1/default/check?_=1&schemaVersion=1", &check),
         ("PATCH", "/v1/default/preferences?namespace=brand", &change),
-        (
-            "PATCH",
-            "/v1/default/preferences?preferences[a]=in",
-            &change,
-        ),
+        ("PATCH", "/v1/default/preferences?preferences[a]=in", &change),
     ] {
         let response = json(&node, method, path, body).await;
         response.assert_rejected(400, "QUERY_INVALID");

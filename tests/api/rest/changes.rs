@@ -21,9 +21,7 @@ async fn feed_filters_by_subject_token_and_purpose() {
         "identifiers": [email("ada@example.com")],
         "preferences": { "marketing.email": "out" }
     });
-    json(&node, "PATCH", "/v1/default/preferences", &update)
-        .await
-        .ok();
+    json(&node, "PATCH", "/v1/default/preferences", &update).await.ok();
     let event = events.change().await;
     assert_eq!((event.kind.as_str(), event.id.as_str()), ("change", "4"));
     assert_eq!(event.data["revision"], 4);
@@ -83,16 +81,11 @@ async fn shutdown_sends_draining_and_ends_stream() {
 async fn event_source_gets_retry_instead_of_http_error() {
     // The node is running but has not joined a cluster.
     let node = Node::start_with(|config| config.join = true).await;
-    get(&node, "/v1/default/changes")
-        .await
-        .assert_rejected(503, "WAITING_FOR_CLUSTER");
+    get(&node, "/v1/default/changes").await.assert_rejected(503, "WAITING_FOR_CLUSTER");
     let source = [("accept", "text/event-stream")];
     let mut events = EventStream::follow(&node, "/v1/default/changes", &source).await;
     let last = events.next().await.expect("problem event");
-    assert_eq!(
-        (last.kind.as_str(), &last.data["status"]),
-        ("problem", &json!(503))
-    );
+    assert_eq!((last.kind.as_str(), &last.data["status"]), ("problem", &json!(503)));
     assert_eq!(last.retry, "5000");
     assert_eq!(events.next().await, None);
 }
@@ -104,35 +97,19 @@ async fn invalid_feed_requests_are_rejected() {
     let many = many.join("&");
     for (path, status, reason) in [
         ("/v1/nobody/changes", 404, "NAMESPACE_UNKNOWN"),
-        (
-            "/v1/default/changes?purpose=nothing",
-            404,
-            "PURPOSE_UNKNOWN",
-        ),
+        ("/v1/default/changes?purpose=nothing", 404, "PURPOSE_UNKNOWN"),
         ("/v1/default/changes?from=9", 409, "REVISION_AHEAD"),
         ("/v1/default/changes?from=-1", 400, "QUERY_INVALID"),
         ("/v1/default/changes?form=1", 400, "QUERY_INVALID"),
-        (
-            "/v1/default/changes?token=ada@example.com",
-            400,
-            "IDENTIFIER_INVALID",
-        ),
+        ("/v1/default/changes?token=ada@example.com", 400, "IDENTIFIER_INVALID"),
         (
             // There is no token key with version 2.
             "/v1/default/changes?token=2:00112233445566778899aabbccddeeff",
             400,
             "IDENTIFIER_INVALID",
         ),
-        (
-            "/v1/default/changes?heartbeat_ms=1",
-            400,
-            "HEARTBEAT_INVALID",
-        ),
-        (
-            &format!("/v1/default/changes?{many}"),
-            400,
-            "TOO_MANY_FILTERS",
-        ),
+        ("/v1/default/changes?heartbeat_ms=1", 400, "HEARTBEAT_INVALID"),
+        (&format!("/v1/default/changes?{many}"), 400, "TOO_MANY_FILTERS"),
     ] {
         let problem = get(&node, path).await.assert_rejected(status, reason);
         assert!(!problem.to_string().contains("ada@"), "{problem}");

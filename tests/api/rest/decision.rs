@@ -26,28 +26,15 @@ async fn grpc_opt_out_is_immediately_visible_over_rest() {
     assert_eq!(after["reason"], "opted_out");
     assert_eq!(after["event_id"], done.event_id);
     assert_eq!(after["revision"], done.revision);
-    assert!(
-        after["decision_id"]
-            .as_str()
-            .is_some_and(|id| !id.is_empty())
-    );
-    assert!(
-        after["evaluated_at"]
-            .as_str()
-            .is_some_and(|at| at.ends_with('Z'))
-    );
+    assert!(after["decision_id"].as_str().is_some_and(|id| !id.is_empty()));
+    assert!(after["evaluated_at"].as_str().is_some_and(|at| at.ends_with('Z')));
 
     // gRPC returns the same result as REST.
     let request = CheckRequest {
         service: "newsletter".to_owned(),
         ..check_request("ada@example.com", "marketing.email")
     };
-    let grpc = node
-        .decisions()
-        .check(request)
-        .await
-        .expect("check")
-        .into_inner();
+    let grpc = node.decisions().check(request).await.expect("check").into_inner();
     assert_eq!(grpc.reason(), Reason::OptedOut);
     assert_eq!(grpc.event_id, done.event_id);
 }
@@ -74,21 +61,9 @@ async fn invalid_checks_return_same_reasons_as_grpc() {
     let node = Node::start().await;
     let ada = || json!([email("ada@example.com")]);
     for (body, status, reason) in [
-        (
-            json!({ "identifiers": [], "purpose": "sale" }),
-            400,
-            "IDENTIFIERS_REQUIRED",
-        ),
-        (
-            json!({ "identifiers": ada(), "purpose": "nothing" }),
-            404,
-            "PURPOSE_UNKNOWN",
-        ),
-        (
-            json!({ "identifiers": ada(), "purpose": "No" }),
-            400,
-            "PURPOSE_INVALID",
-        ),
+        (json!({ "identifiers": [], "purpose": "sale" }), 400, "IDENTIFIERS_REQUIRED"),
+        (json!({ "identifiers": ada(), "purpose": "nothing" }), 404, "PURPOSE_UNKNOWN"),
+        (json!({ "identifiers": ada(), "purpose": "No" }), 400, "PURPOSE_INVALID"),
         (
             json!({ "identifiers": ada(), "purpose": "sale", "service": "a b" }),
             400,
@@ -140,9 +115,7 @@ async fn invalid_batch_item_gets_its_own_error() {
     let item =
         |purpose: &str| json!({ "identifiers": [email("ada@example.com")], "purpose": purpose });
     let batch = json!({ "items": [item("sale"), item("nothing"), item("analytics")] });
-    let response = json(&node, "POST", "/v1/default/batch-check", &batch)
-        .await
-        .ok();
+    let response = json(&node, "POST", "/v1/default/batch-check", &batch).await.ok();
     let results = response["results"].as_array().expect("results");
     assert_eq!(results[0]["ok"]["decision"], "deny");
     assert_eq!(results[1]["error"]["status"], 404);
@@ -154,21 +127,9 @@ async fn invalid_batch_item_gets_its_own_error() {
     assert_eq!(decisions, ["deny", "deny", "allow"]);
     assert_eq!(response["revision"], 2);
 
-    let response = json(
-        &node,
-        "POST",
-        "/v1/default/batch-check",
-        &json!({ "items": [] }),
-    )
-    .await;
+    let response = json(&node, "POST", "/v1/default/batch-check", &json!({ "items": [] })).await;
     response.assert_rejected(400, "BATCH_EMPTY");
     let many: Vec<_> = (0..1_001).map(|_| item("sale")).collect();
-    let response = json(
-        &node,
-        "POST",
-        "/v1/default/batch-check",
-        &json!({ "items": many }),
-    )
-    .await;
+    let response = json(&node, "POST", "/v1/default/batch-check", &json!({ "items": many })).await;
     response.assert_rejected(400, "BATCH_TOO_LARGE");
 }

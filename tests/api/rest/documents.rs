@@ -99,10 +99,7 @@ async fn openapi_references_resolve() {
 /// Asserts that a parameter or property has a schema and a description.
 fn assert_described(location: &str, item: &Value, schema: &Value) {
     let description = item["description"].as_str();
-    assert!(
-        description.is_some_and(|text| !text.is_empty()),
-        "{location}: {item}"
-    );
+    assert!(description.is_some_and(|text| !text.is_empty()), "{location}: {item}");
     let kind = schema.get("type").or(schema.get("$ref"));
     assert!(kind.is_some(), "{location}: {item}");
 }
@@ -137,30 +134,17 @@ async fn docs_page_loads_no_external_resources() {
     let page = get(&node, "/docs/").await;
     assert_eq!(page.status, 200);
     assert!(page.header("content-type").starts_with("text/html"));
-    assert!(
-        page.header("content-security-policy")
-            .contains("default-src 'none'")
-    );
-    assert!(
-        !page.body.contains("https://") && !page.body.contains("http://"),
-        "{}",
-        page.body
-    );
-    let scripts = page
-        .body
-        .split("src=\"")
-        .skip(1)
-        .map(|rest| rest.split('"').next().expect("end"));
+    assert!(page.header("content-security-policy").contains("default-src 'none'"));
+    assert!(!page.body.contains("https://") && !page.body.contains("http://"), "{}", page.body);
+    let scripts =
+        page.body.split("src=\"").skip(1).map(|rest| rest.split('"').next().expect("end"));
     let scripts: Vec<&str> = scripts.collect();
     assert!(!scripts.is_empty(), "{}", page.body);
     for script in scripts {
         let path = format!("/docs/{}", script.trim_start_matches("./"));
         let script = get(&node, &path).await;
         assert_eq!(script.status, 200, "{path}");
-        assert!(
-            script.header("content-type").contains("javascript"),
-            "{path}"
-        );
+        assert!(script.header("content-type").contains("javascript"), "{path}");
     }
     let initializer = get(&node, "/docs/swagger-initializer.js").await;
     initializer.assert_contains("/openapi.json");

@@ -9,10 +9,7 @@ use crate::support::Node;
 pub async fn token(node: &Node, address: &str) -> String {
     let body = serde_json::json!({ "identifiers": [email(address)] });
     let response = json(node, "POST", "/v1/default/tokens", &body).await.ok();
-    response["tokens"][0]["token"]
-        .as_str()
-        .expect("token")
-        .to_owned()
+    response["tokens"][0]["token"].as_str().expect("token").to_owned()
 }
 
 pub fn email(address: &str) -> Value {

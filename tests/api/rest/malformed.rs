@@ -48,24 +48,17 @@ async fn every_route_rejects_malformed_bodies() {
             let node = &node;
             async move { send(node, method, path, &headers, body).await }
         };
-        send(&[], b"{}")
-            .await
-            .assert_rejected(415, "MEDIA_TYPE_UNKNOWN");
+        send(&[], b"{}").await.assert_rejected(415, "MEDIA_TYPE_UNKNOWN");
         send(&[("content-type", "text/plain")], b"{}")
             .await
             .assert_rejected(415, "MEDIA_TYPE_UNKNOWN");
-        send(
-            &[("content-type", "application/json; charset=utf-16")],
-            b"{}",
-        )
-        .await
-        .assert_rejected(415, "MEDIA_TYPE_UNKNOWN");
+        send(&[("content-type", "application/json; charset=utf-16")], b"{}")
+            .await
+            .assert_rejected(415, "MEDIA_TYPE_UNKNOWN");
         send(&[JSON, ("content-encoding", "gzip")], b"\x1f\x8b")
             .await
             .assert_rejected(415, "ENCODING_UNKNOWN");
-        send(&[JSON], b"")
-            .await
-            .assert_rejected(400, "MESSAGE_MISSING");
+        send(&[JSON], b"").await.assert_rejected(400, "MESSAGE_MISSING");
         for body in [
             &b"{"[..],
             b"[]",
@@ -76,9 +69,7 @@ async fn every_route_rejects_malformed_bodies() {
             b"{\"nobody\":1}",
             b"{} {}",
         ] {
-            send(&[JSON], body)
-                .await
-                .assert_rejected(400, "MESSAGE_INVALID");
+            send(&[JSON], body).await.assert_rejected(400, "MESSAGE_INVALID");
         }
     }
     let purposes = send(&node, "GET", "/admin/v1/purposes", &[known], "").await;
@@ -126,11 +117,7 @@ async fn wrong_method_returns_allow_header() {
         ("GET", "/v1/default/check", "POST"),
         ("POST", "/v1/default/changes", "GET,HEAD"),
         ("PUT", "/v1/default/subjects/1:0/permissions/sale", "DELETE"),
-        (
-            "POST",
-            "/v1/default/subjects/1:0/permissions/sale",
-            "DELETE",
-        ),
+        ("POST", "/v1/default/subjects/1:0/permissions/sale", "DELETE"),
         ("DELETE", "/admin/v1/purposes", "GET,HEAD"),
         ("PATCH", "/admin/v1/schema-floors", "GET,HEAD,PUT"),
         ("POST", "/.well-known/gpc.json", "GET,HEAD"),
@@ -171,10 +158,7 @@ async fn overloaded_node_returns_retry_after() {
     response.assert_rejected(429, "OVERLOADED");
     assert_eq!(response.header("retry-after"), "1");
     let probe = get(&node, "/livez").await;
-    assert_eq!(
-        probe.status, 200,
-        "health probes bypass the concurrency limit"
-    );
+    assert_eq!(probe.status, 200, "health probes bypass the concurrency limit");
 }
 
 #[tokio::test]

@@ -48,28 +48,18 @@ fn check_body() -> Value {
 async fn override_applies_from_approval_until_revocation() {
     let node = node_with_two_principals().await;
     let out = json!({ "identifiers": [email("eve@example.com")], "preferences": { "*": "out" } });
-    send_as(&node, "ada", "PATCH", "/v1/default/preferences", &out)
-        .await
-        .ok();
-    let proposed = send_as(&node, "ada", "POST", OVERRIDES, &proposal())
-        .await
-        .ok();
+    send_as(&node, "ada", "PATCH", "/v1/default/preferences", &out).await.ok();
+    let proposed = send_as(&node, "ada", "POST", OVERRIDES, &proposal()).await.ok();
     let id = proposed["override_id"].as_str().expect("id");
     let body = check_body();
     let check = || send_as(&node, "ada", "POST", "/v1/default/check", &body);
-    assert_eq!(
-        check().await.ok()["decision"],
-        "deny",
-        "an unapproved override has no effect"
-    );
+    assert_eq!(check().await.ok()["decision"], "deny", "an unapproved override has no effect");
 
     let approve = format!("{OVERRIDES}/{id}/approve");
     send_as(&node, "ada", "POST", &approve, &json!(null))
         .await
         .assert_rejected(409, "SECOND_PRINCIPAL_REQUIRED");
-    send_as(&node, "bob", "POST", &approve, &json!(null))
-        .await
-        .ok();
+    send_as(&node, "bob", "POST", &approve, &json!(null)).await.ok();
     let overridden = check().await.ok();
     assert_eq!(
         (&overridden["decision"], &overridden["reason"]),
@@ -78,34 +68,16 @@ async fn override_applies_from_approval_until_revocation() {
     assert_eq!(overridden["override_id"], id);
     let mut other = check_body();
     other["service"] = json!("other");
-    let response = send_as(&node, "ada", "POST", "/v1/default/check", &other)
-        .await
-        .ok();
+    let response = send_as(&node, "ada", "POST", "/v1/default/check", &other).await.ok();
     assert_eq!(response["decision"], "deny");
 
-    let listed = send_as(&node, "ada", "GET", OVERRIDES, &json!(null))
-        .await
-        .ok();
+    let listed = send_as(&node, "ada", "GET", OVERRIDES, &json!(null)).await.ok();
     let one = &listed["overrides"][0];
-    assert_eq!(
-        (&one["override_id"], &one["state"]),
-        (&json!(id), &json!("active"))
-    );
-    assert_eq!(
-        (&one["proposed_by"], &one["approved_by"]),
-        (&json!("ada"), &json!("bob"))
-    );
+    assert_eq!((&one["override_id"], &one["state"]), (&json!(id), &json!("active")));
+    assert_eq!((&one["proposed_by"], &one["approved_by"]), (&json!("ada"), &json!("bob")));
     assert_eq!(one["scope"]["services"], json!(["newsletter"]));
 
-    send_as(
-        &node,
-        "ada",
-        "POST",
-        &format!("{OVERRIDES}/{id}/revoke"),
-        &json!(null),
-    )
-    .await
-    .ok();
+    send_as(&node, "ada", "POST", &format!("{OVERRIDES}/{id}/revoke"), &json!(null)).await.ok();
     assert_eq!(check().await.ok()["decision"], "deny");
 }
 
@@ -123,41 +95,17 @@ async fn invalid_overrides_are_rejected() {
         body
     };
     for (body, status, reason) in [
-        (
-            with("expires_at", json!(in_seconds(0))),
-            400,
-            "OVERRIDE_EXPIRY_INVALID",
-        ),
-        (
-            with("expires_at", json!(in_seconds(90_000))),
-            400,
-            "OVERRIDE_EXPIRY_INVALID",
-        ),
-        (
-            with("expires_at", json!("tomorrow")),
-            400,
-            "MESSAGE_INVALID",
-        ),
-        (
-            with("expires_at", json!("2999-01-01")),
-            400,
-            "MESSAGE_INVALID",
-        ),
+        (with("expires_at", json!(in_seconds(0))), 400, "OVERRIDE_EXPIRY_INVALID"),
+        (with("expires_at", json!(in_seconds(90_000))), 400, "OVERRIDE_EXPIRY_INVALID"),
+        (with("expires_at", json!("tomorrow")), 400, "MESSAGE_INVALID"),
+        (with("expires_at", json!("2999-01-01")), 400, "MESSAGE_INVALID"),
         (with("expires_at", json!(1)), 400, "MESSAGE_INVALID"),
         (with("reason", json!("")), 400, "OVERRIDE_INVALID"),
         (scope("purposes", json!(["*"])), 400, "OVERRIDE_INVALID"),
         (scope("services", json!([])), 400, "OVERRIDE_INVALID"),
-        (
-            scope("namespace", json!("nobody")),
-            404,
-            "NAMESPACE_UNKNOWN",
-        ),
+        (scope("namespace", json!("nobody")), 404, "NAMESPACE_UNKNOWN"),
         (scope("forever", json!(true)), 400, "MESSAGE_INVALID"),
-        (
-            scope("subject", json!({ "type": "email" })),
-            400,
-            "IDENTIFIER_INVALID",
-        ),
+        (scope("subject", json!({ "type": "email" })), 400, "IDENTIFIER_INVALID"),
     ] {
         let response = send_as(&node, "ada", "POST", OVERRIDES, &body).await;
         response.assert_rejected(status, reason);
@@ -167,13 +115,8 @@ async fn invalid_overrides_are_rejected() {
         let response = send_as(&node, "bob", "POST", &path, &json!(null)).await;
         assert!([400, 404].contains(&response.status), "{response:?}");
     }
-    let listed = send_as(&node, "ada", "GET", OVERRIDES, &json!(null))
-        .await
-        .ok();
-    assert_eq!(
-        (&listed["overrides"], &listed["revision"]),
-        (&json!([]), &json!(1))
-    );
+    let listed = send_as(&node, "ada", "GET", OVERRIDES, &json!(null)).await.ok();
+    assert_eq!((&listed["overrides"], &listed["revision"]), (&json!([]), &json!(1)));
 }
 
 #[tokio::test]

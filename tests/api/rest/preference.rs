@@ -34,38 +34,18 @@ fn evidence() -> Value {
 async fn patch_creates_one_event_visible_over_grpc() {
     let node = Node::start().await;
     let preferences = json!({ "marketing": "out", "sale": "out", "ai_training": "in" });
-    let done = set(
-        &node,
-        &with(patch(&preferences), "evidence", evidence()),
-        &[],
-    )
-    .await
-    .ok();
+    let done = set(&node, &with(patch(&preferences), "evidence", evidence()), &[]).await.ok();
     assert_eq!(done["changed"], true);
     assert_eq!(done["revision"], 2);
     assert!(done["received_at"].is_string());
 
-    assert_eq!(
-        node.check("ada@example.com", "marketing.email")
-            .await
-            .decision(),
-        Decision::Deny
-    );
-    assert_eq!(
-        node.check("ada@example.com", "ai_training")
-            .await
-            .decision(),
-        Decision::Allow
-    );
+    assert_eq!(node.check("ada@example.com", "marketing.email").await.decision(), Decision::Deny);
+    assert_eq!(node.check("ada@example.com", "ai_training").await.decision(), Decision::Allow);
     let history = ListEventsRequest {
         identifiers: vec![identifier("ada@example.com")],
         ..ListEventsRequest::default()
     };
-    let events = node
-        .preferences()
-        .list_events(history)
-        .await
-        .expect("events");
+    let events = node.preferences().list_events(history).await.expect("events");
     let events = events.into_inner().events;
     assert_eq!(events.len(), 1);
     assert_eq!(events[0].kind(), EventKind::Preferences);
@@ -79,9 +59,7 @@ async fn patch_creates_one_event_visible_over_grpc() {
 async fn opt_in_without_evidence_does_not_block_opt_out() {
     let node = Node::start().await;
     let preferences = json!({ "sale": "out", "ai_training": "in" });
-    set(&node, &patch(&preferences), &[])
-        .await
-        .assert_opted_out(422, "EVIDENCE_REQUIRED", "sale");
+    set(&node, &patch(&preferences), &[]).await.assert_opted_out(422, "EVIDENCE_REQUIRED", "sale");
     let empty = with(patch(&preferences), "evidence", json!({ "statement": "" }));
     let response = set(&node, &empty, &[]).await;
     response.assert_status(422);
@@ -101,36 +79,12 @@ async fn invalid_patch_applies_only_opt_outs() {
         (patch(&json!({ "sale": true })), 400, "MESSAGE_INVALID"),
         (patch(&json!(["sale"])), 400, "MESSAGE_INVALID"),
         (patch(&json!({ "nothing": "out" })), 404, "PURPOSE_UNKNOWN"),
-        (
-            patch(&json!({ "sale": "out", "service.legal": "out" })),
-            409,
-            "PURPOSE_ESSENTIAL",
-        ),
-        (
-            with(patch(&out), "signal", json!("import")),
-            400,
-            "SIGNAL_INVALID",
-        ),
-        (
-            with(patch(&out), "signal", json!("USER")),
-            400,
-            "MESSAGE_INVALID",
-        ),
-        (
-            with(patch(&out), "purpose", json!("sale")),
-            400,
-            "MESSAGE_INVALID",
-        ),
-        (
-            with(patch(&out), "schema_version", json!(-1)),
-            400,
-            "MESSAGE_INVALID",
-        ),
-        (
-            with(patch(&out), "service", json!("a/b")),
-            400,
-            "SERVICE_INVALID",
-        ),
+        (patch(&json!({ "sale": "out", "service.legal": "out" })), 409, "PURPOSE_ESSENTIAL"),
+        (with(patch(&out), "signal", json!("import")), 400, "SIGNAL_INVALID"),
+        (with(patch(&out), "signal", json!("USER")), 400, "MESSAGE_INVALID"),
+        (with(patch(&out), "purpose", json!("sale")), 400, "MESSAGE_INVALID"),
+        (with(patch(&out), "schema_version", json!(-1)), 400, "MESSAGE_INVALID"),
+        (with(patch(&out), "service", json!("a/b")), 400, "SERVICE_INVALID"),
     ] {
         let response = set(&node, &body, &[]).await;
         if ["PURPOSE_ESSENTIAL", "SIGNAL_INVALID", "SERVICE_INVALID"].contains(&reason) {
@@ -154,9 +108,7 @@ async fn retry_with_idempotency_key_applies_once() {
     let first = set(&node, &body, &[("idempotency-key", &key)]).await.ok();
     assert_eq!(first["request_id"], key);
     let quoted = format!("\"{key}\"");
-    let again = set(&node, &body, &[("idempotency-key", &quoted)])
-        .await
-        .ok();
+    let again = set(&node, &body, &[("idempotency-key", &quoted)]).await.ok();
     assert_eq!(again, first);
     let other = patch(&json!({ "marketing": "out" }));
     let opt_in = with(patch(&json!({ "marketing": "in" })), "evidence", evidence());
@@ -168,18 +120,11 @@ async fn retry_with_idempotency_key_applies_once() {
         ("", "IDEMPOTENCY_KEY_INVALID"),
         ("\"\"", "IDEMPOTENCY_KEY_INVALID"),
     ] {
-        set(&node, &opt_in, &[("idempotency-key", key)])
-            .await
-            .assert_rejected(400, reason);
+        set(&node, &opt_in, &[("idempotency-key", key)]).await.assert_rejected(400, reason);
     }
     let fresh = (request_id(), request_id());
-    let two = [
-        ("idempotency-key", fresh.0.as_str()),
-        ("idempotency-key", &fresh.1),
-    ];
-    set(&node, &other, &two)
-        .await
-        .assert_rejected(400, "HEADER_INVALID");
+    let two = [("idempotency-key", fresh.0.as_str()), ("idempotency-key", &fresh.1)];
+    set(&node, &other, &two).await.assert_rejected(400, "HEADER_INVALID");
     assert_eq!(revision(&node).await, 2, "exactly one write was applied");
 }
 
@@ -214,24 +159,16 @@ async fn if_match_checks_last_revision() {
     assert_eq!(tag.ok()["last_revision"], 2);
 
     let other = patch(&json!({ "marketing": "out" }));
-    set(&node, &other, &[("if-match", "\"0\"")])
-        .await
-        .assert_opted_out(412, "SUBJECT_CHANGED", "marketing");
+    set(&node, &other, &[("if-match", "\"0\"")]).await.assert_opted_out(
+        412,
+        "SUBJECT_CHANGED",
+        "marketing",
+    );
     let gone = format!("/v1/default/subjects/{ada}/permissions/marketing");
     let response = send(&node, "DELETE", &gone, &[("if-match", "\"1\"")], "").await;
     response.assert_opted_out(412, "SUBJECT_CHANGED", "marketing");
-    for tag in [
-        "2",
-        "*",
-        "W/\"2\"",
-        "\"2\", \"3\"",
-        "\"x\"",
-        "\"99999999999999999999\"",
-        "",
-    ] {
-        set(&node, &other, &[("if-match", tag)])
-            .await
-            .assert_rejected(400, "IF_MATCH_INVALID");
+    for tag in ["2", "*", "W/\"2\"", "\"2\", \"3\"", "\"x\"", "\"99999999999999999999\"", ""] {
+        set(&node, &other, &[("if-match", tag)]).await.assert_rejected(400, "IF_MATCH_INVALID");
     }
     assert_eq!(revision(&node).await, 3, "each opt-out was recorded once");
     set(&node, &other, &[("if-match", "\"3\"")]).await.ok();
@@ -242,37 +179,19 @@ async fn deleting_permission_is_idempotent_opt_out() {
     let node = Node::start().await;
     let ada = token(&node, "ada@example.com").await;
     let permission = |purpose: &str| format!("/v1/default/subjects/{ada}/permissions/{purpose}");
-    let gone = send(&node, "DELETE", &permission("marketing.email"), &[], "")
-        .await
-        .ok();
+    let gone = send(&node, "DELETE", &permission("marketing.email"), &[], "").await.ok();
     assert_eq!(gone["changed"], true);
-    let again = send(&node, "DELETE", &permission("marketing.email"), &[], "")
-        .await
-        .ok();
-    assert_eq!(
-        (&again["changed"], &again["event_id"]),
-        (&json!(false), &gone["event_id"])
-    );
+    let again = send(&node, "DELETE", &permission("marketing.email"), &[], "").await.ok();
+    assert_eq!((&again["changed"], &again["event_id"]), (&json!(false), &gone["event_id"]));
     let denied = node.check("ada@example.com", "marketing.email").await;
     assert_eq!(denied.decision(), Decision::Deny);
-    assert_eq!(
-        node.check("ada@example.com", "sale").await.decision(),
-        Decision::Allow
-    );
+    assert_eq!(node.check("ada@example.com", "sale").await.decision(), Decision::Allow);
 
     for all in ["*", "%2A"] {
         send(&node, "DELETE", &permission(all), &[], "").await.ok();
     }
-    assert_eq!(
-        node.check("ada@example.com", "sale").await.decision(),
-        Decision::Deny
-    );
-    assert_eq!(
-        node.check("ada@example.com", "service.legal")
-            .await
-            .decision(),
-        Decision::Allow
-    );
+    assert_eq!(node.check("ada@example.com", "sale").await.decision(), Decision::Deny);
+    assert_eq!(node.check("ada@example.com", "service.legal").await.decision(), Decision::Allow);
 
     for (path, status, reason) in [
         (permission("nothing"), 404, "PURPOSE_UNKNOWN"),
@@ -286,11 +205,7 @@ async fn deleting_permission_is_idempotent_opt_out() {
             400,
             "IDENTIFIER_INVALID",
         ),
-        (
-            format!("/v1/nobody/subjects/{ada}/permissions/sale"),
-            404,
-            "NAMESPACE_UNKNOWN",
-        ),
+        (format!("/v1/nobody/subjects/{ada}/permissions/sale"), 404, "NAMESPACE_UNKNOWN"),
     ] {
         let response = send(&node, "DELETE", &path, &[], "").await;
         let problem = response.assert_rejected(status, reason);
@@ -306,19 +221,11 @@ async fn subject_routes_return_preferences_and_history() {
     for purpose in ["sale", "marketing", "analytics"] {
         node.opt_out("ada@example.com", purpose).await;
     }
-    let current = get(
-        &node,
-        &format!("/v1/default/subjects/{ada}/preferences?type=email"),
-    )
-    .await
-    .ok();
+    let current =
+        get(&node, &format!("/v1/default/subjects/{ada}/preferences?type=email")).await.ok();
     let records = current["preferences"].as_array().expect("records");
     assert_eq!(records.len(), 3);
-    assert!(
-        records
-            .iter()
-            .all(|one| one["change"] == "opt_out" && one["type"] == "email")
-    );
+    assert!(records.iter().all(|one| one["change"] == "opt_out" && one["type"] == "email"));
     let sale = current["decisions"]
         .as_array()
         .expect("decisions")
@@ -327,36 +234,26 @@ async fn subject_routes_return_preferences_and_history() {
     assert_eq!(sale.expect("sale")["decision"], "deny");
 
     let body = json!({ "identifiers": [email("ada@example.com")] });
-    let queried = json(&node, "POST", "/v1/default/preferences:query", &body)
-        .await
-        .ok();
+    let queried = json(&node, "POST", "/v1/default/preferences:query", &body).await.ok();
     assert_eq!(queried["decisions"], current["decisions"]);
 
     let events = format!("/v1/default/subjects/{ada}/events");
     let page = get(&node, &format!("{events}?page_size=2")).await.ok();
     let purposes = |page: &Value| -> Vec<String> {
         let events = page["events"].as_array().expect("events").iter();
-        events
-            .map(|event| event["purposes"][0].as_str().expect("purpose").to_owned())
-            .collect()
+        events.map(|event| event["purposes"][0].as_str().expect("purpose").to_owned()).collect()
     };
     assert_eq!(purposes(&page), ["analytics", "marketing"]);
     assert_eq!(page["events"][0]["kind"], "opt_out");
     assert_eq!(page["events"][0]["tokens"][0]["token"], ada);
     assert_eq!(page["next_before_revision"], 3);
-    let rest = get(&node, &format!("{events}?page_size=2&before_revision=3"))
-        .await
-        .ok();
+    let rest = get(&node, &format!("{events}?page_size=2&before_revision=3")).await.ok();
     assert_eq!(
         (purposes(&rest), &rest["next_before_revision"]),
         (vec!["sale".to_owned()], &json!(0))
     );
-    get(&node, &format!("{events}?page_size=1001"))
-        .await
-        .assert_rejected(400, "PAGE_SIZE_INVALID");
-    get(&node, &format!("{events}?size=2"))
-        .await
-        .assert_rejected(400, "QUERY_INVALID");
+    get(&node, &format!("{events}?page_size=1001")).await.assert_rejected(400, "PAGE_SIZE_INVALID");
+    get(&node, &format!("{events}?size=2")).await.assert_rejected(400, "QUERY_INVALID");
     get(&node, "/v1/default/subjects/ada@example.com/events")
         .await
         .assert_rejected(400, "IDENTIFIER_INVALID");
@@ -371,10 +268,7 @@ async fn tokens_are_returned_in_request_order() {
     let response = json(&node, "POST", "/v1/default/tokens", &body).await.ok();
     let tokens = response["tokens"].as_array().expect("tokens");
     assert_eq!(tokens[0]["token"], "1:456d61acc9e635823a46203dd74e22ea");
-    assert_eq!(
-        (&tokens[0]["type"], &tokens[1]["type"]),
-        (&json!("email"), &json!("phone"))
-    );
+    assert_eq!((&tokens[0]["type"], &tokens[1]["type"]), (&json!("email"), &json!("phone")));
     let same = json!({ "identifiers": [email("ada@example.com"), email("ada@example.com")] });
     let response = json(&node, "POST", "/v1/default/tokens", &same).await;
     response.assert_rejected(400, "DUPLICATE_IDENTIFIER");
@@ -388,11 +282,7 @@ async fn signal_requires_sec_gpc_header() {
         let (node, body) = (&node, body.clone());
         async move { send(node, "POST", "/v1/default/signals", headers, body).await }
     };
-    for headers in [
-        &[JSON][..],
-        &[JSON, ("sec-gpc", "0")],
-        &[JSON, ("sec-gpc", "true")],
-    ] {
+    for headers in [&[JSON][..], &[JSON, ("sec-gpc", "0")], &[JSON, ("sec-gpc", "true")]] {
         report(headers).await.assert_rejected(400, "GPC_REQUIRED");
     }
     report(&[JSON, ("sec-gpc", "1"), ("sec-gpc", "0")])
@@ -402,10 +292,7 @@ async fn signal_requires_sec_gpc_header() {
 
     let recorded = report(&[JSON, ("sec-gpc", "1")]).await.ok();
     assert_eq!(recorded["changed"], true);
-    assert_eq!(
-        recorded["purposes"],
-        json!(["sale", "sharing", "advertising.targeted"])
-    );
+    assert_eq!(recorded["purposes"], json!(["sale", "sharing", "advertising.targeted"]));
     // Proxies may repeat the `Sec-GPC` header or join its values with commas. All of these forms
     // must be accepted.
     for headers in [
@@ -414,10 +301,7 @@ async fn signal_requires_sec_gpc_header() {
         &[JSON, ("sec-gpc", "1, 1")],
     ] {
         let again = report(headers).await.ok();
-        assert_eq!(
-            (&again["changed"], &again["event_id"]),
-            (&json!(false), &recorded["event_id"])
-        );
+        assert_eq!((&again["changed"], &again["event_id"]), (&json!(false), &recorded["event_id"]));
     }
     let body =
         json!({ "identifiers": [{ "type": "device", "value": "visitor-1" }], "purpose": "sale" });

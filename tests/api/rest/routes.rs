@@ -21,10 +21,7 @@ pub const ROUTES: [(&[Permission], &[&str]); 12] = [
             "GET /admin/v1/schema-floors",
         ],
     ),
-    (
-        &[Permission::OptOut, Permission::OptIn],
-        &["PATCH /v1/{namespace}/preferences"],
-    ),
+    (&[Permission::OptOut, Permission::OptIn], &["PATCH /v1/{namespace}/preferences"]),
     (
         &[Permission::OptOut],
         &[
@@ -36,18 +33,9 @@ pub const ROUTES: [(&[Permission], &[&str]); 12] = [
         ],
     ),
     (&[Permission::Watch], &["GET /v1/{namespace}/changes"]),
-    (
-        &[Permission::Erase],
-        &["POST /v1/{namespace}/evidence:erase"],
-    ),
-    (
-        &[Permission::ErasePerson],
-        &["POST /v1/{namespace}/people:erase"],
-    ),
-    (
-        &[Permission::Evidence],
-        &["POST /v1/{namespace}/evidence:read"],
-    ),
+    (&[Permission::Erase], &["POST /v1/{namespace}/evidence:erase"]),
+    (&[Permission::ErasePerson], &["POST /v1/{namespace}/people:erase"]),
+    (&[Permission::Evidence], &["POST /v1/{namespace}/evidence:read"]),
     (
         &[Permission::Audit],
         &[

@@ -55,11 +55,7 @@ async fn verify_returns_current_decision() {
     assert_eq!(response["stamped_decision"], "allow");
     assert_eq!(response["stamped_revision"], stamp.revision);
     assert!(response.get("event_id").is_none(), "{response}");
-    assert!(
-        response["decision_id"]
-            .as_str()
-            .is_some_and(|id| !id.is_empty())
-    );
+    assert!(response["decision_id"].as_str().is_some_and(|id| !id.is_empty()));
 
     let out = node.opt_out(ADA, "*").await;
     let response = post_verify(&node, &stamp.stamp).await.ok();
@@ -79,12 +75,8 @@ async fn schema_floor_is_checked_after_signature() {
     let node = Node::start().await;
     let stamp = stamped(&node, ADA, NEWS).await.stamp;
     let floor = json!({ "version": 1 });
-    json(&node, "PUT", "/admin/v1/schema-floors", &floor)
-        .await
-        .ok();
-    post_verify(&node, &stamp)
-        .await
-        .assert_rejected(409, "SCHEMA_TOO_OLD");
+    json(&node, "PUT", "/admin/v1/schema-floors", &floor).await.ok();
+    post_verify(&node, &stamp).await.assert_rejected(409, "SCHEMA_TOO_OLD");
     let forged = SigningKey::new(&[5; 32]);
     let forged = forged.sign(&Claims::unverified(&stamp).expect("claims"));
     let response = post_verify(&node, &forged.expect("signed")).await;
@@ -117,9 +109,7 @@ async fn forged_foreign_expired_and_oversized_stamps_are_rejected() {
         &foreign_stamp,
         &"A".repeat(8_193),
     ] {
-        let problem = post_verify(&node, bad)
-            .await
-            .assert_rejected(400, "STAMP_INVALID");
+        let problem = post_verify(&node, bad).await.assert_rejected(400, "STAMP_INVALID");
         let text = problem.to_string();
         assert!(bad.len() < 20 || !text.contains(bad), "{text}");
     }
@@ -128,26 +118,14 @@ async fn forged_foreign_expired_and_oversized_stamps_are_rejected() {
         expires_at: claims.issued_at,
         ..claims.clone()
     });
-    post_verify(&node, &expired)
-        .await
-        .assert_rejected(409, "STAMP_EXPIRED");
-    let ahead = sign(Claims {
-        revision: claims.revision + 1_000,
-        ..claims.clone()
-    });
-    post_verify(&node, &ahead)
-        .await
-        .assert_rejected(409, "REVISION_AHEAD");
+    post_verify(&node, &expired).await.assert_rejected(409, "STAMP_EXPIRED");
+    let ahead = sign(Claims { revision: claims.revision + 1_000, ..claims.clone() });
+    post_verify(&node, &ahead).await.assert_rejected(409, "REVISION_AHEAD");
 
-    let other_namespace = sign(Claims {
-        namespace: "ours".to_owned(),
-        ..claims.clone()
-    });
+    let other_namespace = sign(Claims { namespace: "ours".to_owned(), ..claims.clone() });
     let response = post_verify(&node, &other_namespace).await;
     response.assert_rejected(400, "STAMP_NAMESPACE_DIFFERS");
-    json(&node, "PUT", "/admin/v1/namespaces/ours", &json!({}))
-        .await
-        .ok();
+    json(&node, "PUT", "/admin/v1/namespaces/ours", &json!({})).await.ok();
     let ours = "/v1/ours/stamps/verify";
     let response = json(&node, "POST", ours, &verify_body(&other_namespace)).await;
     assert_eq!(response.ok()["decision"], "allow");
@@ -180,9 +158,7 @@ async fn invalid_verify_requests_are_rejected() {
         let mut body = verify_body(&genuine);
         let fields = with.as_object().expect("fields").clone();
         body.as_object_mut().expect("fields").extend(fields);
-        json(&node, "POST", VERIFY, &body)
-            .await
-            .assert_rejected(status, reason);
+        json(&node, "POST", VERIFY, &body).await.assert_rejected(status, reason);
     }
     let text = verify_body(&genuine).to_string();
     let plain = [("content-type", "text/plain")];
@@ -191,32 +167,17 @@ async fn invalid_verify_requests_are_rejected() {
     let large = format!("{text}{}", " ".repeat(4 << 20));
     let response = send(&node, "POST", VERIFY, &[JSON], large).await;
     response.assert_rejected(413, "MESSAGE_TOO_LARGE");
-    send(&node, "GET", VERIFY, &[], "")
-        .await
-        .assert_rejected(405, "METHOD_NOT_ALLOWED");
-    let response = json(
-        &node,
-        "POST",
-        "/v1/nobody/stamps/verify",
-        &verify_body(&genuine),
-    )
-    .await;
+    send(&node, "GET", VERIFY, &[], "").await.assert_rejected(405, "METHOD_NOT_ALLOWED");
+    let response = json(&node, "POST", "/v1/nobody/stamps/verify", &verify_body(&genuine)).await;
     response.assert_rejected(400, "STAMP_NAMESPACE_DIFFERS");
 }
 
 #[tokio::test]
 async fn verify_requires_permission_for_namespace_and_purpose() {
-    let scoped_grant = grant(
-        &[Permission::Check],
-        Some(&["default"]),
-        Some(&["marketing"]),
-    );
+    let scoped_grant = grant(&[Permission::Check], Some(&["default"]), Some(&["marketing"]));
     let node = with_principals([
         ("reader".to_owned(), vec![scoped_grant]),
-        (
-            "watcher".to_owned(),
-            vec![grant(&[Permission::Watch], None, None)],
-        ),
+        ("watcher".to_owned(), vec![grant(&[Permission::Watch], None, None)]),
     ])
     .await;
     // The stamp is forged. Authorization is checked first, so unauthorized callers get
@@ -229,13 +190,7 @@ async fn verify_requires_permission_for_namespace_and_purpose() {
         (VERIFY, "reader", &body, 400, "STAMP_INVALID"),
         (VERIFY, "watcher", &body, 403, "PERMISSION_DENIED"),
         (elsewhere, "reader", &body, 403, "PERMISSION_DENIED"),
-        (
-            VERIFY,
-            "reader",
-            &sale.to_string(),
-            403,
-            "PERMISSION_DENIED",
-        ),
+        (VERIFY, "reader", &sale.to_string(), 403, "PERMISSION_DENIED"),
         (VERIFY, "nobody", &body, 401, "UNAUTHENTICATED"),
     ] {
         let bearer = format!("Bearer {token}");

@@ -21,28 +21,13 @@ use super::{
 /// malformed.
 const PARAMETERS: [(&str, &[&str]); 8] = [
     ("{namespace}", &["default", "nothing", "No!", "%ff", ""]),
-    (
-        "{token}",
-        &["1:00112233445566778899aabbccddeeff", "ada", "%ff", ""],
-    ),
+    ("{token}", &["1:00112233445566778899aabbccddeeff", "ada", "%ff", ""]),
     ("{purpose}", &["sale", "nothing", "No!", "%ff"]),
     ("{name}", &["sale", "No!", "%ff"]),
-    (
-        "{id}",
-        &["01890000-0000-7000-8000-000000000000", "ada", "%ff"],
-    ),
+    ("{id}", &["01890000-0000-7000-8000-000000000000", "ada", "%ff"]),
     ("{link}", &["nothing"]),
     ("{revision}", &["1", "0", "99", "-1", "x", "%ff"]),
-    (
-        "{path}",
-        &[
-            "0/000.p/1",
-            "entries/000.p/1",
-            "0/x001/000",
-            "nothing",
-            "%ff",
-        ],
-    ),
+    ("{path}", &["0/000.p/1", "entries/000.p/1", "0/x001/000", "nothing", "%ff"]),
 ];
 
 /// A request without credentials.
@@ -57,20 +42,9 @@ struct TestRequest {
 fn requests(method: &str, template: &str) -> Vec<TestRequest> {
     let valid = valid_request(method, template, Permission::OptOut);
     let mut all = vec![valid.clone()];
-    for body in [
-        "",
-        "{",
-        "[]",
-        "null",
-        "7",
-        r#"{"ada":1}"#,
-        r#"{"identifiers":[]}"#,
-    ] {
+    for body in ["", "{", "[]", "null", "7", r#"{"ada":1}"#, r#"{"identifiers":[]}"#] {
         let body = body.to_owned();
-        all.push(TestRequest {
-            body,
-            ..valid.clone()
-        });
+        all.push(TestRequest { body, ..valid.clone() });
     }
     for headers in [
         vec![],
@@ -80,40 +54,20 @@ fn requests(method: &str, template: &str) -> Vec<TestRequest> {
         vec![JSON, ("sec-gpc", "1"), ("idempotency-key", "ada")],
         vec![JSON, ("sec-gpc", "1"), ("if-match", "ada")],
         vec![JSON, ("sec-gpc", "1"), ("last-event-id", "ada")],
-        vec![
-            JSON,
-            ("sec-gpc", "1"),
-            ("last-event-id", "1"),
-            ("last-event-id", "2"),
-        ],
+        vec![JSON, ("sec-gpc", "1"), ("last-event-id", "1"), ("last-event-id", "2")],
     ] {
-        all.push(TestRequest {
-            headers,
-            ..valid.clone()
-        });
+        all.push(TestRequest { headers, ..valid.clone() });
     }
-    for query in [
-        "nonsense=1",
-        "dry_run=maybe",
-        "min_revision=ada",
-        "from=-1",
-        "%ff",
-    ] {
+    for query in ["nonsense=1", "dry_run=maybe", "min_revision=ada", "from=-1", "%ff"] {
         let path = format!("{}?{query}", valid.path);
-        all.push(TestRequest {
-            path,
-            ..valid.clone()
-        });
+        all.push(TestRequest { path, ..valid.clone() });
     }
     for (name, values) in PARAMETERS {
         let bad = values.iter().skip(1).filter(|_| template.contains(name));
         let bad = bad.map(|value| fill_path(&template.replace(name, value)));
         // A path with an empty last segment matches a different route.
         let bad = bad.filter(|path| !path.ends_with('/'));
-        all.extend(bad.map(|path| TestRequest {
-            path,
-            ..valid.clone()
-        }));
+        all.extend(bad.map(|path| TestRequest { path, ..valid.clone() }));
     }
     all
 }
@@ -121,9 +75,7 @@ fn requests(method: &str, template: &str) -> Vec<TestRequest> {
 fn fill_path(template: &str) -> String {
     PARAMETERS
         .iter()
-        .fold(template.to_owned(), |path, (name, values)| {
-            path.replace(name, values[0])
-        })
+        .fold(template.to_owned(), |path, (name, values)| path.replace(name, values[0]))
 }
 
 /// Returns a valid request for a caller with `permission`.
@@ -131,20 +83,12 @@ fn valid_request(method: &str, template: &str, permission: Permission) -> TestRe
     let path = fill_path(template);
     let body = body_for(method, &path, permission).to_string();
     let headers = vec![JSON, ("sec-gpc", "1")];
-    TestRequest {
-        path,
-        headers,
-        body,
-    }
+    TestRequest { path, headers, body }
 }
 
 fn body_for(method: &str, path: &str, permission: Permission) -> Value {
     let person = json!([{ "type": "email", "value": "ada@example.com" }]);
-    let preference = if permission == Permission::OptIn {
-        "in"
-    } else {
-        "out"
-    };
+    let preference = if permission == Permission::OptIn { "in" } else { "out" };
     match (method, path.rsplit('/').next().expect("end")) {
         ("POST", "check") => json!({ "identifiers": person, "purpose": "sale" }),
         ("POST", "batch-check") => {
@@ -208,9 +152,7 @@ async fn node() -> Node {
         let mut grant = grant(&[], None, None);
         grant.permissions = permissions
             .iter()
-            .fold(Permissions::of(&Permission::ALL), |all, one| {
-                all.without(*one)
-            });
+            .fold(Permissions::of(&Permission::ALL), |all, one| all.without(*one));
         (all_but(permissions), vec![grant])
     });
     let nothing = [("nothing".to_owned(), Vec::new())];
@@ -226,15 +168,10 @@ async fn routes(node: &Node) -> Vec<(String, String, &'static [Permission])> {
     let document = get(node, "/openapi.json").await.json();
     let closed = operations(&document).into_iter().filter(|(.., open)| !open);
     let closed: Vec<(String, String)> = closed.map(|(method, path, _)| (method, path)).collect();
-    let walked = closed
-        .iter()
-        .map(|(method, path)| format!("{method} {path}"));
+    let walked = closed.iter().map(|(method, path)| format!("{method} {path}"));
     let walked: BTreeSet<String> = walked.collect();
     let expected: BTreeSet<String> = table.keys().map(|route| (*route).to_owned()).collect();
-    assert_eq!(
-        walked, expected,
-        "ROUTES does not match the OpenAPI document"
-    );
+    assert_eq!(walked, expected, "ROUTES does not match the OpenAPI document");
     let with = closed.into_iter().map(|(method, path)| {
         let permissions = table[format!("{method} {path}").as_str()];
         (method, path, permissions)
@@ -253,10 +190,7 @@ async fn response_text(
     let mut headers = case.headers.clone();
     headers.extend(token.as_deref().map(|token| ("authorization", token)));
     let response = send(node, method, &case.path, &headers, case.body.clone()).await;
-    let headers = response
-        .head
-        .lines()
-        .filter(|line| !line.starts_with("date:"));
+    let headers = response.head.lines().filter(|line| !line.starts_with("date:"));
     let headers: Vec<_> = headers.collect();
     format!("{} {headers:?} {}", response.status, response.body)
 }
@@ -307,11 +241,7 @@ async fn unauthorized_callers_get_uniform_responses() {
                 );
                 distinct.insert(response, case.path);
             }
-            assert_eq!(
-                distinct.len(),
-                1,
-                "{token:?}: {method} {template}: {distinct:?}"
-            );
+            assert_eq!(distinct.len(), 1, "{token:?}: {method} {template}: {distinct:?}");
             let response = send_without_body(&node, &method, &fill_path(&template), token).await;
             assert!(
                 response.starts_with(&format!("HTTP/1.1 {status} ")),
@@ -338,11 +268,7 @@ async fn each_route_requires_its_permission() {
             // `page-links` requires several permissions at once, so no single permission authorizes
             // it.
             let allowed = permissions.contains(&permission) && !template.ends_with("page-links");
-            assert_eq!(
-                status != 403,
-                allowed,
-                "{method} {template} with {permission}"
-            );
+            assert_eq!(status != 403, allowed, "{method} {template} with {permission}");
         }
     }
 }

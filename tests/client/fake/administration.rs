@@ -28,9 +28,7 @@ impl ClusterService for Api {
             stream::repeat(Ok(update("catching_up", u64::MAX))).boxed()
         } else {
             let stages = ["invited", "promoting"].map(|stage| Ok(update(stage, 0)));
-            stream::iter(stages)
-                .chain(stream::iter([Err(no_quorum())]))
-                .boxed()
+            stream::iter(stages).chain(stream::iter([Err(no_quorum())])).boxed()
         };
         Ok(Response::new(Box::pin(updates.then(|update| async {
             // Each message must be sent before the next one can fail the call.

@@ -36,11 +36,8 @@ impl WatchService for Api {
         if self.0.is_partitioned() {
             return Err(no_quorum());
         }
-        self.0.model.lock().unwrap().last_caller = (
-            String::new(),
-            request.service.clone(),
-            request.schema_version,
-        );
+        self.0.model.lock().unwrap().last_caller =
+            (String::new(), request.service.clone(), request.schema_version);
         let limit = match self.0.next_feed_fault() {
             Some(Fault::Reject(status)) => return Err(status),
             Some(Fault::EndFeedAfter(items)) => items,
@@ -83,9 +80,7 @@ impl WatchService for Api {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        let items = feed
-            .take(limit)
-            .map(|item| Ok(WatchResponse { item: Some(item) }));
+        let items = feed.take(limit).map(|item| Ok(WatchResponse { item: Some(item) }));
         Ok(Response::new(Box::pin(items)))
     }
 }

@@ -30,11 +30,7 @@ impl JournalService for Api {
         let revision = self.0.model.lock().unwrap().revision();
         let (size, root) = checkpoint_fn(revision)
             .ok_or_else(|| error_status(Code::Unavailable, "JOURNAL_KEY_MISSING", "not_applied"))?;
-        let checkpoint = Checkpoint {
-            origin: origin([3; 16]),
-            size,
-            root: [root; 32],
-        };
+        let checkpoint = Checkpoint { origin: origin([3; 16]), size, root: [root; 32] };
         let checkpoint = checkpoint.sign(&signer()).unwrap();
         Ok(Response::new(GetCheckpointResponse { checkpoint }))
     }
@@ -49,10 +45,7 @@ impl JournalService for Api {
             added_at: 1,
             retired_at: 0,
         };
-        Ok(Response::new(ListJournalKeysResponse {
-            origin: origin([3; 16]),
-            keys: vec![key],
-        }))
+        Ok(Response::new(ListJournalKeysResponse { origin: origin([3; 16]), keys: vec![key] }))
     }
 
     async fn get_receipt(&self, _: Request<GetReceiptRequest>) -> Reply<GetReceiptResponse> {
@@ -69,9 +62,7 @@ impl AuditService for Api {
         let from = request.into_inner().from_revision;
         let events = self.0.model.lock().unwrap().events.clone();
         let last = events.last().map_or(0, |event| event.revision);
-        let selected = events
-            .into_iter()
-            .filter(move |event| event.revision >= from);
+        let selected = events.into_iter().filter(move |event| event.revision >= from);
         let chunks = stream::iter(selected.map(move |event| {
             Ok(ExportResponse {
                 next_revision: event.revision + 1,

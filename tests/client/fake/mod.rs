@@ -216,11 +216,7 @@ fn no_quorum() -> Status {
 }
 
 pub fn permission_denied() -> Fault {
-    Fault::Reject(error_status(
-        Code::PermissionDenied,
-        "MADE_UP",
-        "not_applied",
-    ))
+    Fault::Reject(error_status(Code::PermissionDenied, "MADE_UP", "not_applied"))
 }
 
 /// Builds an error status with the same `ErrorInfo` details as a real node.
@@ -230,10 +226,8 @@ pub fn error_status(code: Code, reason: &str, outcome: &str) -> Status {
 
 /// Builds an error status with custom `ErrorInfo` metadata.
 pub fn error_status_with(code: Code, reason: &str, metadata: &[(&str, &str)]) -> Status {
-    let metadata: HashMap<String, String> = metadata
-        .iter()
-        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-        .collect();
+    let metadata: HashMap<String, String> =
+        metadata.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let details = ErrorDetails::with_error_info(reason, "refrain", metadata);
     Status::with_error_details(code, format!("made up: {reason}"), details)
 }

@@ -86,11 +86,7 @@ impl Model {
                 self.opted_out.remove(&(subject, purpose));
             }
         }
-        let kind = if opted_out {
-            EventKind::OptOut
-        } else {
-            EventKind::OptIn
-        };
+        let kind = if opted_out { EventKind::OptOut } else { EventKind::OptIn };
         self.events.push(Event {
             id: id.clone(),
             revision,
@@ -110,8 +106,7 @@ impl Model {
             received_at: Some(noon()),
             ..Event::default()
         });
-        self.requests
-            .insert(request_id.to_owned(), (id.clone(), revision));
+        self.requests.insert(request_id.to_owned(), (id.clone(), revision));
         Ok((id, revision, true))
     }
 
@@ -125,9 +120,7 @@ impl Model {
             return Err(error_status(Code::InvalidArgument, reason, "not_applied"));
         }
         let purpose = [purpose.to_owned()];
-        Ok(pairs(subject, &purpose)
-            .iter()
-            .any(|pair| self.opted_out.contains(pair)))
+        Ok(pairs(subject, &purpose).iter().any(|pair| self.opted_out.contains(pair)))
     }
 
     /// Imports rows like a real node: skips rows that were already imported and rejects invalid
@@ -144,11 +137,7 @@ impl Model {
             response.rows += 1;
             if number < next {
                 response.skipped += 1;
-            } else if row
-                .purposes
-                .iter()
-                .any(|purpose| purpose.starts_with("unknown"))
-            {
+            } else if row.purposes.iter().any(|purpose| purpose.starts_with("unknown")) {
                 response.refused += 1;
                 response.refusals.push(ImportRefusal {
                     row: number,
@@ -156,12 +145,7 @@ impl Model {
                     message: "no such purpose".to_owned(),
                 });
             } else {
-                self.set(
-                    &format!("{import_id}/{number}"),
-                    &row.identifiers,
-                    &row.purposes,
-                    true,
-                )?;
+                self.set(&format!("{import_id}/{number}"), &row.identifiers, &row.purposes, true)?;
                 if let Some(event) = self.events.last_mut() {
                     event.expressed_at = row.expressed_at;
                 }
@@ -177,10 +161,7 @@ impl Model {
 
     /// Returns the current time on the nodes.
     pub fn clock(&self) -> Timestamp {
-        Timestamp {
-            seconds: noon().seconds + self.seconds,
-            ..noon()
-        }
+        Timestamp { seconds: noon().seconds + self.seconds, ..noon() }
     }
 
     /// Appends an event of the given kind for `tokens` and returns its revision.
@@ -207,26 +188,17 @@ impl Model {
 /// Returns the caller's principal name. The fake uses the bearer token as the name.
 pub fn principal<T>(request: &Request<T>) -> String {
     let value = request.metadata().get("authorization");
-    let text = value
-        .and_then(|header| header.to_str().ok())
-        .unwrap_or_default();
+    let text = value.and_then(|header| header.to_str().ok()).unwrap_or_default();
     text.trim_start_matches("Bearer ").to_owned()
 }
 
 pub fn noon() -> Timestamp {
-    Timestamp {
-        seconds: 1_780_000_000,
-        nanos: 0,
-    }
+    Timestamp { seconds: 1_780_000_000, nanos: 0 }
 }
 
 fn require_known_purpose(purpose: &str) -> Result<(), Status> {
     if purpose.starts_with("unknown") {
-        return Err(error_status(
-            Code::NotFound,
-            "PURPOSE_UNKNOWN",
-            "not_applied",
-        ));
+        return Err(error_status(Code::NotFound, "PURPOSE_UNKNOWN", "not_applied"));
     }
     Ok(())
 }
@@ -239,18 +211,11 @@ fn pairs(subject: &[Identifier], purposes: &[String]) -> Vec<(String, String)> {
         None => String::new(),
     });
     subject
-        .flat_map(|subject| {
-            purposes
-                .iter()
-                .map(move |purpose| (subject.clone(), purpose.clone()))
-        })
+        .flat_map(|subject| purposes.iter().map(move |purpose| (subject.clone(), purpose.clone())))
         .collect()
 }
 
 fn sha256(value: &str) -> String {
     use sha2::Digest as _;
-    format!(
-        "{:02x?}",
-        sha2::Sha256::digest(value.trim().to_lowercase()).to_vec()
-    )
+    format!("{:02x?}", sha2::Sha256::digest(value.trim().to_lowercase()).to_vec())
 }

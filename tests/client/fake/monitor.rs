@@ -18,10 +18,7 @@ impl MonitorService for Api {
         let judged = u32::try_from(batch.reports.len()).unwrap();
         let reply = self.response(|model| {
             model.reported += judged;
-            Ok(ReportProcessingResponse {
-                judged,
-                ..ReportProcessingResponse::default()
-            })
+            Ok(ReportProcessingResponse { judged, ..ReportProcessingResponse::default() })
         });
         let response = reply.await?.into_inner();
         let stream: Self::ReportProcessingStream = Box::pin(tokio_stream::once(Ok(response)));

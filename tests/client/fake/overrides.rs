@@ -18,10 +18,7 @@ impl OverrideService for Api {
         self.response(|model| {
             model.request_ids.push(request.request_id.clone());
             model.proposed_expiry = request.expires_at;
-            Ok(ProposeOverrideResponse {
-                request_id: request.request_id,
-                ..Default::default()
-            })
+            Ok(ProposeOverrideResponse { request_id: request.request_id, ..Default::default() })
         })
         .await
     }

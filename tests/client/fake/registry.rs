@@ -68,10 +68,7 @@ impl RegistryService for Api {
         let request_id = request.into_inner().request_id;
         self.response(|model| {
             model.request_ids.push(request_id.clone());
-            Ok(ProposeChangeResponse {
-                request_id,
-                ..Default::default()
-            })
+            Ok(ProposeChangeResponse { request_id, ..Default::default() })
         })
         .await
     }

@@ -45,12 +45,7 @@ pub async fn serve(listener: TcpListener, node: Arc<Node>) {
     let recorder = Arc::clone(&node);
     let record_token = move |request: Request<()>| {
         let authorization = principal(&request);
-        recorder
-            .model
-            .lock()
-            .unwrap()
-            .authorizations
-            .push(authorization);
+        recorder.model.lock().unwrap().authorizations.push(authorization);
         Ok(request)
     };
     tonic::transport::Server::builder()
@@ -111,11 +106,8 @@ impl Api {
 }
 
 fn decide(model: &mut super::Model, request: &CheckRequest) -> Result<CheckResponse, Status> {
-    model.last_caller = (
-        request.namespace.clone(),
-        request.service.clone(),
-        request.schema_version,
-    );
+    model.last_caller =
+        (request.namespace.clone(), request.service.clone(), request.schema_version);
     let denied = model.denies(&request.identifiers, &request.purpose)?;
     let (decision, reason) = if denied {
         (Decision::Deny, Reason::OptedOut)
@@ -158,18 +150,13 @@ impl DecisionService for Api {
                         decision: Decision::Deny.into(),
                     }),
                 };
-                BatchCheckItem {
-                    result: Some(result),
-                }
+                BatchCheckItem { result: Some(result) }
             });
             let mut results: Vec<_> = results.collect();
             if model.decision == Some(99) {
                 results.pop();
             }
-            Ok(BatchCheckResponse {
-                results,
-                revision: model.revision(),
-            })
+            Ok(BatchCheckResponse { results, revision: model.revision() })
         })
         .await
     }
@@ -185,12 +172,8 @@ impl PreferenceService for Api {
         let request = request.into_inner();
         self.response(|model| {
             model.last_caller = (request.namespace, request.service, request.schema_version);
-            let (event_id, revision, changed) = model.set(
-                &request.request_id,
-                &request.identifiers,
-                &request.purposes,
-                true,
-            )?;
+            let (event_id, revision, changed) =
+                model.set(&request.request_id, &request.identifiers, &request.purposes, true)?;
             Ok(SetOptOutResponse {
                 event_id,
                 revision,
@@ -214,12 +197,8 @@ impl PreferenceService for Api {
             if !request.list.is_empty() {
                 model.opt_in_lists.push(request.list);
             }
-            let (event_id, revision, changed) = model.set(
-                &request.request_id,
-                &request.identifiers,
-                &request.purposes,
-                false,
-            )?;
+            let (event_id, revision, changed) =
+                model.set(&request.request_id, &request.identifiers, &request.purposes, false)?;
             Ok(SetOptInResponse {
                 event_id,
                 revision,
@@ -276,11 +255,7 @@ impl PreferenceService for Api {
         let id = request.into_inner().import_id;
         let waits_for_gates = {
             let model = self.0.model.lock().unwrap();
-            model
-                .imports
-                .get(&id)
-                .copied()
-                .zip(model.gates_pending_until)
+            model.imports.get(&id).copied().zip(model.gates_pending_until)
         };
         // The client waits for the gates while it sends the next import batch, so the two calls can
         // arrive in either order. Return without consuming a queued fault, which may be meant for
@@ -312,16 +287,8 @@ impl PreferenceService for Api {
         self.response(|model| {
             let purpose = "marketing.email";
             let denied = model.denies(&request.identifiers, purpose)?;
-            let decision = if denied {
-                Decision::Deny
-            } else {
-                Decision::Allow
-            };
-            let reason = if denied {
-                Reason::OptedOut
-            } else {
-                Reason::DefaultAllow
-            };
+            let decision = if denied { Decision::Deny } else { Decision::Allow };
+            let reason = if denied { Reason::OptedOut } else { Reason::DefaultAllow };
             Ok(GetPreferencesResponse {
                 preferences: Vec::new(),
                 decisions: vec![PurposeDecision {
@@ -344,12 +311,8 @@ impl PreferenceService for Api {
         let request = request.into_inner();
         self.response(|model| {
             model.last_caller = (request.namespace, request.service, request.schema_version);
-            let (event_id, revision, changed) = model.set(
-                &request.request_id,
-                &request.identifiers,
-                &request.opt_out,
-                true,
-            )?;
+            let (event_id, revision, changed) =
+                model.set(&request.request_id, &request.identifiers, &request.opt_out, true)?;
             Ok(SetPreferencesResponse {
                 event_id,
                 revision,
@@ -438,11 +401,7 @@ impl PreferenceService for Api {
                 before => before,
             };
             let size = request.page_size.max(1) as usize;
-            let older = model
-                .events
-                .iter()
-                .rev()
-                .filter(|event| event.revision < before);
+            let older = model.events.iter().rev().filter(|event| event.revision < before);
             let events: Vec<Event> = older.take(size).cloned().collect();
             let last = events.last().map_or(0, |event| event.revision);
             Ok(ListEventsResponse {

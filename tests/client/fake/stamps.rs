@@ -47,11 +47,7 @@ impl StampService for Api {
 }
 
 fn verify(model: &mut Model, request: &VerifyStampRequest) -> Result<VerifyStampResponse, Status> {
-    model.last_caller = (
-        String::new(),
-        request.service.clone(),
-        request.schema_version,
-    );
+    model.last_caller = (String::new(), request.service.clone(), request.schema_version);
     let keys: Vec<PublicKey> = model.stamp_keys.clone();
     let now = u64::try_from(noon().seconds).unwrap();
     let claims = KeySet::new(&CLUSTER, keys)
@@ -62,11 +58,7 @@ fn verify(model: &mut Model, request: &VerifyStampRequest) -> Result<VerifyStamp
         form: Some(identifier::Form::Token(token.clone())),
     });
     let denied = model.denies(&identifiers.collect::<Vec<_>>(), &request.purpose)?;
-    let decision = if denied {
-        Decision::Deny
-    } else {
-        Decision::Allow
-    };
+    let decision = if denied { Decision::Deny } else { Decision::Allow };
     Ok(VerifyStampResponse {
         decision: model.decision.unwrap_or(decision.into()),
         reason: Reason::DefaultAllow.into(),

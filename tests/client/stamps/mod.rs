@@ -27,10 +27,7 @@ use super::fake::{CLUSTER, Fake, Fault, error_status, error_status_with, key, no
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const MAX_STALENESS: Duration = Duration::from_millis(300);
 const PURPOSE: &str = "marketing.email";
-const WANTED: Wanted<'_> = Wanted {
-    namespace: "",
-    purpose: PURPOSE,
-};
+const WANTED: Wanted<'_> = Wanted { namespace: "", purpose: PURPOSE };
 
 /// Timeout for every wait in these tests.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -46,8 +43,7 @@ impl ManualClock {
 
     fn advance(&self, seconds: i64) {
         let now = self.0.load(Ordering::SeqCst);
-        self.0
-            .store(now.saturating_add_signed(seconds * 1_000), Ordering::SeqCst);
+        self.0.store(now.saturating_add_signed(seconds * 1_000), Ordering::SeqCst);
     }
 }
 
@@ -87,18 +83,13 @@ fn stamp(number: u8, revision: u64, alter: impl FnOnce(&mut Claims)) -> String {
 fn seed_model(node: &Fake) {
     let mut model = node.model();
     model.stamp_keys.push(key().public());
-    let purpose = Purpose {
-        name: PURPOSE.to_owned(),
-        ..Purpose::default()
-    };
+    let purpose = Purpose { name: PURPOSE.to_owned(), ..Purpose::default() };
     model.purposes.insert(PURPOSE.to_owned(), purpose);
     model.record(EventKind::Created.into(), &[]);
 }
 
 fn builder(nodes: &[&Fake], wall: &ManualClock) -> ClientBuilder {
-    Fake::client_builder(nodes)
-        .deadline(Duration::from_secs(2))
-        .clock(Arc::new(wall.clone()))
+    Fake::client_builder(nodes).deadline(Duration::from_secs(2)).clock(Arc::new(wall.clone()))
 }
 
 /// Starts a watch that tolerates three seconds without a heartbeat, which is enough for a busy
@@ -120,11 +111,7 @@ async fn watching(client: &Client, heartbeat: Duration) -> LiveStamps {
 }
 
 fn check_stamp(live: &LiveStamps, number: u8, revision: u64) -> Result<GoAhead, NoGoAhead> {
-    live.check_now(
-        &stamp(number, revision, |_| ()),
-        WANTED,
-        Whose::Token(&token(number)),
-    )
+    live.check_now(&stamp(number, revision, |_| ()), WANTED, Whose::Token(&token(number)))
 }
 
 /// Polls until the closure returns a value. Panics on timeout.
@@ -134,20 +121,14 @@ async fn until<T>(condition: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = poll() {
             return found;
         }
-        assert!(
-            started.elapsed() < TIMEOUT,
-            "timed out waiting until {condition}"
-        );
+        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {condition}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
 /// Waits until the stamp is accepted.
 async fn wait_allowed(live: &LiveStamps, number: u8, revision: u64) {
-    until("the stamp is accepted", || {
-        check_stamp(live, number, revision).ok().map(drop)
-    })
-    .await;
+    until("the stamp is accepted", || check_stamp(live, number, revision).ok().map(drop)).await;
 }
 
 /// Waits until the stamp is denied for a reason that matches `cause`.
@@ -157,6 +138,5 @@ async fn wait_denied(live: &LiveStamps, number: u8, revision: u64, cause: fn(&No
 }
 
 fn opt_out(node: &Fake, number: u8) -> u64 {
-    node.model()
-        .record(EventKind::OptOut.into(), &[token(number)])
+    node.model().record(EventKind::OptOut.into(), &[token(number)])
 }

@@ -6,10 +6,7 @@ use super::*;
 async fn global_changes_invalidate_stamps_and_schema_floors_apply() {
     let node = Fake::start();
     seed_model(&node);
-    let client = builder(&[&node], &ManualClock::at_noon())
-        .schema_version(1)
-        .build()
-        .unwrap();
+    let client = builder(&[&node], &ManualClock::at_noon()).schema_version(1).build().unwrap();
     let live = live(&client).await;
     wait_allowed(&live, 1, 1).await;
     for kind in [i32::from(EventKind::FeatureLevel), 4_711] {
@@ -28,19 +25,13 @@ async fn global_changes_invalidate_stamps_and_schema_floors_apply() {
     // The stamp was issued to a service that meets the new minimum schema version, 2. This client
     // was built for schema version 1, so it must reject the stamp.
     let too_old = |reason: &NoGoAhead| {
-        let expected = NoGoAhead::SchemaTooOld {
-            built: 1,
-            needed: 2,
-        };
+        let expected = NoGoAhead::SchemaTooOld { built: 1, needed: 2 };
         *reason == expected
     };
     wait_denied(&live, 1, raised, too_old).await;
     node.model().purposes.clear();
     let removed = node.model().record(EventKind::Purpose.into(), &[]);
-    wait_denied(&live, 1, removed, |reason| {
-        *reason == NoGoAhead::PurposeUnknown
-    })
-    .await;
+    wait_denied(&live, 1, removed, |reason| *reason == NoGoAhead::PurposeUnknown).await;
     assert_all_denied(&live, removed);
 }
 
@@ -70,10 +61,7 @@ async fn mismatched_or_forged_stamp_is_denied() {
     for (wanted, reason) in [
         (wanted("acme", PURPOSE), Denied::NamespaceDiffers),
         (wanted("", "marketing"), Denied::PurposeDiffers),
-        (
-            wanted("default", "marketing.email.weekly"),
-            Denied::PurposeDiffers,
-        ),
+        (wanted("default", "marketing.email.weekly"), Denied::PurposeDiffers),
     ] {
         let result = live.check_now(&genuine, wanted, Whose::Token(&own));
         assert_eq!(result, Err(NoGoAhead::Stamp(reason)));
@@ -138,18 +126,10 @@ async fn stamps_of_unwatched_namespaces_are_denied() {
     let node = Fake::start();
     seed_model(&node);
     let client = builder(&[&node], &ManualClock::at_noon()).build().unwrap();
-    let watching = client
-        .live_stamps()
-        .heartbeat(HEARTBEAT)
-        .namespace("acme")
-        .start()
-        .unwrap();
+    let watching = client.live_stamps().heartbeat(HEARTBEAT).namespace("acme").start().unwrap();
     let check_in = |namespace: &'static str| {
         let stamp = stamp(1, 1, |claims| claims.namespace = namespace.to_owned());
-        let wanted = Wanted {
-            namespace,
-            purpose: PURPOSE,
-        };
+        let wanted = Wanted { namespace, purpose: PURPOSE };
         watching.check_now(&stamp, wanted, Whose::TheStamps)
     };
     let _ = until("a stamp for acme is accepted", || check_in("acme").ok()).await;
@@ -160,11 +140,7 @@ async fn stamps_of_unwatched_namespaces_are_denied() {
 async fn invalid_heartbeat_interval_is_rejected() {
     let node = Fake::start();
     let client = node.client();
-    for heartbeat in [
-        Duration::ZERO,
-        Duration::from_millis(99),
-        Duration::from_secs(6),
-    ] {
+    for heartbeat in [Duration::ZERO, Duration::from_millis(99), Duration::from_secs(6)] {
         assert!(client.live_stamps().heartbeat(heartbeat).start().is_err());
     }
 }
@@ -200,10 +176,7 @@ async fn reader_verifies_signatures_and_caches_keys() {
     node.kill();
     assert!(stamps.read(&genuine, WANTED).await.is_ok());
     let result = client.stamps().read(&genuine, WANTED).await;
-    assert!(
-        matches!(result, Err(NoGoAhead::KeysUnread(_))),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(NoGoAhead::KeysUnread(_))), "{result:?}");
 }
 
 #[tokio::test]

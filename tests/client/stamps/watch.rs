@@ -39,9 +39,7 @@ async fn stamp_ahead_of_watch_waits_with_timeout() {
     tokio::task::yield_now().await;
     opt_out(&node, 2);
     assert!(waiting.await.unwrap().is_ok());
-    let result = live
-        .check(&stamp(1, 99, |_| ()), WANTED, Whose::TheStamps)
-        .await;
+    let result = live.check(&stamp(1, 99, |_| ()), WANTED, Whose::TheStamps).await;
     assert!(not_reached(&result.unwrap_err()));
 }
 
@@ -53,30 +51,16 @@ async fn stamps_are_denied_without_heartbeats_or_responses() {
         live_with_short_heartbeat(&builder(&[&node], &ManualClock::at_noon()).build().unwrap())
             .await;
     node.model().silent = true;
-    wait_denied(&live, 1, 1, |reason| {
-        matches!(reason, NoGoAhead::Silent { .. })
-    })
-    .await;
+    wait_denied(&live, 1, 1, |reason| matches!(reason, NoGoAhead::Silent { .. })).await;
     // The client eventually abandons the stalled watch.
-    wait_denied(&live, 1, 1, |reason| {
-        matches!(reason, NoGoAhead::NotFollowing(_))
-    })
-    .await;
+    wait_denied(&live, 1, 1, |reason| matches!(reason, NoGoAhead::NotFollowing(_))).await;
     node.model().silent = false;
     wait_allowed(&live, 1, 1).await;
 
-    let rejection = || {
-        Fault::Reject(error_status(
-            Code::PermissionDenied,
-            "MADE_UP",
-            "not_applied",
-        ))
-    };
+    let rejection =
+        || Fault::Reject(error_status(Code::PermissionDenied, "MADE_UP", "not_applied"));
     node.fail((0..1_000).map(|_| rejection()));
-    wait_denied(&live, 1, 1, |reason| {
-        matches!(reason, NoGoAhead::Silent { .. })
-    })
-    .await;
+    wait_denied(&live, 1, 1, |reason| matches!(reason, NoGoAhead::Silent { .. })).await;
 }
 
 #[tokio::test]
@@ -84,18 +68,13 @@ async fn watch_catches_up_after_node_failure() {
     let (one, two) = Fake::pair();
     seed_model(&one);
     let live = live_with_short_heartbeat(
-        &builder(&[&one, &two], &ManualClock::at_noon())
-            .build()
-            .unwrap(),
+        &builder(&[&one, &two], &ManualClock::at_noon()).build().unwrap(),
     )
     .await;
     wait_allowed(&live, 1, 1).await;
     one.kill();
     opt_out(&two, 1);
-    wait_denied(&live, 1, 1, |reason| {
-        matches!(reason, NoGoAhead::SubjectChanged { .. })
-    })
-    .await;
+    wait_denied(&live, 1, 1, |reason| matches!(reason, NoGoAhead::SubjectChanged { .. })).await;
     // Earlier stamps for other people remain valid, because the watch missed no events.
     wait_allowed(&live, 2, 1).await;
 }
@@ -107,9 +86,7 @@ async fn partitioned_node_cannot_keep_stamp_valid() {
     let (one, two) = Fake::pair();
     seed_model(&one);
     let live = live_with_short_heartbeat(
-        &builder(&[&one, &two], &ManualClock::at_noon())
-            .build()
-            .unwrap(),
+        &builder(&[&one, &two], &ManualClock::at_noon()).build().unwrap(),
     )
     .await;
     wait_allowed(&live, 1, 1).await;
@@ -128,10 +105,7 @@ async fn partitioned_node_cannot_keep_stamp_valid() {
     })
     .await;
     let late = last.duration_since(acknowledged);
-    assert!(
-        late <= MAX_STALENESS,
-        "the stamp was still accepted {late:?} after the opt-out"
-    );
+    assert!(late <= MAX_STALENESS, "the stamp was still accepted {late:?} after the opt-out");
     wait_allowed(&live, 2, 1).await;
 }
 
@@ -151,15 +125,10 @@ async fn history_gap_invalidates_earlier_stamps() {
         opt_out(&node, 9);
     }
     node.model().silent = true;
-    wait_denied(&live, 1, 1, |reason| {
-        matches!(reason, NoGoAhead::NotFollowing(_))
-    })
-    .await;
+    wait_denied(&live, 1, 1, |reason| matches!(reason, NoGoAhead::NotFollowing(_))).await;
     node.model().silent = false;
-    wait_denied(&live, 1, 1, |reason| {
-        matches!(reason, NoGoAhead::BeforeTheWatch { began: 3, .. })
-    })
-    .await;
+    wait_denied(&live, 1, 1, |reason| matches!(reason, NoGoAhead::BeforeTheWatch { began: 3, .. }))
+        .await;
     wait_allowed(&live, 1, 3).await;
 }
 
@@ -175,16 +144,10 @@ async fn watch_restarts_after_cluster_rollback() {
     // Simulate a restore from a backup, which loses opt-outs and reuses their revisions.
     node.model().events.truncate(3);
     wait_denied(&live, 1, 6, |reason| {
-        matches!(
-            reason,
-            NoGoAhead::NotFollowing(_) | NoGoAhead::NotReached { .. }
-        )
+        matches!(reason, NoGoAhead::NotFollowing(_) | NoGoAhead::NotReached { .. })
     })
     .await;
-    until("the watch restarts", || {
-        (live.revision() == 3).then_some(())
-    })
-    .await;
+    until("the watch restarts", || (live.revision() == 3).then_some(())).await;
     wait_allowed(&live, 1, 3).await;
     assert!(check_stamp(&live, 1, 6).is_err());
 }

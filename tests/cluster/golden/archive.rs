@@ -52,10 +52,7 @@ pub fn unpack(fixture: &Path, to: &Path) {
 pub fn modified_journal_files(fixture: &Path, copy: &Path) -> Vec<PathBuf> {
     let parts = ["node/journal/tile", "node/journal/evidence"];
     // Skip missing directories. A short journal has not created them yet.
-    let parts = parts
-        .iter()
-        .map(|part| fixture.join(part))
-        .filter(|dir| dir.exists());
+    let parts = parts.iter().map(|part| fixture.join(part)).filter(|dir| dir.exists());
     let mut files: Vec<PathBuf> = parts.flat_map(|dir| files_under(&dir)).collect();
     files.retain(|file| {
         let relative = file.strip_prefix(fixture).unwrap().with_extension("");

@@ -25,14 +25,8 @@ const VOLATILE_FIELDS: [&str; 3] = ["decision_id", "evaluated_at", "ask_again_at
 const CLUSTER_FIELDS: [&str; 2] = ["cluster_id", "feature_level"];
 
 /// Member status fields that do not depend on the environment.
-const MEMBER_FIELDS: [&str; 6] = [
-    "node_id",
-    "revision",
-    "state_hash",
-    "hash_revision",
-    "journal_events",
-    "journal_root",
-];
+const MEMBER_FIELDS: [&str; 6] =
+    ["node_id", "revision", "state_hash", "hash_revision", "journal_events", "journal_root"];
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Exchange {
@@ -77,9 +71,8 @@ impl Exchange {
 
     async fn send(&self, node: &Node) -> (u16, Value) {
         let headers = self.headers.iter();
-        let headers: Vec<_> = headers
-            .map(|(name, value)| (name.as_str(), value.as_str().unwrap()))
-            .collect();
+        let headers: Vec<_> =
+            headers.map(|(name, value)| (name.as_str(), value.as_str().unwrap())).collect();
         let body = match &self.body {
             Value::Null => String::new(),
             body => body.to_string(),
@@ -153,17 +146,12 @@ impl Expected {
                 let allowed = |item: &Value| {
                     let decided = [&item["ok"]["decision"], &item["decision"]];
                     let mut decided = decided.into_iter().filter_map(Value::as_str);
-                    decided
-                        .next()
-                        .is_some_and(|decision| decision.eq_ignore_ascii_case("allow"))
+                    decided.next().is_some_and(|decision| decision.eq_ignore_ascii_case("allow"))
                 };
                 each.map(allowed).collect()
             };
             let before = decisions(&asked.answer).into_iter();
-            if before
-                .zip(decisions(&actual))
-                .any(|(before, after)| after && !before)
-            {
+            if before.zip(decisions(&actual)).any(|(before, after)| after && !before) {
                 allowed.push(format!("{} {}: {actual}", asked.path, asked.body));
             }
         }
@@ -177,10 +165,7 @@ impl Expected {
         // Resend the recorded write last, because the node may need time to catch up after a write.
         let status = status(node);
         if !is_subset(&self.status, &status) {
-            differences.push(format!(
-                "status:\n  actual:   {status}\n  expected: {}",
-                self.status
-            ));
+            differences.push(format!("status:\n  actual:   {status}\n  expected: {}", self.status));
             return differences;
         }
         let last = self.status["revision"].as_u64().unwrap();
@@ -219,17 +204,12 @@ fn is_subset(expected: &Value, actual: &Value) -> bool {
     match (expected, actual) {
         (Value::Object(expected), Value::Object(actual)) => {
             expected.iter().all(|(name, expected)| {
-                actual
-                    .get(name)
-                    .is_some_and(|actual| is_subset(expected, actual))
+                actual.get(name).is_some_and(|actual| is_subset(expected, actual))
             })
         }
         (Value::Array(expected), Value::Array(actual)) => {
             expected.len() == actual.len()
-                && expected
-                    .iter()
-                    .zip(actual)
-                    .all(|(expected, actual)| is_subset(expected, actual))
+                && expected.iter().zip(actual).all(|(expected, actual)| is_subset(expected, actual))
         }
         _ => expected == actual,
     }
@@ -295,15 +275,12 @@ async fn events_sha256(node: &Node, last: u64) -> String {
     let mut client = WatchServiceClient::new(channel(&node.client).unwrap());
     let mut events = client.watch(request).await.unwrap().into_inner();
     loop {
-        let sent = timeout(TEST_TIMEOUT, events.message())
-            .await
-            .expect("timed out waiting for an event");
+        let sent =
+            timeout(TEST_TIMEOUT, events.message()).await.expect("timed out waiting for an event");
         let Some(Item::Event(event)) = sent.unwrap().unwrap().item else {
             continue;
         };
-        let Event {
-            revision, id, kind, ..
-        } = event;
+        let Event { revision, id, kind, .. } = event;
         lines.update(format!("{revision} {kind} {id}\n"));
         if revision >= last {
             return hex::encode(lines.finalize());

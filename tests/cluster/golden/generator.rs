@@ -77,12 +77,7 @@ pub async fn generate(dir: &Path) -> Expected {
     fs::write(&settings, principals()).unwrap();
     let settings = settings.display().to_string();
     // Use a low threshold so that a few hundred writes trigger a snapshot.
-    let args = [
-        "--config",
-        &settings,
-        "--snapshot-log-bytes=65536",
-        "--erasure-period-minutes=0",
-    ];
+    let args = ["--config", &settings, "--snapshot-log-bytes=65536", "--erasure-period-minutes=0"];
     let mut node = Node::start(&dir.join("node"), &key, &args).await;
     until_ready(&node).await;
     let generator = Generator { node: &node };
@@ -112,11 +107,7 @@ pub async fn generate(dir: &Path) -> Expected {
 /// Returns a config file with two principals, each of which uses its name as its access token.
 fn principals() -> String {
     let one = |name| principal(name, &Permission::ALL);
-    format!(
-        "# Two principals, each with its name for a token.\n{}{}",
-        one(ADA),
-        one(BOB)
-    )
+    format!("# Two principals, each with its name for a token.\n{}{}", one(ADA), one(BOB))
 }
 
 fn email_identifiers(address: &str) -> Value {
@@ -146,11 +137,7 @@ struct Generator<'a> {
 impl Generator<'_> {
     /// Sends a request as the given principal and asserts that it succeeds.
     async fn call_as(&self, principal: &str, route: (&str, &str), body: &Value) -> Value {
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
+        let body = if body.is_null() { String::new() } else { body.to_string() };
         let gpc = [("sec-gpc", "1")];
         call(self.node, principal, route, &gpc, &body).await.ok()
     }
@@ -163,11 +150,9 @@ impl Generator<'_> {
 
     async fn populate_registry(&self) {
         let everything = json!({ "gpc_purposes": ["*"] });
-        self.call_as(ADA, ("PUT", "/admin/v1/namespaces/shop"), &everything)
-            .await;
+        self.call_as(ADA, ("PUT", "/admin/v1/namespaces/shop"), &everything).await;
         let more = json!({ "gpc_purposes": ["sale", "sharing", "advertising"] });
-        self.call_as(ADA, ("PUT", "/admin/v1/namespaces/club"), &more)
-            .await;
+        self.call_as(ADA, ("PUT", "/admin/v1/namespaces/club"), &more).await;
         for (name, default_deny) in [("marketing.post", true), ("research", true)] {
             let path = format!("/admin/v1/purposes/{name}");
             let mut meaning = json!({ "default_deny": default_deny, "essential": false });
@@ -178,13 +163,11 @@ impl Generator<'_> {
         letters["regions"] = json!([{ "region": "EU", "deny": true }]);
         letters["also_denied_by"] = json!(["marketing.post"]);
         letters["consent_text"] = json!("2026-01");
-        self.call_as(ADA, ("PUT", "/admin/v1/purposes/letters"), &letters)
-            .await;
+        self.call_as(ADA, ("PUT", "/admin/v1/purposes/letters"), &letters).await;
         // Adding an essential purpose requires two-person approval.
         let meaning = json!({ "description": "Recalls", "default_deny": false, "essential": true });
         let body = json!({ "purpose": { "name": "service.recall", "meaning": meaning } });
-        self.propose_and_approve("/admin/v1/changes", "change_id", &body)
-            .await;
+        self.propose_and_approve("/admin/v1/changes", "change_id", &body).await;
     }
 
     /// Proposes a change as `ADA`, approves it as `BOB`, and returns its ID.
@@ -226,31 +209,15 @@ impl Generator<'_> {
             json!({ "profiling": "in", "marketing.post": "in" }),
         )
         .await;
-        self.set(
-            "default",
-            email_identifiers("ruth@example.com"),
-            json!({ "*": "out" }),
-        )
-        .await;
-        self.set(
-            "shop",
-            email_identifiers("eve@example.com"),
-            json!({ "analytics": "out" }),
-        )
-        .await;
+        self.set("default", email_identifiers("ruth@example.com"), json!({ "*": "out" })).await;
+        self.set("shop", email_identifiers("eve@example.com"), json!({ "analytics": "out" })).await;
         let both = json!([
             { "type": "email", "value": "grace@example.com" },
             { "type": "phone", "value": "+49 30 901820-4711" },
         ]);
-        self.set(
-            "club",
-            both,
-            json!({ "research": "in", "advertising": "out" }),
-        )
-        .await;
+        self.set("club", both, json!({ "research": "in", "advertising": "out" })).await;
         let visitor = json!({ "identifiers": [{ "type": "device", "value": "a-visitor" }] });
-        self.call_as(ADA, ("POST", "/v1/shop/signals"), &visitor)
-            .await;
+        self.call_as(ADA, ("POST", "/v1/shop/signals"), &visitor).await;
         first
     }
 
@@ -276,10 +243,7 @@ impl Generator<'_> {
 
     /// Sends no-op writes until the node has taken snapshots and purged its log.
     async fn fill_log(&self) {
-        let out = preferences_body(
-            &email_identifiers("ruth@example.com"),
-            &json!({ "*": "out" }),
-        );
+        let out = preferences_body(&email_identifiers("ruth@example.com"), &json!({ "*": "out" }));
         let started = Instant::now();
         let mut snapshots = BTreeSet::new();
         let (mut longest, mut purged) = (0, false);
@@ -302,8 +266,7 @@ impl Generator<'_> {
     /// Erases a person whose event is in a full bundle, and waits for its removal.
     async fn erase_row(&self) {
         let body = json!({ "identifiers": email_identifiers("row0@example.com") });
-        self.call_as(ADA, ("POST", "/v1/default/people:erase"), &body)
-            .await;
+        self.call_as(ADA, ("POST", "/v1/default/people:erase"), &body).await;
         let is_removed =
             || std::future::ready(self.node.data.join("removal").exists().then_some(()));
         test_support::eventually("the event is removed", is_removed).await;
@@ -312,25 +275,18 @@ impl Generator<'_> {
     async fn add_approvals_and_overrides(&self) {
         for purpose in ["marketing.post", "research"] {
             let floor = json!({ "purpose": purpose, "version": SCHEMA });
-            self.call_as(ADA, ("PUT", "/admin/v1/schema-floors"), &floor)
-                .await;
+            self.call_as(ADA, ("PUT", "/admin/v1/schema-floors"), &floor).await;
         }
         let lower = json!({ "floor": { "purpose": "research", "version": 1 } });
-        self.propose_and_approve("/admin/v1/changes", "change_id", &lower)
-            .await;
+        self.propose_and_approve("/admin/v1/changes", "change_id", &lower).await;
         // Leave one proposal pending and withdraw another.
         let meaning = json!({ "default_deny": false, "essential": false });
         let wider = json!({ "purpose": { "name": "ai_training", "meaning": meaning } });
-        self.call_as(ADA, ("POST", "/admin/v1/changes"), &wider)
-            .await;
+        self.call_as(ADA, ("POST", "/admin/v1/changes"), &wider).await;
         let wider = json!({ "purpose": { "name": "profiling", "meaning": meaning } });
-        let proposed = self
-            .call_as(ADA, ("POST", "/admin/v1/changes"), &wider)
-            .await;
-        let withdraw = format!(
-            "/admin/v1/changes/{}/withdraw",
-            proposed["change_id"].as_str().unwrap()
-        );
+        let proposed = self.call_as(ADA, ("POST", "/admin/v1/changes"), &wider).await;
+        let withdraw =
+            format!("/admin/v1/changes/{}/withdraw", proposed["change_id"].as_str().unwrap());
         self.call_as(BOB, ("POST", &withdraw), &json!(null)).await;
         // Activate one override and revoke it, so that the fixture does not depend on the clock.
         // Leave a second override unapproved.
@@ -341,15 +297,11 @@ impl Generator<'_> {
             "expires_at": prost_types::Timestamp::from(end).to_string(),
         });
         let overrides = "/admin/v1/overrides";
-        let id = self
-            .propose_and_approve(overrides, "override_id", &lift)
-            .await;
+        let id = self.propose_and_approve(overrides, "override_id", &lift).await;
         let mut request =
             json!({ "identifiers": email_identifiers("ruth@example.com"), "purpose": "sale" });
         request["service"] = json!("recall");
-        let lifted = self
-            .call_as(BOB, ("POST", "/v1/default/check"), &request)
-            .await;
+        let lifted = self.call_as(BOB, ("POST", "/v1/default/check"), &request).await;
         assert_eq!(lifted["override_id"], id, "{lifted}");
         let revoke = format!("{overrides}/{id}/revoke");
         self.call_as(BOB, ("POST", &revoke), &json!(null)).await;
@@ -365,9 +317,7 @@ impl Generator<'_> {
             "identifiers": email_identifiers("ida@example.com"),
             "purposes": ["marketing.email"]
         });
-        let made = self
-            .call_as(ADA, ("POST", "/v1/default/links"), &body)
-            .await;
+        let made = self.call_as(ADA, ("POST", "/v1/default/links"), &body).await;
         let link = made["path"].as_str().unwrap().to_owned();
         let form = [("content-type", "application/x-www-form-urlencoded")];
         let body = "List-Unsubscribe=One-Click";
@@ -386,16 +336,14 @@ impl Generator<'_> {
         by_letter["signal"] = json!("operator");
         by_letter["channel"] = json!("letter");
         by_letter["reference"] = json!("SUP-1");
-        self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &by_letter)
-            .await;
+        self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &by_letter).await;
         // Two accounts share a phone number.
         for account in ["1", "2"] {
             let identifiers = json!([
                 { "type": "account", "value": account },
                 { "type": "phone", "value": "+12025550177" }
             ]);
-            self.set("default", identifiers, json!({ "sale": "out" }))
-                .await;
+            self.set("default", identifiers, json!({ "sale": "out" })).await;
         }
         self.add_consents().await;
         self.import_and_undo().await;
@@ -409,22 +357,13 @@ impl Generator<'_> {
     async fn import_and_undo(&self) {
         let list = self.node.data.with_file_name("wrong.csv");
         let phone = "+1 202 555 0101";
-        fs::write(
-            &list,
-            format!("email,phone\nzoe@example.com,{phone}\numa@example.com,\n"),
-        )
-        .unwrap();
+        fs::write(&list, format!("email,phone\nzoe@example.com,{phone}\numa@example.com,\n"))
+            .unwrap();
         let import_id = request_id();
         self.run_import(&list, &["--purpose", "sale", "--import-id", &import_id]);
-        self.set(
-            "default",
-            email_identifiers("uma@example.com"),
-            json!({ "sale": "out" }),
-        )
-        .await;
+        self.set("default", email_identifiers("uma@example.com"), json!({ "sale": "out" })).await;
         let undo = json!({ "undo_import": { "namespace": "default", "import_id": import_id } });
-        self.propose_and_approve("/admin/v1/changes", "change_id", &undo)
-            .await;
+        self.propose_and_approve("/admin/v1/changes", "change_id", &undo).await;
         let zoe =
             json!({ "identifiers": [{ "type": "phone", "value": phone }], "purpose": "sale" });
         let check = ("POST", "/v1/default/check");
@@ -447,27 +386,19 @@ impl Generator<'_> {
                     "expressed_at": "2026-01-31T12:00:00Z"
                 }),
             ),
-            (
-                "noor",
-                json!({ "consent_text": "2026-01", "confirm": true }),
-            ),
+            ("noor", json!({ "consent_text": "2026-01", "confirm": true })),
         ];
         for (name, more) in add_consents {
             let identifiers = email_identifiers(&format!("{name}@example.com"));
             let mut preferences_body = preferences_body(&identifiers, &json!({ "letters": "in" }));
-            preferences_body
-                .as_object_mut()
-                .unwrap()
-                .extend(more.as_object().unwrap().clone());
-            self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &preferences_body)
-                .await;
+            preferences_body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &preferences_body).await;
         }
         let linked = json!({ "identifiers": [
             { "type": "email", "value": "grace@example.com" },
             { "type": "email", "value": "account-of-grace@example.com" },
         ] });
-        self.call_as(ADA, ("POST", "/v1/club/identifiers:link"), &linked)
-            .await;
+        self.call_as(ADA, ("POST", "/v1/club/identifiers:link"), &linked).await;
         for (name, settings) in [
             (
                 "company",
@@ -477,27 +408,14 @@ impl Generator<'_> {
                     "type_aliases": ["account_id=account"],
                 }),
             ),
-            (
-                "brand",
-                json!({ "parent": "company", "ask_again_after_days": 30 }),
-            ),
+            ("brand", json!({ "parent": "company", "ask_again_after_days": 30 })),
         ] {
             let path = format!("/admin/v1/namespaces/{name}");
             self.call_as(ADA, ("PUT", &path), &settings).await;
         }
-        self.set(
-            "company",
-            email_identifiers("lena@example.com"),
-            json!({ "sale": "out" }),
-        )
-        .await;
+        self.set("company", email_identifiers("lena@example.com"), json!({ "sale": "out" })).await;
         let renamed = json!({ "new_name": "studies" });
-        self.call_as(
-            ADA,
-            ("POST", "/admin/v1/purposes/research/rename"),
-            &renamed,
-        )
-        .await;
+        self.call_as(ADA, ("POST", "/admin/v1/purposes/research/rename"), &renamed).await;
     }
 
     /// Records the read-only requests for `expected.json`. Pending changes are not queried because

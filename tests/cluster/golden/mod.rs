@@ -44,10 +44,7 @@ async fn assert_compatible(fixture: &Path) {
     // At startup, the node rebuilt its most recent journal files from the Raft log. The rebuilt
     // files must be identical to those in the fixture.
     let rewritten = archive::modified_journal_files(fixture, copy.path());
-    assert!(
-        rewritten.is_empty(),
-        "immutable journal files changed: {rewritten:?}"
-    );
+    assert!(rewritten.is_empty(), "immutable journal files changed: {rewritten:?}");
 }
 
 /// Starts a node on a copy of `fixture`.
@@ -129,28 +126,17 @@ async fn token_key_confirmation_link_expires_on_gate_upgrade() {
     let run = |node: &Node, line: &str| {
         let mut command = Command::new(binary());
         command.args(line.split(' ')).env("REFRAIN_TOKEN", ADA);
-        expect(
-            &command
-                .env("REFRAIN_ENDPOINT", &node.client)
-                .output()
-                .unwrap(),
-            0,
-        )
+        expect(&command.env("REFRAIN_ENDPOINT", &node.client).output().unwrap(), 0)
     };
     let request_link = |node: &Node| {
         let line = "opt-in --email new@example.com --purpose sale --evidence form --confirm";
         let output = run(node, line);
-        let path = output
-            .split_whitespace()
-            .find_map(|word| word.split_once("/u/"));
+        let path = output.split_whitespace().find_map(|word| word.split_once("/u/"));
         format!("http://{}/u/{}", node.client, path.expect(&output).1)
     };
     let opens = |link: &str| get_page(link).is_ok();
     let earlier = request_link(&node);
-    node.env.push((
-        "REFRAIN_PEER_KEY_FILE".to_owned(),
-        peer_key.display().to_string(),
-    ));
+    node.env.push(("REFRAIN_PEER_KEY_FILE".to_owned(), peer_key.display().to_string()));
     node.restart().await;
     until_ready(&node).await;
     assert!(opens(&earlier));
@@ -163,23 +149,14 @@ async fn token_key_confirmation_link_expires_on_gate_upgrade() {
 async fn people_in_every_fixture_can_be_erased() {
     for fixture in std::fs::read_dir(archive::root()).unwrap() {
         let (copy, mut node, expected) = start_from_fixture(&fixture.unwrap().path()).await;
-        let settings = format!(
-            "erasure_period_minutes = 0\n{}",
-            principal(ADA, &Permission::ALL)
-        );
+        let settings = format!("erasure_period_minutes = 0\n{}", principal(ADA, &Permission::ALL));
         std::fs::write(copy.path().join("refrain.toml"), settings).unwrap();
         node.restart().await;
         until_ready(&node).await;
         let run = |line: &str| {
             let mut command = Command::new(binary());
             command.args(line.split(' ')).env("REFRAIN_TOKEN", ADA);
-            expect(
-                &command
-                    .env("REFRAIN_ENDPOINT", &node.client)
-                    .output()
-                    .unwrap(),
-                0,
-            )
+            expect(&command.env("REFRAIN_ENDPOINT", &node.client).output().unwrap(), 0)
         };
         run("cluster upgrade");
         let removal = || std::fs::read(node.data.join("removal")).ok();
@@ -191,11 +168,8 @@ async fn people_in_every_fixture_can_be_erased() {
         .await;
         let keys = copy.path().join("keys");
         std::fs::write(&keys, run("journal keys")).unwrap();
-        let verified = run(&format!(
-            "verify --log {} --keys {} --all",
-            node.client,
-            keys.display()
-        ));
+        let verified =
+            run(&format!("verify --log {} --keys {} --all", node.client, keys.display()));
         assert!(verified.contains("of erased people"), "{verified}");
         node.restart().await;
         until_ready(&node).await;

@@ -27,14 +27,8 @@ fn failure(error: &Error) -> Value {
 }
 
 fn decision(result: &Result<Allowed, Denied>, warnings: &mut Vec<v1::IdentifierWarning>) -> Value {
-    let answer = result
-        .as_ref()
-        .map_or_else(Denied::answer, |allowed| Some(allowed.answer()));
-    warnings.extend(
-        answer
-            .into_iter()
-            .flat_map(|answer| answer.warnings.clone()),
-    );
+    let answer = result.as_ref().map_or_else(Denied::answer, |allowed| Some(allowed.answer()));
+    warnings.extend(answer.into_iter().flat_map(|answer| answer.warnings.clone()));
     match result.as_ref().map_err(Denied::error) {
         Ok(_) => json!({ "result": "allow" }),
         Err(None) => json!({ "result": "deny" }),
@@ -74,58 +68,35 @@ async fn run(
         "batch" => {
             let checks = identifiers.chunks(1).map(check).collect();
             let results = client.batch_check(checks).await;
-            let results = results
-                .iter()
-                .map(|one| decision(one, warnings)["result"].take());
+            let results = results.iter().map(|one| decision(one, warnings)["result"].take());
             json!({ "results": results.collect::<Value>() })
         }
         "opt_out" => {
-            let request = v1::SetOptOutRequest {
-                identifiers,
-                purposes,
-                ..Default::default()
-            };
+            let request = v1::SetOptOutRequest { identifiers, purposes, ..Default::default() };
             success(client.opt_out(request).await, |done| {
                 *warnings = done.warnings;
                 done.revision.into()
             })
         }
         "opt_in" => {
-            let evidence = Some(v1::Evidence {
-                statement: "form".to_owned(),
-                ..Default::default()
-            });
-            let request = v1::SetOptInRequest {
-                identifiers,
-                purposes,
-                evidence,
-                ..Default::default()
-            };
+            let evidence =
+                Some(v1::Evidence { statement: "form".to_owned(), ..Default::default() });
+            let request =
+                v1::SetOptInRequest { identifiers, purposes, evidence, ..Default::default() };
             success(client.opt_in(request).await, |done| {
                 *warnings = done.warnings;
                 done.revision.into()
             })
         }
         "preferences" => {
-            let request = v1::GetPreferencesRequest {
-                identifiers,
-                ..Default::default()
-            };
+            let request = v1::GetPreferencesRequest { identifiers, ..Default::default() };
             success(client.preferences(request).await, |found| {
                 *warnings = found.warnings;
-                found
-                    .preferences
-                    .into_iter()
-                    .map(|one| one.purpose)
-                    .collect()
+                found.preferences.into_iter().map(|one| one.purpose).collect()
             })
         }
         "link" => {
-            let request = v1::CreateLinkRequest {
-                identifiers,
-                purposes,
-                ..Default::default()
-            };
+            let request = v1::CreateLinkRequest { identifiers, purposes, ..Default::default() };
             success(client.create_link(request).await, |link| link.path.into())
         }
         kind @ ("site_link" | "page_link") => {
@@ -140,10 +111,7 @@ async fn run(
             })
         }
         "link_identifiers" => {
-            let request = v1::LinkIdentifiersRequest {
-                identifiers,
-                ..Default::default()
-            };
+            let request = v1::LinkIdentifiersRequest { identifiers, ..Default::default() };
             success(client.link_identifiers(request).await, |done| {
                 *warnings = done.warnings;
                 done.changed.into()
@@ -163,11 +131,7 @@ async fn run(
         }
         "signal" => {
             let signal = v1::Signal::Gpc.into();
-            let request = v1::ReportSignalRequest {
-                identifiers,
-                signal,
-                ..Default::default()
-            };
+            let request = v1::ReportSignalRequest { identifiers, signal, ..Default::default() };
             success(client.report_signal(request).await, |done| {
                 *warnings = done.warnings;
                 Value::Null
@@ -175,20 +139,14 @@ async fn run(
         }
         "report" => {
             let processed_at = Some(SystemTime::now().into());
-            let report = v1::Processing {
-                identifiers,
-                purpose,
-                processed_at,
-                ..Default::default()
-            };
+            let report =
+                v1::Processing { identifiers, purpose, processed_at, ..Default::default() };
             let request = v1::ReportProcessingRequest {
                 service: "conformance".to_owned(),
                 reports: vec![report],
                 ..Default::default()
             };
-            success(client.report_processing(request).await, |done| {
-                done.violations.len().into()
-            })
+            success(client.report_processing(request).await, |done| done.violations.len().into())
         }
         "watch" => {
             let from_revision = call["from"].as_u64().context("no revision")?;
@@ -217,10 +175,7 @@ async fn run(
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    tracing_subscriber::fmt()
-        .with_ansi(false)
-        .with_writer(std::io::stderr)
-        .init();
+    tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
     let config: Value = serde_json::from_str(&std::env::args().nth(1).context("no settings")?)?;
     let endpoints = config["endpoints"].as_array().context("no endpoints")?;
     let deadline = config["deadline_ms"].as_u64().context("no deadline")?;

@@ -61,11 +61,8 @@ impl BackgroundLoad {
                     let address = format!("person{person}@example.com");
                     let mut client = PreferenceServiceClient::new(channel(&node).unwrap());
                     // Ignore the results. This load only exists to produce metrics.
-                    let _ = timeout(
-                        ALERT_TIMEOUT,
-                        client.set_opt_out(retryable_opt_out(&address)),
-                    )
-                    .await;
+                    let _ = timeout(ALERT_TIMEOUT, client.set_opt_out(retryable_opt_out(&address)))
+                        .await;
                     let _ = timeout(ALERT_TIMEOUT, check(&node, &address)).await;
                 }
                 sleep(Duration::from_millis(20)).await;
@@ -125,11 +122,7 @@ impl MonitoredCluster {
         })
         .await;
         let victim_address = self.harness.node(victim).client.clone();
-        self.load
-            .targets
-            .lock()
-            .await
-            .retain(|address| *address != victim_address);
+        self.load.targets.lock().await.retain(|address| *address != victim_address);
     }
 
     /// Restarts a node on the same client port. With a new port, the node-down alert could fire
@@ -153,10 +146,7 @@ impl MonitoredCluster {
         let mut since = None;
         loop {
             let firing = self.prometheus.firing().await;
-            assert!(
-                firing.is_subset(&wanted),
-                "expected only {alert} to fire, but got {firing:?}"
-            );
+            assert!(firing.is_subset(&wanted), "expected only {alert} to fire, but got {firing:?}");
             if firing == wanted {
                 let (since, fired_after) =
                     *since.get_or_insert_with(|| (Instant::now(), began.elapsed()));
@@ -168,10 +158,7 @@ impl MonitoredCluster {
                     return;
                 }
             } else {
-                assert!(
-                    since.is_none(),
-                    "{alert} resolved while the fault was still active"
-                );
+                assert!(since.is_none(), "{alert} resolved while the fault was still active");
                 assert!(began.elapsed() < ALERT_TIMEOUT, "{alert} never fired");
             }
             sleep(Duration::from_millis(300)).await;
@@ -226,10 +213,7 @@ async fn each_fault_raises_only_its_own_alert() {
     monitored.prepare_victim(VICTIM).await;
     let others = (0..3).filter(|node| *node != VICTIM);
     let link_states = others.flat_map(|peer| {
-        [
-            (peer, VICTIM, LinkState::Blackholed),
-            (VICTIM, peer, LinkState::Blackholed),
-        ]
+        [(peer, VICTIM, LinkState::Blackholed), (VICTIM, peer, LinkState::Blackholed)]
     });
     monitored.harness.links.set(link_states.collect::<Vec<_>>());
     monitored.assert_only_alert("RefrainPartition").await;
@@ -268,10 +252,7 @@ async fn each_fault_raises_only_its_own_alert() {
         disk(&monitored, 0);
         let began = Instant::now();
         while monitored.harness.is_running(ON_DISK) {
-            assert!(
-                began.elapsed() < TEST_TIMEOUT,
-                "the node did not exit when its disk was full"
-            );
+            assert!(began.elapsed() < TEST_TIMEOUT, "the node did not exit when its disk was full");
             sleep(Duration::from_millis(100)).await;
         }
         monitored.assert_only_alert("RefrainDiskFull").await;
@@ -293,9 +274,7 @@ async fn panels_have_data(prometheus: &Prometheus) {
         assert!(targets.is_some() || panel["type"] == "row", "{title}");
         for target in targets.into_iter().flatten() {
             let expression = target["expr"].as_str().unwrap();
-            let query = expression
-                .replace("$__rate_interval", RATE)
-                .replace("$job", "refrain");
+            let query = expression.replace("$__rate_interval", RATE).replace("$job", "refrain");
             assert!(!query.contains('$'), "{title}: {query}");
             eventually(&format!("panel {title} has data for {query}"), || async {
                 let values = prometheus.query(&query).await;
@@ -335,16 +314,10 @@ fn alert_rules_pass_promtool_tests() {
     fs::write(&token, "token").unwrap();
     let here = example
         .replace("/etc/prometheus/refrain.token", token.to_str().unwrap())
-        .replace(
-            "refrain.rules.yaml",
-            shipped("prometheus/refrain.rules.yaml").to_str().unwrap(),
-        );
+        .replace("refrain.rules.yaml", shipped("prometheus/refrain.rules.yaml").to_str().unwrap());
     assert_ne!(here, example);
     let config = dir.path().join("prometheus.yaml");
     fs::write(&config, here).unwrap();
-    let output = Command::new("promtool")
-        .args(["check", "config"])
-        .arg(config)
-        .output();
+    let output = Command::new("promtool").args(["check", "config"]).arg(config).output();
     expect(&output.unwrap(), 0);
 }

@@ -60,16 +60,10 @@ impl Prometheus {
             .stderr(output)
             .spawn()
             .unwrap();
-        let mut prometheus = Self {
-            _child: KillOnDrop(child),
-            address: String::new(),
-            targets,
-        };
+        let mut prometheus = Self { _child: KillOnDrop(child), address: String::new(), targets };
         prometheus.address = eventually("Prometheus listens", || async {
             let contents = fs::read_to_string(&log).unwrap();
-            let line = contents
-                .lines()
-                .find(|line| line.contains("msg=\"Listening on\""))?;
+            let line = contents.lines().find(|line| line.contains("msg=\"Listening on\""))?;
             Some(line.split_once("address=")?.1.trim().to_owned())
         })
         .await;
@@ -97,9 +91,7 @@ impl Prometheus {
         let response = self.json("/api/v1/alerts").await;
         let alerts = response["data"]["alerts"].as_array().unwrap();
         let firing = alerts.iter().filter(|alert| alert["state"] == "firing");
-        firing
-            .map(|alert| alert["labels"]["alertname"].as_str().unwrap().to_owned())
-            .collect()
+        firing.map(|alert| alert["labels"]["alertname"].as_str().unwrap().to_owned()).collect()
     }
 
     /// Runs an instant query and returns the value of each series as a string.
@@ -108,10 +100,7 @@ impl Prometheus {
         let response = self.json(&format!("/api/v1/query?query={encoded}")).await;
         assert_eq!(response["status"], "success", "{expression}: {response}");
         let series = response["data"]["result"].as_array().unwrap();
-        series
-            .iter()
-            .map(|one| one["value"][1].as_str().unwrap().to_owned())
-            .collect()
+        series.iter().map(|one| one["value"][1].as_str().unwrap().to_owned()).collect()
     }
 
     async fn json(&self, path: &str) -> Value {
@@ -128,10 +117,7 @@ fn shorten_delays(rules: &str) -> String {
         let seconds = seconds(time).as_secs() / SPEEDUP;
         format!("{indent}for: {}s", seconds.clamp(2, MAX_DELAY_SECS))
     };
-    rules
-        .lines()
-        .map(|text| line(text) + "\n")
-        .collect::<String>()
+    rules.lines().map(|text| line(text) + "\n").collect::<String>()
 }
 
 fn seconds(time: &str) -> Duration {

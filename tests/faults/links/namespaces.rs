@@ -65,18 +65,14 @@ impl Namespaces {
         ip(&format!("-n {switch} link set hub up"))?;
         // Attach the test process to the bridge too, so that it can reach partitioned nodes.
         let host = self.host();
-        ip(&format!(
-            "link add {host} type veth peer name host netns {switch}"
-        ))?;
+        ip(&format!("link add {host} type veth peer name host netns {switch}"))?;
         ip(&format!("-n {switch} link set host master hub up"))?;
         ip(&format!("address add {}/29 dev {host}", self.address(0)))?;
         ip(&format!("link set {host} up"))?;
         for node in 0..self.nodes() {
             let (own, address) = (self.own(node), self.address(node + 1));
             ip(&format!("netns add {own}"))?;
-            ip(&format!(
-                "-n {switch} link add node{node} type veth peer name switch netns {own}"
-            ))?;
+            ip(&format!("-n {switch} link add node{node} type veth peer name switch netns {own}"))?;
             ip(&format!("-n {switch} link set node{node} master hub up"))?;
             ip(&format!("-n {own} address add {address}/29 dev switch"))?;
             ip(&format!("-n {own} link set lo up"))?;
@@ -106,9 +102,7 @@ impl Namespaces {
         LaunchOptions {
             client: format!("{}:0", self.address(node + 1)),
             peer: self.peer(node).to_string(),
-            wrapper: ["ip", "netns", "exec", &self.own(node)]
-                .map(str::to_owned)
-                .to_vec(),
+            wrapper: ["ip", "netns", "exec", &self.own(node)].map(str::to_owned).to_vec(),
             ..LaunchOptions::default()
         }
     }
@@ -162,16 +156,13 @@ impl Namespaces {
                 // If the kernel does not support `netem`, fall back to a token bucket filter
                 // (`tbf`). With that filter, the delay is not fixed but grows with the amount of
                 // traffic.
-                Some(by) => tc(&format!(
-                    "replace {device} netem delay {}us",
-                    by.as_micros()
-                ))
-                .or_else(|_| {
-                    let latency = by.as_micros();
-                    tc(&format!(
-                        "replace {device} tbf rate 2mbit burst 8kb latency {latency}us"
-                    ))
-                })?,
+                Some(by) => tc(&format!("replace {device} netem delay {}us", by.as_micros()))
+                    .or_else(|_| {
+                        let latency = by.as_micros();
+                        tc(&format!(
+                            "replace {device} tbf rate 2mbit burst 8kb latency {latency}us"
+                        ))
+                    })?,
                 None => drop(tc(&format!("delete {device}"))),
             }
         }

@@ -40,10 +40,7 @@ impl Proxies {
             link_states: vec![vec![LinkState::Open; nodes]; nodes],
             processes: vec![None; nodes],
         };
-        Self {
-            state: Arc::new(Mutex::new(state)),
-            changed: watch::Sender::new(0),
-        }
+        Self { state: Arc::new(Mutex::new(state)), changed: watch::Sender::new(0) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -96,9 +93,7 @@ impl Proxies {
         let processes = self.state().processes.clone();
         let pids: Vec<u32> = processes.iter().flatten().map(|entry| entry.pid).collect();
         let pid = origin::process(&pids, far, near)?;
-        processes
-            .iter()
-            .position(|entry| entry.is_some_and(|process| process.pid == pid))
+        processes.iter().position(|entry| entry.is_some_and(|process| process.pid == pid))
     }
 
     async fn proxy_connection(self, accepted: TcpStream, from: Node, to: Node) {
@@ -109,9 +104,7 @@ impl Proxies {
             let state = self.state();
             let broken = [state.link_states[from][to], state.link_states[to][from]]
                 .contains(&LinkState::Broken);
-            state.processes[to]
-                .filter(|_| !broken)
-                .map(|process| process.peer)
+            state.processes[to].filter(|_| !broken).map(|process| process.peer)
         };
         let Some(peer) = peer else { return };
         let Ok(upstream) = TcpStream::connect(peer).await else {

@@ -80,15 +80,11 @@ fn end(calls: &mut Vec<Syscall>, began: usize, text: &str) {
         bytes
     };
     match name(text) {
-        "recvfrom" | "recvmsg" | "read" | "readv" => calls.push(Syscall::Received {
-            descriptor,
-            bytes: bytes(),
-        }),
+        "recvfrom" | "recvmsg" | "read" | "readv" => {
+            calls.push(Syscall::Received { descriptor, bytes: bytes() })
+        }
         "sendto" | "sendmsg" | "write" | "writev" => {
-            calls[began] = Syscall::Sends {
-                descriptor,
-                bytes: bytes(),
-            };
+            calls[began] = Syscall::Sends { descriptor, bytes: bytes() };
         }
         "close" => calls.push(Syscall::Closed { descriptor }),
         "fsync" | "fdatasync" => calls.push(Syscall::Synced { began }),
@@ -100,9 +96,7 @@ fn end(calls: &mut Vec<Syscall>, began: usize, text: &str) {
 fn literals(arguments: &str) -> Vec<u8> {
     let texts = arguments.split('"').skip(1).step_by(2);
     let digits = texts.flat_map(|text| text.split("\\x").skip(1));
-    digits
-        .map(|digits| u8::from_str_radix(digits, 16).unwrap())
-        .collect()
+    digits.map(|digits| u8::from_str_radix(digits, 16).unwrap()).collect()
 }
 
 #[cfg(test)]
@@ -124,15 +118,9 @@ mod tests {
             read(trace),
             [
                 Syscall::Nothing,
-                Syscall::Received {
-                    descriptor: nine,
-                    bytes
-                },
+                Syscall::Received { descriptor: nine, bytes },
                 Syscall::Syncs,
-                Syscall::Sends {
-                    descriptor: nine,
-                    bytes: two
-                },
+                Syscall::Sends { descriptor: nine, bytes: two },
                 Syscall::Synced { began: 2 },
                 Syscall::Syncs,
                 Syscall::Nothing,

@@ -80,11 +80,7 @@ pub fn exchanges(calls: &[Syscall], wanted: impl Fn(&[u8]) -> bool) -> Vec<Excha
     let answered = streams.filter(|stream| wanted(&stream.request));
     answered
         .filter_map(|stream| {
-            Some(Exchange {
-                arrived: stream.arrived?,
-                sent: stream.sent?,
-                message: stream.message,
-            })
+            Some(Exchange { arrived: stream.arrived?, sent: stream.sent?, message: stream.message })
         })
         .collect()
 }
@@ -125,20 +121,10 @@ impl Direction {
             if self.0.len() < FRAME_HEADER_LEN + length {
                 break;
             }
-            let bytes: Vec<u8> = self
-                .0
-                .drain(..FRAME_HEADER_LEN + length)
-                .skip(FRAME_HEADER_LEN)
-                .collect();
-            assert!(
-                kind != Frame::DATA || flags & 8 == 0,
-                "padded frames are not supported"
-            );
-            frames.push(Frame {
-                kind,
-                stream,
-                bytes,
-            });
+            let bytes: Vec<u8> =
+                self.0.drain(..FRAME_HEADER_LEN + length).skip(FRAME_HEADER_LEN).collect();
+            assert!(kind != Frame::DATA || flags & 8 == 0, "padded frames are not supported");
+            frames.push(Frame { kind, stream, bytes });
         }
         frames
     }
@@ -189,17 +175,7 @@ mod tests {
     use super::*;
 
     fn frame(kind: u8, stream: u8, bytes: &[u8]) -> Vec<u8> {
-        let mut frame = vec![
-            0,
-            0,
-            u8::try_from(bytes.len()).unwrap(),
-            kind,
-            0,
-            0,
-            0,
-            0,
-            stream,
-        ];
+        let mut frame = vec![0, 0, u8::try_from(bytes.len()).unwrap(), kind, 0, 0, 0, 0, stream];
         frame.extend(bytes);
         frame
     }
@@ -210,14 +186,8 @@ mod tests {
         arrived.extend(frame(Frame::DATA, 1, b"one"));
         arrived.extend(frame(Frame::DATA, 3, b"three"));
         let (early, late) = arrived.split_at(40);
-        let received = |bytes: &[u8]| Syscall::Received {
-            descriptor: 9,
-            bytes: bytes.to_vec(),
-        };
-        let sends = |bytes: Vec<u8>| Syscall::Sends {
-            descriptor: 9,
-            bytes,
-        };
+        let received = |bytes: &[u8]| Syscall::Received { descriptor: 9, bytes: bytes.to_vec() };
+        let sends = |bytes: Vec<u8>| Syscall::Sends { descriptor: 9, bytes };
         let calls = [
             received(early),
             received(late),
@@ -226,10 +196,7 @@ mod tests {
         ];
         let of = |body: &[u8]| {
             let found = exchanges(&calls, |request| request == body);
-            found
-                .iter()
-                .map(|exchange| (exchange.arrived, exchange.sent))
-                .collect::<Vec<_>>()
+            found.iter().map(|exchange| (exchange.arrived, exchange.sent)).collect::<Vec<_>>()
         };
         assert_eq!(of(b"one"), [(0, 3)]);
         assert_eq!(of(b"three"), [(1, 2)]);

@@ -42,10 +42,7 @@ impl Trace {
         let strace = Command::new("strace")
             .args(["-f", "-xx", "-s", "1048576", "-o"])
             .arg(to)
-            .args([
-                "-e",
-                "trace=fsync,fdatasync,close,/recv,/send,read,readv,write,writev",
-            ])
+            .args(["-e", "trace=fsync,fdatasync,close,/recv,/send,read,readv,write,writev"])
             // Delay each sync by 20 ms. On a fast disk, it would otherwise complete before the
             // response even if the node did not wait for it.
             .args(["-e", "inject=fsync,fdatasync:delay_enter=20000"])
@@ -131,11 +128,7 @@ async fn single_node_syncs_before_acknowledging() {
     let calls = trace.end();
     for id in request_ids {
         let found = exchanges(&calls, |message| contains(message, &id));
-        assert_eq!(
-            found.len(),
-            1,
-            "expected exactly one request and response per write"
-        );
+        assert_eq!(found.len(), 1, "expected exactly one request and response per write");
         assert_synced(&calls, &found, "a change");
     }
 }
@@ -158,10 +151,7 @@ async fn follower_syncs_before_acknowledging_and_voting() {
     let mut nodes = Vec::new();
     for slot in 0..3 {
         let data = dir.path().join(format!("node{slot}"));
-        let mut home = LaunchOptions {
-            runtime: Runtime::mixed(slot),
-            ..LaunchOptions::default()
-        };
+        let mut home = LaunchOptions { runtime: Runtime::mixed(slot), ..LaunchOptions::default() };
         if slot != 1 {
             home.program = (&previous).into();
         }
@@ -208,9 +198,7 @@ async fn follower_syncs_before_acknowledging_and_voting() {
         assert_synced(&calls, &of_change, "an append");
     }
     assert!(found >= CHANGES, "only {found} appends were traced");
-    let votes = exchanges(&calls, |message| {
-        frames::is_raft_message(message, frames::VOTE)
-    });
+    let votes = exchanges(&calls, |message| frames::is_raft_message(message, frames::VOTE));
     let granted: Vec<Exchange> = votes.into_iter().filter(Exchange::grants).collect();
     assert!(!granted.is_empty(), "no granted vote was traced");
     for vote in granted {
@@ -225,16 +213,8 @@ fn sync_started_before_request_is_insufficient() {
         descriptor: 9,
         bytes: vec![0, 0, 1, 0, 0, 0, 0, 0, stream, 7],
     };
-    let headers = Syscall::Sends {
-        descriptor: 9,
-        bytes: vec![0, 0, 0, 1, 0, 0, 0, 0, 1],
-    };
-    let calls = [
-        Syscall::Syncs,
-        received(1),
-        Syscall::Synced { began: 0 },
-        headers,
-    ];
+    let headers = Syscall::Sends { descriptor: 9, bytes: vec![0, 0, 0, 1, 0, 0, 0, 0, 1] };
+    let calls = [Syscall::Syncs, received(1), Syscall::Synced { began: 0 }, headers];
     let found = exchanges(&calls, |message| message == [7]);
     assert_eq!(found.len(), 1);
     assert_synced(&calls, &found, "a change");

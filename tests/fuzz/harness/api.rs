@@ -51,10 +51,7 @@ thread_local! {
 impl Node {
     fn start() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = { runtime }
-            .enable_all()
-            .build()
-            .expect("failed to build the runtime");
+        let runtime = { runtime }.enable_all().build().expect("failed to build the runtime");
         let service = runtime.block_on(service());
         Self { runtime, service }
     }
@@ -66,14 +63,11 @@ impl Node {
         let response = async {
             let response = service.oneshot(request).await;
             let (head, body) = response.unwrap_or_else(|never| match never {}).into_parts();
-            to_bytes(body, usize::MAX)
-                .await
-                .expect("failed to read the response body");
+            to_bytes(body, usize::MAX).await.expect("failed to read the response body");
             head
         };
-        let response = self
-            .runtime
-            .block_on(async { tokio::time::timeout(RESPONSE_TIMEOUT, response).await });
+        let response =
+            self.runtime.block_on(async { tokio::time::timeout(RESPONSE_TIMEOUT, response).await });
         let head = response.unwrap_or_else(|_| panic!("{request_line} timed out"));
         let internal = HeaderValue::from_static("13");
         assert!(
@@ -112,14 +106,9 @@ async fn service() -> Service {
         meters: Meters::default(),
         settings: Arc::new(Vec::new),
         accept_loss: None,
-        report_retention: refrain_consensus::Retention {
-            max_age_ms: 60_000,
-            max_bytes: 1 << 22,
-        },
+        report_retention: refrain_consensus::Retention { max_age_ms: 60_000, max_bytes: 1 << 22 },
     };
-    let consensus = Consensus::start(parts)
-        .await
-        .expect("failed to start the node");
+    let consensus = Consensus::start(parts).await.expect("failed to start the node");
     let drain = CancellationToken::new();
     let roster = PrincipalStore::new(principals(), clock.clone());
     let parts = ApiParts {
@@ -134,10 +123,7 @@ async fn service() -> Service {
         proxies: refrain_config::proxies::Rules::new(),
         clock,
         entropy: Arc::new(entropy),
-        deadlines: Deadlines {
-            default: Duration::from_secs(1),
-            max: Duration::from_secs(1),
-        },
+        deadlines: Deadlines { default: Duration::from_secs(1), max: Duration::from_secs(1) },
         stamp_ttl: Duration::from_secs(60),
         erasure_period: Duration::ZERO,
         override_max_minutes: 60,
@@ -235,10 +221,7 @@ pub fn requests(data: &[u8]) {
         [&[0], &length.to_be_bytes()[..], message].concat()
     };
     let call = GRPC_METHODS[number % 128 % GRPC_METHODS.len()];
-    let streams = [
-        "DecisionService/CheckStream",
-        "PreferenceService/ImportOptOuts",
-    ];
+    let streams = ["DecisionService/CheckStream", "PreferenceService/ImportOptOuts"];
     let body = match number {
         128.. => bytes.to_vec(),
         _ if streams.contains(&call) => length_prefixed(bytes).flat_map(framed).collect(),
@@ -313,10 +296,7 @@ pub fn bodies(data: &[u8]) {
     };
     let (method, route) = ROUTES[number % ROUTES.len()];
     let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
-    let (first, mut rest) = (
-        lines.next().unwrap_or_default(),
-        lines.next().unwrap_or_default(),
-    );
+    let (first, mut rest) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
     let mut values = first.split(|byte| *byte == b' ');
     let mut path = String::new();
     for part in route.split_inclusive('*') {
@@ -341,10 +321,7 @@ pub fn bodies(data: &[u8]) {
         };
         request = request.header(&line[..colon], &line[colon + 1..]);
     }
-    if request
-        .headers_ref()
-        .is_some_and(|headers| !headers.contains_key(header::CONTENT_TYPE))
-    {
+    if request.headers_ref().is_some_and(|headers| !headers.contains_key(header::CONTENT_TYPE)) {
         request = request.header(header::CONTENT_TYPE, "application/json");
     }
     if let Ok(request) = request.body(Body::from(rest.to_vec())) {

@@ -55,10 +55,6 @@ fn assert_display_round_trip<T: Display>(text: &str, parse: impl Fn(&str) -> Res
     if let Ok(parsed) = parse(text) {
         let formatted = parsed.to_string();
         let reparsed = parse(&formatted).map(|value| value.to_string());
-        assert_eq!(
-            reparsed,
-            Ok(formatted),
-            "value does not round-trip through `Display`"
-        );
+        assert_eq!(reparsed, Ok(formatted), "value does not round-trip through `Display`");
     }
 }

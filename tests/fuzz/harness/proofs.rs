@@ -29,10 +29,7 @@ pub fn notes(data: &[u8]) {
             };
             assert_eq!(key.origin(), ORIGIN);
             let other = VerifierKeys::new([JournalSigner::new(ORIGIN, &[2; 32]).verifier_key()]);
-            assert!(
-                Checkpoint::verify(text, &other).is_err(),
-                "note verified with the wrong key"
-            );
+            assert!(Checkpoint::verify(text, &other).is_err(), "note verified with the wrong key");
             let again = checkpoint.sign(&JournalSigner::new(ORIGIN, &[1; 32]));
             let again = again.expect("failed to sign a verified checkpoint");
             let (read, _) = Checkpoint::verify(&again, &keys())
@@ -42,21 +39,15 @@ pub fn notes(data: &[u8]) {
         1 => {
             if let Ok(keys) = VerifierKeys::read(text) {
                 for key in keys.iter() {
-                    let again: VerifierKey = key
-                        .to_string()
-                        .parse()
-                        .expect("failed to parse a formatted verifier key");
+                    let again: VerifierKey =
+                        key.to_string().parse().expect("failed to parse a formatted verifier key");
                     assert_eq!(again, *key);
                 }
             }
         }
         _ => {
             if let Some(resource) = Resource::parse(text) {
-                assert_eq!(
-                    resource.path(),
-                    text,
-                    "non-canonical resource path was accepted"
-                );
+                assert_eq!(resource.path(), text, "non-canonical resource path was accepted");
             }
         }
     }

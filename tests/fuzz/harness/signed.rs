@@ -28,17 +28,12 @@ pub fn stamps(data: &[u8]) {
         },
         1 => {
             let mut parts = length_prefixed(bytes);
-            sign_jws(
-                parts.next().unwrap_or_default(),
-                parts.next().unwrap_or_default(),
-            )
+            sign_jws(parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
         }
         _ => {
             let key = SigningKey::new(&SECRET).public();
-            let header = format!(
-                r#"{{"alg":"EdDSA","typ":"refrain-stamp+jws","kid":"{}"}}"#,
-                key.kid()
-            );
+            let header =
+                format!(r#"{{"alg":"EdDSA","typ":"refrain-stamp+jws","kid":"{}"}}"#, key.kid());
             sign_jws(header.as_bytes(), bytes)
         }
     };
@@ -46,29 +41,16 @@ pub fn stamps(data: &[u8]) {
     let claims = match keys.verify(&stamp, NOW) {
         Ok(claims) => claims,
         Err(error) => {
-            let wanted = Wanted {
-                namespace: "",
-                purpose: "marketing.email",
-            };
+            let wanted = Wanted { namespace: "", purpose: "marketing.email" };
             let decision = keys.judge(&stamp, wanted, NOW);
-            assert_eq!(
-                decision,
-                Offline::Deny(error.into()),
-                "invalid stamp was not denied"
-            );
+            assert_eq!(decision, Offline::Deny(error.into()), "invalid stamp was not denied");
             return;
         }
     };
-    assert_eq!(
-        key_set(&[2; 32]).verify(&stamp, NOW),
-        Err(StampError::UnknownKey)
-    );
+    assert_eq!(key_set(&[2; 32]).verify(&stamp, NOW), Err(StampError::UnknownKey));
     assert_eq!(Claims::unverified(&stamp).as_ref(), Ok(&claims));
     for purpose in &claims.purposes {
-        let wanted = Wanted {
-            namespace: &claims.namespace,
-            purpose,
-        };
+        let wanted = Wanted { namespace: &claims.namespace, purpose };
         let allows = matches!(keys.judge(&stamp, wanted, NOW), Offline::AllowedAsOf(_));
         assert_eq!(allows, claims.decision == Stamped::Allow);
     }
@@ -79,10 +61,7 @@ pub fn stamps(data: &[u8]) {
         let mut changed = stamp.clone().into_bytes();
         changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
         let changed = String::from_utf8(changed).expect("ASCII");
-        assert!(
-            keys.verify(&changed, NOW).is_err(),
-            "stamp accepted after changing byte {at}"
-        );
+        assert!(keys.verify(&changed, NOW).is_err(), "stamp accepted after changing byte {at}");
     }
 }
 

@@ -17,9 +17,9 @@ pub fn encodings(data: &[u8]) {
         Some((0, bytes)) => {
             assert_round_trip(bytes, Command::decode, |command| command.encode().to_vec());
         }
-        Some((1, bytes)) => assert_round_trip(bytes, Proposal::decode, |proposal| {
-            proposal.encode().to_vec()
-        }),
+        Some((1, bytes)) => {
+            assert_round_trip(bytes, Proposal::decode, |proposal| proposal.encode().to_vec())
+        }
         Some((2, bytes)) => {
             assert_round_trip(bytes, decode_reply, |reply| encode_reply(reply).to_vec());
         }
@@ -34,11 +34,7 @@ fn assert_round_trip<T: Debug + PartialEq>(
 ) {
     let Ok(decoded) = decode(bytes) else { return };
     let encoded = encode(&decoded);
-    assert_eq!(
-        decode(&encoded).as_ref(),
-        Ok(&decoded),
-        "value changed in the round trip"
-    );
+    assert_eq!(decode(&encoded).as_ref(), Ok(&decoded), "value changed in the round trip");
     assert_eq!(encode(&decoded), encoded, "encoding is not deterministic");
 }
 
@@ -67,11 +63,7 @@ pub fn commands(data: &[u8]) {
 /// Builds a command as the leader would, with an increasing timestamp and a unique event ID.
 /// Successive commands alternate between two principals.
 fn command(body: Body, number: u64) -> Command {
-    let name = if number.is_multiple_of(2) {
-        "ann"
-    } else {
-        "bob"
-    };
+    let name = if number.is_multiple_of(2) { "ann" } else { "bob" };
     let principal = Principal::parse(name).expect("valid principal name");
     let received_at = Millis(1_700_000_000_000 + number * 60_000);
     let mut random = [0; 10];
@@ -84,20 +76,14 @@ fn apply(nodes: &mut [State; 2], command: &Command) {
     let [one, other] = nodes;
     let before = one.revision();
     let (applied, again) = (one.apply(command), other.apply(command));
-    assert_eq!(
-        applied.reply, again.reply,
-        "replicas returned different replies"
-    );
+    assert_eq!(applied.reply, again.reply, "replicas returned different replies");
     assert_eq!(one.hash(), other.hash(), "replica states diverged");
     for ((event, _), revision) in applied.events.iter().zip(before + 1..) {
         assert_eq!(event.revision, revision, "revisions must be consecutive");
         assert_eq!(Event::decode(&event.encode()).as_ref(), Ok(event));
     }
     assert_eq!(one.revision(), before + applied.events.len() as u64);
-    assert_eq!(
-        decode_reply(&encode_reply(&applied.reply)),
-        Ok(applied.reply)
-    );
+    assert_eq!(decode_reply(&encode_reply(&applied.reply)), Ok(applied.reply));
 }
 
 /// Fuzzes state snapshot chunks, with and without a valid end marker. Any state that decodes
@@ -117,14 +103,7 @@ fn assert_snapshot_round_trip(state: &State) {
     let chunks: Vec<Vec<u8>> = state.chunks().collect();
     let restored = State::from_chunks(chunks.iter().cloned().map(Ok::<_, Infallible>));
     let restored = restored.expect("failed to restore the snapshot");
-    assert_eq!(
-        restored.hash(),
-        state.hash(),
-        "restored state has a different hash"
-    );
+    assert_eq!(restored.hash(), state.hash(), "restored state has a different hash");
     assert_eq!(restored.revision(), state.revision());
-    assert!(
-        restored.chunks().eq(chunks),
-        "restored state produces a different snapshot"
-    );
+    assert!(restored.chunks().eq(chunks), "restored state produces a different snapshot");
 }

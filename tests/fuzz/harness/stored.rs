@@ -46,19 +46,12 @@ pub fn snapshots(data: &[u8]) {
         return;
     };
     if let Ok(edge) = JournalFrontier::decode(&journal) {
-        assert_eq!(
-            edge.encode(),
-            journal,
-            "journal frontier does not round-trip"
-        );
+        assert_eq!(edge.encode(), journal, "journal frontier does not round-trip");
     }
     let _ = State::from_chunks(state.into_iter().map(Ok::<_, Infallible>));
     let mut changed = file.clone();
     changed[kind % file.len()] ^= 1;
-    assert!(
-        receive_snapshot(&changed).is_none(),
-        "corrupted snapshot was accepted"
-    );
+    assert!(receive_snapshot(&changed).is_none(), "corrupted snapshot was accepted");
 }
 
 /// Builds a snapshot file with valid checksums. Each record in `bytes` consists of a kind, a 16-bit
@@ -70,11 +63,7 @@ fn snapshot_file(mut bytes: &[u8]) -> Vec<u8> {
         let length = usize::from(u16::from_be_bytes([high, low])).min(rest.len());
         let (body, rest) = rest.split_at(length);
         bytes = rest;
-        let head = [
-            &[kind][..],
-            &u32::try_from(length).unwrap_or_default().to_be_bytes(),
-        ]
-        .concat();
+        let head = [&[kind][..], &u32::try_from(length).unwrap_or_default().to_be_bytes()].concat();
         crc = crc32c::crc32c_append(crc32c::crc32c_append(crc, &head), body);
         file.extend_from_slice(&head);
         file.extend_from_slice(&crc.to_be_bytes());
@@ -93,13 +82,10 @@ fn receive_snapshot(file: &[u8]) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
         receiver.push(piece).ok()?;
     }
     receiver.finish().ok()?.publish().expect("room");
-    let mut reader = snapshots
-        .read(1)
-        .expect("failed to open an accepted snapshot");
+    let mut reader = snapshots.read(1).expect("failed to open an accepted snapshot");
     let (mut journal, mut state) = (Vec::new(), Vec::new());
-    while let Some((section, chunk)) = reader
-        .next_chunk()
-        .expect("failed to read an accepted snapshot")
+    while let Some((section, chunk)) =
+        reader.next_chunk().expect("failed to read an accepted snapshot")
     {
         assert!(chunk.len() <= MAX_CHUNK);
         match section {
@@ -157,9 +143,7 @@ fn edge(bytes: &[u8]) {
 fn check_supplied_bundle(number: u64, entries: &[u8], evidence: &[u8]) {
     let journal = Journal::open(Arc::new(MemoryFiles::new()), &JournalFrontier::default());
     let journal = journal.expect("failed to open an empty journal");
-    journal
-        .install(&PEER.frontier())
-        .expect("failed to install the peer's frontier");
+    journal.install(&PEER.frontier()).expect("failed to install the peer's frontier");
     let [entry_bytes, evidence_bytes] = [entries, evidence].map(Bytes::copy_from_slice);
     let result = journal.backfill(number, entry_bytes, evidence_bytes);
     match PEER.bundle(number) {
@@ -177,20 +161,14 @@ pub fn small_files(data: &[u8]) {
     let Some((kind, bytes)) = split_selector(data) else {
         return;
     };
-    let bytes = if kind < 3 {
-        bytes.to_vec()
-    } else {
-        with_checksum(bytes)
-    };
+    let bytes = if kind < 3 { bytes.to_vec() } else { with_checksum(bytes) };
     let name = Path::new([IDENTITY_FILE, VOTE_FILE, STAMPS.name][kind % 3]);
     let files = disk(name, &bytes);
     let saved = match kind % 3 {
         0 => Identity::load(&files).map(|found| found.expect("identity file exists").save(&files)),
         1 => identity::load_vote(&files)
             .map(|vote| identity::save_vote(&files, &vote.expect("vote file exists"))),
-        _ => STAMPS
-            .load(&files)
-            .map(|secrets| STAMPS.save(&files, &secrets)),
+        _ => STAMPS.load(&files).map(|secrets| STAMPS.save(&files, &secrets)),
     };
     if let Ok(saved) = saved {
         saved.expect("room");

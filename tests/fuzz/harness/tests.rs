@@ -37,9 +37,8 @@ fn target_list_matches_targets_and_corpus() {
     let known = TARGETS.map(|(name, _)| name).into_iter();
     let known: BTreeSet<String> = known.map(str::to_owned).collect();
     for subdir in ["targets", "corpus"] {
-        let found = fs::read_dir(fuzz_dir(subdir))
-            .expect("failed to read the directory")
-            .map(|entry| {
+        let found =
+            fs::read_dir(fuzz_dir(subdir)).expect("failed to read the directory").map(|entry| {
                 let path = entry.expect("failed to read a directory entry").path();
                 let name = path.file_stem().expect("entry has a file name");
                 name.to_string_lossy().into_owned()

@@ -9,9 +9,7 @@ use super::{Drill, text};
 
 async fn age(node: &Node) -> Option<f64> {
     let page = get(node.client.as_str(), "/metrics").await.body;
-    let line = page
-        .lines()
-        .find(|line| line.starts_with("refrain_backup_age_seconds{"))?;
+    let line = page.lines().find(|line| line.starts_with("refrain_backup_age_seconds{"))?;
     Some(line.rsplit_once(' ')?.1.parse().unwrap())
 }
 
@@ -30,9 +28,7 @@ async fn only_successful_backup_reaches_every_node_and_survives_restart() {
     drill.back_up(0, "backup");
     for node in &drill.cluster.nodes {
         eventually("the node has stored the report", || async {
-            age(node)
-                .await
-                .filter(|_| node.data.join("backup_reports").exists())
+            age(node).await.filter(|_| node.data.join("backup_reports").exists())
         })
         .await;
     }

@@ -59,9 +59,7 @@ async fn follow_does_not_rewrite_earlier_events() {
     drill.until_backed_up(last).await;
     let journal = || -> BTreeMap<_, _> {
         let objects = drill.objects_in("journal").into_iter();
-        objects
-            .filter_map(|path| Some((path.clone(), fs::read(path).ok()?)))
-            .collect()
+        objects.filter_map(|path| Some((path.clone(), fs::read(path).ok()?))).collect()
     };
     let before = journal();
     for person in 300..302 {

@@ -18,12 +18,9 @@ async fn assert_restored(
     if from == "backup" && !options.is_empty() {
         assert_contains(&printed, &["and 1 erasure that"]);
     }
-    let node = Node::start(
-        &drill.path(&data),
-        &drill.path("token.key"),
-        &["--erasure-period-minutes=0"],
-    )
-    .await;
+    let node =
+        Node::start(&drill.path(&data), &drill.path("token.key"), &["--erasure-period-minutes=0"])
+            .await;
     node.until_ready().await;
     expect(&node.run(&["check", ADA, "--purpose=analytics"]), 3);
     assert_eq!(not_denied(&node, others).await, [""; 0]);
@@ -48,12 +45,8 @@ async fn old_and_new_backups_restore_the_erasure() {
         others.extend(drill.opt_out(people).await.0);
         for destination in ["backup", "new"] {
             let to = drill.path(destination);
-            let output = node.run(&[
-                "backup",
-                to.to_str().unwrap(),
-                "--recipient",
-                &drill.recipient,
-            ]);
+            let output =
+                node.run(&["backup", to.to_str().unwrap(), "--recipient", &drill.recipient]);
             expect(&output, 0);
             let warns = String::from_utf8_lossy(&output.stderr).contains("still holds");
             assert_eq!(warns, destination == "backup");
@@ -63,10 +56,7 @@ async fn old_and_new_backups_restore_the_erasure() {
 
     let (early, at_base) = (format!("--until={before}"), format!("--until={base}"));
     let error = drill.restore("new", "unreachable", &[&early], 64);
-    assert_contains(
-        &error,
-        &[&format!("earliest possible point is revision {base}")],
-    );
+    assert_contains(&error, &[&format!("earliest possible point is revision {base}")]);
     assert!(!drill.path("unreachable").exists());
     for from in ["backup", "new"] {
         let restored = assert_restored(&drill, from, &[], &traces, &others).await;
@@ -74,14 +64,7 @@ async fn old_and_new_backups_restore_the_erasure() {
     }
     assert_restored(&drill, "new", &[&at_base], &traces, &others).await;
     assert_restored(&drill, "backup", &[&early], &traces, &others).await;
-    assert_restored(
-        &drill,
-        "backup",
-        &[&early, "--forget-later"],
-        &traces,
-        &others[..300],
-    )
-    .await;
+    assert_restored(&drill, "backup", &[&early, "--forget-later"], &traces, &others[..300]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,10 +12,8 @@ use super::{Drill, text};
 
 /// Records an opt-in with evidence and returns its revision.
 pub fn opt_in(node: &Node, person: &str, more: &[&str]) -> u64 {
-    let (email, form) = (
-        format!("--email={person}@example.com"),
-        format!("--evidence=form of {person}"),
-    );
+    let (email, form) =
+        (format!("--email={person}@example.com"), format!("--evidence=form of {person}"));
     let args = ["opt-in", &email, &form, "--purpose=profiling", "-ojson"];
     let output = node.run(&[&args[..], more].concat());
     expect(&output, 0);
@@ -24,10 +22,7 @@ pub fn opt_in(node: &Node, person: &str, more: &[&str]) -> u64 {
 }
 
 pub fn is_readable(node: &Node, person: &str, revision: u64) -> bool {
-    let (email, revision) = (
-        format!("--email={person}@example.com"),
-        revision.to_string(),
-    );
+    let (email, revision) = (format!("--email={person}@example.com"), revision.to_string());
     let shown = node.run(&["evidence", "show", &revision, &email, "--reason=audit"]);
     String::from_utf8_lossy(&shown.stdout).contains(&format!("form of {person}"))
 }

@@ -15,11 +15,7 @@ pub enum Damage {
 }
 
 /// The kinds of corruption that are tested by default.
-pub const QUICK: [Damage; 3] = [
-    Damage::Removed,
-    Damage::Truncated(500),
-    Damage::Flipped(501),
-];
+pub const QUICK: [Damage; 3] = [Damage::Removed, Damage::Truncated(500), Damage::Flipped(501)];
 /// The kinds of corruption that are tested with `DAMAGE=all`.
 pub const ALL: [Damage; 12] = [
     Damage::Removed,
@@ -50,10 +46,7 @@ impl Damage {
                 return true;
             }
             Self::Truncated(at) => bytes.truncate(offset(at)),
-            Self::Flipped(at) => bytes
-                .get_mut(offset(at))
-                .into_iter()
-                .for_each(|byte| *byte ^= 1),
+            Self::Flipped(at) => bytes.get_mut(offset(at)).into_iter().for_each(|byte| *byte ^= 1),
             Self::Zeroed(at) => bytes[offset(at)..].fill(0),
         }
         // Overwrite the file in place to preserve its permissions.

@@ -33,10 +33,7 @@ async fn opt_out_survives_bit_flip_in_its_record() {
         let changed = (0..after.len()).filter(|&at| before[at] != after[at]);
         let changed: Vec<usize> = changed.collect();
         let rng = &mut rand::rng();
-        let (at, bit) = (
-            changed[rng.random_range(0..changed.len())],
-            rng.random_range(0..8),
-        );
+        let (at, bit) = (changed[rng.random_range(0..changed.len())], rng.random_range(0..8));
         after[at] ^= 1 << bit;
         fs::write(&file, after).unwrap();
         node.restart().await;
@@ -51,11 +48,7 @@ async fn opt_out_survives_bit_flip_in_its_record() {
 }
 
 fn entry(index: u64) -> LogEntry {
-    LogEntry {
-        term: 1,
-        index,
-        payload: Bytes::from(format!("entry {index}")),
-    }
+    LogEntry { term: 1, index, payload: Bytes::from(format!("entry {index}")) }
 }
 
 pub fn try_open(dir: &Path) -> Result<SledLog, String> {

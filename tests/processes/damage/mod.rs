@@ -60,47 +60,15 @@ enum Expected {
 /// For each kind of file: a path pattern with at most one `*`, the expected outcome, and the
 /// rationale.
 const KINDS: [(&str, Expected, &str); 23] = [
-    (
-        "identity",
-        Expected::Reject("identity is damaged"),
-        "stores the node's identity",
-    ),
-    (
-        "vote",
-        Expected::Reject("vote is damaged"),
-        "a node that forgets its vote could vote twice",
-    ),
-    (
-        "log.mark",
-        Expected::Either("log.mark is damaged"),
-        "one valid slot is enough",
-    ),
-    (
-        "log.ring",
-        Expected::Either("log.ring is damaged"),
-        "stores each batch twice",
-    ),
+    ("identity", Expected::Reject("identity is damaged"), "stores the node's identity"),
+    ("vote", Expected::Reject("vote is damaged"), "a node that forgets its vote could vote twice"),
+    ("log.mark", Expected::Either("log.mark is damaged"), "one valid slot is enough"),
+    ("log.ring", Expected::Either("log.ring is damaged"), "stores each batch twice"),
     ("log.committed", Expected::Repair, "only a hint"),
-    (
-        "starts",
-        Expected::Repair,
-        "can be recovered from peers, if there are any",
-    ),
-    (
-        "log/db",
-        Expected::Either("log is damaged"),
-        "some bytes are unused",
-    ),
-    (
-        "log/conf",
-        Expected::Either("log is damaged"),
-        "sled recreates it if it is missing",
-    ),
-    (
-        "log/snap.*",
-        Expected::Either("log is damaged"),
-        "sled can scan the entire log instead",
-    ),
+    ("starts", Expected::Repair, "can be recovered from peers, if there are any"),
+    ("log/db", Expected::Either("log is damaged"), "some bytes are unused"),
+    ("log/conf", Expected::Either("log is damaged"), "sled recreates it if it is missing"),
+    ("log/snap.*", Expected::Either("log is damaged"), "sled can scan the entire log instead"),
     (
         "snapshots/*",
         Expected::Reject(".snapshot is damaged"),
@@ -146,23 +114,16 @@ const KINDS: [(&str, Expected, &str); 23] = [
     ),
     ("ballast", Expected::Repair, "only reserves disk space"),
     ("lock", Expected::Repair, "only used for locking"),
-    (
-        "aside/*",
-        Expected::Repair,
-        "temporary files are deleted at startup",
-    ),
+    ("aside/*", Expected::Repair, "temporary files are deleted at startup"),
 ];
 
 fn kind(path: &str) -> Option<usize> {
-    KINDS
-        .iter()
-        .position(|(pattern, ..)| match pattern.split_once('*') {
-            None => *pattern == path,
-            Some((before, after)) => path.strip_prefix(before).is_some_and(|rest| {
-                rest.strip_suffix(after)
-                    .is_some_and(|name| !name.contains('/'))
-            }),
-        })
+    KINDS.iter().position(|(pattern, ..)| match pattern.split_once('*') {
+        None => *pattern == path,
+        Some((before, after)) => path
+            .strip_prefix(before)
+            .is_some_and(|rest| rest.strip_suffix(after).is_some_and(|name| !name.contains('/'))),
+    })
 }
 
 #[derive(Debug)]
@@ -228,10 +189,8 @@ async fn corrupt_file_is_repaired_or_rejected() {
     let mut err = std::io::stderr();
     for (row, (rejected, whole)) in table {
         let (pattern, _, reason) = KINDS[row];
-        let _ = writeln!(
-            err,
-            "damage: {pattern}: {rejected} rejected, {whole} recovered ({reason})"
-        );
+        let _ =
+            writeln!(err, "damage: {pattern}: {rejected} rejected, {whole} recovered ({reason})");
     }
     assert!(faults.is_empty(), "{}", faults.join("\n\n"));
 }
@@ -364,9 +323,7 @@ fn check_outcome(
             if named && has_recovery_steps {
                 return None;
             }
-            wrong(&format!(
-                "the error does not name the file or explain how to recover:\n{output}"
-            ))
+            wrong(&format!("the error does not name the file or explain how to recover:\n{output}"))
         }
         (StartOutcome::Recovered(_), Expected::Reject(_)) => {
             wrong("the corruption was not detected")
@@ -387,9 +344,7 @@ fn check_outcome(
             }
             let logged = output.contains("the key file is damaged; a new key will be generated");
             if pattern.ends_with("_secrets") && damage != Damage::Removed && !logged {
-                return wrong(&format!(
-                    "the node did not log the key replacement:\n{output}"
-                ));
+                return wrong(&format!("the node did not log the key replacement:\n{output}"));
             }
             None
         }

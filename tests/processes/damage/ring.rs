@@ -16,11 +16,7 @@ const BLOCK: usize = 4096;
 const RING: &str = "node/log.ring";
 
 fn entry(index: u64, length: usize) -> LogEntry {
-    LogEntry {
-        term: 1,
-        index,
-        payload: Bytes::from(vec![index.to_le_bytes()[0] | 1; length]),
-    }
+    LogEntry { term: 1, index, payload: Bytes::from(vec![index.to_le_bytes()[0] | 1; length]) }
 }
 
 fn ring_log(dir: &TempDir) -> SledLog {

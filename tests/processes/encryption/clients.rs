@@ -21,10 +21,7 @@ async fn start(dir: &tempfile::TempDir, extra: &[&str]) -> (Node, String) {
     let ca = dir.path().join("ca.pem").display().to_string();
     let endpoint = format!("https://localhost:{port}");
     eventually("the node is ready", || async {
-        cluster_status(&endpoint, &["--ca-file", &ca])
-            .status
-            .success()
-            .then_some(())
+        cluster_status(&endpoint, &["--ca-file", &ca]).status.success().then_some(())
     })
     .await;
     (node, endpoint)
@@ -39,38 +36,27 @@ async fn client_verifies_server_issuer_and_name() {
     certificate(other.path(), &["localhost"]);
     let other = other.path().join("ca.pem").display().to_string();
     let by_address = endpoint.replace("localhost", "127.0.0.1");
-    for (endpoint, ca, expected) in [
-        (&endpoint, &other, "UnknownIssuer"),
-        (&by_address, &ca, "not valid for name"),
-    ] {
+    for (endpoint, ca, expected) in
+        [(&endpoint, &other, "UnknownIssuer"), (&by_address, &ca, "not valid for name")]
+    {
         let output = expect(&cluster_status(endpoint, &["--ca-file", ca]), 69);
         assert!(output.contains(expected), "{output}");
-        assert!(
-            output.contains("--ca-file") && !output.contains("start a node"),
-            "{output}"
-        );
+        assert!(output.contains("--ca-file") && !output.contains("start a node"), "{output}");
     }
     let plain = format!("http://{}", node.client);
     let output = expect(&cluster_status(&plain, &[]), 69);
-    assert!(
-        output.contains("refrain: this port requires TLS: use https://"),
-        "{output}"
-    );
+    assert!(output.contains("refrain: this port requires TLS: use https://"), "{output}");
     assert!(!output.contains("other than a node"), "{output}");
-    let output = expect(
-        &cluster_status(&format!("https://{}", node.peer), &["--ca-file", &ca]),
-        69,
-    );
+    let output =
+        expect(&cluster_status(&format!("https://{}", node.peer), &["--ca-file", &ca]), 69);
     assert!(output.contains("use the client port"), "{output}");
 }
 
 #[tokio::test]
 async fn client_certificate_authenticates_principal() {
     let dir = tempfile::tempdir().unwrap();
-    let (mailer, stranger) = (
-        certificate(dir.path(), &["mailer"]),
-        certificate(dir.path(), &["stranger"]),
-    );
+    let (mailer, stranger) =
+        (certificate(dir.path(), &["mailer"]), certificate(dir.path(), &["stranger"]));
     let settings = dir.path().join("node.toml");
     let principal = "[[principal]]\nname = \"mailer\"\ncertificate = [\"mailer\"]\n\
                      [[principal.grant]]\npermissions = [\"cluster\"]\n";
@@ -79,14 +65,7 @@ async fn client_certificate_authenticates_principal() {
     let ca = dir.path().join("ca.pem").display().to_string();
     let server_cert = certificate(dir.path(), &["localhost"]);
     let key = token_key(dir.path());
-    let args = [
-        "--config",
-        &settings,
-        "--tls-cert",
-        &server_cert,
-        "--tls-client-ca",
-        &ca,
-    ];
+    let args = ["--config", &settings, "--tls-cert", &server_cert, "--tls-client-ca", &ca];
     let node = Node::start(&dir.path().join("node"), &key, &args).await;
     let port = node.client.rsplit_once(':').unwrap().1;
     let endpoint = format!("https://localhost:{port}");
@@ -97,10 +76,7 @@ async fn client_certificate_authenticates_principal() {
     .await;
     for others in [&["--cert-file", &*stranger][..], &[]] {
         let output = expect(&by(others), 77);
-        assert!(
-            output.contains("UNAUTHENTICATED") || output.contains("token"),
-            "{output}"
-        );
+        assert!(output.contains("UNAUTHENTICATED") || output.contains("token"), "{output}");
     }
     // A client certificate from an untrusted CA fails the handshake.
     let other = tempfile::tempdir().unwrap();
@@ -113,9 +89,7 @@ async fn plaintext_request_is_advised_to_use_https() {
     let dir = tempfile::tempdir().unwrap();
     let (node, _) = start(&dir, &[]).await;
     let mut stream = TcpStream::connect(&node.client).unwrap();
-    stream
-        .write_all(b"GET /readyz HTTP/1.1\r\nhost: a\r\n\r\n")
-        .unwrap();
+    stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: a\r\n\r\n").unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
@@ -172,11 +146,7 @@ async fn old_tls_versions_and_weak_ciphers_are_rejected() {
         let mut response = Vec::new();
         // Ignore errors, because the server may reset the connection.
         let _ = stream.read_to_end(&mut response);
-        assert_eq!(
-            response.first(),
-            Some(&21),
-            "expected a TLS alert for version {version:#06x}"
-        );
+        assert_eq!(response.first(), Some(&21), "expected a TLS alert for version {version:#06x}");
     }
 }
 
@@ -188,19 +158,14 @@ async fn certificate_reload_accepts_renewed_and_ignores_invalid() {
     let expiry = || {
         let all = cluster_status(&endpoint, &["--ca-file", &ca, "-o", "json"]).stdout;
         let all: serde_json::Value = serde_json::from_slice(&all).unwrap();
-        all["members"][0]["certificate_expires_at"]
-            .as_str()
-            .unwrap()
-            .to_owned()
+        all["members"][0]["certificate_expires_at"].as_str().unwrap().to_owned()
     };
     let first = expiry();
     let file = dir.path().join("localhost.pem");
     let original = std::fs::read(&file).unwrap();
     std::fs::write(&file, &original[..100]).unwrap();
     eventually("the node logs the failed reload", || async {
-        node.log()
-            .contains("cannot reload the TLS certificate")
-            .then_some(())
+        node.log().contains("cannot reload the TLS certificate").then_some(())
     })
     .await;
     assert_eq!(expiry(), first);
@@ -210,10 +175,8 @@ async fn certificate_reload_accepts_renewed_and_ignores_invalid() {
         .output()
         .unwrap();
     expect(&renewed, 0);
-    eventually("the renewed certificate is served", || async {
-        (expiry() != first).then_some(())
-    })
-    .await;
+    eventually("the renewed certificate is served", || async { (expiry() != first).then_some(()) })
+        .await;
     let output = expect(&cluster_status(&endpoint, &["--ca-file", &ca]), 2);
     assert!(output.contains("expires in 4 days"), "{output}");
 }
@@ -221,18 +184,10 @@ async fn certificate_reload_accepts_renewed_and_ignores_invalid() {
 #[tokio::test]
 async fn public_listener_serves_only_public_pages() {
     let dir = tempfile::tempdir().unwrap();
-    let port = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let public = port.to_string();
     let key = token_key(dir.path());
-    let node = Node::start(
-        &dir.path().join("node"),
-        &key,
-        &["--public-listen", &public],
-    )
-    .await;
+    let node = Node::start(&dir.path().join("node"), &key, &["--public-listen", &public]).await;
     node.until_ready().await;
     for (path, expected) in [
         ("/.well-known/gpc.json", 200),
@@ -253,22 +208,13 @@ fn invalid_tls_configuration_reports_cause() {
     let dir = tempfile::tempdir().unwrap();
     certificate(dir.path(), &["one"]);
     let read = |name: &str| std::fs::read(dir.path().join(name)).unwrap();
-    let with = |authorities: &[u8], identity| Trust {
-        authorities: authorities.to_vec(),
-        identity,
-    };
+    let with = |authorities: &[u8], identity| Trust { authorities: authorities.to_vec(), identity };
     let (authority, key) = (read("ca.pem"), read("ca.key"));
     assert!(with(&authority, None).config("h2").is_ok());
     for (trust, expected) in [
         (with(b"nothing", None), "no certificate"),
-        (
-            with(&authority, Some((authority.clone(), Vec::new()))),
-            "no private key",
-        ),
-        (
-            with(&authority, Some((read("one.pem"), key))),
-            "does not match the certificate",
-        ),
+        (with(&authority, Some((authority.clone(), Vec::new()))), "no private key"),
+        (with(&authority, Some((read("one.pem"), key))), "does not match the certificate"),
     ] {
         let error = trust.config("h2").unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");

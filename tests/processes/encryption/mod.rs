@@ -12,13 +12,8 @@ use test_support::{binary, expect};
 /// Issues a certificate with `refrain cert` and returns its path. Also creates the CA, `ca.pem`, if
 /// necessary.
 fn certificate(dir: &Path, names: &[&str]) -> String {
-    let created = Command::new(binary())
-        .arg("cert")
-        .args(names)
-        .arg("--folder")
-        .arg(dir)
-        .output()
-        .unwrap();
+    let created =
+        Command::new(binary()).arg("cert").args(names).arg("--folder").arg(dir).output().unwrap();
     expect(&created, 0);
     dir.join(format!("{}.pem", names[0])).display().to_string()
 }

@@ -23,10 +23,7 @@ fn recording_proxy(to: SocketAddr) -> (SocketAddr, Arc<Mutex<Vec<u8>>>) {
             let Ok(to) = TcpStream::connect(to) else {
                 continue;
             };
-            let directions = [
-                (from.try_clone().unwrap(), to.try_clone().unwrap()),
-                (to, from),
-            ];
+            let directions = [(from.try_clone().unwrap(), to.try_clone().unwrap()), (to, from)];
             for (mut from, mut to) in directions {
                 let copy: Arc<Mutex<Vec<u8>>> = Arc::clone(&copy);
                 thread::spawn(move || {
@@ -51,15 +48,9 @@ async fn peer_traffic_is_encrypted() {
     let key = token_key(dir.path());
     let first = Node::start(&dir.path().join("a"), &key, &["--join"]).await;
     expect(&first.run(&["cluster", "init"]), 0);
-    let peer = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    let peer = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (between, captured) = recording_proxy(peer);
-    let options = LaunchOptions {
-        peer: peer.to_string(),
-        ..LaunchOptions::default()
-    };
+    let options = LaunchOptions { peer: peer.to_string(), ..LaunchOptions::default() };
     let advertise = between.to_string();
     let extra = ["--join", "--peer-advertise", &advertise];
     let second = Node::start_at(options, &dir.path().join("b"), &key, &extra, Vec::new()).await;
@@ -73,16 +64,8 @@ async fn peer_traffic_is_encrypted() {
         "too little traffic passed through the proxy: {} bytes",
         captured.len()
     );
-    for plaintext in [
-        "analytics",
-        "marketing",
-        "local",
-        "refrain.peer",
-        "PRI * HTTP",
-    ] {
-        let found = captured
-            .windows(plaintext.len())
-            .any(|window| window == plaintext.as_bytes());
+    for plaintext in ["analytics", "marketing", "local", "refrain.peer", "PRI * HTTP"] {
+        let found = captured.windows(plaintext.len()).any(|window| window == plaintext.as_bytes());
         assert!(!found, "`{plaintext}` was sent in plaintext");
     }
 }
@@ -92,12 +75,8 @@ async fn plaintext_peer_is_rejected() {
     let cluster = Cluster::start(1, &[]).await;
     eventually("the node rejects plaintext peers", || async {
         let mut stream = TcpStream::connect(&cluster.nodes[0].peer).unwrap();
-        stream
-            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
-            .unwrap();
-        stream
-            .set_read_timeout(Some(std::time::Duration::from_secs(1)))
-            .unwrap();
+        stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").unwrap();
+        stream.set_read_timeout(Some(std::time::Duration::from_secs(1))).unwrap();
         let mut response = Vec::new();
         let _ = stream.read_to_end(&mut response);
         let rejected = String::from_utf8_lossy(&response).contains("requires TLS");

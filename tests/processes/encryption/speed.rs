@@ -18,10 +18,7 @@ async fn checks_per_second(client: &Client) -> f64 {
     let callers = (0..CALLERS).map(|_| async {
         let mut checks = 0_u32;
         while Instant::now() < ends {
-            client
-                .check(check_request("ada@example.com", "analytics"))
-                .await
-                .expect("allowed");
+            client.check(check_request("ada@example.com", "analytics")).await.expect("allowed");
             checks += 1;
         }
         checks
@@ -49,10 +46,7 @@ async fn cost_of_encryption_per_check() {
     let encrypted = client(format!("https://localhost:{port}"));
     for client in [&plain, &encrypted] {
         eventually("the node is ready", || async {
-            client
-                .check(check_request("ada@example.com", "analytics"))
-                .await
-                .ok()
+            client.check(check_request("ada@example.com", "analytics")).await.ok()
         })
         .await;
     }

@@ -30,14 +30,8 @@ fn import_and_scrub_guide_works() {
             send() { sed 's/^/sent /'; }"#,
         replace: &[
             ("--mapping crm.toml", "--mapping crm.toml > imported 2>&1"),
-            (
-                "IMPORT_ID",
-                "$(after 'import undo' imported) > proposed 2>&1",
-            ),
-            (
-                "refrain changes",
-                "REFRAIN_TOKEN=approver-token refrain changes",
-            ),
+            ("IMPORT_ID", "$(after 'import undo' imported) > proposed 2>&1"),
+            ("refrain changes", "REFRAIN_TOKEN=approver-token refrain changes"),
             ("CHANGE_ID", "$(after 'changes approve' proposed)"),
         ],
         finish: "sed 's/^/allowed /' customers.allowed.csv

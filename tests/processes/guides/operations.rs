@@ -14,10 +14,7 @@ fn back_up_guide_works() {
             ("/mnt/backup", "backup"),
             ("/var/lib/private/refrain.old", "refrain-data"),
             // The restored node uses the same ports as the original node.
-            (
-                "refrain backup verify",
-                "kill $node; wait $node; refrain backup verify",
-            ),
+            ("refrain backup verify", "kill $node; wait $node; refrain backup verify"),
             (":7400", ":7400 || test $? = 3"),
             ("2026-01-31T12:00:00Z", "1"),
         ],
@@ -88,10 +85,7 @@ fn network_guide_works() {
         setup: r"unset REFRAIN_ENDPOINT
             openssl() { printf '%064x\n' 1; }
             (umask 077 && printf '%064x\n' 2 > token.key)",
-        replace: &[
-            ("node-1.example.org", "localhost"),
-            ("node-2.example.org", "127.0.0.1"),
-        ],
+        replace: &[("node-1.example.org", "localhost"), ("node-2.example.org", "127.0.0.1")],
         finish: "start --tls-cert tls/localhost.pem --token-key-file token.key \
               --peer-key-file peer.key
             refrain check --email ada@example.com --purpose sale",

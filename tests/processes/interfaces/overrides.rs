@@ -59,15 +59,13 @@ async fn override_survives_leader_failure_until_revoked() {
     let args: Vec<&str> = args.split(' ').collect();
     let proposed = trio.run(near, ADA, &args);
     let id = proposed["override_id"].as_str().unwrap();
-    trio.assert_reason(&[0, 1, 2], &request, Reason::OptedOut)
-        .await;
+    trio.assert_reason(&[0, 1, 2], &request, Reason::OptedOut).await;
     trio.run(far, BOB, &["override", "approve", id]);
     for index in [leader, near, far] {
         assert_overridden(&trio, index, id).await;
     }
     let other = service_check_request("somebody", EVE, "marketing.email");
-    trio.assert_reason(&[0, 1, 2], &other, Reason::OptedOut)
-        .await;
+    trio.assert_reason(&[0, 1, 2], &other, Reason::OptedOut).await;
     wait_for_count(&trio, near, 3).await;
 
     // Kill the leader, now that its usage count has been reported.
@@ -77,11 +75,7 @@ async fn override_survives_leader_failure_until_revoked() {
     }
     wait_for_count(&trio, far, 5).await;
     let current = listed(&trio, near);
-    let by = (
-        &current["state"],
-        &current["proposed_by"],
-        &current["approved_by"],
-    );
+    let by = (&current["state"], &current["proposed_by"], &current["approved_by"]);
     assert_eq!(by, (&json!("ACTIVE"), &json!(ADA), &json!(BOB)));
 
     // The restarted node still applies the override, and the usage that the node reported before it
@@ -91,10 +85,7 @@ async fn override_survives_leader_failure_until_revoked() {
     wait_for_count(&trio, leader, 6).await;
     let seen = trio.run(far, ADA, &["services"]);
     let seen = seen["services"].as_array().unwrap().iter();
-    let newsletter = seen
-        .clone()
-        .find(|usage| usage["service"] == SERVICE)
-        .unwrap();
+    let newsletter = seen.clone().find(|usage| usage["service"] == SERVICE).unwrap();
     // Six overridden checks, plus three that were denied before the approval.
     assert_eq!(newsletter["calls"], 9, "{newsletter}");
     assert!(seen.clone().any(|usage| usage["service"] == "somebody"));
@@ -102,21 +93,15 @@ async fn override_survives_leader_failure_until_revoked() {
     let mut watches = WatchServiceClient::new(trio.channel(far, ADA));
     let mut stream = watches.watch(WatchRequest::default()).await.unwrap();
     let revoked = trio.run(near, BOB, &["override", "revoke", id]);
-    trio.assert_reason(&[0, 1, 2], &request, Reason::OptedOut)
-        .await;
+    trio.assert_reason(&[0, 1, 2], &request, Reason::OptedOut).await;
     let event = loop {
-        let sent = timeout(TEST_TIMEOUT, stream.get_mut().message())
-            .await
-            .unwrap();
+        let sent = timeout(TEST_TIMEOUT, stream.get_mut().message()).await.unwrap();
         if let Some(Item::Event(event)) = sent.unwrap().unwrap().item {
             break event;
         }
     };
     assert_eq!(event.kind(), EventKind::OverrideRevoked, "{event:?}");
-    assert_eq!(
-        (event.change_id.as_str(), event.principal.as_str()),
-        (id, BOB)
-    );
+    assert_eq!((event.change_id.as_str(), event.principal.as_str()), (id, BOB));
     assert_eq!(revoked["event_id"], event.id);
     let current = listed(&trio, leader);
     assert_eq!(current["state"], "REVOKED");

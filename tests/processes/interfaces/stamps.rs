@@ -19,10 +19,7 @@ use super::trio::{ADA, Trio, unless_unavailable};
 
 const GRACE: &str = "grace@example.com";
 const PURPOSE: &str = "analytics";
-const WANTED: Wanted<'_> = Wanted {
-    namespace: "default",
-    purpose: PURPOSE,
-};
+const WANTED: Wanted<'_> = Wanted { namespace: "default", purpose: PURPOSE };
 
 /// Returns a check response with a stamp signed by the given node.
 async fn signed(trio: &Trio, index: usize) -> CheckResponse {
@@ -68,10 +65,7 @@ async fn assert_valid_on(trio: &Trio, indexes: &[usize], response: &CheckRespons
         assert_eq!(now.decision(), Decision::Allow, "node {index}: {now:?}");
         assert_eq!(now.stamped_revision, response.revision);
         let seconds = SystemClock.now().0 / 1_000;
-        match jwks(trio, *index)
-            .await
-            .judge(&response.stamp, WANTED, seconds)
-        {
+        match jwks(trio, *index).await.judge(&response.stamp, WANTED, seconds) {
             Offline::AllowedAsOf(allowed) => assert_eq!(allowed.revision(), response.revision),
             Offline::Deny(reason) => panic!("node {index}: {reason}"),
         }
@@ -92,9 +86,7 @@ async fn keys_of(trio: &Trio, index: usize, node: &str) -> Vec<StampKey> {
 async fn wait_until_accepted(stamps: &LiveStamps, stamp: &str) {
     eventually("the client accepts the stamp", || async {
         let result = stamps.check(stamp, WANTED, Whose::TheStamps).await;
-        result
-            .ok()
-            .map(|allowed| assert!(allowed.age() < TEST_TIMEOUT))
+        result.ok().map(|allowed| assert!(allowed.age() < TEST_TIMEOUT))
     })
     .await;
 }
@@ -146,10 +138,7 @@ async fn stamp_survives_signer_loss_but_not_opt_out() {
     let done = trio.opt_out(far, GRACE, PURPOSE).await;
     for stamp in [&first, &second] {
         let now = verified(&trio, near, &stamp.stamp).await;
-        assert_eq!(
-            (now.decision(), now.reason()),
-            (Decision::Deny, Reason::OptedOut)
-        );
+        assert_eq!((now.decision(), now.reason()), (Decision::Deny, Reason::OptedOut));
         assert_eq!(now.stamped_decision(), Decision::Allow);
     }
     eventually("the watch reaches the opt-out", || async {
@@ -157,10 +146,7 @@ async fn stamp_survives_signer_loss_but_not_opt_out() {
     })
     .await;
     let changed = done.revision;
-    for CheckResponse {
-        stamp, revision, ..
-    } in [first, second]
-    {
+    for CheckResponse { stamp, revision, .. } in [first, second] {
         let reason = NoGoAhead::SubjectChanged { revision, changed };
         eventually("the client denies because of the opt-out", || async {
             let no = live.check(&stamp, WANTED, Whose::TheStamps).await;

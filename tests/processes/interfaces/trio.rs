@@ -54,13 +54,7 @@ fn principals() -> String {
     let every = format!("[[principal.grant]]\npermissions = [{all}]\n");
     let few =
         "[[principal.grant]]\npermissions = [\"check\", \"opt_out\"]\npurposes = [\"marketing\"]\n";
-    [
-        one(ADA, &every),
-        one(BOB, &every),
-        one(MAILER, few),
-        one(STRANGER, ""),
-    ]
-    .concat()
+    [one(ADA, &every), one(BOB, &every), one(MAILER, few), one(STRANGER, "")].concat()
 }
 
 /// The set of calls made, as pairs of node address and `refrain.v1.Service/Method`.
@@ -122,9 +116,7 @@ impl Trio {
             trio.until_ready(index).await;
         }
         eventually("every node has registered its checkpoint key", || async {
-            let keys = trio
-                .output(0, ADA, &["journal", "keys", "-o", "json"])
-                .stdout;
+            let keys = trio.output(0, ADA, &["journal", "keys", "-o", "json"]).stdout;
             let keys = String::from_utf8(keys).unwrap();
             (keys.matches("\"verifier_key\"").count() == 3).then_some(())
         })
@@ -135,17 +127,12 @@ impl Trio {
     /// Starts a node without adding it to the cluster.
     pub async fn spare(&self) -> Node {
         let dir = self.dir.path();
-        let index = (0..100)
-            .find(|n| !dir.join(format!("node{n}.log")).exists())
-            .unwrap();
+        let index = (0..100).find(|n| !dir.join(format!("node{n}.log")).exists()).unwrap();
         let data = dir.join(format!("node{index}"));
         let settings = dir.join("refrain.toml").display().to_string();
         let mut args = vec!["--join", "--config", &settings];
         args.extend(self.extra.iter().map(String::as_str));
-        let options = LaunchOptions {
-            runtime: Runtime::mixed(index),
-            ..LaunchOptions::default()
-        };
+        let options = LaunchOptions { runtime: Runtime::mixed(index), ..LaunchOptions::default() };
         Node::start_at(options, &data, &dir.join("token.key"), &args, Vec::new()).await
     }
 
@@ -155,19 +142,14 @@ impl Trio {
 
     /// Returns a channel to `node` that authenticates as `principal`.
     pub fn channel_to(&self, node: &Node, principal: &'static str) -> AuthChannel {
-        let caller = Caller {
-            principal,
-            node: node.client.clone(),
-            called: Arc::clone(&self.called),
-        };
+        let caller =
+            Caller { principal, node: node.client.clone(), called: Arc::clone(&self.called) };
         InterceptedService::new(channel(&node.client).unwrap(), caller)
     }
 
     pub async fn until_ready(&self, index: usize) {
         eventually("the node is ready", || async {
-            self.check(index, ADA, check_request("nobody@example.com", "sale"))
-                .await
-                .ok()
+            self.check(index, ADA, check_request("nobody@example.com", "sale")).await.ok()
         })
         .await;
     }
@@ -195,10 +177,7 @@ impl Trio {
 
     /// Records an opt-out on a node, retrying with the same request ID until it succeeds.
     pub async fn opt_out(&self, index: usize, address: &str, purpose: &str) -> SetOptOutResponse {
-        let out = SetOptOutRequest {
-            request_id: request_id(),
-            ..opt_out(address, purpose)
-        };
+        let out = SetOptOutRequest { request_id: request_id(), ..opt_out(address, purpose) };
         let done = eventually("an opt-out is acknowledged", || async {
             let mut client = PreferenceServiceClient::new(self.channel(index, ADA));
             unless_unavailable(client.set_opt_out(out.clone()).await)
@@ -211,9 +190,7 @@ impl Trio {
         let leader = eventually("a leader is elected", || async {
             let mut client = ClusterServiceClient::new(self.channel(0, ADA));
             let status = client.status(StatusRequest {}).await.ok()?.into_inner();
-            self.nodes
-                .iter()
-                .position(|node| node.id == status.leader_id)
+            self.nodes.iter().position(|node| node.id == status.leader_id)
         })
         .await;
         [leader, (leader + 1) % 3, (leader + 2) % 3]
@@ -231,10 +208,7 @@ impl Trio {
     pub fn output(&self, index: usize, principal: &str, args: &[&str]) -> Output {
         Command::new(binary())
             .args(args)
-            .env(
-                "REFRAIN_ENDPOINT",
-                format!("http://{}", self.nodes[index].client),
-            )
+            .env("REFRAIN_ENDPOINT", format!("http://{}", self.nodes[index].client))
             .env("REFRAIN_TOKEN", principal)
             .env("REFRAIN_OUTPUT", "json")
             .stdin(Stdio::null())
@@ -245,10 +219,7 @@ impl Trio {
 
 /// Adds `node` as a voter and returns the progress stages that were reported.
 pub async fn add(through: &ClusterServiceClient<AuthChannel>, node: &Node) -> Vec<String> {
-    let request = AddRequest {
-        peer_address: node.peer.clone(),
-        learner: false,
-    };
+    let request = AddRequest { peer_address: node.peer.clone(), learner: false };
     let mut progress = through.clone().add(request).await.unwrap().into_inner();
     let mut stages = Vec::new();
     while let Some(step) = progress.message().await.unwrap() {
@@ -272,10 +243,7 @@ pub fn unless_unavailable<T>(response: Result<T, Status>) -> Option<T> {
 
 /// Builds a check request on behalf of `service`.
 pub fn service_check_request(service: &str, address: &str, purpose: &str) -> CheckRequest {
-    CheckRequest {
-        service: service.to_owned(),
-        ..check_request(address, purpose)
-    }
+    CheckRequest { service: service.to_owned(), ..check_request(address, purpose) }
 }
 
 pub fn email_identifiers(address: &str) -> Vec<Identifier> {

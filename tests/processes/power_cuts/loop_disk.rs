@@ -7,10 +7,8 @@ use tempfile::TempDir;
 
 /// Source of a helper that issues the filesystem shutdown `ioctl`. It is written in C because this
 /// crate has no unsafe code.
-const SHUTDOWN: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/processes/power_cuts/shutdown.c"
-);
+const SHUTDOWN: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/power_cuts/shutdown.c");
 
 /// Size of the sparse disk image. The image must hold the node's ballast file (reserved disk space)
 /// and still have enough free space for the node to accept writes.
@@ -52,9 +50,7 @@ impl LoopDisk {
             mounted: false,
             dir,
         };
-        run(Command::new("cc")
-            .args([SHUTDOWN, "-o"])
-            .arg(&disk.shutdown))?;
+        run(Command::new("cc").args([SHUTDOWN, "-o"]).arg(&disk.shutdown))?;
         std::fs::create_dir(&disk.mountpoint).map_err(|error| error.to_string())?;
         disk.format()?;
         Ok(disk)
@@ -65,9 +61,7 @@ impl LoopDisk {
         self.unmount()?;
         let image = std::fs::File::create(&self.image).and_then(|file| file.set_len(IMAGE_BYTES));
         image.map_err(|error| error.to_string())?;
-        run(Command::new("mkfs.ext4")
-            .args(["-q", "-F"])
-            .arg(&self.image))?;
+        run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&self.image))?;
         self.mount()
     }
 
@@ -91,9 +85,7 @@ impl LoopDisk {
 
     /// Simulates power loss, discarding all data that was not fsynced.
     pub fn cut(&self, cut: Cut) -> Result<(), String> {
-        run(Command::new(&self.shutdown)
-            .arg(&self.mountpoint)
-            .arg((cut as u32).to_string()))
+        run(Command::new(&self.shutdown).arg(&self.mountpoint).arg((cut as u32).to_string()))
     }
 
     pub fn mountpoint(&self) -> &Path {

@@ -60,11 +60,7 @@ async fn acknowledged_writes_survive_power_loss() {
             disk.format().unwrap();
             known = Acknowledged::default();
         }
-        let mode = if rng.random_ratio(1, 3) {
-            Cut::WithJournal
-        } else {
-            Cut::Immediate
-        };
+        let mode = if rng.random_ratio(1, 3) { Cut::WithJournal } else { Cut::Immediate };
         let first_start = cut % CUTS_PER_DISK == 0 && cut > 0;
         if first_start || cut % STARTUP_CUT_INTERVAL == STARTUP_CUT_INTERVAL - 1 {
             cut_during_startup(&mut disk, mode, &mut rng).await;
@@ -152,16 +148,10 @@ async fn verify_recovery(disk: &mut LoopDisk, known: &mut Acknowledged, tally: &
     let began = Instant::now();
     let mut node = start(disk).await;
     tally.slowest_start = tally.slowest_start.max(began.elapsed());
-    let resolved = verify_acknowledged(&node, known)
-        .await
-        .unwrap_or_else(|lost| {
-            let seen = node.log();
-            panic!(
-                "after {} cuts: {lost}\n{}\n{seen}",
-                tally.cuts,
-                tally.summary()
-            )
-        });
+    let resolved = verify_acknowledged(&node, known).await.unwrap_or_else(|lost| {
+        let seen = node.log();
+        panic!("after {} cuts: {lost}\n{}\n{seen}", tally.cuts, tally.summary())
+    });
     tally.acknowledged += known.settle();
     tally.in_doubt += resolved.in_doubt;
     tally.in_doubt_applied += resolved.in_doubt_applied;

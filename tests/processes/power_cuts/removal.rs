@@ -42,10 +42,8 @@ async fn interrupted_removal_loses_nothing_else() {
         .await;
         expect(&node.run(&["erase", ADA, "--yes"]), 0);
         // The log is copied first, and the bundles are replaced directly afterward.
-        let (copy, finished) = (
-            node.data.join("log.new"),
-            node.log().matches("removed the events").count(),
-        );
+        let (copy, finished) =
+            (node.data.join("log.new"), node.log().matches("removed the events").count());
         while !copy.exists() && node.log().matches("removed the events").count() == finished {
             assert!(node.is_running(), "{}", node.log());
             tokio::time::sleep(Duration::from_millis(1)).await;

@@ -150,10 +150,7 @@ async fn write(channel: Channel, name: String, count: Arc<AtomicUsize>) -> Clien
 }
 
 fn retryable_opt_in(address: &str) -> SetOptInRequest {
-    SetOptInRequest {
-        request_id: request_id(),
-        ..opt_in(address, "analytics")
-    }
+    SetOptInRequest { request_id: request_id(), ..opt_in(address, "analytics") }
 }
 
 /// Counts of writes whose outcome was unknown to the client.
@@ -199,10 +196,7 @@ pub async fn verify_acknowledged(
         applied += usize::from(doubted[&address] == response);
         known.decisions.insert(address, response);
     }
-    Ok(InDoubtCounts {
-        in_doubt: doubted.len(),
-        in_doubt_applied: applied,
-    })
+    Ok(InDoubtCounts { in_doubt: doubted.len(), in_doubt_applied: applied })
 }
 
 /// Returns the node's decision for each address.
@@ -238,11 +232,7 @@ async fn events(
     let request = watch_from(1);
     let mut watch = WatchServiceClient::new(channel(&node.client).unwrap());
     let watch_error = |status: tonic::Status| format!("the watch ended: {status}");
-    let mut items = watch
-        .watch(request)
-        .await
-        .map_err(watch_error)?
-        .into_inner();
+    let mut items = watch.watch(request).await.map_err(watch_error)?.into_inner();
     while (events.len() as u64) < upto {
         if removed.contains(&(events.len() as u64 + 1)) {
             events.insert(events.len() as u64 + 1, String::new());
@@ -255,11 +245,7 @@ async fn events(
             continue;
         };
         if event.revision != events.len() as u64 + 1 {
-            return Err(format!(
-                "revision {} comes after {}",
-                event.revision,
-                events.len()
-            ));
+            return Err(format!("revision {} comes after {}", event.revision, events.len()));
         }
         events.insert(event.revision, event.id);
     }

@@ -37,10 +37,7 @@ impl Proxy {
                 response.map(drop).map_err(|status| status.to_string())
             }
         };
-        eventually("the load balancer forwards calls", || async {
-            send_check(0).await.ok()
-        })
-        .await;
+        eventually("the load balancer forwards calls", || async { send_check(0).await.ok() }).await;
         let mut calls = Calls::default();
         calls.start(send_check);
         restart_all(&mut cluster, &calls).await;

@@ -31,10 +31,7 @@ struct Shared {
 impl Calls {
     /// Limits the concurrent calls of each kind, so that the load cannot saturate a slow machine.
     pub fn bounded(max_in_flight: usize) -> Self {
-        Self {
-            max_in_flight: Some(max_in_flight),
-            ..Self::default()
-        }
+        Self { max_in_flight: Some(max_in_flight), ..Self::default() }
     }
 
     /// Invokes `call` with increasing sequence numbers until `end` is called.

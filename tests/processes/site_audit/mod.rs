@@ -44,14 +44,7 @@ sign_in = [
 
 const OPT_IN: &str = r#"account_opt_in = [{ open = "/opt-in" }]"#;
 
-const QUICK: [&str; 6] = [
-    "--watch",
-    "700ms",
-    "--interval",
-    "1ms",
-    "--page-timeout",
-    "20s",
-];
+const QUICK: [&str; 6] = ["--watch", "700ms", "--interval", "1ms", "--page-timeout", "20s"];
 
 /// A working directory for audits.
 struct Auditor(TempDir);
@@ -70,19 +63,10 @@ impl Auditor {
     fn command(&self, url: &str, flags: &[&str]) -> Command {
         let mut command = isolated_command();
         command.args(["audit", "site", url, "--config", "audit.toml", "-o", "json"]);
-        command.args([
-            "--browser-arg=--no-proxy-server",
-            "--browser-arg=--no-sandbox",
-        ]);
-        command
-            .arg("--browser-arg=--host-resolver-rules=MAP * 127.0.0.1")
-            .args(flags);
-        command
-            .env("REFRAIN_BROWSER", chromium().unwrap())
-            .env("SHOP_PASSWORD", PASSWORD);
-        command
-            .env("TMPDIR", self.0.path().join("tmp"))
-            .current_dir(self.0.path());
+        command.args(["--browser-arg=--no-proxy-server", "--browser-arg=--no-sandbox"]);
+        command.arg("--browser-arg=--host-resolver-rules=MAP * 127.0.0.1").args(flags);
+        command.env("REFRAIN_BROWSER", chromium().unwrap()).env("SHOP_PASSWORD", PASSWORD);
+        command.env("TMPDIR", self.0.path().join("tmp")).current_dir(self.0.path());
         command
     }
 
@@ -92,18 +76,12 @@ impl Auditor {
         let output = command.output().await.unwrap();
         let printed = expect(&output, status);
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
-        let html = fs::read_to_string(
-            self.0
-                .path()
-                .join(report["files"]["html"].as_str().unwrap()),
-        );
+        let html =
+            fs::read_to_string(self.0.path().join(report["files"]["html"].as_str().unwrap()));
         let html = html.unwrap();
         assert!(html.contains("data:image/jpeg;base64,"));
         for secret in [PASSWORD, COOKIE_VALUE, "s3cr3t", "ada@", "<script"] {
-            assert!(
-                !printed.contains(secret) && !html.contains(secret),
-                "{secret}: {printed}"
-            );
+            assert!(!printed.contains(secret) && !html.contains(secret), "{secret}: {printed}");
         }
         if let Some(directory) = std::env::var_os("TEST_WRITE_PICTURES") {
             let name = format!("site-audit-{}.html", report["result"].as_str().unwrap());
@@ -116,18 +94,12 @@ impl Auditor {
 
     /// Returns whether any process has one of this auditor's profiles on its command line.
     fn has_browser(&self) -> bool {
-        let processes = Command::new("ps")
-            .args(["axww", "-o", "args"])
-            .output()
-            .unwrap();
+        let processes = Command::new("ps").args(["axww", "-o", "args"]).output().unwrap();
         String::from_utf8_lossy(&processes.stdout).contains(self.0.path().to_str().unwrap())
     }
 
     async fn until_browser_is_gone(&self) {
-        eventually("the browser exits", || async {
-            (!self.has_browser()).then_some(())
-        })
-        .await;
+        eventually("the browser exits", || async { (!self.has_browser()).then_some(()) }).await;
     }
 }
 
@@ -137,25 +109,12 @@ fn findings(report: &Value) -> Vec<String> {
         let text = |name: &str| finding[name].as_str().unwrap_or_default();
         let purposes = finding["purposes"].as_array().unwrap().iter();
         let purposes: Vec<_> = purposes.map(|purpose| purpose.as_str().unwrap()).collect();
-        let frame = finding["frame"]
-            .as_str()
-            .map(|frame| format!(" in {frame}"));
+        let frame = finding["frame"].as_str().map(|frame| format!(" in {frame}"));
         let subject = [text("host"), text("cookie")].concat();
-        [
-            text("scenario"),
-            &subject,
-            &purposes.join(","),
-            text("initiator"),
-        ]
-        .join(" ")
+        [text("scenario"), &subject, &purposes.join(","), text("initiator")].join(" ")
             + &frame.unwrap_or_default()
     };
-    report["findings"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(describe)
-        .collect()
+    report["findings"].as_array().unwrap().iter().map(describe).collect()
 }
 
 #[tokio::test]
@@ -169,9 +128,7 @@ async fn each_fault_is_found_and_attributed() {
         Fault::DelayedTracker,
         Fault::TrackerInFrame,
     ];
-    let report = auditor
-        .run(&Shop::start(&faults).await.url(), &QUICK, 3)
-        .await;
+    let report = auditor.run(&Shop::start(&faults).await.url(), &QUICK, 3).await;
     let in_frame = "frame.ads.test advertising.targeted video.test/player.js in video.test/embed";
     let expected = [
         "gpc ads.test sale shop.test/tags.js",
@@ -188,10 +145,7 @@ async fn each_fault_is_found_and_attributed() {
     ];
     assert_eq!(findings(&report), expected);
     assert_eq!(report["findings"][0]["pages"], json!(["shop.test/"]));
-    assert_eq!(
-        report["findings"][8]["pages"],
-        json!(["shop.test/ (after the last step)"])
-    );
+    assert_eq!(report["findings"][8]["pages"], json!(["shop.test/ (after the last step)"]));
     assert_eq!(report["problems"], json!([]));
 }
 
@@ -218,10 +172,8 @@ async fn opt_out_on_one_device_fails_on_the_second() {
     };
     let shop = Shop::start(&[Fault::OptOutHoldsOnOneDevice]).await;
     let report = auditor.run(&shop.url(), &QUICK, 3).await;
-    let expected = [
-        "second-device ads.test sale shop.test/tags.js",
-        "second-device _ad sale ads.test/tag.js",
-    ];
+    let expected =
+        ["second-device ads.test sale shop.test/tags.js", "second-device _ad sale ads.test/tag.js"];
     assert_eq!(findings(&report), expected);
 }
 
@@ -234,10 +186,7 @@ async fn account_that_is_already_opted_out_is_inconclusive() {
     let shop = Shop::start(&[Fault::OptOutHoldsOnOneDevice]).await;
     shop.state.lock().unwrap().is_account_opted_out = true;
     let report = auditor.run(&shop.url(), &QUICK, 2).await;
-    assert_contains(
-        &report["problems"].to_string(),
-        &["account-control", "account_opt_in"],
-    );
+    assert_contains(&report["problems"].to_string(), &["account-control", "account_opt_in"]);
 }
 
 #[tokio::test]
@@ -264,10 +213,7 @@ async fn ten_pages_pass_with_default_timing() {
     let report = auditor.run(&shop.url(), &[], 0).await;
     println!("ten pages in four scenarios: {:.0?}", start.elapsed());
     assert_eq!(report["pages"].as_array().unwrap().len(), 10);
-    assert_eq!(
-        shop.state.lock().unwrap().requests["shop.test/page9"].len(),
-        5
-    );
+    assert_eq!(shop.state.lock().unwrap().requests["shop.test/page9"].len(), 5);
 }
 
 #[tokio::test]
@@ -280,9 +226,7 @@ async fn workers_sockets_and_closing_beacons_are_recorded() {
         "worker", "shared", "service", "socket", "closing", "lazy", "scroll", "pane", "bounce",
         "blocked",
     ];
-    let hosts = names
-        .map(|name| format!("\"{name}.ads.test\" = ['sale']\n"))
-        .concat();
+    let hosts = names.map(|name| format!("\"{name}.ads.test\" = ['sale']\n")).concat();
     let inventory = INVENTORY.replace("[cookies]", &(hosts + "[cookies]"));
     fs::write(auditor.0.path().join("shop.test.inventory.toml"), inventory).unwrap();
     let markup = r#"<audio preload src=http://blocked.ads.test:{port}/></audio><script>
@@ -297,27 +241,15 @@ async fn workers_sockets_and_closing_beacons_are_recorded() {
         </script><div style='height: 50px; overflow: auto' onscroll="fetch('http://pane.ads.test:{port}/')">
         <p style='height: 500px'></div><img loading=lazy style='margin-top: 9000px' src=http://lazy.ads.test:{port}/>"#;
     let shop = Shop::start(&[Fault::Markup(markup)]).await;
-    let secure = format!(
-        "--browser-arg=--unsafely-treat-insecure-origin-as-secure={}",
-        shop.url()
-    );
-    let report = auditor
-        .run(&shop.url(), &["--watch", "3s", &secure], 3)
-        .await;
+    let secure = format!("--browser-arg=--unsafely-treat-insecure-origin-as-secure={}", shop.url());
+    let report = auditor.run(&shop.url(), &["--watch", "3s", &secure], 3).await;
     let found = findings(&report).join("\n");
     for name in names {
-        assert_eq!(
-            found.contains(&format!("gpc {name}.")),
-            name != "blocked",
-            "{name}: {found}"
-        );
+        assert_eq!(found.contains(&format!("gpc {name}.")), name != "blocked", "{name}: {found}");
     }
     assert_contains(
         &found,
-        &[
-            "worker.ads.test sale shop.test/worker.js",
-            "bounce.ads.test sale video.test/bounce",
-        ],
+        &["worker.ads.test sale shop.test/worker.js", "bounce.ads.test sale video.test/bounce"],
     );
     let requests = &shop.state.lock().unwrap().requests;
     for name in ["worker", "service"] {
@@ -351,14 +283,7 @@ async fn page_that_does_not_load_is_inconclusive() {
         ],
     );
     assert!(!problems.contains("/fine"), "{problems}");
-    assert!(
-        !shop
-            .state
-            .lock()
-            .unwrap()
-            .requests
-            .contains_key("elsewhere.test/")
-    );
+    assert!(!shop.state.lock().unwrap().requests.contains_key("elsewhere.test/"));
 }
 
 #[tokio::test]
@@ -422,10 +347,7 @@ async fn signal_is_tested_for_returning_and_signed_in_visitors() {
         "gpc-returning late.ads.test sharing the page itself",
         "account-gpc frame.ads.test advertising.targeted the page itself",
     ];
-    assert_eq!(
-        findings(&auditor.run(&shop.url(), &QUICK, 3).await),
-        expected
-    );
+    assert_eq!(findings(&auditor.run(&shop.url(), &QUICK, 3).await), expected);
 }
 
 #[tokio::test]
@@ -456,10 +378,7 @@ async fn slow_closing_handlers_and_own_collectors_are_listed() {
     let expected = ["m.shop.test/end", "shop.test/api/last", "shop.test/image"]
         .map(|endpoint| json!({ "endpoint": endpoint, "scenarios": scenarios }));
     assert_eq!(report["collectors"], json!(expected));
-    assert_contains(
-        &report["limitations"].to_string(),
-        &["servers", "signed-in"],
-    );
+    assert_contains(&report["limitations"].to_string(), &["servers", "signed-in"]);
 }
 
 #[tokio::test]
@@ -472,13 +391,7 @@ async fn killed_audit_leaves_no_browser() {
         let shop = Shop::start(&[]).await;
         let mut command = auditor.command(&shop.url(), &["--watch", "5m"]);
         let mut audit = command.stderr(Stdio::null()).spawn().unwrap();
-        let is_watching = || {
-            shop.state
-                .lock()
-                .unwrap()
-                .requests
-                .contains_key("ads.test/tag.js")
-        };
+        let is_watching = || shop.state.lock().unwrap().requests.contains_key("ads.test/tag.js");
         eventually("the page loads", || async { is_watching().then_some(()) }).await;
         assert!(auditor.has_browser());
         rustix::process::kill_process(rustix::process::Pid::from_child(&audit), signal).unwrap();
@@ -492,27 +405,12 @@ async fn missing_browser_is_explained_and_reported_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::start_single(&dir).await;
     let mut command = isolated_command();
-    command.args([
-        "audit",
-        "site",
-        "http://shop.test/",
-        "--report",
-        "--endpoint",
-        &node.client,
-    ]);
-    command
-        .args(["--browser", "no-such-browser"])
-        .current_dir(dir.path());
-    assert_contains(
-        &expect(&command.output().unwrap(), 1),
-        &["apt install chromium"],
-    );
+    command.args(["audit", "site", "http://shop.test/", "--report", "--endpoint", &node.client]);
+    command.args(["--browser", "no-such-browser"]).current_dir(dir.path());
+    assert_contains(&expect(&command.output().unwrap(), 1), &["apt install chromium"]);
     node.restart().await;
     node.until_ready().await;
-    assert_contains(
-        &expect(&node.run(&["sync", "status"]), 2),
-        &["shop.test", "Inconclusive"],
-    );
+    assert_contains(&expect(&node.run(&["sync", "status"]), 2), &["shop.test", "Inconclusive"]);
     expect(&node.run(&["sync", "remove", "shop.test"]), 0);
     node.restart().await;
     node.until_ready().await;
@@ -534,8 +432,5 @@ pub async fn audit_demo_shop(url: &str) {
     });
     tokio::spawn(axum::serve(listener, copy).into_future());
     let report = auditor.run(&copy_url, &QUICK, 3).await;
-    assert_contains(
-        &findings(&report)[0],
-        &["gpc demo_tracker sale,sharing 127.0.0.1/tracker.js"],
-    );
+    assert_contains(&findings(&report)[0], &["gpc demo_tracker sale,sharing 127.0.0.1/tracker.js"]);
 }

@@ -65,23 +65,12 @@ impl Shop {
     }
 
     fn respond(&self, request: &Request) -> Response {
-        let header = |name: &str| {
-            request
-                .headers()
-                .get(name)
-                .map_or("", |value| value.to_str().unwrap())
-        };
-        let (host, path) = (
-            header("host").split(':').next().unwrap(),
-            request.uri().path(),
-        );
+        let header =
+            |name: &str| request.headers().get(name).map_or("", |value| value.to_str().unwrap());
+        let (host, path) = (header("host").split(':').next().unwrap(), request.uri().path());
         let has_gpc = header("sec-gpc") == "1";
         let mut state = self.state.lock().unwrap();
-        state
-            .requests
-            .entry(format!("{host}{path}"))
-            .or_default()
-            .push(has_gpc);
+        state.requests.entry(format!("{host}{path}")).or_default().push(has_gpc);
         let is_signed_in = header("cookie").contains("session=");
         let is_denied = header("cookie").contains("opted_out=1")
             || (is_signed_in && state.is_account_opted_out);
@@ -89,10 +78,7 @@ impl Shop {
             let cookie = AppendHeaders(cookie.map(|cookie| ("set-cookie", cookie.to_owned())));
             let body = body.replace("{port}", &self.port.to_string());
             (
-                [
-                    ("content-type", kind),
-                    ("content-security-policy", "media-src 'none'"),
-                ],
+                [("content-type", kind), ("content-security-policy", "media-src 'none'")],
                 cookie,
                 body,
             )
@@ -101,11 +87,7 @@ impl Shop {
         let script = |body: &str| reply("text/javascript", None, body);
         let redirect = |to: &str, cookie: &str| {
             let to = to.replace("{port}", &self.port.to_string());
-            (
-                StatusCode::SEE_OTHER,
-                [("location", &*to), ("set-cookie", cookie)],
-            )
-                .into_response()
+            (StatusCode::SEE_OTHER, [("location", &*to), ("set-cookie", cookie)]).into_response()
         };
         match (host, path) {
             ("ads.test" | "consent.test", "/busy.js") => {

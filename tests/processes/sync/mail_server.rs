@@ -50,10 +50,7 @@ impl MailServer {
     /// Starts Postfix, or returns `None` with a notice if it cannot run.
     pub async fn start(policy_port: u16) -> Option<Self> {
         let check = format!("check_policy_service inet:127.0.0.1:{policy_port}");
-        Self::start_with(&format!(
-            "postconf 'smtpd_recipient_restrictions = {check}'"
-        ))
-        .await
+        Self::start_with(&format!("postconf 'smtpd_recipient_restrictions = {check}'")).await
     }
 
     /// Like `start`, but runs the shell commands in `setup` and then those in the guide.
@@ -77,8 +74,7 @@ impl MailServer {
         let (port, sink_port) = (free_port(), sink.local_addr().unwrap().port());
         let (sender, delivered) = mpsc::channel();
         std::thread::spawn(move || {
-            sink.incoming()
-                .for_each(|one| receive(&one.unwrap(), &sender));
+            sink.incoming().for_each(|one| receive(&one.unwrap(), &sender));
         });
 
         let dir = tempfile::tempdir().unwrap();
@@ -116,16 +112,9 @@ smtpd_policy_service_retry_delay = 1s
         );
         let mut master = Command::new(MASTER);
         let master = master.arg("-c").arg(&config).stdin(Stdio::null()).spawn();
-        let server = Self {
-            port,
-            master: master.unwrap(),
-            delivered,
-            dir,
-        };
-        eventually("Postfix listens", || async {
-            TcpStream::connect(("127.0.0.1", port)).ok()
-        })
-        .await;
+        let server = Self { port, master: master.unwrap(), delivered, dir };
+        eventually("Postfix listens", || async { TcpStream::connect(("127.0.0.1", port)).ok() })
+            .await;
         Some(server)
     }
 
@@ -163,16 +152,12 @@ smtpd_policy_service_retry_delay = 1s
         let mut replies = BufReader::new(&socket).lines();
         replies.next().unwrap().unwrap();
         let mut command = |line: &str| -> u16 {
-            (&socket)
-                .write_all(format!("{line}\r\n").as_bytes())
-                .unwrap();
+            (&socket).write_all(format!("{line}\r\n").as_bytes()).unwrap();
             replies.next().unwrap().unwrap()[..3].parse().unwrap()
         };
         assert_eq!(command("HELO app.shop.example"), 250);
         assert_eq!(command(&format!("MAIL FROM:<{from}>")), 250);
-        let codes = recipients
-            .iter()
-            .map(|to| command(&format!("RCPT TO:<{to}>")));
+        let codes = recipients.iter().map(|to| command(&format!("RCPT TO:<{to}>")));
         let codes: Vec<u16> = codes.collect();
         if codes.contains(&250) {
             assert_eq!(command("DATA"), 354);
@@ -186,13 +171,7 @@ smtpd_policy_service_retry_delay = 1s
 fn shell(config: &Path, script: &str) {
     let mut bash = Command::new("bash");
     bash.args(["-ec", script]).env("MAIL_CONFIG", config);
-    expect(
-        &bash
-            .env("PATH", "/usr/sbin:/usr/bin:/bin")
-            .output()
-            .unwrap(),
-        0,
-    );
+    expect(&bash.env("PATH", "/usr/sbin:/usr/bin:/bin").output().unwrap(), 0);
 }
 
 /// Serves one SMTP session of the sink.

@@ -118,11 +118,7 @@ async fn sendmail_and_rewritten_recipients_are_checked() {
         return;
     };
     // The bounce to the sender shows that the second check has rejected Ada.
-    for to in [
-        "staff@mail.shop.example",
-        "virtual@example.com",
-        "old@example.com",
-    ] {
+    for to in ["staff@mail.shop.example", "virtual@example.com", "old@example.com"] {
         assert_eq!(server.submit(NEWS, &[to]), [250]);
         server.expect_delivered(&[NEWS]);
         assert_eq!(server.submit("reset+42@shop.example", &[to]), [250]);
@@ -280,15 +276,10 @@ async fn undeclared_type_defers_mail_until_it_is_declared() {
 #[tokio::test]
 async fn recipient_with_a_warning_passes_and_is_counted() {
     let cluster = Cluster::start(1, &[]).await;
-    cli(
-        &cluster.nodes[0],
-        &format!("opt-out --all --id emial:{ADA}"),
-    );
+    cli(&cluster.nodes[0], &format!("opt-out --all --id emial:{ADA}"));
     let (connector, address) = start_service(&cluster.nodes, "").await;
     let socket = TcpStream::connect(address).unwrap();
     ask(&socket, GRACE);
     assert_eq!(action(&socket), "DUNNO");
-    connector
-        .until_logged("1 recipients passed with a warning")
-        .await;
+    connector.until_logged("1 recipients passed with a warning").await;
 }

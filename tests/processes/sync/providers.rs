@@ -15,10 +15,7 @@ async fn audience_is_read_from_the_first_column_of_a_query() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start_single(&dir).await;
     for person in ["ada", "alan"] {
-        cli(
-            &node,
-            &format!("opt-out --all --email {person}@example.com"),
-        );
+        cli(&node, &format!("opt-out --all --email {person}@example.com"));
     }
     let config = format!(
         "[webhook.crm]
@@ -41,10 +38,7 @@ async fn audience_is_read_from_the_first_column_of_a_query() {
 async fn webhook_with_an_undeclared_type_fails_but_records_its_opt_out() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start_single(&dir).await;
-    cli(
-        &node,
-        "namespace configure default --identifier-types phone",
-    );
+    cli(&node, "namespace configure default --identifier-types phone");
     let config = "webhooks.listen = '127.0.0.1:0'
         [webhook.crm]
         purpose = 'sale'
@@ -65,10 +59,7 @@ async fn webhook_with_an_undeclared_type_fails_but_records_its_opt_out() {
     connector.until_logged("1 imports had a warning").await;
     connector.until_logged("IDENTIFIER_TYPE_UNDECLARED").await;
     cli(&node, "namespace configure default --identifier-types any");
-    expect(
-        &node.run(&["check", "--purpose=sale", "--email=ada@example.com"]),
-        3,
-    );
+    expect(&node.run(&["check", "--purpose=sale", "--email=ada@example.com"]), 3);
 }
 
 #[test]
@@ -84,10 +75,7 @@ fn provider_guide_works() {
         ],
         replace: &[
             // The person must be allowed again before the webhook arrives.
-            (
-                "umask",
-                "refrain check --email ada@example.com --purpose marketing.email; umask",
-            ),
+            ("umask", "refrain check --email ada@example.com --purpose marketing.email; umask"),
             ("sleep 1", "retry bash -c ': < /dev/tcp/127.0.0.1/7411'"),
             ("# DENY", "|| true"),
         ],

@@ -40,10 +40,7 @@ fn sampled_parent(trace: &str) -> String {
 async fn traced_check(node: &Node, purpose: &str, parent: &str) -> Result<CheckResponse, Status> {
     let mut client = DecisionServiceClient::new(channel(&node.client).unwrap());
     let request = check_request("ada@example.com", purpose);
-    Ok(client
-        .check(with_traceparent(request, parent))
-        .await?
-        .into_inner())
+    Ok(client.check(with_traceparent(request, parent)).await?.into_inner())
 }
 
 async fn traced_opt_out(node: &Node, parent: &str) -> SetOptOutResponse {
@@ -106,9 +103,7 @@ async fn span_compression_is_enabled_by_environment() {
     let mut node = Node::start_in(&dir.path().join("node"), &key, &extra, env).await;
     node.until_ready().await;
     let trace = trace(9);
-    traced_check(&node, "analytics", &sampled_parent(&trace))
-        .await
-        .unwrap();
+    traced_check(&node, "analytics", &sampled_parent(&trace)).await.unwrap();
     assert!(node.terminate().await.success());
     assert!(!collector.of_trace(&trace).is_empty());
 }
@@ -121,12 +116,8 @@ async fn trace_propagates_from_follower_to_leader() {
     let follower = (leader + 1) % 3;
     let (write, read, local) = (trace(1), trace(2), trace(3));
     let written = traced_opt_out(&cluster.nodes[follower], &sampled_parent(&write)).await;
-    let answered = traced_check(
-        &cluster.nodes[follower],
-        "analytics",
-        &sampled_parent(&read),
-    )
-    .await;
+    let answered =
+        traced_check(&cluster.nodes[follower], "analytics", &sampled_parent(&read)).await;
     traced_opt_out(&cluster.nodes[leader], &sampled_parent(&local)).await;
     // Nodes flush their remaining spans on shutdown.
     for node in &mut cluster.nodes {
@@ -136,10 +127,7 @@ async fn trace_propagates_from_follower_to_leader() {
 
     let spans = collector.of_trace(&write);
     let call = one(&spans, "refrain.v1.PreferenceService/SetOptOut");
-    assert_eq!(
-        (kind(call), call.parent()),
-        (SpanKind::Server, PARENT.to_owned())
-    );
+    assert_eq!((kind(call), call.parent()), (SpanKind::Server, PARENT.to_owned()));
     assert_eq!(call.node, id_of(follower));
     for (key, value) in [
         ("rpc.system", "grpc"),
@@ -153,53 +141,28 @@ async fn trace_propagates_from_follower_to_leader() {
     let authority = one(&spans, "authority.write");
     assert_eq!(authority.parent(), call.id());
     assert_eq!(authority.attribute("refrain.event_id"), written.event_id);
-    let proposals: Vec<&ReceivedSpan> = spans
-        .iter()
-        .filter(|received| received.span.name == "refrain.peer.Peer/Propose")
-        .collect();
-    let sent = proposals
-        .iter()
-        .find(|received| kind(received) == SpanKind::Client);
-    let served = proposals
-        .iter()
-        .find(|received| kind(received) == SpanKind::Server);
+    let proposals: Vec<&ReceivedSpan> =
+        spans.iter().filter(|received| received.span.name == "refrain.peer.Peer/Propose").collect();
+    let sent = proposals.iter().find(|received| kind(received) == SpanKind::Client);
+    let served = proposals.iter().find(|received| kind(received) == SpanKind::Server);
     let (sent, served) = (sent.unwrap(), served.unwrap());
-    assert_eq!(
-        (sent.parent(), &sent.node),
-        (authority.id(), &id_of(follower))
-    );
+    assert_eq!((sent.parent(), &sent.node), (authority.id(), &id_of(follower)));
     assert_eq!((served.parent(), &served.node), (sent.id(), &id_of(leader)));
     let commit = one(&spans, "consensus.commit");
-    assert_eq!(
-        (commit.parent(), &commit.node),
-        (served.id(), &id_of(leader))
-    );
+    assert_eq!((commit.parent(), &commit.node), (served.id(), &id_of(leader)));
     let times = |received: &ReceivedSpan| {
-        (
-            received.span.start_time_unix_nano,
-            received.span.end_time_unix_nano,
-        )
+        (received.span.start_time_unix_nano, received.span.end_time_unix_nano)
     };
     assert!(times(call).0 <= times(authority).0 && times(authority).1 <= times(call).1);
 
     let spans = collector.of_trace(&read);
     let call = one(&spans, "refrain.v1.DecisionService/Check");
-    assert_eq!(
-        call.attribute("refrain.decision_id"),
-        answered.unwrap().decision_id
-    );
+    assert_eq!(call.attribute("refrain.decision_id"), answered.unwrap().decision_id);
     let authority = one(&spans, "authority.read");
     let round = one(&spans, "consensus.read_round");
-    assert_eq!(
-        (authority.parent(), round.parent()),
-        (call.id(), authority.id())
-    );
-    let of_leader = spans
-        .iter()
-        .filter(|received| received.node == id_of(leader));
-    let of_leader: Vec<&str> = of_leader
-        .map(|received| received.span.name.as_str())
-        .collect();
+    assert_eq!((authority.parent(), round.parent()), (call.id(), authority.id()));
+    let of_leader = spans.iter().filter(|received| received.node == id_of(leader));
+    let of_leader: Vec<&str> = of_leader.map(|received| received.span.name.as_str()).collect();
     assert_eq!(of_leader, ["refrain.peer.Peer/ReadIndex"]);
 
     let spans = collector.of_trace(&local);
@@ -209,18 +172,12 @@ async fn trace_propagates_from_follower_to_leader() {
     // Every root span must be a server span, because background tasks are not traced.
     for received in collector.spans() {
         let root = received.span.parent_span_id.is_empty();
-        assert!(
-            !root || kind(&received) == SpanKind::Server,
-            "{received:#?}"
-        );
+        assert!(!root || kind(&received) == SpanKind::Server, "{received:#?}");
     }
     for resource in collector.resources() {
         let mut keys: Vec<_> = resource.keys().map(String::as_str).collect();
         keys.sort_unstable();
-        assert_eq!(
-            keys,
-            ["service.instance.id", "service.name", "service.version"]
-        );
+        assert_eq!(keys, ["service.instance.id", "service.name", "service.version"]);
         assert_eq!(resource["service.name"], "refrain");
     }
 }
@@ -242,22 +199,16 @@ async fn batched_reads_link_to_shared_round() {
         hex::encode(&received.span.trace_id).starts_with(&trace(0)[..30])
     };
     let reads = spans.iter().filter(of_ours);
-    let reads: Vec<&ReceivedSpan> = reads
-        .filter(|received| received.span.name == "authority.read")
-        .collect();
-    let rounds: Vec<&ReceivedSpan> = spans
-        .iter()
-        .filter(|received| received.span.name == "consensus.read_round")
-        .collect();
+    let reads: Vec<&ReceivedSpan> =
+        reads.filter(|received| received.span.name == "authority.read").collect();
+    let rounds: Vec<&ReceivedSpan> =
+        spans.iter().filter(|received| received.span.name == "consensus.read_round").collect();
     assert_eq!(reads.len(), 100);
     for read in reads {
         let own = rounds.iter().any(|round| round.parent() == read.id());
         let links = &read.span.links;
-        let linked = links.iter().any(|link| {
-            rounds
-                .iter()
-                .any(|round| round.span.span_id == link.span_id)
-        });
+        let linked =
+            links.iter().any(|link| rounds.iter().any(|round| round.span.span_id == link.span_id));
         assert!(own || linked, "{read:#?}");
     }
 }
@@ -297,17 +248,11 @@ async fn span_records_route_and_status() {
     let call = one(&spans, "refrain.v1.DecisionService/Check");
     assert_eq!(call.attribute("rpc.grpc.status_code"), "5");
     assert_eq!(call.attribute("refrain.reason"), "PURPOSE_UNKNOWN");
-    assert!(
-        !failed(call),
-        "a client error must not mark the span as failed"
-    );
+    assert!(!failed(call), "a client error must not mark the span as failed");
     for (number, status, reason) in [(2, "200", ""), (3, "404", "PURPOSE_UNKNOWN")] {
         let spans = collector.of_trace(&trace(number));
         let call = one(&spans, "POST /v1/{namespace}/check");
-        assert_eq!(
-            (kind(call), call.parent()),
-            (SpanKind::Server, PARENT.to_owned())
-        );
+        assert_eq!((kind(call), call.parent()), (SpanKind::Server, PARENT.to_owned()));
         for (key, value) in [
             ("http.request.method", "POST"),
             ("http.route", "/v1/{namespace}/check"),
@@ -321,26 +266,14 @@ async fn span_records_route_and_status() {
     }
     one(&collector.of_trace(&trace(4)), "GET");
     let odd = collector.of_trace(&trace(5));
-    assert!(
-        odd.iter()
-            .all(|received| received.span.name.starts_with("_OTHER")),
-        "{odd:#?}"
-    );
+    assert!(odd.iter().all(|received| received.span.name.starts_with("_OTHER")), "{odd:#?}");
     for number in 6..=9 {
-        assert_eq!(
-            collector.of_trace(&trace(number)).len(),
-            0,
-            "trace {number}"
-        );
+        assert_eq!(collector.of_trace(&trace(number)).len(), 0, "trace {number}");
     }
     let roots = collector.spans().into_iter();
     let mut roots = roots.filter(|root| root.span.parent_span_id.is_empty());
     assert!(roots.any(|root| root.span.name == "refrain.v1.DecisionService/Check"));
-    assert!(
-        !String::from_utf8_lossy(&collector.bytes())
-            .to_lowercase()
-            .contains("lovelace")
-    );
+    assert!(!String::from_utf8_lossy(&collector.bytes()).to_lowercase().contains("lovelace"));
 }
 
 #[tokio::test]
@@ -351,15 +284,12 @@ async fn stream_span_covers_entire_stream() {
     let mut client = DecisionServiceClient::new(channel(&node.client).unwrap());
     let (send, requests) = tokio::sync::mpsc::channel(1);
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
-    let responses = client
-        .check_stream(with_traceparent(requests, &sampled_parent(&trace(1))))
-        .await;
+    let responses =
+        client.check_stream(with_traceparent(requests, &sampled_parent(&trace(1)))).await;
     let mut responses = responses.unwrap().into_inner();
     for number in 0..2 {
-        let request = stream_request(
-            number.to_string(),
-            check_request("ada@example.com", "analytics"),
-        );
+        let request =
+            stream_request(number.to_string(), check_request("ada@example.com", "analytics"));
         send.send(request).await.unwrap();
         assert!(responses.message().await.unwrap().is_some());
     }
@@ -369,9 +299,7 @@ async fn stream_span_covers_entire_stream() {
     let spans = collector.of_trace(&trace(1));
     let call = one(&spans, "refrain.v1.DecisionService/CheckStream");
     assert_eq!(call.attribute("rpc.grpc.status_code"), "0");
-    let reads = spans
-        .iter()
-        .filter(|received| received.span.name == "authority.read");
+    let reads = spans.iter().filter(|received| received.span.name == "authority.read");
     let reads: Vec<&ReceivedSpan> = reads.collect();
     assert_eq!(reads.len(), 2);
     for read in reads {

@@ -21,43 +21,24 @@ async fn spans_contain_no_caller_supplied_data() {
     let mut preferences = PreferenceServiceClient::new(channel(&node.client).unwrap());
     let mut request = with_traceparent(retryable_opt_out(canary), &sampled_parent(&trace(1)));
     for header in ["baggage", "x-anything", "user-agent", "authorization"] {
-        request
-            .metadata_mut()
-            .insert(header, canary.parse().unwrap());
+        request.metadata_mut().insert(header, canary.parse().unwrap());
     }
     preferences.set_opt_out(request).await.unwrap();
     let mut odd = retryable_opt_out(canary);
     odd.purposes = vec![canary.to_owned()];
-    let rejected = preferences
-        .set_opt_out(with_traceparent(odd, &sampled_parent(&trace(2))))
-        .await;
+    let rejected = preferences.set_opt_out(with_traceparent(odd, &sampled_parent(&trace(2)))).await;
     assert!(rejected.is_err());
     // Call an unknown method whose name is an email address.
-    let traced = format!(
-        "traceparent: {}\r\nContent-Type: application/grpc\r\n",
-        sampled_parent(&trace(3))
-    );
-    http(
-        &node,
-        &format!("POST /refrain.v1.DecisionService/{canary}"),
-        &traced,
-        "",
-    );
+    let traced =
+        format!("traceparent: {}\r\nContent-Type: application/grpc\r\n", sampled_parent(&trace(3)));
+    http(&node, &format!("POST /refrain.v1.DecisionService/{canary}"), &traced, "");
     http(&node, &format!("POST /{canary}/Check"), &traced, "");
-    http(
-        &node,
-        &format!("GET /v1/default/{canary}?{canary}"),
-        "",
-        canary,
-    );
+    http(&node, &format!("GET /v1/default/{canary}?{canary}"), "", canary);
     http(&node, &format!("GET /u/{canary}"), "", "");
-    let request = GetTokensRequest {
-        identifiers: vec![email(canary)],
-        ..GetTokensRequest::default()
-    };
-    let tokens = preferences
-        .get_tokens(with_traceparent(request, &sampled_parent(&trace(4))))
-        .await;
+    let request =
+        GetTokensRequest { identifiers: vec![email(canary)], ..GetTokensRequest::default() };
+    let tokens =
+        preferences.get_tokens(with_traceparent(request, &sampled_parent(&trace(4)))).await;
     let mut forbidden = vec![canary.as_bytes().to_vec()];
     for token in tokens.unwrap().into_inner().tokens {
         let Some(Form::Token(token)) = token.form else {
@@ -70,22 +51,11 @@ async fn spans_contain_no_caller_supplied_data() {
     assert!(node.terminate().await.success());
     collector.assert_excludes(&forbidden);
     for number in 1..=4 {
-        assert!(
-            !collector.of_trace(&trace(number)).is_empty(),
-            "trace {number}"
-        );
+        assert!(!collector.of_trace(&trace(number)).is_empty(), "trace {number}");
     }
+    assert!(collector.spans().iter().any(|received| received.span.name == "_OTHER/_OTHER"));
     assert!(
-        collector
-            .spans()
-            .iter()
-            .any(|received| received.span.name == "_OTHER/_OTHER")
-    );
-    assert!(
-        collector
-            .spans()
-            .iter()
-            .any(|received| received.attribute("http.route") == "/u/{link}")
+        collector.spans().iter().any(|received| received.attribute("http.route") == "/u/{link}")
     );
 }
 
@@ -96,41 +66,24 @@ async fn tracing_is_disabled_by_default() {
     let key = token_key(dir.path());
     let data = dir.path().join("node");
     // The standard OpenTelemetry variables must not enable tracing.
-    let env = [
-        "OTEL_EXPORTER_OTLP_ENDPOINT",
-        "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
-    ];
+    let env = ["OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"];
     let env = env.map(|name| (name.to_owned(), collector.url.clone()));
     let mut node = Node::start_in(&data, &key, &["--log", "trace"], env.to_vec()).await;
     node.until_ready().await;
-    traced_check(&node, "analytics", &sampled_parent(&trace(1)))
-        .await
-        .unwrap();
+    traced_check(&node, "analytics", &sampled_parent(&trace(1))).await.unwrap();
     assert!(node.terminate().await.success());
     assert_eq!(collector.connections(), 0);
-    assert!(
-        !node.log().contains("authority.read"),
-        "spans must not appear in the log"
-    );
+    assert!(!node.log().contains("authority.read"), "spans must not appear in the log");
 }
 
 #[tokio::test]
 async fn zero_sampling_exports_only_caller_sampled_traces() {
     let collector = Collector::start().await;
     let dir = tempfile::tempdir().unwrap();
-    let extra = [
-        "--traces-sampled",
-        "0",
-        "--log",
-        "trace",
-        "--log-format",
-        "json",
-    ];
+    let extra = ["--traces-sampled", "0", "--log", "trace", "--log-format", "json"];
     let mut node = start_traced_node(&collector.url, &dir, &extra).await;
     traced_check(&node, "analytics", "none").await.unwrap();
-    traced_check(&node, "analytics", &sampled_parent(&trace(1)))
-        .await
-        .unwrap();
+    traced_check(&node, "analytics", &sampled_parent(&trace(1))).await.unwrap();
     assert!(node.terminate().await.success());
     let wanted = collector.of_trace(&trace(1)).len();
     assert!(wanted > 0);
@@ -169,12 +122,7 @@ async fn unresponsive_collector_does_not_delay_calls() {
         let took = begun.elapsed();
         assert!(took < Duration::from_secs(10), "{url}: {took:?}");
         let log = node.log();
-        let warnings = log
-            .matches("cannot export spans to the trace collector")
-            .count();
-        assert_eq!(
-            warnings, 1,
-            "the warning should be logged at most once per minute: {log}"
-        );
+        let warnings = log.matches("cannot export spans to the trace collector").count();
+        assert_eq!(warnings, 1, "the warning should be logged at most once per minute: {log}");
     }
 }

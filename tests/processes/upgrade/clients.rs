@@ -80,10 +80,8 @@ impl Clients {
         let done = self.shared.done.lock().unwrap().clone();
         let client = DecisionServiceClient::new(channel(&node.client).unwrap());
         for chunk in done.chunks(1_000) {
-            let items = chunk
-                .iter()
-                .map(|(address, _)| check_request(address, "analytics"))
-                .collect();
+            let items =
+                chunk.iter().map(|(address, _)| check_request(address, "analytics")).collect();
             let request = BatchCheckRequest { items };
             let response = eventually("the batch check succeeds", || {
                 let (mut client, request) = (client.clone(), request.clone());
@@ -97,10 +95,7 @@ impl Clients {
                 };
                 let matches =
                     response.decision() == Decision::Deny && response.event_id == *event_id;
-                assert!(
-                    matches,
-                    "{address}, acknowledged as {event_id}: {response:?}"
-                );
+                assert!(matches, "{address}, acknowledged as {event_id}: {response:?}");
             }
         }
     }

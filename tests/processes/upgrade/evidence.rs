@@ -16,9 +16,7 @@ const PEOPLE: [&str; 3] = ["ada", "ben", "cyd"];
 /// member is unreachable.
 async fn unreplicated(node: &Node) -> Option<u64> {
     let members = node.status().await?.members.into_iter();
-    members
-        .map(|member| member.reachable.then_some(member.unreplicated_evidence))
-        .sum()
+    members.map(|member| member.reachable.then_some(member.unreplicated_evidence)).sum()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -31,14 +29,8 @@ async fn upgrade_replicates_evidence_and_continues_backup() {
     let revisions = [0, 1, 2].map(|index| opt_in(&cluster.nodes[index], PEOPLE[index], &[]));
     let opted_out = ["dee@example.com".to_owned()];
     let run = |node: &Node, line: &str| expect(&node.run(&line.split(' ').collect::<Vec<_>>()), 0);
-    run(
-        &cluster.nodes[0],
-        "opt-out --email dee@example.com --purpose analytics",
-    );
-    let key = expect(
-        &refrain("", &["backup", "key", &format!("{at}/backup.key")]),
-        0,
-    );
+    run(&cluster.nodes[0], "opt-out --email dee@example.com --purpose analytics");
+    let key = expect(&refrain("", &["backup", "key", &format!("{at}/backup.key")]), 0);
     let backup = format!("backup {at}/backup --recipient {}", key.trim());
     let restore = async |data: &str| {
         let line = format!(
@@ -46,12 +38,9 @@ async fn upgrade_replicates_evidence_and_continues_backup() {
              {at}/{data}"
         );
         expect(&refrain("", &line.split(' ').collect::<Vec<_>>()), 0);
-        let node = Node::start(
-            &home.join(data),
-            &home.join("token.key"),
-            &["--erasure-period-minutes=0"],
-        )
-        .await;
+        let node =
+            Node::start(&home.join(data), &home.join("token.key"), &["--erasure-period-minutes=0"])
+                .await;
         node.until_ready().await;
         assert_eq!(not_denied(&node, &opted_out).await, [""; 0]);
         run(&node, "check --email ada@example.com --purpose profiling");
@@ -79,10 +68,7 @@ async fn upgrade_replicates_evidence_and_continues_backup() {
     }
     let first = &cluster.nodes[0];
     if level < 9 {
-        assert_eq!(
-            eventually("all members are reachable", || unreplicated(first)).await,
-            3
-        );
+        assert_eq!(eventually("all members are reachable", || unreplicated(first)).await, 3);
     }
     run(first, "cluster upgrade");
     eventually("the keys are replicated", || async {

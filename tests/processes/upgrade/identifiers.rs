@@ -38,11 +38,7 @@ async fn earlier_identifiers_keep_denying_without_warnings() {
     ]);
     let check_all = |node: &Node| {
         for who in &denied {
-            assert_eq!(
-                run(node, &format!("check {who} --purpose sale"), 3),
-                "",
-                "{who}"
-            );
+            assert_eq!(run(node, &format!("check {who} --purpose sale"), 3), "", "{who}");
         }
     };
     assert!(node.terminate().await.success());
@@ -58,19 +54,8 @@ async fn earlier_identifiers_keep_denying_without_warnings() {
     })
     .await;
     check_all(node);
-    run(
-        node,
-        &format!(
-            "check --sha256 email:{} --purpose sale",
-            hash("ada@example.com")
-        ),
-        3,
-    );
+    run(node, &format!("check --sha256 email:{} --purpose sale", hash("ada@example.com")), 3);
 
-    run(
-        node,
-        "namespace configure default --type-aliases sha256_email=email",
-        0,
-    );
+    run(node, "namespace configure default --type-aliases sha256_email=email", 0);
     run(node, "check --email ada@example.com --purpose sale", 3);
 }

@@ -34,10 +34,7 @@ const SMALL: [&str; 2] = ["--snapshot-log-bytes", "65536"];
 pub fn previous() -> PathBuf {
     let named = std::env::var_os("TEST_PREVIOUS_BIN").map(PathBuf::from);
     named.unwrap_or_else(|| {
-        skip(
-            "previous",
-            "TEST_PREVIOUS_BIN is not set; upgrading the current build to itself",
-        );
+        skip("previous", "TEST_PREVIOUS_BIN is not set; upgrading the current build to itself");
         binary().into()
     })
 }
@@ -57,12 +54,7 @@ impl Upgrade {
         let cluster = Cluster::start_as(&previous, 3, &SMALL).await;
         purge(&cluster).await;
         let status = cluster.nodes[0].status().await.unwrap();
-        Self {
-            clients: Clients::start(&cluster),
-            cluster,
-            previous,
-            level: status.feature_level,
-        }
+        Self { clients: Clients::start(&cluster), cluster, previous, level: status.feature_level }
     }
 
     /// Gracefully restarts a node with the given binary. Returns `false` if the node fails to
@@ -81,10 +73,7 @@ impl Upgrade {
     async fn upgrade(&mut self, index: usize) {
         let serves = self.restart_with(index, binary()).await;
         let output = self.cluster.nodes[index].log();
-        assert!(
-            serves,
-            "the current build rejected the data directory:\n{output}"
-        );
+        assert!(serves, "the current build rejected the data directory:\n{output}");
         self.assert_healthy().await;
     }
 
@@ -119,11 +108,7 @@ impl Upgrade {
         })
         .await;
         self.assert_healthy().await;
-        assert_eq!(
-            self.cluster.leader().await,
-            index,
-            "the leader changed unexpectedly"
-        );
+        assert_eq!(self.cluster.leader().await, index, "the leader changed unexpectedly");
     }
 
     /// Adds a node that runs `program`, verifies that it catches up from a snapshot, and removes
@@ -148,19 +133,14 @@ impl Upgrade {
     }
 
     async fn status(&self) -> StatusResponse {
-        eventually("the node reports its status", || {
-            self.cluster.nodes[0].status()
-        })
-        .await
+        eventually("the node reports its status", || self.cluster.nodes[0].status()).await
     }
 
     /// Waits for the clients to make progress, and asserts that no node reports a state mismatch.
     async fn assert_healthy(&self) {
         self.clients.wait_for_progress(CALLS_PER_STEP).await;
         for node in &self.cluster.nodes {
-            let alarms = eventually("the node reports its status", || node.status())
-                .await
-                .alarms;
+            let alarms = eventually("the node reports its status", || node.status()).await.alarms;
             let differ = alarms.iter().any(|alarm| alarm.contains("DIFFERS"));
             assert!(!differ, "{alarms:?}");
         }
@@ -176,26 +156,16 @@ impl Upgrade {
             let status = self.cluster.nodes[0].status().await?;
             let reports = status.members.into_iter().map(|member| {
                 assert_eq!(member.revision, member.hash_revision);
-                let Member {
-                    revision,
-                    journal_events,
-                    ..
-                } = member;
+                let Member { revision, journal_events, .. } = member;
                 let all = member.reachable && journal_events == revision;
                 all.then_some((revision, member.state_hash, member.journal_root))
             });
             let reports: Vec<_> = reports.collect::<Option<_>>()?;
-            reports
-                .iter()
-                .all(|one| one.0 == reports[0].0)
-                .then_some(reports)
+            reports.iter().all(|one| one.0 == reports[0].0).then_some(reports)
         })
         .await;
         assert_eq!(converged.len(), 3);
-        assert!(
-            converged.iter().all(|one| *one == converged[0]),
-            "{converged:?}"
-        );
+        assert!(converged.iter().all(|one| *one == converged[0]), "{converged:?}");
     }
 }
 
@@ -206,17 +176,10 @@ async fn purge(cluster: &Cluster) {
     let (mut longest, mut purged) = ([0; 3], [false; 3]);
     let began = Instant::now();
     while purged != [true; 3] {
-        assert!(
-            began.elapsed() < TEST_TIMEOUT,
-            "the logs were never purged: {longest:?}"
-        );
+        assert!(began.elapsed() < TEST_TIMEOUT, "the logs were never purged: {longest:?}");
         let many = (0..100).map(|_| {
             let mut client = client.clone();
-            async move {
-                client
-                    .set_opt_out(retryable_opt_out("again@example.com"))
-                    .await
-            }
+            async move { client.set_opt_out(retryable_opt_out("again@example.com")).await }
         });
         join_all(many).await;
         let status = eventually("the node reports its status", || cluster.nodes[0].status()).await;

@@ -75,10 +75,7 @@ async fn check_cost_with_phone_number_and_list() {
         .arg("import")
         .arg(list)
         .args(["--purpose", "sale"])
-        .env(
-            "REFRAIN_ENDPOINT",
-            format!("http://{}", with.nodes[0].client),
-        )
+        .env("REFRAIN_ENDPOINT", format!("http://{}", with.nodes[0].client))
         .output()
         .unwrap();
     expect(&import, 0);
@@ -96,11 +93,7 @@ async fn check_cost_with_phone_number_and_list() {
             ratios.push(one / usual);
         }
     }
-    let labels = [
-        "phone number",
-        "email address, with a list",
-        "phone number, with a list",
-    ];
+    let labels = ["phone number", "email address, with a list", "phone number, with a list"];
     for (label, ratios) in labels.into_iter().zip(ratios) {
         print_ratios(label, "an email address without a list", ratios);
     }

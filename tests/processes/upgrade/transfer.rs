@@ -9,10 +9,8 @@ use crate::restarts::{Calls, start_client_load};
 
 /// Election timeouts far above `TRANSFER_TIMEOUT`, so that an election cannot hide a failed
 /// transfer.
-const SLOW_ELECTIONS: [&str; 2] = [
-    "--election-timeout-min-ms=20000",
-    "--election-timeout-max-ms=30000",
-];
+const SLOW_ELECTIONS: [&str; 2] =
+    ["--election-timeout-min-ms=20000", "--election-timeout-max-ms=30000"];
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until every node reports the node at `index` as the leader, and returns their terms.
@@ -53,10 +51,7 @@ async fn transfers_between_versions_fail_no_call() {
         let terms = terms_under_leader(&cluster, target).await;
         let elapsed = started.elapsed();
         assert_eq!(terms, [term; 4], "the transfer to node {target}");
-        assert!(
-            elapsed < TRANSFER_TIMEOUT,
-            "the transfer to node {target} took {elapsed:?}"
-        );
+        assert!(elapsed < TRANSFER_TIMEOUT, "the transfer to node {target} took {elapsed:?}");
         calls.wait_for_progress().await;
     }
     calls.end().await;

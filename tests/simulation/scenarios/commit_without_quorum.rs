@@ -27,15 +27,9 @@ fn partition_leader_with_minority(seed: u64, nodes: usize, followers: usize) {
         for (n, node) in minority.iter().enumerate() {
             let subject = format!("lonely{n}");
             let done = set(*node, &id(&subject), Change::OptOut, &subject).await;
-            assert!(
-                done.is_err(),
-                "node {node} acknowledged a write without a quorum: {done:?}"
-            );
+            assert!(done.is_err(), "node {node} acknowledged a write without a quorum: {done:?}");
             let result = check(*node, &subject).await;
-            assert!(
-                result.is_err(),
-                "node {node} served a check without a quorum: {result:?}"
-            );
+            assert!(result.is_err(), "node {node} served a check without a quorum: {result:?}");
         }
         let majority = rest.len() * 2 > nodes;
         if majority {
@@ -52,10 +46,7 @@ fn partition_leader_with_minority(seed: u64, nodes: usize, followers: usize) {
         } else {
             // In an even split, the other half has no quorum either.
             let done = set(rest[0], &id("rest"), Change::OptOut, "s1").await;
-            assert!(
-                done.is_err(),
-                "half of the cluster acknowledged a write: {done:?}"
-            );
+            assert!(done.is_err(), "half of the cluster acknowledged a write: {done:?}");
         }
         for node in &minority {
             reconnect(*node, rest.iter().copied());

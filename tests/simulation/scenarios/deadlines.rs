@@ -106,10 +106,7 @@ fn calls_without_quorum_fail_before_deadline() {
             for (node, open) in open.iter().enumerate() {
                 for (call, result) in send_all_calls(open).await.into_iter().enumerate() {
                     let rejected = matches!(result, CallResult::Rejected(_));
-                    assert!(
-                        rejected,
-                        "round {round}, node {node}, call {call}: {result:?}"
-                    );
+                    assert!(rejected, "round {round}, node {node}, call {call}: {result:?}");
                 }
             }
         }

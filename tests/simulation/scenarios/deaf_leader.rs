@@ -34,10 +34,7 @@ fn followers_replace_deaf_leader() {
             // The old leader never finds out that it was replaced. Even so, it must not serve
             // checks.
             let result = check(deaf, "s2").await;
-            assert!(
-                result.is_err(),
-                "the deaf leader served a check: {result:?}"
-            );
+            assert!(result.is_err(), "the deaf leader served a check: {result:?}");
             for other in others(deaf) {
                 assert_ne!(find_leader(other).await, deaf);
                 turmoil::repair_oneway(name(other), name(deaf));
@@ -56,10 +53,7 @@ fn cluster_without_quorum_recovers_when_link_heals() {
         control.crash(down).await;
         turmoil::partition_oneway(name(left), name(deaf));
         sleep(LONG).await;
-        assert!(
-            check(left, "s1").await.is_err(),
-            "a check succeeded without a quorum"
-        );
+        assert!(check(left, "s1").await.is_err(), "a check succeeded without a quorum");
         turmoil::repair_oneway(name(left), name(deaf));
         opt_out(left, "s1").await;
         assert_eq!(wait_for_decision(deaf, "s1").await, Decision::Deny);

@@ -37,10 +37,7 @@ async fn diagnosis(node: usize, cause: Option<&'static str>) {
 async fn set_clock(control: &SimControl, node: usize, offset_ms: i64) {
     control
         .with_sim(move |sim, hosts| {
-            hosts[node]
-                .machine()
-                .clock
-                .set(sim.elapsed(), offset_ms, 1_000);
+            hosts[node].machine().clock.set(sim.elapsed(), offset_ms, 1_000);
         })
         .await;
 }
@@ -113,18 +110,13 @@ fn leader_with_hung_disk_is_reported_and_replaced() {
         for node in [leader, follower] {
             let node_id = own.answered_by.clone();
             let mut cluster = ClusterServiceClient::new(channel(node));
-            let error = cluster
-                .transfer_leader(TransferLeaderRequest { node_id })
-                .await
-                .unwrap_err();
+            let error =
+                cluster.transfer_leader(TransferLeaderRequest { node_id }).await.unwrap_err();
             assert!(error.message().contains("disk"), "{error}");
         }
         // This call starts with a linearizable read.
         let mut cluster = ClusterServiceClient::new(channel(leader));
-        let error = cluster
-            .reset_time(ResetTimeRequest { now: None })
-            .await
-            .unwrap_err();
+        let error = cluster.reset_time(ResetTimeRequest { now: None }).await.unwrap_err();
         assert!(error.message().contains("disk"), "{error}");
     });
 }
@@ -137,14 +129,7 @@ fn wiped_member_cannot_form_a_cluster() {
         control.with_sim(|_, hosts| hosts[2].wipe()).await;
         control.restart(2).await;
         diagnosis(2, Some("a running cluster has a member")).await;
-        let formed = ClusterServiceClient::new(channel(2))
-            .init(InitRequest {})
-            .await;
-        assert!(
-            formed
-                .unwrap_err()
-                .message()
-                .contains("would allow everyone")
-        );
+        let formed = ClusterServiceClient::new(channel(2)).init(InitRequest {}).await;
+        assert!(formed.unwrap_err().message().contains("would allow everyone"));
     });
 }

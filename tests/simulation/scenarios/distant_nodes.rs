@@ -83,9 +83,7 @@ fn round_trip_above_heartbeat_interval_causes_no_election() {
                 .await;
             sleep(Duration::from_secs(5)).await;
             let subject = format!("s{}", round_trip.as_millis());
-            set(leader, &id(&subject), Change::OptOut, &subject)
-                .await
-                .unwrap();
+            set(leader, &id(&subject), Change::OptOut, &subject).await.unwrap();
             assert_eq!(check(leader, &subject).await.unwrap(), Decision::Deny);
         }
         assert_eq!(leader_term(leader).await, Some(term));

@@ -35,19 +35,11 @@ async fn opt_in(subject: &str) -> [Vec<u8>; 2] {
         let Outcome::Done { revision, .. } = set(0, &id, Change::OptIn, subject).await.ok()? else {
             return None;
         };
-        let request = GetReceiptRequest {
-            namespace: "default".to_owned(),
-            revision,
-        };
-        let response = JournalServiceClient::new(channel(0))
-            .get_receipt(request)
-            .await;
+        let request = GetReceiptRequest { namespace: "default".to_owned(), revision };
+        let response = JournalServiceClient::new(channel(0)).get_receipt(request).await;
         Some(response.ok()?.into_inner().receipt?.leaf)
     });
-    [
-        leaf.await,
-        uuid::Uuid::parse_str(&id).unwrap().into_bytes().to_vec(),
-    ]
+    [leaf.await, uuid::Uuid::parse_str(&id).unwrap().into_bytes().to_vec()]
 }
 
 async fn erase(subject: &str) {
@@ -57,10 +49,7 @@ async fn erase(subject: &str) {
         ..ErasePersonRequest::default()
     };
     wait_until("an erasure is accepted", TIMEOUT, || async {
-        PreferenceServiceClient::new(channel(0))
-            .erase_person(request.clone())
-            .await
-            .ok()
+        PreferenceServiceClient::new(channel(0)).erase_person(request.clone()).await.ok()
     })
     .await;
 }
@@ -92,18 +81,13 @@ async fn assert_removed(control: &SimControl, traces: Vec<[Vec<u8>; 2]>) {
     let contains =
         |bytes: &[u8], needle: &[u8]| bytes.windows(needle.len()).any(|part| part == needle);
     let check = control.with_sim(move |_, hosts| {
-        for (host, [leaf, request_id]) in hosts
-            .iter()
-            .flat_map(|host| traces.iter().map(move |trace| (host, trace)))
+        for (host, [leaf, request_id]) in
+            hosts.iter().flat_map(|host| traces.iter().map(move |trace| (host, trace)))
         {
             let disk = host.machine().disk;
             for path in disk.files.paths() {
                 let bytes = disk.files.read(&path).unwrap().unwrap();
-                assert!(
-                    !contains(&bytes, leaf),
-                    "an erased event remains in {}",
-                    path.display()
-                );
+                assert!(!contains(&bytes, leaf), "an erased event remains in {}", path.display());
             }
             for entry in disk.log.read(0..u64::MAX, usize::MAX).unwrap() {
                 assert!(

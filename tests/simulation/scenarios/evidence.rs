@@ -63,10 +63,8 @@ fn evidence_survives_replacing_every_node() {
                 member_on(&status(channel(survivor), TIMEOUT / 20).await.ok()?, lost)
             })
             .await;
-            wait_until("the lost member is removed", TIMEOUT, || {
-                remove(survivor, &old, false)
-            })
-            .await;
+            wait_until("the lost member is removed", TIMEOUT, || remove(survivor, &old, false))
+                .await;
             wait_until("a new node is added", TIMEOUT, || add(survivor, lost)).await;
             assert_readable(lost, &opt_ins).await;
         }

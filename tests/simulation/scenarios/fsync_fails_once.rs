@@ -24,10 +24,7 @@ fn node_exits_on_first_sync_failure() {
         sleep(Duration::from_secs(1)).await;
         control
             .with_sim(move |_, hosts| {
-                assert!(
-                    !hosts[failing].up,
-                    "the node kept running after a failed sync"
-                );
+                assert!(!hosts[failing].up, "the node kept running after a failed sync");
             })
             .await;
         assert!(check(failing, "s1").await.is_err());

@@ -54,24 +54,19 @@ impl SimControl {
 
     /// Crashes a node, which stays down until it is restarted.
     pub async fn crash(&self, node: usize) {
-        self.with_sim(move |sim, hosts| hosts[node].crash(sim, Duration::MAX, true))
-            .await;
+        self.with_sim(move |sim, hosts| hosts[node].crash(sim, Duration::MAX, true)).await;
     }
 
     /// Restarts a crashed node.
     pub async fn restart(&self, node: usize) {
-        self.with_sim(move |sim, hosts| hosts[node].restart(sim))
-            .await;
+        self.with_sim(move |sim, hosts| hosts[node].restart(sim)).await;
     }
 
     /// Restarts a crashed node with the given sync latency in effect from the start.
     pub async fn restart_slow(&self, node: usize, latency: Duration) {
         self.with_sim(move |sim, hosts| {
             hosts[node].restart(sim);
-            hosts[node]
-                .machine()
-                .disk
-                .set_sync_latency((latency, latency));
+            hosts[node].machine().disk.set_sync_latency((latency, latency));
         })
         .await;
     }
@@ -79,10 +74,7 @@ impl SimControl {
     /// Sets a node's sync latency until its next restart.
     pub async fn slow_disk(&self, node: usize, latency: Duration) {
         self.with_sim(move |_, hosts| {
-            hosts[node]
-                .machine()
-                .disk
-                .set_sync_latency((latency, latency));
+            hosts[node].machine().disk.set_sync_latency((latency, latency));
         })
         .await;
     }
@@ -122,10 +114,7 @@ where
     let mut sim = network(seed, Duration::from_secs(600));
     let hosts = (0..nodes).map(|node| Host::start(&mut sim, seed, node, compaction, configure));
     let mut hosts: Vec<Host> = hosts.collect();
-    let control = SimControl {
-        queue: Rc::default(),
-        log_count: Rc::new(logs.reader()),
-    };
+    let control = SimControl { queue: Rc::default(), log_count: Rc::new(logs.reader()) };
     let queue = control.queue.clone();
     sim.client("story", async move {
         scenario(control).await;
@@ -135,11 +124,7 @@ where
         let now = sim.elapsed();
         for host in &mut hosts {
             if let Some(reason) = host.exit_reason() {
-                assert!(
-                    host.may_exit,
-                    "node {} exited unexpectedly: {reason}",
-                    host.node
-                );
+                assert!(host.may_exit, "node {} exited unexpectedly: {reason}", host.node);
                 host.crash(&mut sim, Duration::MAX, true);
             }
             if host.up {
@@ -189,10 +174,8 @@ pub async fn opt_out(node: usize, subject: &str) {
 
 /// Retries a check until the node returns a decision.
 pub async fn wait_for_decision(node: usize, subject: &str) -> Decision {
-    wait_until("a node returns a decision", TIMEOUT, || async {
-        check(node, subject).await.ok()
-    })
-    .await
+    wait_until("a node returns a decision", TIMEOUT, || async { check(node, subject).await.ok() })
+        .await
 }
 
 /// Queries the node `through` and returns the leader that it reports.

@@ -40,30 +40,16 @@ fn no_node_allows_after_acknowledged_opt_out() {
                 }
             }
         }
-        assert!(
-            rejected > 0,
-            "the old leader served every check despite the partition"
-        );
+        assert!(rejected > 0, "the old leader served every check despite the partition");
         let result = set(old, &id("lonely"), Change::OptOut, "s3").await;
-        assert!(
-            result.is_err(),
-            "a leader without a quorum acknowledged a write"
-        );
+        assert!(result.is_err(), "a leader without a quorum acknowledged a write");
 
         for other in others(old) {
             turmoil::repair(name(old), name(other));
         }
         for node in 0..3 {
-            assert_eq!(
-                wait_for_decision(node, "s2").await,
-                Decision::Deny,
-                "node {node}"
-            );
+            assert_eq!(wait_for_decision(node, "s2").await, Decision::Deny, "node {node}");
         }
-        assert_ne!(
-            find_leader(old).await,
-            old,
-            "the old leader did not step down"
-        );
+        assert_ne!(find_leader(old).await, old, "the old leader did not step down");
     });
 }

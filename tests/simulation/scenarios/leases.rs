@@ -60,11 +60,9 @@ fn with_gate<F: Future<Output = ()>>(
 }
 
 async fn wait_for_answer(gate: &GateHost, answer: Answer, subject: &str) {
-    wait_until(
-        "the gate returns the expected decision",
-        TIMEOUT,
-        || async { gate.returns(answer, subject, "analytics").then_some(()) },
-    )
+    wait_until("the gate returns the expected decision", TIMEOUT, || async {
+        gate.returns(answer, subject, "analytics").then_some(())
+    })
     .await;
 }
 
@@ -88,26 +86,17 @@ async fn send(request_id: &str, subject: &str, return_at_commit: bool) {
         return_at_commit,
         ..Default::default()
     };
-    let response = PreferenceServiceClient::new(channel(1))
-        .set_opt_out(request)
-        .await
-        .unwrap()
-        .into_inner();
+    let response =
+        PreferenceServiceClient::new(channel(1)).set_opt_out(request).await.unwrap().into_inner();
     assert!(response.committed && response.effective != return_at_commit);
 }
 
 async fn wait_for_gate_count(count: usize) {
-    wait_until(
-        "the expected number of gates is registered",
-        TIMEOUT,
-        || async {
-            let listed = GateServiceClient::new(channel(0))
-                .list_gates(v1::ListGatesRequest {})
-                .await
-                .ok()?;
-            (listed.into_inner().gates.len() == count).then_some(())
-        },
-    )
+    wait_until("the expected number of gates is registered", TIMEOUT, || async {
+        let listed =
+            GateServiceClient::new(channel(0)).list_gates(v1::ListGatesRequest {}).await.ok()?;
+        (listed.into_inner().gates.len() == count).then_some(())
+    })
     .await;
 }
 
@@ -160,10 +149,7 @@ fn rows(numbers: std::ops::Range<u64>) -> impl Iterator<Item = v1::ImportRow> {
 
 /// Sends one import call through a follower.
 async fn import(id: &str, numbers: std::ops::Range<u64>, return_at_commit: bool) {
-    let header = Part::Header(v1::ImportHeader {
-        import_id: id.to_owned(),
-        ..Default::default()
-    });
+    let header = Part::Header(v1::ImportHeader { import_id: id.to_owned(), ..Default::default() });
     let chunks = numbers.clone().step_by(1_000).map(|first_row| {
         let rows = rows(first_row..numbers.end.min(first_row + 1_000)).collect();
         Part::Rows(v1::ImportRows { first_row, rows })
@@ -213,10 +199,7 @@ fn client_import_sends_ahead_and_reports_steps_once_effective() {
         let clock = Arc::new(DriftingClock(SimulatedClock::default()));
         let client = client_builder(&[1], SeededEntropy::new(1, 7, 0)).clock(clock);
         let (client, mut reported) = (client.build().unwrap(), Vec::new());
-        let header = v1::ImportHeader {
-            import_id: id("import"),
-            ..Default::default()
-        };
+        let header = v1::ImportHeader { import_id: id("import"), ..Default::default() };
         let rows = rows(0..1_001).map(|row| TaggedRow { tag: 0, row });
         let import = client.import(header, tokio_stream::iter(rows), |step| {
             assert!(
@@ -291,8 +274,7 @@ fn delayed_response_does_not_extend_lease() {
 fn lease_expires_during_suspend() {
     with_gate(1_000, |_, gate| async move {
         // To the process, a suspend looks like a clock jump during which no timers fire.
-        gate.clock
-            .set(turmoil::sim_elapsed().unwrap(), 2_000, 1_000);
+        gate.clock.set(turmoil::sim_elapsed().unwrap(), 2_000, 1_000);
         assert!(
             !gate.returns(Answer::Allow, "ada", "analytics"),
             "the gate allows after its lease has expired"
@@ -415,10 +397,7 @@ fn import_pauses_while_responsive_gate_catches_up() {
 
         let mut next = std::pin::pin!(import(&id, 10_000..10_001, true));
         let early = tokio::time::timeout(ms(500), &mut next).await;
-        assert!(
-            early.is_err(),
-            "the import did not wait for the gate to catch up"
-        );
+        assert!(early.is_err(), "the import did not wait for the gate to catch up");
         let (applied, leased) = renew_from(applied).await;
         assert!(leased);
         renew_from(applied).await;
@@ -434,12 +413,7 @@ fn gate_fails_to_open_if_leases_arrive_expired() {
         let client = client_builder(&[0], SeededEntropy::new(1, 7, 0))
             .clock(Arc::new(DriftingClock(racing)));
         let error = client.build().unwrap().gate().await.unwrap_err();
-        assert!(
-            error
-                .message()
-                .contains("timed out waiting for a valid lease"),
-            "{error}"
-        );
+        assert!(error.message().contains("timed out waiting for a valid lease"), "{error}");
     });
 }
 
@@ -449,11 +423,7 @@ fn stalled_unknown_or_outdated_gate_gets_no_lease() {
         register(FEATURE_LEVEL - 1).await.unwrap_err();
         let applied = register(FEATURE_LEVEL).await.unwrap();
         let lease = async |id, feature_level| renew(id, feature_level, &applied).await.lease_ms;
-        assert_eq!(
-            lease(8, FEATURE_LEVEL).await,
-            0,
-            "an unregistered gate was granted a lease"
-        );
+        assert_eq!(lease(8, FEATURE_LEVEL).await, 0, "an unregistered gate was granted a lease");
         assert_eq!(
             lease(7, FEATURE_LEVEL - 1).await,
             0,

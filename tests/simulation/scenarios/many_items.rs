@@ -28,10 +28,7 @@ fn log_snapshot_and_watch_handle_66_000_items() {
         let again = import(1, &list, 0..ITEMS).await;
         assert_eq!((again.changed, again.next_row), (0, ITEMS as u64));
 
-        let request = WatchRequest {
-            snapshot: true,
-            ..WatchRequest::default()
-        };
+        let request = WatchRequest { snapshot: true, ..WatchRequest::default() };
         let mut client = WatchServiceClient::new(channel(1));
         let mut items = client.watch(request).await.unwrap().into_inner();
         let mut records = 0;
@@ -45,8 +42,5 @@ fn log_snapshot_and_watch_handle_66_000_items() {
         }
         assert_eq!(records, ITEMS);
     });
-    assert!(
-        logs.count(SNAPSHOT_INSTALLED) > 0,
-        "no snapshot was installed"
-    );
+    assert!(logs.count(SNAPSHOT_INSTALLED) > 0, "no snapshot was installed");
 }

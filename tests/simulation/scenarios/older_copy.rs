@@ -93,11 +93,7 @@ fn restored_disk_forms_no_quorum_with_lagging_node() {
         assert_never_allowed(&[victim, offline], "s1", Duration::from_secs(10)).await;
         control.restart(initial_leader).await;
         for node in 0..3 {
-            assert_eq!(
-                wait_for_decision(node, "s1").await,
-                Decision::Deny,
-                "node {node}"
-            );
+            assert_eq!(wait_for_decision(node, "s1").await, Decision::Deny, "node {node}");
         }
         assert_converged(3).await;
     });
@@ -141,18 +137,13 @@ fn follower_with_truncated_log_recovers_from_leader() {
         control.crash(offline).await;
         opt_out(initial_leader, "s1").await;
         control.crash(victim).await;
-        control
-            .with_sim(move |_, hosts| hosts[victim].machine().disk.log.lose_last(1))
-            .await;
+        control.with_sim(move |_, hosts| hosts[victim].machine().disk.log.lose_last(1)).await;
         control.restart(victim).await;
         // A follower that lost acknowledged entries does not count toward the quorum, so the leader
         // cannot commit new writes.
         assert_never_allowed(&[initial_leader, victim], "s1", Duration::from_secs(3)).await;
         let alone = set(initial_leader, &id("alone"), Change::OptOut, "s2").await;
-        assert!(
-            alone.is_err(),
-            "a node with lost log entries counted toward the quorum"
-        );
+        assert!(alone.is_err(), "a node with lost log entries counted toward the quorum");
         let alarms = quick_status(victim).await.unwrap().alarms;
         let reports_loss = |alarm: &String| alarm.contains("HAS LOST PART OF ITS LOG");
         assert!(alarms.iter().any(reports_loss), "{alarms:?}");
@@ -186,9 +177,7 @@ fn undetectably_lost_opt_outs_are_saved_and_resent() {
         control.restart(initial_leader).await;
         let alarm = wait_until("an alarm reports the replaced entries", TIMEOUT, || async {
             let alarms = quick_status(initial_leader).await?.alarms;
-            alarms
-                .into_iter()
-                .find(|alarm| alarm.contains("WERE OVERWRITTEN"))
+            alarms.into_iter().find(|alarm| alarm.contains("WERE OVERWRITTEN"))
         })
         .await;
         assert!(alarm.contains("refrain cluster replaced"), "{alarm}");
@@ -206,11 +195,7 @@ fn undetectably_lost_opt_outs_are_saved_and_resent() {
         assert_eq!(replaced(true).await.sent, 2);
         for node in 0..3 {
             for subject in ["s1", "s2"] {
-                assert_eq!(
-                    wait_for_decision(node, subject).await,
-                    Decision::Deny,
-                    "node {node}"
-                );
+                assert_eq!(wait_for_decision(node, subject).await, Decision::Deny, "node {node}");
             }
         }
         assert_eq!(replaced(false).await.count, 0);
@@ -241,11 +226,7 @@ fn restored_single_node_copy_does_not_serve_alone() {
         backup.restore(&control).await;
         assert_never_allowed(&[0, 1, 2], "s1", Duration::from_secs(10)).await;
         for node in 0..3 {
-            assert_eq!(
-                wait_for_decision(node, "s1").await,
-                Decision::Deny,
-                "node {node}"
-            );
+            assert_eq!(wait_for_decision(node, "s1").await, Decision::Deny, "node {node}");
         }
         assert_converged(3).await;
     });
@@ -263,22 +244,13 @@ fn accepted_loss_persists_across_restart() {
         // Wait for the nodes to poll each other's progress, which they do every few seconds.
         sleep(Duration::from_secs(7)).await;
         control.crash(victim).await;
-        control
-            .with_sim(move |_, hosts| hosts[victim].machine().disk.log.lose_last(2))
-            .await;
+        control.with_sim(move |_, hosts| hosts[victim].machine().disk.log.lose_last(2)).await;
         control.restart(victim).await;
         control.crash(initial_leader).await;
         let number = wait_until("the node raises a log loss alarm", TIMEOUT, || async {
             let alarms = quick_status(victim).await?.alarms;
-            let found = alarms
-                .iter()
-                .find_map(|alarm| alarm.split_once("--accept-loss "));
-            found?
-                .1
-                .split(|c: char| !c.is_ascii_digit())
-                .next()?
-                .parse::<u64>()
-                .ok()
+            let found = alarms.iter().find_map(|alarm| alarm.split_once("--accept-loss "));
+            found?.1.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u64>().ok()
         })
         .await;
         assert_eq!(number, 2);

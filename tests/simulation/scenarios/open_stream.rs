@@ -17,10 +17,7 @@ use crate::operator::form;
 use crate::world::{channel, name};
 
 fn numbered_check(number: usize) -> CheckStreamRequest {
-    stream_request(
-        number.to_string(),
-        check_request("s1@example.com", "analytics"),
-    )
+    stream_request(number.to_string(), check_request("s1@example.com", "analytics"))
 }
 
 #[test]
@@ -32,10 +29,7 @@ fn open_stream_stops_allowing_after_leadership_loss() {
         let (sender, receiver) = mpsc::channel(64);
         sender.send(numbered_check(0)).await.unwrap();
         let mut client = DecisionServiceClient::new(channel(old));
-        let stream = client
-            .check_stream(ReceiverStream::new(receiver))
-            .await
-            .unwrap();
+        let stream = client.check_stream(ReceiverStream::new(receiver)).await.unwrap();
         let mut stream = stream.into_inner();
         let first = stream.message().await.unwrap().unwrap();
         let allowed = |result: Option<check_stream_response::Result>| match result {
@@ -44,10 +38,7 @@ fn open_stream_stops_allowing_after_leadership_loss() {
             }
             _ => false,
         };
-        assert!(
-            allowed(first.result),
-            "the stream must return ALLOW before the opt-out"
-        );
+        assert!(allowed(first.result), "the stream must return ALLOW before the opt-out");
 
         for other in others(old) {
             turmoil::partition(name(old), name(other));
@@ -68,9 +59,6 @@ fn open_stream_stops_allowing_after_leadership_loss() {
                 "the old leader returned a stale ALLOW on the open stream"
             );
         }
-        assert!(
-            rejected > 0,
-            "the stream returned no responses after the partition"
-        );
+        assert!(rejected > 0, "the stream returned no responses after the partition");
     });
 }

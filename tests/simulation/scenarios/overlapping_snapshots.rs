@@ -27,9 +27,7 @@ fn outdated_snapshot_is_followed_by_log_entries() {
         let slow = move |sim: &mut turmoil::Sim<'static>, max| {
             sim.set_link_max_message_latency(name(initial_leader), name(behind), max);
         };
-        control
-            .with_sim(move |sim, _| slow(sim, Duration::from_millis(400)))
-            .await;
+        control.with_sim(move |sim, _| slow(sim, Duration::from_millis(400))).await;
         control.restart(behind).await;
         let mut subject = 130;
         for installed in [before + 1, before + 2] {
@@ -51,9 +49,7 @@ fn outdated_snapshot_is_followed_by_log_entries() {
                 subject += 1;
             }
             sleep(Duration::from_secs(1)).await;
-            control
-                .with_sim(move |sim, _| slow(sim, Duration::from_millis(400)))
-                .await;
+            control.with_sim(move |sim, _| slow(sim, Duration::from_millis(400))).await;
             control.restart(behind).await;
         }
         control.with_sim(move |sim, _| slow(sim, LATENCY.1)).await;

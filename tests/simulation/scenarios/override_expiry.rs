@@ -59,10 +59,8 @@ impl TrackedOverride {
     /// Retries a check until the node responds. Asserts that the override applies if the check was
     /// evaluated before the expiration time, and that the opt-out applies otherwise.
     async fn verify_check(&mut self, node: usize) -> Decision {
-        let response = wait_until("a check succeeds", TIMEOUT, || async {
-            check(node).await.ok()
-        })
-        .await;
+        let response =
+            wait_until("a check succeeds", TIMEOUT, || async { check(node).await.ok() }).await;
         let at = SystemTime::try_from(response.evaluated_at.unwrap()).unwrap();
         if at < self.expires_at {
             assert_eq!(response.reason(), Reason::Overridden, "{response:?}");
@@ -75,10 +73,7 @@ impl TrackedOverride {
     }
 
     fn totals(&self) -> Vec<ServiceCount> {
-        vec![ServiceCount {
-            service: SERVICE.to_owned(),
-            count: self.lifted,
-        }]
+        vec![ServiceCount { service: SERVICE.to_owned(), count: self.lifted }]
     }
 
     /// Waits until a node's usage count includes every check that the override has allowed.
@@ -119,31 +114,15 @@ async fn activate_override(near: usize, far: usize) -> TrackedOverride {
         ..ProposeOverrideRequest::default()
     };
     let mut overrides = OverrideServiceClient::new(channel(near));
-    let proposed = overrides
-        .propose_override(with_token(ADA, propose))
-        .await
-        .unwrap();
+    let proposed = overrides.propose_override(with_token(ADA, propose)).await.unwrap();
     let id = proposed.into_inner().override_id;
     let denied = check(far).await.unwrap();
-    assert_eq!(
-        denied.decision(),
-        Decision::Deny,
-        "an unapproved override must have no effect"
-    );
-    let approve = ApproveOverrideRequest {
-        override_id: id.clone(),
-        ..ApproveOverrideRequest::default()
-    };
+    assert_eq!(denied.decision(), Decision::Deny, "an unapproved override must have no effect");
+    let approve =
+        ApproveOverrideRequest { override_id: id.clone(), ..ApproveOverrideRequest::default() };
     let mut overrides = OverrideServiceClient::new(channel(far));
-    overrides
-        .approve_override(with_token(BOB, approve))
-        .await
-        .unwrap();
-    TrackedOverride {
-        id,
-        expires_at,
-        lifted: 0,
-    }
+    overrides.approve_override(with_token(BOB, approve)).await.unwrap();
+    TrackedOverride { id, expires_at, lifted: 0 }
 }
 
 /// Waits for the `OverrideEnded` event, reconnecting whenever the stream breaks.
@@ -169,10 +148,7 @@ async fn wait_for_end_event(node: usize) -> Event {
 async fn scenario(control: SimControl) {
     form(ADA).await;
     for node in 0..3 {
-        wait_until("a node serves requests", TIMEOUT, || async {
-            check(node).await.ok()
-        })
-        .await;
+        wait_until("a node serves requests", TIMEOUT, || async { check(node).await.ok() }).await;
     }
     let old = find_leader(0, ADA).await;
     let (near, far) = ((old + 1) % 3, (old + 2) % 3);

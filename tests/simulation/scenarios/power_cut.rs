@@ -27,10 +27,7 @@ fn acknowledged_write_is_visible_right_after_power_cut() {
                 })
                 .await;
             let subject = format!("s{round}");
-            assert_eq!(
-                wait_for_decision(round % 3, &subject).await,
-                Decision::Allow
-            );
+            assert_eq!(wait_for_decision(round % 3, &subject).await, Decision::Allow);
             opt_out(round % 3, &subject).await;
             control
                 .with_sim(|sim, hosts| {

@@ -34,15 +34,9 @@ pub async fn form(token: &str) {
     })
     .await;
     for node in 1..3 {
-        let request = AddRequest {
-            peer_address: format!("{}:{PEER_PORT}", name(node)),
-            learner: false,
-        };
-        let mut progress = cluster
-            .add(with_token(token, request))
-            .await
-            .unwrap()
-            .into_inner();
+        let request =
+            AddRequest { peer_address: format!("{}:{PEER_PORT}", name(node)), learner: false };
+        let mut progress = cluster.add(with_token(token, request)).await.unwrap().into_inner();
         while progress.message().await.unwrap().is_some() {}
     }
 }
@@ -51,10 +45,7 @@ pub async fn form(token: &str) {
 pub async fn find_leader(through: usize, token: &str) -> usize {
     wait_until("a leader is known", TIMEOUT, || async {
         let mut cluster = ClusterServiceClient::new(channel(through));
-        let status = cluster
-            .status(with_token(token, StatusRequest {}))
-            .await
-            .ok()?;
+        let status = cluster.status(with_token(token, StatusRequest {})).await.ok()?;
         leader_host(&status.into_inner())
     })
     .await

@@ -23,10 +23,7 @@ fn follower_behind_purged_log_installs_snapshot() {
         }
         control.restart(behind).await;
         assert_eq!(wait_for_decision(behind, "s1").await, Decision::Deny);
-        assert!(
-            control.log_count(SNAPSHOT_INSTALLED) > before,
-            "no snapshot was installed"
-        );
+        assert!(control.log_count(SNAPSHOT_INSTALLED) > before, "no snapshot was installed");
         assert_eq!(wait_for_decision(behind, "s159").await, Decision::Deny);
         // The follower now counts toward the quorum, so the cluster stays available when another
         // node crashes.

@@ -33,10 +33,7 @@ fn read_on_new_leader_waits_for_first_commit() {
         sleep(Duration::from_millis(100)).await;
         turmoil::partition_oneway(name(old), name(new));
         let done = change.await.unwrap().unwrap();
-        let Outcome::Done {
-            revision: written, ..
-        } = done
-        else {
+        let Outcome::Done { revision: written, .. } = done else {
             panic!("{done:?}");
         };
         partition(old, [new]);

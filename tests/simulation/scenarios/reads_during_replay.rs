@@ -47,10 +47,7 @@ fn count_replaying_errors(seed: u64) -> usize {
         let (mut replaying, mut lagging) = (0, true);
         let started = Instant::now();
         while lagging {
-            assert!(
-                started.elapsed() < TIMEOUT,
-                "the node did not catch up in time"
-            );
+            assert!(started.elapsed() < TIMEOUT, "the node did not catch up in time");
             lagging = false;
             for subject in missed.iter().step_by(13) {
                 match quick_check(behind, subject).await {
@@ -72,8 +69,5 @@ fn replaying_node_serves_no_stale_reads() {
     // Catch-up time depends on the seed, so use several seeds. Each run also asserts that no stale
     // result is returned.
     let replaying: usize = (121..125).map(count_replaying_errors).sum();
-    assert!(
-        replaying > 0,
-        "no check was rejected with REPLAYING while the node was catching up"
-    );
+    assert!(replaying > 0, "no check was rejected with REPLAYING while the node was catching up");
 }

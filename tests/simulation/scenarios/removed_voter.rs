@@ -65,9 +65,6 @@ fn lagging_node_does_not_report_member_as_removed() {
         let reasons = members.into_iter().filter_map(|member| member.health);
         let reasons: Vec<_> = reasons.map(|health| health.reason).collect();
         let removed = reasons.iter().any(|reason| reason == "removed");
-        assert!(
-            !removed,
-            "a member wrongly reports that it was removed: {reasons:?}"
-        );
+        assert!(!removed, "a member wrongly reports that it was removed: {reasons:?}");
     });
 }

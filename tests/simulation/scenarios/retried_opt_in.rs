@@ -39,10 +39,7 @@ fn retried_opt_in_does_not_undo_newer_opt_out() {
         sleep(Duration::from_secs(1)).await;
         control.restart(behind).await;
         assert_eq!(wait_for_decision(behind, "s1").await, Decision::Deny);
-        assert!(
-            control.log_count(SNAPSHOT_INSTALLED) > before,
-            "no snapshot was installed"
-        );
+        assert!(control.log_count(SNAPSHOT_INSTALLED) > before, "no snapshot was installed");
 
         // Crash one of the two nodes that stored the original request, then retry on each remaining
         // node.
@@ -64,12 +61,9 @@ fn retried_opt_in_does_not_undo_newer_opt_out() {
 fn late_opt_in_does_not_undo_newer_opt_out() {
     run_scenario(23, 3, None, |_| async move {
         form(3).await;
-        for (subject, opted_out, held) in [
-            ("s1", false, true),
-            ("s2", true, true),
-            ("s3", false, false),
-            ("s4", true, false),
-        ] {
+        for (subject, opted_out, held) in
+            [("s1", false, true), ("s2", true, true), ("s3", false, false), ("s4", true, false)]
+        {
             if opted_out {
                 opt_out(1, subject).await;
                 sleep(Duration::from_millis(5)).await;
@@ -92,11 +86,7 @@ fn late_opt_in_does_not_undo_newer_opt_out() {
             for node in 0..3 {
                 let again = set(node, &opt_in, Change::OptIn, subject).await;
                 assert_eq!(reason(&again.unwrap_err()), "OPTED_OUT_SINCE", "{subject}");
-                assert_eq!(
-                    wait_for_decision(node, subject).await,
-                    Decision::Deny,
-                    "{subject}"
-                );
+                assert_eq!(wait_for_decision(node, subject).await, Decision::Deny, "{subject}");
             }
         }
     });
@@ -117,21 +107,13 @@ fn opt_in_without_id_applies_despite_clock_skew() {
         control.with_sim(behind).await;
         for turn in 0..3 {
             let out = id(&format!("out {turn}"));
-            set(initial_leader, &out, Change::OptOut, "s1")
-                .await
-                .unwrap();
+            set(initial_leader, &out, Change::OptOut, "s1").await.unwrap();
             let purposes = ["analytics".to_owned()];
             let deadline = Duration::from_secs(2);
             let back =
                 calls::set(channel(slow), deadline, "", Change::OptIn, "s1", &purposes).await;
-            assert!(
-                matches!(back, Ok(Outcome::Done { changed: true, .. })),
-                "{back:?}"
-            );
-            assert_eq!(
-                wait_for_decision(initial_leader, "s1").await,
-                Decision::Allow
-            );
+            assert!(matches!(back, Ok(Outcome::Done { changed: true, .. })), "{back:?}");
+            assert_eq!(wait_for_decision(initial_leader, "s1").await, Decision::Allow);
         }
     });
 }

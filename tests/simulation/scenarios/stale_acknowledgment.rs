@@ -27,24 +27,14 @@ fn spawn_opt_out(
     tokio::spawn(async move {
         let (id, purposes) = (id(&subject), ["analytics".to_owned()]);
         let deadline = Duration::from_millis(9_500);
-        calls::set(
-            channel(node),
-            deadline,
-            &id,
-            Change::OptOut,
-            &subject,
-            &purposes,
-        )
-        .await
+        calls::set(channel(node), deadline, &id, Change::OptOut, &subject, &purposes).await
     })
 }
 
 /// Fills the nodes' disks so that they reject writes and no retry can succeed.
 async fn fill_disks(control: &SimControl, nodes: impl IntoIterator<Item = usize>) {
     for node in nodes {
-        control
-            .with_sim(move |_, hosts| hosts[node].machine().disk.fill(0))
-            .await;
+        control.with_sim(move |_, hosts| hosts[node].machine().disk.fill(0)).await;
     }
     // Wait for the nodes' periodic free space check.
     sleep(Duration::from_secs(1)).await;
@@ -57,9 +47,7 @@ fn overwritten_entry_is_not_acknowledged() {
         let old = find_leader(0).await;
         let [new, _] = others(old);
         partition(old, others(old));
-        let waiting: Vec<_> = (0..6)
-            .map(|n| spawn_opt_out(old, format!("stale{n}")))
-            .collect();
+        let waiting: Vec<_> = (0..6).map(|n| spawn_opt_out(old, format!("stale{n}"))).collect();
         sleep(Duration::from_millis(100)).await;
         // Commit different entries at the same log indexes.
         for n in 0..6 {
@@ -70,10 +58,7 @@ fn overwritten_entry_is_not_acknowledged() {
         assert_eq!(wait_for_decision(old, "s5").await, Decision::Deny);
         for waiting in waiting {
             let result = waiting.await.unwrap();
-            assert!(
-                result.is_err(),
-                "an overwritten write was acknowledged: {result:?}"
-            );
+            assert!(result.is_err(), "an overwritten write was acknowledged: {result:?}");
         }
         for n in 0..6 {
             for node in 0..3 {
@@ -113,10 +98,7 @@ fn entry_committed_by_successor_is_not_reported_failed() {
         sleep(Duration::from_secs(3)).await;
         fill_disks(&control, [new, other]).await;
         let before = control.log_count(SNAPSHOT_INSTALLED);
-        assert!(
-            !waiting.is_finished(),
-            "the write returned before the partition was healed"
-        );
+        assert!(!waiting.is_finished(), "the write returned before the partition was healed");
         reconnect(old, others(old));
         wait_until("a snapshot is installed", TIMEOUT, || async {
             (control.log_count(SNAPSHOT_INSTALLED) > before).then_some(())
@@ -124,11 +106,7 @@ fn entry_committed_by_successor_is_not_reported_failed() {
         .await;
         let result = waiting.await.unwrap();
         let outcome = result.unwrap_or_else(|status| calls::error_outcome(&status));
-        assert_ne!(
-            outcome,
-            Outcome::Failed,
-            "a committed write was reported as not applied"
-        );
+        assert_ne!(outcome, Outcome::Failed, "a committed write was reported as not applied");
         for node in 0..3 {
             assert_eq!(wait_for_decision(node, "s1").await, Decision::Deny);
         }

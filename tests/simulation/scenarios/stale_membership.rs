@@ -16,9 +16,7 @@ const SNAPSHOT_MADE: &str = "made a snapshot";
 async fn members(node: usize) -> Vec<usize> {
     let status = wait_until("a node reports its members", TIMEOUT, || quick_status(node)).await;
     let members = status.members.iter();
-    let mut members: Vec<_> = members
-        .filter_map(|member| host(&member.peer_address))
-        .collect();
+    let mut members: Vec<_> = members.filter_map(|member| host(&member.peer_address)).collect();
     members.sort_unstable();
     members
 }
@@ -40,20 +38,15 @@ fn snapshot_membership_replaces_stale_log_membership() {
             .await;
             member_on(&status, gone).unwrap()
         };
-        wait_until("the old member is removed", TIMEOUT, || {
-            remove(initial_leader, &node_id, true)
-        })
-        .await;
+        wait_until("the old member is removed", TIMEOUT, || remove(initial_leader, &node_id, true))
+            .await;
         // Write for longer than the leader needs to take a snapshot and purge its log.
         for subject in 60..120 {
             opt_out(initial_leader, &format!("s{subject}")).await;
         }
         control.restart(behind).await;
         assert_eq!(wait_for_decision(behind, "s119").await, Decision::Deny);
-        assert!(
-            control.log_count(SNAPSHOT_INSTALLED) > before,
-            "no snapshot was installed"
-        );
+        assert!(control.log_count(SNAPSHOT_INSTALLED) > before, "no snapshot was installed");
         let mut now = vec![initial_leader, behind, 3];
         now.sort_unstable();
         assert_eq!(members(behind).await, now);
@@ -70,25 +63,15 @@ fn snapshot_membership_replaces_stale_log_membership() {
         partition(gone, [initial_leader, 3]);
         control.crash(behind).await;
         control.restart(behind).await;
-        assert_eq!(
-            members(behind).await,
-            now,
-            "the membership reverted after a restart"
-        );
+        assert_eq!(members(behind).await, now, "the membership reverted after a restart");
         opt_out(initial_leader, "s1").await;
         for _ in 0..3 {
             for node in [behind, gone] {
                 let result = check(node, "s1").await;
-                assert!(
-                    result.is_err(),
-                    "node {node} served a check without a quorum: {result:?}"
-                );
+                assert!(result.is_err(), "node {node} served a check without a quorum: {result:?}");
             }
         }
         let written = set(behind, &id("the two of old"), Change::OptOut, "s2").await;
-        assert!(
-            written.is_err(),
-            "a quorum of the old membership acknowledged a write"
-        );
+        assert!(written.is_err(), "a quorum of the old membership acknowledged a write");
     });
 }

@@ -18,12 +18,7 @@ use crate::world::{channel, name};
 const OPTED_OUT: &str = "020 7946 0958";
 
 fn shop(node: usize) -> Caller<'static> {
-    Caller {
-        node,
-        namespace: "shop",
-        token: Some(ADA),
-        timeout: Duration::from_secs(9),
-    }
+    Caller { node, namespace: "shop", token: Some(ADA), timeout: Duration::from_secs(9) }
 }
 
 fn settings(country: &str) -> NamespaceSettings {
@@ -49,9 +44,7 @@ async fn change_country(node: usize, country: &str) {
 /// Sends every kind of call for a British number to `stale`, and lets it catch up only after the
 /// calls have arrived.
 async fn assert_numbers_are_british(leader: usize, stale: usize, catch_up: impl FnOnce()) {
-    let written = shop(leader)
-        .opt_out(Write::OptOut, id("first"), OPTED_OUT)
-        .await;
+    let written = shop(leader).opt_out(Write::OptOut, id("first"), OPTED_OUT).await;
     written.unwrap();
     let reads = READS.map(|kind| async move {
         let decision = shop(stale).check(kind, OPTED_OUT).await;
@@ -60,14 +53,9 @@ async fn assert_numbers_are_british(leader: usize, stale: usize, catch_up: impl 
     let writes = WRITES.map(|kind| async move {
         let digits = format!("20 7946 010{}", kind as u8);
         let number = format!("0{digits}");
-        shop(stale)
-            .opt_out(kind, id(&digits), &number)
-            .await
-            .unwrap();
+        shop(stale).opt_out(kind, id(&digits), &number).await.unwrap();
         for (code, expected) in [(44, Decision::Deny), (49, Decision::Allow)] {
-            let decision = shop(leader)
-                .check(Read::Check, &format!("+{code} {digits}"))
-                .await;
+            let decision = shop(leader).check(Read::Check, &format!("+{code} {digits}")).await;
             assert_eq!(decision.unwrap(), expected, "{kind:?}, +{code}");
         }
     });

@@ -19,10 +19,9 @@ fn voter_crash_never_yields_two_leaders_per_term() {
         form(3).await;
         let incumbent = find_leader(0).await;
         let [rival, voter] = others(incumbent);
-        let before = wait_until("the initial leader reports its term", TIMEOUT, || {
-            leader_term(incumbent)
-        })
-        .await;
+        let before =
+            wait_until("the initial leader reports its term", TIMEOUT, || leader_term(incumbent))
+                .await;
         // Make `voter` miss an entry. With a shorter log, it can vote for either of the other nodes
         // but cannot win an election itself.
         partition(voter, others(voter));
@@ -34,9 +33,7 @@ fn voter_crash_never_yields_two_leaders_per_term() {
             (quick_status(rival).await?.term > before).then_some(())
         })
         .await;
-        let elected = wait_until("the rival becomes the leader", TIMEOUT, || {
-            leader_term(rival)
-        });
+        let elected = wait_until("the rival becomes the leader", TIMEOUT, || leader_term(rival));
         let elected = timeout(Duration::from_secs(3), elected).await.ok();
 
         // Crash the voter so that it loses any unsynced vote, then let it form a quorum with the
@@ -47,37 +44,21 @@ fn voter_crash_never_yields_two_leaders_per_term() {
         control.restart(voter).await;
         control.restart(incumbent).await;
         reconnect(voter, [incumbent]);
-        let term = wait_until("the original leader is re-elected", TIMEOUT, || {
-            leader_term(incumbent)
-        })
-        .await;
-        assert_eq!(
-            term,
-            before + 1,
-            "the scenario requires both elections to be in the same term"
-        );
-        assert_ne!(
-            elected,
-            Some(term),
-            "two leaders were elected in term {term}"
-        );
+        let term =
+            wait_until("the original leader is re-elected", TIMEOUT, || leader_term(incumbent))
+                .await;
+        assert_eq!(term, before + 1, "the scenario requires both elections to be in the same term");
+        assert_ne!(elected, Some(term), "two leaders were elected in term {term}");
 
         // Writes committed by the original leader must survive, even if `rival` also considered
         // itself the leader.
         let result = set(rival, &id("lonely"), Change::OptOut, "s2").await;
-        assert!(
-            result.is_err(),
-            "the rival acknowledged a write without a quorum"
-        );
+        assert!(result.is_err(), "the rival acknowledged a write without a quorum");
         opt_out(incumbent, "s1").await;
         reconnect(rival, others(rival));
         sleep(Duration::from_secs(3)).await;
         for node in 0..3 {
-            assert_eq!(
-                wait_for_decision(node, "s1").await,
-                Decision::Deny,
-                "node {node}"
-            );
+            assert_eq!(wait_for_decision(node, "s1").await, Decision::Deny, "node {node}");
         }
     });
 }

@@ -27,10 +27,7 @@ async fn watch(node: usize, from: Revision) -> Result<Feed, Status> {
 async fn step(feed: &mut Feed, next: &mut Revision) -> bool {
     match feed.next().await {
         Ok(Some(Item::Event(event))) => {
-            assert_eq!(
-                event.revision, *next,
-                "the watch skipped or repeated an event"
-            );
+            assert_eq!(event.revision, *next, "the watch skipped or repeated an event");
             *next += 1;
         }
         Ok(Some(Item::Heartbeat(beat))) => {
@@ -50,10 +47,7 @@ async fn step(feed: &mut Feed, next: &mut Revision) -> bool {
 async fn follow_to(node: usize, next: &mut Revision, last: Revision) {
     let started = Instant::now();
     while *next <= last {
-        assert!(
-            started.elapsed() < TIMEOUT,
-            "the watch is stuck at revision {next}"
-        );
+        assert!(started.elapsed() < TIMEOUT, "the watch is stuck at revision {next}");
         if let Ok(mut feed) = watch(node, *next).await {
             while *next <= last && step(&mut feed, next).await {}
         }
@@ -121,10 +115,7 @@ fn watch_ahead_of_node_waits_or_is_rejected() {
         }
         let reached = revision(initial_leader).await;
         // Resume from a revision that the partitioned node has not reached.
-        let error = watch(behind, reached + 1)
-            .await
-            .err()
-            .map(|status| reason(&status));
+        let error = watch(behind, reached + 1).await.err().map(|status| reason(&status));
         assert_eq!(error.as_deref(), Some("NO_QUORUM"));
         // The stream that was already open must not advance beyond the node's own revision.
         let initial = before;
@@ -156,11 +147,7 @@ fn watch_ahead_of_node_waits_or_is_rejected() {
         for node in 0..3 {
             let error = watch(node, reached + 100).await.err();
             let error_reason = error.map(|status| reason(&status));
-            assert_eq!(
-                error_reason.as_deref(),
-                Some("REVISION_AHEAD"),
-                "node {node}"
-            );
+            assert_eq!(error_reason.as_deref(), Some("REVISION_AHEAD"), "node {node}");
         }
     });
 }

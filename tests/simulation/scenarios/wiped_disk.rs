@@ -36,14 +36,8 @@ fn wiped_voter_is_excluded_until_added_again() {
             member_on(&status, 2)
         })
         .await;
-        wait_until("the former member is removed", TIMEOUT, || {
-            remove(survivor, &old, false)
-        })
-        .await;
-        wait_until("the wiped node is added as a new member", TIMEOUT, || {
-            add(survivor, 2)
-        })
-        .await;
+        wait_until("the former member is removed", TIMEOUT, || remove(survivor, &old, false)).await;
+        wait_until("the wiped node is added as a new member", TIMEOUT, || add(survivor, 2)).await;
         assert_eq!(wait_for_decision(2, "s1").await, Decision::Deny);
     });
 }

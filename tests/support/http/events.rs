@@ -28,10 +28,7 @@ impl EventStream {
         let response = open(server, "GET", path, headers, "").await;
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "text/event-stream");
-        Self {
-            body: response.into_body(),
-            text: String::new(),
-        }
+        Self { body: response.into_body(), text: String::new() }
     }
 
     /// Returns the next event, or `None` at the end of the stream.

@@ -42,33 +42,15 @@ pub fn shortfalls(history: &History, report: &Report, required: &RequiredCoverag
         let fired = || history.faults.iter().filter(|fault| fault.kind == *kind);
         at_least(format!("injections of `{kind}`"), *times, fired().count());
         let during = fired().map(|fault| responses_between(history, fault.from, fault.until));
-        at_least(
-            format!("responses during `{kind}`"),
-            *responses,
-            during.sum(),
-        );
+        at_least(format!("responses during `{kind}`"), *responses, during.sum());
     }
     let done = |outcome: &Outcome| matches!(outcome, Outcome::Done { .. });
-    let acknowledged = history
-        .operations
-        .iter()
-        .filter(|operation| done(&operation.outcome));
-    at_least(
-        "acknowledged writes".to_owned(),
-        required.acknowledged,
-        acknowledged.count(),
-    );
+    let acknowledged = history.operations.iter().filter(|operation| done(&operation.outcome));
+    at_least("acknowledged writes".to_owned(), required.acknowledged, acknowledged.count());
     let compared = compared(history);
-    at_least(
-        "revisions with all states compared".to_owned(),
-        required.compared,
-        compared,
-    );
+    at_least("revisions with all states compared".to_owned(), required.compared, compared);
     for window in &history.fail_closed_windows {
-        let calls = history
-            .operations
-            .iter()
-            .filter(|operation| within(operation, window));
+        let calls = history.operations.iter().filter(|operation| within(operation, window));
         let label = format!(
             "calls to node {} while it had to fail closed ({:?})",
             window.node, window.reason
@@ -97,20 +79,11 @@ pub(super) fn responses_between(history: &History, from: Tick, until: Option<Tic
 /// Counts the revisions for which all nodes reported a state hash. Only nodes whose journal was
 /// collected are considered.
 fn compared(history: &History) -> usize {
-    let members: BTreeSet<Node> = history
-        .journals
-        .iter()
-        .map(|journal| journal.node)
-        .collect();
+    let members: BTreeSet<Node> = history.journals.iter().map(|journal| journal.node).collect();
     let mut reporters: BTreeMap<Revision, BTreeSet<Node>> = BTreeMap::new();
     for state in history.states.iter().filter(|state| state.hash.is_some()) {
-        reporters
-            .entry(state.revision)
-            .or_default()
-            .insert(state.node);
+        reporters.entry(state.revision).or_default().insert(state.node);
     }
-    let all = reporters
-        .values()
-        .filter(|nodes| nodes.is_superset(&members));
+    let all = reporters.values().filter(|nodes| nodes.is_superset(&members));
     all.count()
 }

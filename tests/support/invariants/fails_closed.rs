@@ -19,10 +19,7 @@ const MIN_CALLS: usize = 4;
 pub fn check(history: &History) -> Findings {
     let mut findings = Findings::default();
     for operation in &history.operations {
-        let closed = history
-            .fail_closed_windows
-            .iter()
-            .find(|window| within(operation, window));
+        let closed = history.fail_closed_windows.iter().find(|window| within(operation, window));
         let allows = matches!(operation.outcome, Outcome::Decided { allow: true, .. });
         let acknowledges = matches!(operation.outcome, Outcome::Done { .. });
         if let Some(window) = closed {
@@ -61,16 +58,10 @@ fn check_responsiveness(history: &History, window: &FailClosedWindow, findings: 
     if window.reason == FailClosedReason::BrokenDisk {
         return;
     }
-    let calls = history
-        .operations
-        .iter()
-        .filter(|operation| within(operation, window));
-    let calls: Vec<_> = calls
-        .filter(|operation| operation.timing.is_some())
-        .collect();
-    let unanswered = calls
-        .iter()
-        .filter(|operation| operation.timing.is_some_and(|waited| !waited.by_node));
+    let calls = history.operations.iter().filter(|operation| within(operation, window));
+    let calls: Vec<_> = calls.filter(|operation| operation.timing.is_some()).collect();
+    let unanswered =
+        calls.iter().filter(|operation| operation.timing.is_some_and(|waited| !waited.by_node));
     let unanswered: Vec<&Operation> = unanswered.copied().collect();
     if calls.len() >= MIN_CALLS && unanswered.len() * 2 > calls.len() {
         let (total, reason) = (calls.len(), window.reason);

@@ -38,10 +38,7 @@ fn check_watch(watch: &Watch, journal: &[Entry]) -> Result<(), Mismatch> {
     let gap = |from: Revision, until: Revision| match wanted(from, until).next() {
         Some(left_out) => Err((
             "missed an event".to_owned(),
-            vec![
-                left_out.to_string(),
-                format!("but advanced to revision {until}"),
-            ],
+            vec![left_out.to_string(), format!("but advanced to revision {until}")],
         )),
         None => Ok(()),
     };
@@ -126,12 +123,8 @@ fn check_watch(watch: &Watch, journal: &[Entry]) -> Result<(), Mismatch> {
 /// Returns whether `entry` matches `filter`. An event without a namespace or subject matches every
 /// namespace or subject.
 fn matches_filter(filter: &Filter, entry: &Entry) -> bool {
-    let in_namespace = |wanted: &String| {
-        entry
-            .namespace
-            .as_ref()
-            .is_none_or(|namespace| namespace == wanted)
-    };
+    let in_namespace =
+        |wanted: &String| entry.namespace.as_ref().is_none_or(|namespace| namespace == wanted);
     let touches = |wanted: &String| {
         entry.purposes.iter().any(|touched| {
             path(touched).contains(&wanted.as_str()) || path(wanted).contains(&touched.as_str())

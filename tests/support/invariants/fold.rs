@@ -36,9 +36,8 @@ impl Fold {
         let mut changes = entry.changes.clone();
         if entry.rewritten {
             changes.retain(|key, change| {
-                let in_effect = self
-                    .stated_at(key)
-                    .is_some_and(|(recorded, _)| recorded == *change);
+                let in_effect =
+                    self.stated_at(key).is_some_and(|(recorded, _)| recorded == *change);
                 if in_effect {
                     self.rewritten_at.insert(key.clone(), entry.revision);
                 }
@@ -59,10 +58,7 @@ impl Fold {
     /// Returns the preference at `key` and the revision of the last event that wrote it.
     pub fn at(&self, key: &Key) -> Option<(Change, Revision)> {
         let (change, stated) = self.stated_at(key)?;
-        Some((
-            change,
-            self.rewritten_at.get(key).copied().unwrap_or(stated),
-        ))
+        Some((change, self.rewritten_at.get(key).copied().unwrap_or(stated)))
     }
 
     fn stated_at(&self, key: &Key) -> Option<(Change, Revision)> {
@@ -111,14 +107,9 @@ impl Fold {
             return true;
         }
         let descendants = self.records_for(namespace, tokens);
-        let mut descendants = descendants
-            .keys()
-            .filter(|key| path(&key.purpose).contains(&purpose));
-        if descendants.any(|part| {
-            !self
-                .denying(namespace, &part.token, &part.purpose)
-                .is_empty()
-        }) {
+        let mut descendants =
+            descendants.keys().filter(|key| path(&key.purpose).contains(&purpose));
+        if descendants.any(|part| !self.denying(namespace, &part.token, &part.purpose).is_empty()) {
             return false;
         }
         let preference = |token: &String| self.effective(namespace, token, purpose);
@@ -135,8 +126,7 @@ impl Fold {
             return Some(Change::OptOut);
         }
         let mut path = path(purpose).into_iter();
-        path.find_map(|step| self.at(&Key::new(namespace, token, step)))
-            .map(|_| Change::OptIn)
+        path.find_map(|step| self.at(&Key::new(namespace, token, step))).map(|_| Change::OptIn)
     }
 
     /// Returns the opt-outs that cause `purpose` to be denied. These are the opt-outs that an

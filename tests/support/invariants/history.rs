@@ -274,10 +274,7 @@ impl History {
     /// Returns the longest journal, which serves as the reference for checking responses. The
     /// checker for invariant I8 verifies that the other journals match it.
     pub fn journal(&self) -> &[Entry] {
-        let longest = self
-            .journals
-            .iter()
-            .max_by_key(|journal| journal.entries.len());
+        let longest = self.journals.iter().max_by_key(|journal| journal.entries.len());
         longest.map_or(&[], |journal| &journal.entries)
     }
 }

@@ -41,11 +41,7 @@ const fn invariant(
     description: &'static str,
     check: fn(&History) -> Findings,
 ) -> Invariant {
-    Invariant {
-        number,
-        description,
-        check,
-    }
+    Invariant { number, description, check }
 }
 
 /// The invariants that are checked against a history. I9 (fsync before acknowledgment) and I10
@@ -72,7 +68,5 @@ pub const INVARIANTS: [Invariant; 8] = [
 /// Runs every checker on `history`.
 pub fn check_invariants(history: &History) -> Report {
     let results = INVARIANTS.map(|entry| (entry.number, entry.description, (entry.check)(history)));
-    Report {
-        findings: results.to_vec(),
-    }
+    Report { findings: results.to_vec() }
 }

@@ -49,21 +49,14 @@ pub fn check(history: &History) -> Findings {
     }
     let index = |writes: WritesByKey| -> BTreeMap<Key, RevisionIndex<usize>> {
         let each = writes.into_iter();
-        each.map(|(key, writes)| (key, RevisionIndex::new(writes)))
-            .collect()
+        each.map(|(key, writes)| (key, RevisionIndex::new(writes))).collect()
     };
     let (opt_outs, opt_ins) = (index(opt_outs), index(opt_ins));
 
     let mut findings = Findings::default();
     for check in history.operations.iter().chain(&history.at_gates) {
-        let (
-            Call::Check {
-                namespace,
-                tokens,
-                purpose,
-            },
-            Outcome::Decided { allow: true, .. },
-        ) = (&check.call, &check.outcome)
+        let (Call::Check { namespace, tokens, purpose }, Outcome::Decided { allow: true, .. }) =
+            (&check.call, &check.outcome)
         else {
             continue;
         };
@@ -85,9 +78,8 @@ pub fn check(history: &History) -> Findings {
                     let later = check.ended.unwrap_or(Tick::MAX);
                     let here = opt_ins.get(&key).and_then(|writes| writes.before(later));
                     opted_in = opted_in.max(here.map(|(revision, _)| revision));
-                    let opted_out = opt_outs
-                        .get(&key)
-                        .and_then(|writes| writes.before(check.begun));
+                    let opted_out =
+                        opt_outs.get(&key).and_then(|writes| writes.before(check.begun));
                     if let Some((revision, request_index)) = opted_out
                         && opted_in <= Some(revision)
                     {

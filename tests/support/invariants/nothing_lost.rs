@@ -31,11 +31,8 @@ pub fn check(history: &History) -> Findings {
         }
         for (id, entries) in &by_id {
             if entries.len() > 1 {
-                let message = format!(
-                    "node {}: event {id} appears {} times",
-                    journal.node,
-                    entries.len()
-                );
+                let message =
+                    format!("node {}: event {id} appears {} times", journal.node, entries.len());
                 findings.violation(message, entries);
             }
         }
@@ -76,9 +73,7 @@ fn missing(
     };
     if entry.revision != revision {
         let actual = entry.revision;
-        return Some(format!(
-            "acknowledged event {event_id} moved to revision {actual}"
-        ));
+        return Some(format!("acknowledged event {event_id} moved to revision {actual}"));
     }
     if changed {
         let own = entry.changes == *request.changes;

@@ -21,15 +21,9 @@ pub fn check(history: &History) -> Findings {
     let mut owners: BTreeMap<&str, &Request<'_>> = BTreeMap::new();
     let mut contents: BTreeMap<&str, &Changes> = BTreeMap::new();
     for request in &origins.requests {
-        let results = request
-            .attempts
-            .iter()
-            .filter(|attempt| done(&attempt.outcome));
+        let results = request.attempts.iter().filter(|attempt| done(&attempt.outcome));
         let results: Vec<_> = results.collect();
-        if let Some(other) = results
-            .iter()
-            .find(|result| result.outcome != results[0].outcome)
-        {
+        if let Some(other) = results.iter().find(|result| result.outcome != results[0].outcome) {
             let id = request.id;
             let message = format!("request {id} was acknowledged with two results");
             findings.violation(message, [results[0], other]);
@@ -58,9 +52,7 @@ pub fn check(history: &History) -> Findings {
                 orphan.event_id,
                 orphan_reason(history, orphan)
             ),
-            [orphan.to_string()]
-                .into_iter()
-                .chain(suspects(history, orphan)),
+            [orphan.to_string()].into_iter().chain(suspects(history, orphan)),
         );
     }
     findings

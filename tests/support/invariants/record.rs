@@ -52,14 +52,7 @@ impl History {
     /// Records that a gate allowed a check at the current tick.
     pub fn gate_allows(&mut self, gate: Node, call: Call) {
         let begun = self.begin(gate, gate, call);
-        self.end(
-            begun,
-            Outcome::Decided {
-                allow: true,
-                revision: 0,
-            },
-            None,
-        );
+        self.end(begun, Outcome::Decided { allow: true, revision: 0 }, None);
         self.at_gates.extend(self.operations.pop());
     }
 
@@ -80,12 +73,7 @@ impl History {
     /// [`History::end_fail_closed`]. Call this only once the condition is certain.
     pub fn begin_fail_closed(&mut self, node: Node, reason: FailClosedReason) -> usize {
         let from = self.tick();
-        self.fail_closed_windows.push(FailClosedWindow {
-            node,
-            reason,
-            from,
-            until: None,
-        });
+        self.fail_closed_windows.push(FailClosedWindow { node, reason, from, until: None });
         self.fail_closed_windows.len() - 1
     }
 

@@ -70,20 +70,15 @@ pub fn effect(operation: &Operation) -> &str {
 pub fn requests(history: &History) -> Vec<Request<'_>> {
     let mut by_id: BTreeMap<(&str, &Changes, &str), Request<'_>> = BTreeMap::new();
     for operation in &history.operations {
-        let Call::Set {
-            request_id,
-            changes,
-        } = &operation.call
-        else {
+        let Call::Set { request_id, changes } = &operation.call else {
             continue;
         };
         if operation.outcome == Outcome::Failed {
             continue;
         }
         // If a request ID is reused with different changes, treat that as a separate request.
-        let request = by_id
-            .entry((request_id, changes, effect(operation)))
-            .or_insert_with(|| Request {
+        let request =
+            by_id.entry((request_id, changes, effect(operation))).or_insert_with(|| Request {
                 id: request_id,
                 changes,
                 attempts: Vec::new(),
@@ -93,14 +88,8 @@ pub fn requests(history: &History) -> Vec<Request<'_>> {
             });
         request.attempts.push(operation);
         request.begun = request.begun.min(operation.begun);
-        if let Outcome::Done {
-            revision,
-            event_id,
-            changed,
-        } = &operation.outcome
-            && request
-                .ended
-                .is_none_or(|ended| operation.ended < Some(ended))
+        if let Outcome::Done { revision, event_id, changed } = &operation.outcome
+            && request.ended.is_none_or(|ended| operation.ended < Some(ended))
         {
             request.ended = operation.ended;
             request.done = Some((*revision, event_id, *changed));
@@ -108,9 +97,8 @@ pub fn requests(history: &History) -> Vec<Request<'_>> {
     }
     // An acknowledged write may in fact have been applied by an earlier attempt whose outcome is
     // unknown. Treat the request as having begun when that earlier attempt began.
-    let uncertain = by_id
-        .iter()
-        .filter(|((.., effect), request)| effect.is_empty() && request.done.is_none());
+    let uncertain =
+        by_id.iter().filter(|((.., effect), request)| effect.is_empty() && request.done.is_none());
     let begun = uncertain.map(|((id, changes, _), request)| ((*id, *changes), request.begun));
     let begun: BTreeMap<(&str, &Changes), Tick> = begun.collect();
     for ((id, changes, effect), request) in &mut by_id {
@@ -205,25 +193,15 @@ pub fn origins(history: &History) -> Origins<'_> {
             },
         }
     }
-    Origins {
-        requests,
-        producers,
-        orphans,
-        reapplied,
-    }
+    Origins { requests, producers, orphans, reapplied }
 }
 
 /// Returns the first opt-out call that could have produced `entry` by being applied a second time.
 fn sent_again<'a>(history: &'a History, entry: &Entry, deadline: Tick) -> Option<&'a Operation> {
     let mut calls = history.operations.iter();
     calls.find(|operation| {
-        let (
-            Call::Set {
-                request_id,
-                changes,
-            },
-            true,
-        ) = (&operation.call, operation.begun < deadline)
+        let (Call::Set { request_id, changes }, true) =
+            (&operation.call, operation.begun < deadline)
         else {
             return false;
         };

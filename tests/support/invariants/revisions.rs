@@ -117,14 +117,7 @@ fn replay(history: &History, findings: &mut Findings) {
 /// Returns the expected response if it differs from the actual one.
 fn differs(history: &History, fold: &Fold, operation: &Operation) -> Option<String> {
     match (&operation.call, &operation.outcome) {
-        (
-            Call::Check {
-                namespace,
-                tokens,
-                purpose,
-            },
-            Outcome::Decided { allow, .. },
-        ) => {
+        (Call::Check { namespace, tokens, purpose }, Outcome::Decided { allow, .. }) => {
             let Some(rule) = history.rules.get(purpose) else {
                 return Some(format!("{purpose} is not registered"));
             };

@@ -25,10 +25,7 @@ pub fn check(history: &History) -> Findings {
                 findings.violation(
                     format!("two different {label}es at revision {}", state.revision)
                         .replace("rootes", "roots"),
-                    [
-                        format!("node {node}: {first}"),
-                        format!("node {}: {value}", state.node),
-                    ],
+                    [format!("node {node}: {first}"), format!("node {}: {value}", state.node)],
                 );
             }
         }
@@ -45,10 +42,7 @@ pub fn check(history: &History) -> Findings {
         });
         // Report only the first difference, because the later events will differ too.
         if let Some((revision, excerpt)) = differs {
-            findings.violation(
-                format!("two different events at revision {revision}"),
-                excerpt,
-            );
+            findings.violation(format!("two different events at revision {revision}"), excerpt);
         }
     }
     findings

@@ -28,10 +28,7 @@ pub struct Tally {
 impl Tally {
     /// Computes the counts for `history`.
     pub fn of(history: &History) -> Self {
-        let mut tally = Self {
-            operations: history.operations.len(),
-            ..Self::default()
-        };
+        let mut tally = Self { operations: history.operations.len(), ..Self::default() };
         for operation in &history.operations {
             *match operation.outcome {
                 Outcome::Done { .. } => &mut tally.acknowledged,

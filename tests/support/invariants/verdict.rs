@@ -47,29 +47,20 @@ impl Findings {
             lines.truncate(MAX_EXCERPT_LINES);
             lines.push(format!("and {more} more"));
         }
-        self.violations.push(Violation {
-            message: message.into(),
-            excerpt: lines,
-        });
+        self.violations.push(Violation { message: message.into(), excerpt: lines });
     }
 }
 
 impl Report {
     /// Returns the identifiers of the violated invariants.
     pub fn violated(&self) -> Vec<&'static str> {
-        let bad = self
-            .findings
-            .iter()
-            .filter(|(.., findings)| !findings.violations.is_empty());
+        let bad = self.findings.iter().filter(|(.., findings)| !findings.violations.is_empty());
         bad.map(|(number, ..)| *number).collect()
     }
 
     /// Returns the number of sub-histories that were not checked.
     pub fn gave_up(&self) -> usize {
-        self.findings
-            .iter()
-            .map(|(.., findings)| findings.gave_up.len())
-            .sum()
+        self.findings.iter().map(|(.., findings)| findings.gave_up.len()).sum()
     }
 
     /// Panics with the full report if any invariant is violated.
@@ -103,36 +94,24 @@ impl fmt::Display for Report {
 
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            client,
-            node,
-            begun,
-            ..
-        } = self;
+        let Self { client, node, begun, .. } = self;
         write!(f, "[{begun}..")?;
         if let Some(ended) = self.ended {
             write!(f, "{ended}")?;
         }
-        write!(
-            f,
-            "] client {client}, node {node}: {} -> {}",
-            self.call, self.outcome
-        )
+        write!(f, "] client {client}, node {node}: {} -> {}", self.call, self.outcome)
     }
 }
 
 impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Set {
-                request_id,
-                changes,
-            } => write!(f, "{} (request {request_id})", DisplayChanges(changes)),
-            Self::Check {
-                namespace,
-                tokens,
-                purpose,
-            } => write!(f, "check {namespace}/{}/{purpose}", tokens.join("+")),
+            Self::Set { request_id, changes } => {
+                write!(f, "{} (request {request_id})", DisplayChanges(changes))
+            }
+            Self::Check { namespace, tokens, purpose } => {
+                write!(f, "check {namespace}/{}/{purpose}", tokens.join("+"))
+            }
             Self::Preferences { namespace, tokens } => {
                 write!(f, "preferences {namespace}/{}", tokens.join("+"))
             }
@@ -143,11 +122,7 @@ impl fmt::Display for Call {
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Done {
-                revision,
-                event_id,
-                changed,
-            } => {
+            Self::Done { revision, event_id, changed } => {
                 let status = if *changed { "done" } else { "unchanged" };
                 write!(f, "{status}: event {event_id} at revision {revision}")
             }
@@ -170,11 +145,7 @@ impl fmt::Display for Outcome {
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let message = DisplayChanges(&self.changes);
-        write!(
-            f,
-            "revision {}, event {}: {message}",
-            self.revision, self.event_id
-        )?;
+        write!(f, "revision {}, event {}: {message}", self.revision, self.event_id)?;
         match &self.request_id {
             Some(id) => write!(f, " (request {id})"),
             None => Ok(()),

@@ -27,9 +27,7 @@ pub fn identifiers(subjects: &[String]) -> Vec<Identifier> {
 /// Classifies an error. The outcome is unknown unless the server explicitly reports `not_applied`.
 pub fn error_outcome(status: &Status) -> Outcome {
     let details = status.get_error_details();
-    let outcome = details
-        .error_info()
-        .and_then(|info| info.metadata.get("outcome"));
+    let outcome = details.error_info().and_then(|info| info.metadata.get("outcome"));
     match outcome.map(String::as_str) {
         Some("not_applied") => Outcome::Failed,
         _ => Outcome::Unknown,
@@ -85,11 +83,7 @@ pub async fn set(
             (response.revision, response.event_id, response.changed)
         }
     };
-    Ok(Outcome::Done {
-        revision,
-        event_id,
-        changed,
-    })
+    Ok(Outcome::Done { revision, event_id, changed })
 }
 
 pub fn subjects_check(subjects: &[String], purpose: &str) -> CheckRequest {
@@ -101,10 +95,7 @@ pub fn subjects_check(subjects: &[String], purpose: &str) -> CheckRequest {
 }
 
 fn check_outcome(response: &proto::CheckResponse) -> Outcome {
-    Outcome::Decided {
-        allow: response.decision() == Decision::Allow,
-        revision: response.revision,
-    }
+    Outcome::Decided { allow: response.decision() == Decision::Allow, revision: response.revision }
 }
 
 pub async fn check(
@@ -124,15 +115,10 @@ pub async fn batch_check(
     deadline: Duration,
     checks: &[(Vec<String>, String)],
 ) -> Result<Vec<Outcome>, Status> {
-    let items = checks
-        .iter()
-        .map(|(subjects, purpose)| subjects_check(subjects, purpose));
-    let request = BatchCheckRequest {
-        items: items.collect(),
-    };
-    let response = DecisionServiceClient::new(channel)
-        .batch_check(with_deadline(request, deadline))
-        .await?;
+    let items = checks.iter().map(|(subjects, purpose)| subjects_check(subjects, purpose));
+    let request = BatchCheckRequest { items: items.collect() };
+    let response =
+        DecisionServiceClient::new(channel).batch_check(with_deadline(request, deadline)).await?;
     let results = response.into_inner().results.into_iter();
     let outcomes = results.map(|item| match item.result {
         Some(batch_check_item::Result::Ok(response)) => check_outcome(&response),
@@ -160,15 +146,9 @@ pub async fn preferences(
             proto::Change::OptIn => Change::OptIn,
             proto::Change::OptOut | proto::Change::Unspecified => Change::OptOut,
         };
-        (
-            Key::new(NAMESPACE, subject, &preference.purpose),
-            (change, preference.revision),
-        )
+        (Key::new(NAMESPACE, subject, &preference.purpose), (change, preference.revision))
     });
-    Ok(Outcome::Preferences {
-        records: records.collect(),
-        revision: response.revision,
-    })
+    Ok(Outcome::Preferences { records: records.collect(), revision: response.revision })
 }
 
 /// Converts a feed event to a history entry, mapping subject tokens back to subject names.
@@ -207,17 +187,9 @@ pub fn entry(event: &proto::Event, subjects: &BTreeMap<String, String>) -> Entry
 /// Returns the state hash and the journal root that a member reports, each at its own revision.
 pub fn member_states(node: Node, member: &proto::Member) -> [State; 2] {
     let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    let hash = State {
-        node,
-        revision: member.hash_revision,
-        hash: known(&member.state_hash),
-        root: None,
-    };
-    let root = State {
-        node,
-        revision: member.revision,
-        hash: None,
-        root: known(&member.journal_root),
-    };
+    let hash =
+        State { node, revision: member.hash_revision, hash: known(&member.state_hash), root: None };
+    let root =
+        State { node, revision: member.revision, hash: None, root: known(&member.journal_root) };
     [hash, root]
 }

@@ -15,10 +15,7 @@ use crate::invariants::history::{Entry, Filter, Journal, Node, Revision, WatchIt
 
 /// Returns the watchers' filters: one for all events and one for a single purpose.
 pub fn filters() -> [Filter; 2] {
-    let marketing = Filter {
-        purposes: vec!["marketing".to_owned()],
-        ..Filter::default()
-    };
+    let marketing = Filter { purposes: vec!["marketing".to_owned()], ..Filter::default() };
     [Filter::default(), marketing]
 }
 
@@ -49,13 +46,8 @@ impl Feed {
         };
         let mut client = WatchServiceClient::new(channel);
         match timeout(idle_timeout, client.watch(request)).await {
-            Ok(opened) => Ok(Self {
-                stream: opened?.into_inner(),
-                idle_timeout,
-            }),
-            Err(_) => Err(Status::deadline_exceeded(
-                "timed out opening the watch stream",
-            )),
+            Ok(opened) => Ok(Self { stream: opened?.into_inner(), idle_timeout }),
+            Err(_) => Err(Status::deadline_exceeded("timed out opening the watch stream")),
         }
     }
 

@@ -30,11 +30,7 @@ pub fn random_check(random: &mut StdRng, subject: impl Fn(usize) -> String) -> C
 
 /// Returns a random opt-out or opt-in with one or two purposes.
 pub fn change(random: &mut StdRng) -> (Change, Vec<String>) {
-    let change = if random.random_bool(0.55) {
-        Change::OptOut
-    } else {
-        Change::OptIn
-    };
+    let change = if random.random_bool(0.55) { Change::OptOut } else { Change::OptIn };
     let mut purpose = || PURPOSES[random.random_range(0..PURPOSES.len())].to_owned();
     let mut purposes = vec![purpose()];
     let other = purpose();
@@ -62,10 +58,7 @@ pub fn check((subjects, purpose): &CheckQuery) -> Call {
 
 /// Builds the `Call` that represents a preferences query in the history.
 pub fn preferences(subject: &str) -> Call {
-    Call::Preferences {
-        namespace: NAMESPACE.to_owned(),
-        tokens: vec![subject.to_owned()],
-    }
+    Call::Preferences { namespace: NAMESPACE.to_owned(), tokens: vec![subject.to_owned()] }
 }
 
 /// Awaits an RPC and asserts that it returns `count` outcomes. The deadline includes the time to

@@ -35,9 +35,7 @@ impl RawChecks {
         if request.identifiers.len() > limits::MAX_IDENTIFIERS {
             return Err(Rejection::TooManyIdentifiers);
         }
-        Err(Rejection::IdentifierInvalid {
-            why: "the value must be at most 512 bytes",
-        })
+        Err(Rejection::IdentifierInvalid { why: "the value must be at most 512 bytes" })
     }
 }
 
@@ -75,14 +73,7 @@ impl Decided {
             let item = item.as_ref()?;
             let (params, tokens) = (&self.runs[item.run], &self.tokens[item.tokens.clone()]);
             let warnings = &item.warnings;
-            Ok((
-                Check {
-                    params,
-                    tokens,
-                    warnings,
-                },
-                &item.verdict,
-            ))
+            Ok((Check { params, tokens, warnings }, &item.verdict))
         })
     }
 
@@ -104,12 +95,7 @@ impl Decided {
                     .plan_check(&Check::new(params, tokens).query(at))
                     .and_then(|new| plan.insert(new).decide(tokens)),
             };
-            Ok(Item {
-                run: self.runs.len(),
-                tokens: range,
-                warnings,
-                verdict,
-            })
+            Ok(Item { run: self.runs.len(), tokens: range, warnings, verdict })
         }));
         self.runs.push(params);
     }
@@ -167,8 +153,7 @@ impl Api {
     ) {
         let authorize = |fields: &CheckFields<'_>| -> Result<_, Failure> {
             let params = CheckParams::parse(call, fields)?;
-            call.caller
-                .authorize(&params.need().into(), Some(state.registry()))?;
+            call.caller.authorize(&params.need().into(), Some(state.registry()))?;
             Ok(params)
         };
         let mut rest = batch.group(decided.items.len());
@@ -182,26 +167,19 @@ impl Api {
                     let subjects = subjects.get_or_insert_with(|| {
                         let identifiers = rest.iter().map(|item| batch.identifiers(item));
                         let tokenizer = settings.tokenizer(&self.parts().token_key);
-                        tokenizer
-                            .tokens_of_each(identifiers, &mut decided.tokens)
-                            .into_iter()
+                        tokenizer.tokens_of_each(identifiers, &mut decided.tokens).into_iter()
                     });
                     let service = params.service.clone();
                     let mut review = self.review(settings, &service);
                     let reviewed = run.iter().zip(subjects).map(|(item, range)| {
-                        Ok((
-                            range?,
-                            review.strictly(batch.identifiers(item), Access::Read)?,
-                        ))
+                        Ok((range?, review.strictly(batch.identifiers(item), Access::Read)?))
                     });
                     decided.add_run((state, at), params, reviewed);
                 }
                 Err(failure) => {
                     // Skip this run's tokens, or the next run would be evaluated with them.
                     subjects.iter_mut().flatten().take(run.len()).for_each(drop);
-                    decided
-                        .items
-                        .extend(run.iter().map(|_| Err(failure.clone())));
+                    decided.items.extend(run.iter().map(|_| Err(failure.clone())));
                 }
             }
             rest = &rest[run.len()..];

@@ -86,11 +86,7 @@ impl CheckParams {
 
 impl<'a> Check<'a> {
     pub fn new(params: &'a CheckParams, tokens: &'a [SubjectToken]) -> Self {
-        Self {
-            params,
-            tokens,
-            warnings: &[],
-        }
+        Self { params, tokens, warnings: &[] }
     }
 
     /// Evaluates this check with [`State::decide`].
@@ -104,11 +100,7 @@ impl<'a> Check<'a> {
             namespace: &params.namespace,
             tokens: self.tokens,
             purpose: &params.purpose,
-            service: if params.speaks_for_service {
-                &params.service
-            } else {
-                &NO_SERVICE
-            },
+            service: if params.speaks_for_service { &params.service } else { &NO_SERVICE },
             schema_version: params.schema_version,
             min_revision: params.min_revision,
             at,
@@ -125,9 +117,7 @@ impl Api {
         let deadline = call.deadline.step();
         let read = self.read_with_deadline(&call, deadline, params.need(), |state, at| {
             let settings = state.read_settings(&params.namespace);
-            let tokens = settings
-                .tokenizer(&self.parts().token_key)
-                .tokens(&identifiers)?;
+            let tokens = settings.tokenizer(&self.parts().token_key).tokens(&identifiers)?;
             let mut review = self.review(&settings, &params.service);
             let warnings = review.strictly(&identifiers, Access::Read)?;
             let reached = check_not_ahead(state, params.schema_version, params.min_revision);
@@ -135,11 +125,7 @@ impl Api {
             Ok((tokens, warnings, verdict))
         });
         let (tokens, warnings, verdict) = read.await?;
-        let check = Check {
-            params,
-            tokens: &tokens,
-            warnings: &warnings,
-        };
+        let check = Check { params, tokens: &tokens, warnings: &warnings };
         let signer = if params.want_stamp && verdict.is_ok() {
             self.authority().signer(deadline).await
         } else {

@@ -33,15 +33,8 @@ fn same(one: &str, other: &str) -> bool {
 
 impl PartialEq for CheckFields<'_> {
     fn eq(&self, other: &Self) -> bool {
-        let Self {
-            namespace,
-            purpose,
-            schema_version,
-            min_revision,
-            service,
-            want_stamp,
-            region,
-        } = *self;
+        let Self { namespace, purpose, schema_version, min_revision, service, want_stamp, region } =
+            *self;
         same(namespace, other.namespace)
             && same(purpose, other.purpose)
             && same(service, other.service)
@@ -114,10 +107,8 @@ impl<'a> BatchRef<'a> {
     /// Returns `None` if the request is malformed, has unknown fields or exceeds a limit.
     pub fn decode(request: &'a [u8]) -> Option<Self> {
         let expected = (request.len() / ITEM_BYTES).min(limits::MAX_BATCH_ITEMS);
-        let mut batch = Self {
-            items: Vec::with_capacity(expected),
-            identifiers: Vec::with_capacity(expected),
-        };
+        let mut batch =
+            Self { items: Vec::with_capacity(expected), identifiers: Vec::with_capacity(expected) };
         read_fields(request, |number, item| {
             (number == 1 && batch.items.len() < limits::MAX_BATCH_ITEMS).then_some(())?;
             batch.push(item.bytes()?)
@@ -172,11 +163,7 @@ impl<'a> BatchRef<'a> {
 /// Reads a string. Comparing it with its likely value is cheaper than validating it.
 #[inline]
 fn text<'a>(value: Value<'a>, likely: &'a str) -> Option<&'a str> {
-    if value.bytes()? == likely.as_bytes() {
-        Some(likely)
-    } else {
-        value.text()
-    }
+    if value.bytes()? == likely.as_bytes() { Some(likely) } else { value.text() }
 }
 
 fn identifier(message: &[u8]) -> Option<IdentifierRef<'_>> {

@@ -38,11 +38,7 @@ struct Outcome {
 
 impl<'a> Tally<'a> {
     fn new(api: &'a Api) -> Self {
-        Self {
-            api,
-            run: None,
-            outcomes: Vec::new(),
-        }
+        Self { api, run: None, outcomes: Vec::new() }
     }
 
     /// Counts a verdict and returns the issuer of its decision ID.
@@ -52,10 +48,7 @@ impl<'a> Tally<'a> {
             self.run = Some(check.params);
         }
         if let Some(id) = verdict.override_id {
-            self.api
-                .authority()
-                .usage()
-                .count_override(id, &check.params.service);
+            self.api.authority().usage().count_override(id, &check.params.service);
         }
         let result = DecisionResult {
             node: self.api.authority().node_id(),
@@ -93,10 +86,7 @@ impl<'a> Tally<'a> {
         let mut calls = 0;
         for outcome in self.outcomes.drain(..) {
             let (decision, reason) = labels(outcome.result.decision, outcome.reason);
-            self.api
-                .parts()
-                .meters
-                .record_decisions(decision, reason, outcome.count);
+            self.api.parts().meters.record_decisions(decision, reason, outcome.count);
             calls += outcome.count;
         }
         let usage = self.api.authority().usage();
@@ -122,16 +112,8 @@ impl Api {
             .iter()
             .flatten()
             .any(|(check, verdict)| check.params.want_stamp && verdict.is_ok());
-        let signer = if needs_signer {
-            self.authority().signer(deadline).await
-        } else {
-            None
-        };
-        let group = if needs_signer {
-            STAMPS_PER_YIELD
-        } else {
-            IDS_PER_GROUP
-        };
+        let signer = if needs_signer { self.authority().signer(deadline).await } else { None };
+        let group = if needs_signer { STAMPS_PER_YIELD } else { IDS_PER_GROUP };
         let (mut tally, mut response) = (Tally::new(self), CheckResponse::default());
         let (mut uncounted, mut unsent) = (decided.iter(), decided.iter());
         while unsent.len() > 0 {

@@ -39,10 +39,7 @@ impl Api {
         {
             return Err(Input::LinkTooLarge.into());
         }
-        let evidence = request
-            .evidence
-            .clone()
-            .ok_or(Rejection::EvidenceRequired)?;
+        let evidence = request.evidence.clone().ok_or(Rejection::EvidenceRequired)?;
         let tokens = converter.preference_tokens(identifiers)?;
         let purposes = convert::purposes(&request.opt_in)?;
         let (id, opaque_key) = self.idempotency_key(call, &request.request_id, true)?;
@@ -117,10 +114,7 @@ impl Api {
         let request_id = convert::response_request_id(&request.request_id, request_id);
         let response =
             self.preferences_response(call, request_id, &namespace, written?, request.receipt);
-        Ok(SetPreferencesResponse {
-            confirmation_path: path,
-            ..response.await?
-        })
+        Ok(SetPreferencesResponse { confirmation_path: path, ..response.await? })
     }
 
     /// Verifies a confirmation link and returns the opt-in that it contains.
@@ -152,9 +146,8 @@ impl Api {
     async fn supports_gates(&self, deadline: Instant) -> Result<bool, Failure> {
         let (authority, caller) = (self.authority(), Caller::link(&[Permission::OptIn])?);
         let need = Requirement::anywhere(Permission::OptIn);
-        let read = authority.read(&caller, need, deadline, |state, _| {
-            Ok(state.supports(Feature::Gates))
-        });
+        let read =
+            authority.read(&caller, need, deadline, |state, _| Ok(state.supports(Feature::Gates)));
         Ok(authority.supports(Feature::Gates) || read.await?)
     }
 
@@ -197,9 +190,7 @@ impl Api {
             // Each click gets a new request ID. If the original request used an opaque idempotency
             // key, set one here too. Otherwise the timestamp in the new request ID would become the
             // time of the opt-in.
-            opaque_key: opt_in
-                .opaque_key
-                .map(|_| OpaqueKey(request_id.0.into_bytes())),
+            opaque_key: opt_in.opaque_key.map(|_| OpaqueKey(request_id.0.into_bytes())),
             evidence: Some(self.encrypt_evidence(evidence, deadline).await?),
             // The link has no schema version, so interpret its purposes using the current version.
             schema_version: self.authority().registry().schema_version(),

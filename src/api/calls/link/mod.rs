@@ -53,9 +53,7 @@ impl LinkPurposes {
         };
         for name in names {
             let (name, description) = match registry.get(name) {
-                Some(Purpose {
-                    essential: true, ..
-                }) => {
+                Some(Purpose { essential: true, .. }) => {
                     link_purposes.essential.push(name.clone());
                     continue;
                 }
@@ -76,11 +74,7 @@ impl LinkPurposes {
 /// subject in the link.
 pub fn page_link_permissions(for_site: bool) -> &'static [Permission] {
     use Permission::{Check, OptIn, OptOut};
-    if for_site {
-        &[Check, OptOut]
-    } else {
-        &[Check, OptOut, OptIn]
-    }
+    if for_site { &[Check, OptOut] } else { &[Check, OptOut, OptIn] }
 }
 
 /// Shortens a subject token for a link that would be too long. Phone numbers and device IDs keep
@@ -126,11 +120,7 @@ impl Api {
             ))
         });
         let (tokens, with_parent, resolved) = read.await?;
-        let mut link = UnsubscribeLink {
-            namespace,
-            tokens,
-            purposes,
-        };
+        let mut link = UnsubscribeLink { namespace, tokens, purposes };
         // Include the subject's tokens for the parent namespace, so that unsubscribing also shares
         // the subject's identifiers with the family. Omit these tokens in two cases: when some
         // members run a version that cannot parse them, and when the link would be too long for an
@@ -142,21 +132,13 @@ impl Api {
         let sign = |link: &UnsubscribeLink| {
             let signed = with_parent.then(|| key.sign_unsubscribe(link)).flatten();
             signed.or_else(|| {
-                let tokens = link
-                    .tokens
-                    .iter()
-                    .map(SubjectToken::without_parent)
-                    .collect();
-                key.sign_unsubscribe(&UnsubscribeLink {
-                    tokens,
-                    ..link.clone()
-                })
+                let tokens = link.tokens.iter().map(SubjectToken::without_parent).collect();
+                key.sign_unsubscribe(&UnsubscribeLink { tokens, ..link.clone() })
             })
         };
         // A check by value finds an opt-out under the primary token alone.
         let signed = sign(&link).or_else(|| {
-            link.tokens
-                .retain(|subject| subject.role == TokenRole::Primary);
+            link.tokens.retain(|subject| subject.role == TokenRole::Primary);
             sign(&link)
         });
         let signed = signed.ok_or(Input::LinkTooLarge)?;
@@ -180,13 +162,8 @@ impl Api {
         namespace: &Namespace,
         identifiers: &[Identifier],
     ) -> Vec<IdentifierWarning> {
-        let (settings, service) = (
-            self.authority().token_settings(namespace),
-            ServiceName::none(),
-        );
-        self.review(&settings, &service)
-            .add(identifiers, Access::Write)
-            .warnings()
+        let (settings, service) = (self.authority().token_settings(namespace), ServiceName::none());
+        self.review(&settings, &service).add(identifiers, Access::Write).warnings()
     }
 
     pub async fn create_page_link(
@@ -212,23 +189,14 @@ impl Api {
             self.authority().authorize(&call.caller, &need.into())?;
         }
         let warnings = self.link_warnings(&namespace, &request.identifiers);
-        let mut subject = GetTokensRequest {
-            namespace: namespace.to_string(),
-            identifiers: request.identifiers,
-        };
+        let mut subject =
+            GetTokensRequest { namespace: namespace.to_string(), identifiers: request.identifiers };
         subject.identifiers = self.get_tokens(call, subject.clone()).await?.tokens;
         let expires_at = Millis(self.authority().time_for_ids().0 + u64::from(minutes) * 60_000);
-        let mut link = PageLink {
-            subject,
-            expires_at,
-            for_site: request.for_site,
-        };
+        let mut link = PageLink { subject, expires_at, for_site: request.for_site };
         let key = &self.parts().opt_in_link_key;
         let signed = key.sign_page(&link).or_else(|| {
-            link.subject
-                .identifiers
-                .iter_mut()
-                .for_each(keep_primary_token);
+            link.subject.identifiers.iter_mut().for_each(keep_primary_token);
             key.sign_page(&link)
         });
         Ok(CreatePageLinkResponse {

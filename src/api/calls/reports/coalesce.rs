@@ -19,11 +19,7 @@ pub struct MergedBatch {
 
 impl MergedBatch {
     pub fn new(batch: ReportProcessingRequest) -> Self {
-        Self {
-            sizes: vec![batch.reports.len()],
-            bytes: batch.encoded_len(),
-            batch,
-        }
+        Self { sizes: vec![batch.reports.len()], bytes: batch.encoded_len(), batch }
     }
 
     /// Returns whether `more` can be merged into this batch.
@@ -41,10 +37,7 @@ impl MergedBatch {
             && !more.reports.is_empty()
             && merged.reports.len() + more.reports.len() <= MAX_REPORTS_PER_BATCH
             && self.bytes + more.encoded_len() <= MAX_MESSAGE_BYTES
-            && more
-                .reports
-                .iter()
-                .all(|report| report.purpose == first.purpose)
+            && more.reports.iter().all(|report| report.purpose == first.purpose)
     }
 
     /// Appends a batch. The caller must check `fits` first.
@@ -68,16 +61,10 @@ pub fn split(
         let size = u32::try_from(size).unwrap_or(u32::MAX);
         let end = begin + size;
         let items = from_fn(|| violations.next_if(|item| item.index < end));
-        let violations = items.map(|item| FoundViolation {
-            index: item.index - begin,
-            ..item
-        });
+        let violations = items.map(|item| FoundViolation { index: item.index - begin, ..item });
         let violations = violations.collect();
         let items = from_fn(|| rejected.next_if(|item| item.index < end));
-        let rejected = items.map(|item| RefusedReport {
-            index: item.index - begin,
-            ..item
-        });
+        let rejected = items.map(|item| RefusedReport { index: item.index - begin, ..item });
         let rejected: Vec<_> = rejected.collect();
         begin = end;
         ReportProcessingResponse {
@@ -95,10 +82,7 @@ mod tests {
     use super::*;
 
     fn batch(reports: usize, purpose: &str) -> ReportProcessingRequest {
-        let report = Processing {
-            purpose: purpose.to_owned(),
-            ..Processing::default()
-        };
+        let report = Processing { purpose: purpose.to_owned(), ..Processing::default() };
         ReportProcessingRequest {
             service: "mailer".to_owned(),
             reports: vec![report; reports],
@@ -109,16 +93,9 @@ mod tests {
     #[test]
     fn only_compatible_batches_within_limits_are_merged() {
         let mut merged = MergedBatch::new(batch(600, "sale"));
-        let other_service = ReportProcessingRequest {
-            service: "shop".to_owned(),
-            ..batch(1, "sale")
-        };
-        for other in [
-            batch(0, "sale"),
-            batch(1, "marketing"),
-            batch(401, "sale"),
-            other_service,
-        ] {
+        let other_service =
+            ReportProcessingRequest { service: "shop".to_owned(), ..batch(1, "sale") };
+        for other in [batch(0, "sale"), batch(1, "marketing"), batch(401, "sale"), other_service] {
             assert!(!merged.fits(&other), "{other:?}");
         }
         assert!(merged.fits(&batch(400, "sale")));
@@ -133,11 +110,7 @@ mod tests {
 
     #[test]
     fn split_returns_one_response_per_batch() {
-        let violation = |index| FoundViolation {
-            index,
-            kind: 5,
-            ..FoundViolation::default()
-        };
+        let violation = |index| FoundViolation { index, kind: 5, ..FoundViolation::default() };
         let rejected = |index| RefusedReport { index, error: None };
         let merged = ReportProcessingResponse {
             judged: 4,

@@ -60,10 +60,7 @@ impl EvaluationSlot {
             .await
             .map_err(|_| Unavailable::Overloaded)?
             .map_err(|_| Unavailable::Draining)?;
-        Ok(Self {
-            permit: Some(permit),
-            busy: Duration::ZERO,
-        })
+        Ok(Self { permit: Some(permit), busy: Duration::ZERO })
     }
 
     /// Adds to the recorded evaluation time, which determines how long the next batch has to wait.
@@ -226,9 +223,7 @@ impl BatchEvaluation {
         {
             let started_at = Instant::now();
             let feed = &self.api.parts().feed;
-            let mut page = feed
-                .history(heads, 0, limits::MAX_EVALUATED_EVENTS, until)
-                .await;
+            let mut page = feed.history(heads, 0, limits::MAX_EVALUATED_EVENTS, until).await;
             self.slot.busy_for(started_at.elapsed());
             if let Ok(page) = &mut page {
                 clamp_times(&mut page.events, resets);
@@ -258,10 +253,7 @@ impl BatchEvaluation {
 /// requires a history with monotonic times. As in the state, an opt-in gets the last correct time.
 fn clamp_times(events: &mut [Event], resets: &[Event]) {
     for event in events {
-        for reset in resets
-            .iter()
-            .filter(|reset| reset.revision > event.revision)
-        {
+        for reset in resets.iter().filter(|reset| reset.revision > event.revision) {
             if event.opted_in_at() > reset.expressed_at {
                 event.expressed_at = reset.expressed_at;
             }
@@ -290,9 +282,7 @@ fn evaluate(state: &State, at: Millis, chunk: &[PendingReport]) -> (Vec<Outcome>
 /// tokens in the parent namespace. Each token's history is read backward from that revision.
 fn heads(state: &State, report: &ProcessingReport) -> Vec<Head> {
     let revisions = state.last_revisions(&report.namespace, &report.tokens);
-    let heads = revisions
-        .into_iter()
-        .map(|(token, revision)| Head { token, revision });
+    let heads = revisions.into_iter().map(|(token, revision)| Head { token, revision });
     heads.collect()
 }
 
@@ -320,10 +310,7 @@ mod tests {
         resets[1].expressed_at = Some(Millis(30));
         clamp_times(&mut history, &resets);
         assert_eq!(history[1].opted_in_at(), Some(Millis(10)));
-        assert_eq!(
-            history.map(|event| event.received_at.0),
-            [10, 20, 30, 40, 50]
-        );
+        assert_eq!(history.map(|event| event.received_at.0), [10, 20, 30, 40, 50]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -333,9 +320,7 @@ mod tests {
         let elapsed = Duration::from_millis(10);
         for canceled in [false, true] {
             let far = Duration::from_secs(60);
-            let mut slot = EvaluationSlot::acquire(&semaphore, deadline_in(far))
-                .await
-                .unwrap();
+            let mut slot = EvaluationSlot::acquire(&semaphore, deadline_in(far)).await.unwrap();
             slot.busy_for(elapsed);
             if canceled {
                 // Simulate cancellation by aborting the task that holds the permit.
@@ -351,11 +336,7 @@ mod tests {
             let pause = elapsed * limits::REPORT_PAUSE_FACTOR;
             let early = EvaluationSlot::acquire(&semaphore, deadline_in(pause / 2)).await;
             assert_eq!(early.err(), Some(Unavailable::Overloaded), "{canceled}");
-            assert!(
-                EvaluationSlot::acquire(&semaphore, deadline_in(pause))
-                    .await
-                    .is_ok()
-            );
+            assert!(EvaluationSlot::acquire(&semaphore, deadline_in(pause)).await.is_ok());
         }
     }
 }

@@ -19,8 +19,7 @@ impl Api {
         call: Call,
         request: ListProcessingRequest,
     ) -> Result<ListProcessingResponse, Failure> {
-        self.list_latest_processing(call, request, limits::MAX_LISTED_REPORTS)
-            .await
+        self.list_latest_processing(call, request, limits::MAX_LISTED_REPORTS).await
     }
 
     /// Like `list_processing`, but returns up to `limit` reports and violations.
@@ -38,9 +37,8 @@ impl Api {
             let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             check_namespace(state, &namespace)?;
             let (person_tokens, _) = resolve_tokens(state, &namespace, &tokens, true)?;
-            let violations = state
-                .violations()
-                .filter(|violation| violation.namespace == namespace);
+            let violations =
+                state.violations().filter(|violation| violation.namespace == namespace);
             Ok((
                 person_tokens,
                 violations.map(|violation| violation.revision).collect(),
@@ -50,14 +48,11 @@ impl Api {
         let (person_tokens, violations, erased) = found.await?;
         // Exclude tokens derived from only the trailing digits of a phone number, because they may
         // also match other people.
-        let person_tokens = person_tokens
-            .iter()
-            .filter(|subject| subject.role != TokenRole::PhoneSuffix);
+        let person_tokens =
+            person_tokens.iter().filter(|subject| subject.role != TokenRole::PhoneSuffix);
         let person_tokens: Vec<Token> = person_tokens.map(|subject| subject.token).collect();
         let violations =
-            self.parts()
-                .feed
-                .violations_of(person_tokens.clone(), violations, limit, deadline);
+            self.parts().feed.violations_of(person_tokens.clone(), violations, limit, deadline);
         let mut violations = violations.await?;
         violations.retain_mut(|event| {
             let mut visible = person_tokens.clone();
@@ -74,18 +69,15 @@ impl Api {
         );
         let (retained, nodes_missing) = retained.await?;
         let time = |ms| (ms > 0).then(|| responses::timestamp(Millis(ms)));
-        let reports = retained
-            .reports
-            .into_iter()
-            .map(|report| ReportedProcessing {
-                service: report.service,
-                purpose: report.purpose,
-                processed_at: Some(responses::timestamp(Millis(report.at_ms))),
-                principal: report.principal,
-                allowed_at: time(report.allowed_at_ms),
-                allowed_revision: report.allowed_revision,
-                violation: (report.violation != 0).then_some(report.violation),
-            });
+        let reports = retained.reports.into_iter().map(|report| ReportedProcessing {
+            service: report.service,
+            purpose: report.purpose,
+            processed_at: Some(responses::timestamp(Millis(report.at_ms))),
+            principal: report.principal,
+            allowed_at: time(report.allowed_at_ms),
+            allowed_revision: report.allowed_revision,
+            violation: (report.violation != 0).then_some(report.violation),
+        });
         Ok(ListProcessingResponse {
             reports: reports.collect(),
             complete_since: time(retained.since_ms),

@@ -118,14 +118,8 @@ impl Api {
             pacer.pace().await;
             review.add(&report.identifiers, Access::Read);
             let (schema_version, started_at) = (batch.schema_version, Instant::now());
-            match Self::parse_report(
-                call,
-                &converter,
-                &service,
-                schema_version,
-                report,
-                &verifier,
-            ) {
+            match Self::parse_report(call, &converter, &service, schema_version, report, &verifier)
+            {
                 Ok(report) => reports.push((index, report)),
                 Err(failure) => rejected.push((index, failure)),
             }
@@ -143,12 +137,8 @@ impl Api {
                 aggregate_violations(&namespace, &service, principal, &evaluated, all_subjects)
             };
             let report = (&service, u64::from(response.judged), violations);
-            self.authority()
-                .report_violations(&call.caller, needs(), report, deadline)
-                .await?;
-            let verdicts = evaluated
-                .iter()
-                .map(|(_, report, verdict)| (report, *verdict));
+            self.authority().report_violations(&call.caller, needs(), report, deadline).await?;
+            let verdicts = evaluated.iter().map(|(_, report, verdict)| (report, *verdict));
             self.authority().retain_reports(&call.caller, verdicts);
         }
         Ok(response)

@@ -44,12 +44,7 @@ impl<'a> ProofVerifier<'a> {
             }
             Some(public)
         });
-        Self {
-            decisions,
-            stamps: KeySet::new(cluster_id, stamps),
-            retired,
-            registry,
-        }
+        Self { decisions, stamps: KeySet::new(cluster_id, stamps), retired, registry }
     }
 
     /// Verifies a report's stamp against `scope`. If the report has no stamp, verifies its decision
@@ -98,18 +93,11 @@ impl<'a> ProofVerifier<'a> {
         scope: &DecisionScope<'_>,
     ) -> Option<DecisionResult> {
         let verify = |subject: &SubjectToken| {
-            let tokens = &[SubjectToken {
-                role: TokenRole::Primary,
-                ..subject.clone()
-            }];
-            self.decisions
-                .verify(id, &DecisionScope { tokens, ..*scope })
+            let tokens = &[SubjectToken { role: TokenRole::Primary, ..subject.clone() }];
+            self.decisions.verify(id, &DecisionScope { tokens, ..*scope })
         };
         let each = SubjectToken::identifiers(scope.tokens).map(|group| {
-            group
-                .iter()
-                .filter(|subject| subject.role != TokenRole::PhoneSuffix)
-                .find_map(verify)
+            group.iter().filter(|subject| subject.role != TokenRole::PhoneSuffix).find_map(verify)
         });
         each.collect::<Option<Vec<_>>>()?.pop()
     }
@@ -131,9 +119,7 @@ impl<'a> ProofVerifier<'a> {
 fn allows_scope(claims: &Claims, scope: &DecisionScope<'_>, names: &[PurposeName]) -> bool {
     claims.decision == Stamped::Allow
         && claims.namespace == scope.namespace.as_str()
-        && names
-            .iter()
-            .any(|name| claims.purposes.contains(&name.to_string()))
+        && names.iter().any(|name| claims.purposes.contains(&name.to_string()))
         && covers_identifiers(&claims.tokens, scope.tokens)
 }
 
@@ -163,10 +149,7 @@ mod tests {
         let purpose = PurposeName::parse("sale").unwrap();
         let tokens = [SubjectToken::new(
             IdentifierType::parse("email").unwrap(),
-            Token {
-                generation: 1,
-                bytes: [5; 16],
-            },
+            Token { generation: 1, bytes: [5; 16] },
         )];
         let scope = DecisionScope {
             namespace: &namespace,
@@ -194,10 +177,7 @@ mod tests {
             proofs.verify("", &stamp, &scope, Millis(issued_at * 1_000 + 5_000))
         };
         let stamped = |issued_at: u64| {
-            Proof::Stamped(DecisionPoint {
-                revision: 5,
-                at: Millis(issued_at * 1_000 + 999),
-            })
+            Proof::Stamped(DecisionPoint { revision: 5, at: Millis(issued_at * 1_000 + 999) })
         };
         assert_eq!(proof(&[stamp_key(&key, None)], NOW), stamped(NOW));
         // The key is retired and all of its stamps have expired.

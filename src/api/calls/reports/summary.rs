@@ -16,18 +16,14 @@ pub fn build_response(
     mut rejected: RejectedReports,
 ) -> ReportProcessingResponse {
     let index = |position: usize| u32::try_from(position).unwrap_or(u32::MAX);
-    let violations = evaluated
-        .iter()
-        .filter_map(|(position, _, verdict)| match verdict {
-            ReportVerdict::Violation { kind, opt_out } => Some(FoundViolation {
-                index: index(*position),
-                kind: (*kind).into(),
-                opt_out_event_id: responses::event_id(*opt_out),
-            }),
-            ReportVerdict::Compliant | ReportVerdict::NeedsHistory | ReportVerdict::UnknownKey => {
-                None
-            }
-        });
+    let violations = evaluated.iter().filter_map(|(position, _, verdict)| match verdict {
+        ReportVerdict::Violation { kind, opt_out } => Some(FoundViolation {
+            index: index(*position),
+            kind: (*kind).into(),
+            opt_out_event_id: responses::event_id(*opt_out),
+        }),
+        ReportVerdict::Compliant | ReportVerdict::NeedsHistory | ReportVerdict::UnknownKey => None,
+    });
     rejected.sort_by_key(|(position, _)| *position);
     ReportProcessingResponse {
         judged: index(evaluated.len()),
@@ -63,11 +59,8 @@ pub fn aggregate_violations(
         } else {
             1
         });
-        let samples = named.map(|tokens| Sample {
-            token: tokens[0].clone(),
-            at: report.at,
-            opt_out,
-        });
+        let samples =
+            named.map(|tokens| Sample { token: tokens[0].clone(), at: report.at, opt_out });
         let violation = Violations {
             namespace: namespace.clone(),
             service: service.clone(),

@@ -59,11 +59,7 @@ fn jsonify_enum_value(word: &str) -> String {
     let values = || {
         descriptors::pool().all_enums().find_map(|kind| {
             let value = kind.get_value_by_name(name)?;
-            Some(json::enum_value_name(
-                &kind,
-                value.number(),
-                JsonStyle::Rest,
-            ))
+            Some(json::enum_value_name(&kind, value.number(), JsonStyle::Rest))
         })
     };
     match name.contains('_').then(values).flatten() {

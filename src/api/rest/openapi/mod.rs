@@ -60,17 +60,11 @@ fn patch(value: &mut Value, changes: Value) {
 fn parameters(route: &Route, overrides: &Value) -> Vec<Value> {
     let spec = &route.spec;
     let field = |parameter: &Parameter| parameter.field_of(&route.message);
-    let in_path = spec
-        .path_params
-        .iter()
-        .map(|parameter| ("path", parameter.name, field(parameter)));
-    let in_query = spec
-        .query_params
-        .iter()
-        .map(|parameter| ("query", parameter.name, field(parameter)));
-    let headers = HEADERS
-        .iter()
-        .filter(|(field, _)| is_header_field(&route.message, field));
+    let in_path =
+        spec.path_params.iter().map(|parameter| ("path", parameter.name, field(parameter)));
+    let in_query =
+        spec.query_params.iter().map(|parameter| ("query", parameter.name, field(parameter)));
+    let headers = HEADERS.iter().filter(|(field, _)| is_header_field(&route.message, field));
     let in_headers = headers.map(|(_, name)| ("header", *name, None));
     let all = in_path.chain(in_query).chain(in_headers);
     let described = all.map(|(location, name, field)| {
@@ -81,10 +75,7 @@ fn parameters(route: &Route, overrides: &Value) -> Vec<Value> {
             "description": field.as_ref().map(describe),
             "schema": field.map(|field| schema::value(&field, Direction::Request)),
         });
-        patch(
-            &mut parameter,
-            overrides[format!("{location}.{name}")].clone(),
-        );
+        patch(&mut parameter, overrides[format!("{location}.{name}")].clone());
         parameter
     });
     described.collect()
@@ -94,18 +85,13 @@ fn parameters(route: &Route, overrides: &Value) -> Vec<Value> {
 fn operation(route: &Route, parameters: &[Value]) -> Value {
     let (service, method) = route.call.split_once('/').unwrap_or_default();
     let service = descriptors::pool().get_service_by_name(&format!("refrain.v1.{service}"));
-    let method = service.and_then(|service| {
-        service
-            .methods()
-            .find(|candidate| candidate.name() == method)
-    });
+    let method =
+        service.and_then(|service| service.methods().find(|candidate| candidate.name() == method));
     let Some(method) = method else {
         return Value::Null;
     };
     let description = comment(&method.parent_file(), method.path());
-    let end = description
-        .find(". ")
-        .map_or(description.len(), |at| at + 1);
+    let end = description.find(". ").map_or(description.len(), |at| at + 1);
     let (summary, details) = description.split_at(end);
     let output = method.output();
     let mut operation = json!({

@@ -99,9 +99,7 @@ fn collect_refs(value: &Value, names: &mut BTreeSet<String>) {
             let name = members.get("$ref").and_then(Value::as_str);
             let name = name.and_then(|name| name.strip_prefix(SCHEMAS));
             names.extend(name.map(str::to_owned));
-            members
-                .values()
-                .for_each(|member| collect_refs(member, names));
+            members.values().for_each(|member| collect_refs(member, names));
         }
         Value::Array(items) => items.iter().for_each(|item| collect_refs(item, names)),
         _ => {}
@@ -115,14 +113,12 @@ pub(super) fn schema_ref(name: &str) -> Value {
 /// Returns a reference to a message's schema.
 pub(super) fn message_ref(message: &MessageDescriptor, direction: Direction) -> Value {
     let name = match direction {
-        Direction::Request => BODIES
-            .iter()
-            .find(|(of, ..)| *of == message.name())
-            .map(|(_, name, _)| name),
-        Direction::Response => RESPONSE_SCHEMAS
-            .iter()
-            .find(|(of, _)| *of == message.name())
-            .map(|(_, name)| name),
+        Direction::Request => {
+            BODIES.iter().find(|(of, ..)| *of == message.name()).map(|(_, name, _)| name)
+        }
+        Direction::Response => {
+            RESPONSE_SCHEMAS.iter().find(|(of, _)| *of == message.name()).map(|(_, name)| name)
+        }
     };
     schema_ref(name.unwrap_or(&message.name()))
 }
@@ -138,9 +134,7 @@ fn schema(name: &str) -> Value {
     };
     let full_name = format!("refrain.v1.{message}");
     if let Some(kind) = descriptors::pool().get_enum_by_name(&full_name) {
-        let names = json::enum_value_names(&kind)
-            .into_iter()
-            .map(|(_, word)| word);
+        let names = json::enum_value_names(&kind).into_iter().map(|(_, word)| word);
         return json!({
             "type": "string",
             "enum": names.collect::<Vec<_>>(),
@@ -151,11 +145,10 @@ fn schema(name: &str) -> Value {
         return Value::Null;
     };
     let description = comment(&message.parent_file(), message.path());
-    if message.fields().all(|field| {
-        field
-            .containing_oneof()
-            .is_some_and(|oneof| !oneof.is_synthetic())
-    }) {
+    if message
+        .fields()
+        .all(|field| field.containing_oneof().is_some_and(|oneof| !oneof.is_synthetic()))
+    {
         let forms = message.fields().map(|field| {
             json!({
                 "type": "object",
@@ -190,10 +183,7 @@ fn schema(name: &str) -> Value {
 }
 
 fn is_always_present(field: &FieldDescriptor) -> bool {
-    let set = matches!(
-        field.name(),
-        "default_deny" | "error" | "scope" | "settings"
-    );
+    let set = matches!(field.name(), "default_deny" | "error" | "scope" | "settings");
     set || !field.supports_presence() && !json::is_omitted_when_empty(field)
 }
 

@@ -118,15 +118,9 @@ pub async fn recover(
     // Inherited opt-outs come second, because the cluster derives them if it has the same links.
     for is_inherited in [false, true] {
         let mut lists = BTreeMap::<_, Vec<_>>::new();
-        for one in opt_outs
-            .iter()
-            .filter(|one| one.source.is_some() == is_inherited)
-        {
+        for one in opt_outs.iter().filter(|one| one.source.is_some() == is_inherited) {
             for purpose in one.missing(&cluster) {
-                lists
-                    .entry((&one.record.namespace, one.list()))
-                    .or_default()
-                    .push((one, purpose));
+                lists.entry((&one.record.namespace, one.list())).or_default().push((one, purpose));
             }
         }
         if lists.is_empty() {
@@ -167,18 +161,9 @@ pub async fn append(
     keep_times: bool,
 ) -> Result<Vec<String>, Error> {
     let (namespace, list) = (namespace.to_string(), list.to_owned());
-    let request = AppendOptOutsRequest {
-        namespace,
-        list,
-        rows,
-        keep_times,
-    };
+    let request = AppendOptOutsRequest { namespace, list, rows, keep_times };
     match client.append_opt_outs(request).await {
-        Ok(response) => Ok(response
-            .refusals
-            .into_iter()
-            .map(|row| row.message)
-            .collect()),
+        Ok(response) => Ok(response.refusals.into_iter().map(|row| row.message).collect()),
         failed => rejection(failed).map(Vec::from_iter),
     }
 }
@@ -219,11 +204,7 @@ async fn remove_withdrawn(
     }
     let is_unlinked = |one: &OptOut| one.subject.parts().any(|part| unlinked.contains(&part));
     let has_ended = |one: &OptOut| {
-        let entry = (
-            one.record.token,
-            one.list().to_owned(),
-            one.record.purpose.clone(),
-        );
+        let entry = (one.record.token, one.list().to_owned(), one.record.purpose.clone());
         removed.get(&entry) >= Some(&one.record.stated_at)
             || one.import_id.is_some_and(|id| undone.contains(&id))
     };
@@ -231,9 +212,8 @@ async fn remove_withdrawn(
     // A source still reaches its heirs through any of its identifiers that is unaffected.
     let mut is_cut_off = BTreeMap::new();
     for one in &*opt_outs {
-        *is_cut_off
-            .entry(source(one.record.event_id, one))
-            .or_insert(true) &= has_ended(one) || is_unlinked(one);
+        *is_cut_off.entry(source(one.record.event_id, one)).or_insert(true) &=
+            has_ended(one) || is_unlinked(one);
     }
     opt_outs.retain(|one| {
         let is_lost = |id| is_unlinked(one) || is_cut_off.get(&source(id, one)) == Some(&true);
@@ -259,10 +239,7 @@ impl OptOut {
         });
         let is_inherited = matches!(event.derivation, None | Some(Derivation::Inherited));
         Some(Self {
-            subject: SubjectToken {
-                role: TokenRole::Primary,
-                ..subject.clone()
-            },
+            subject: SubjectToken { role: TokenRole::Primary, ..subject.clone() },
             revoked: revoked.map(|(purpose, _)| purpose).collect(),
             source: event.follows.filter(|_| is_inherited),
             import_id: event.list.as_ref().and_then(|list| list.import_id),
@@ -272,11 +249,7 @@ impl OptOut {
     }
 
     fn list(&self) -> &str {
-        let own = self
-            .record
-            .list
-            .as_ref()
-            .filter(|list| !list.is_qualified());
+        let own = self.record.list.as_ref().filter(|list| !list.is_qualified());
         own.map_or(RECOVERED_LIST, ListName::as_str)
     }
 
@@ -339,9 +312,7 @@ pub fn rebase(
     namespace: &Namespace,
     subject: &mut SubjectToken,
 ) {
-    let parent = cluster
-        .parent(namespace)
-        .filter(|(_, name)| parents.get(namespace) == Some(name));
+    let parent = cluster.parent(namespace).filter(|(_, name)| parents.get(namespace) == Some(name));
     *subject = match parent.zip(subject.parts().nth(1)) {
         Some(((index, _), token)) => subject.clone().with_parent(index, token),
         None => subject.without_parent(),

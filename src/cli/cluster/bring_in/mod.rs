@@ -58,15 +58,9 @@ impl BringInArgs {
                 Some(history) => (target::state(client).await?, history),
                 None => Default::default(),
             };
-            let cluster = Box::new(Cluster {
-                client,
-                state,
-                parents,
-            });
-            self.replay_spool(&spool, shared, &cluster, &mut report)
-                .await?;
-            self.replay_replaced(files, &spool, &cluster, &mut report)
-                .await?;
+            let cluster = Box::new(Cluster { client, state, parents });
+            self.replay_spool(&spool, shared, &cluster, &mut report).await?;
+            self.replay_replaced(files, &spool, &cluster, &mut report).await?;
         }
         report.show(&self.folder, session)
     }
@@ -95,10 +89,7 @@ impl BringInArgs {
         report: &mut ReplayReport,
     ) -> Result<Option<(Parents, Revision)>, Failure> {
         let Some(head) = target::head(client).await? else {
-            if StoppedNode::HISTORY
-                .iter()
-                .any(|name| self.folder.join(name).exists())
-            {
+            if StoppedNode::HISTORY.iter().any(|name| self.folder.join(name).exists()) {
                 report.unreadable.push(
                     "cannot compare the committed opt-outs with the cluster: run this command \
                      again with the permissions `backup`, `cluster`, `import` and `opt_out`"
@@ -121,10 +112,7 @@ impl BringInArgs {
         } else if !node.errors.is_empty() && !has_diverged && trusts_raft {
             report.is_replicated = target::has_replicated(client, &node, &head).await?;
         }
-        let errors = node
-            .errors
-            .drain(..)
-            .map(|error| error.with_data_dir(&self.folder));
+        let errors = node.errors.drain(..).map(|error| error.with_data_dir(&self.folder));
         report.unreadable = errors.map(|error| error.summary()).collect();
         let parent = |child: &Namespace| Some((child.clone(), node.state.parent(child)?.1));
         let parents = node.state.namespaces().filter_map(parent).collect();

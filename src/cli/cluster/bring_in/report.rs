@@ -74,11 +74,7 @@ impl ReplayReport {
                 pluralize(self.outranked, "recovered opt-out")
             )
         });
-        warnings
-            .into_iter()
-            .flatten()
-            .map(str::to_owned)
-            .chain(outranked)
+        warnings.into_iter().flatten().map(str::to_owned).chain(outranked)
     }
 
     pub fn show(&self, directory: &Path, session: &Session) -> CommandResult {
@@ -91,11 +87,7 @@ impl ReplayReport {
         } else {
             format!("replayed {}", pluralize(self.replayed, "opt-out"))
         }];
-        lines.extend(
-            self.reasons
-                .iter()
-                .map(|reason| format!("rejected: {reason}")),
-        );
+        lines.extend(self.reasons.iter().map(|reason| format!("rejected: {reason}")));
         if self.remaining > 0 {
             lines.push(format!(
                 "could not replay {} from {directory}: fix the errors above and run this command \
@@ -118,10 +110,7 @@ impl ReplayReport {
         // Never truncate this list: a second run cannot print the spooled records.
         lines.extend(self.outranked_opt_outs.iter().map(|one| {
             let purposes = one.purposes.join("' --purpose '");
-            format!(
-                "  --namespace {} --token {} --purpose '{purposes}'",
-                one.namespace, one.token
-            )
+            format!("  --namespace {} --token {} --purpose '{purposes}'", one.namespace, one.token)
         }));
         let json = json!({
             "brought_in": self.replayed,

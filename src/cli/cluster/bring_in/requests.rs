@@ -47,9 +47,7 @@ pub async fn replay_in(
         signal: set.signal.into(),
         service: set.service.to_string(),
         expressed_at: set.expressed_at.or(requested_at).map(Millis::timestamp),
-        region: set
-            .region
-            .map_or_else(String::new, |region| region.to_string()),
+        region: set.region.map_or_else(String::new, |region| region.to_string()),
         ..SetOptOutRequest::default()
     };
     let purposes: Vec<String> = set.denied.iter().map(ToString::to_string).collect();
@@ -88,7 +86,5 @@ pub fn identifiers(tokens: &[SubjectToken]) -> Vec<Identifier> {
         let kind = tokens.first()?.identifier_type.as_str();
         Some(identifier::token(kind, SubjectToken::format_group(tokens)))
     };
-    SubjectToken::identifiers(tokens)
-        .filter_map(identifier)
-        .collect()
+    SubjectToken::identifiers(tokens).filter_map(identifier).collect()
 }

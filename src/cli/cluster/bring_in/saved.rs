@@ -42,10 +42,7 @@ struct Outcome {
 
 impl From<Vec<String>> for Outcome {
     fn from(reasons: Vec<String>) -> Self {
-        Self {
-            reasons,
-            outranked: Vec::new(),
-        }
+        Self { reasons, outranked: Vec::new() }
     }
 }
 
@@ -95,11 +92,7 @@ impl BringInArgs {
         let mut salvaged = salvage_replaced(&files).map_err(&unreadable)?;
         let commands = StoppedNode::replaced_commands(&files).map_err(unreadable)?;
         let has_imports = report.reject_imports(commands, &mut salvaged.opt_outs);
-        let bodies = salvaged
-            .opt_outs
-            .clone()
-            .into_iter()
-            .zip(std::iter::repeat(0));
+        let bodies = salvaged.opt_outs.clone().into_iter().zip(std::iter::repeat(0));
         let (accepted, result) = report.replay_all(cluster, bodies).await;
         result?;
         if salvaged.damaged_files.is_empty() && report.unreadable.is_empty() && !has_imports {
@@ -107,19 +100,15 @@ impl BringInArgs {
             let unwritable = Failure::file("write to", &self.folder);
             let mut moved = true;
             for (body, accepted) in salvaged.opt_outs.into_iter().zip(accepted) {
-                moved &= accepted
-                    || spool
-                        .append(&Proposal::internal(body))
-                        .map_err(&unwritable)?;
+                moved &=
+                    accepted || spool.append(&Proposal::internal(body)).map_err(&unwritable)?;
             }
             if moved {
                 ReplacedEntries::new(files).clear().map_err(unwritable)?;
             }
         }
         let damaged = salvaged.damaged_files.iter();
-        report
-            .damaged_files
-            .extend(damaged.map(|file| self.folder.join(file)));
+        report.damaged_files.extend(damaged.map(|file| self.folder.join(file)));
         Ok(())
     }
 }
@@ -208,9 +197,7 @@ impl Cluster<'_> {
         };
         let (mut reasons, mut outranked) = (Vec::new(), Vec::new());
         for identifier in SubjectToken::identifiers(tokens) {
-            let sent = self
-                .replay_at(at, after, &body, namespace, identifier)
-                .await?;
+            let sent = self.replay_at(at, after, &body, namespace, identifier).await?;
             outranked.extend(sent.outranked);
             reasons.extend(sent.reasons);
         }
@@ -231,13 +218,7 @@ impl Cluster<'_> {
     async fn replay_rows(&self, append: AppendRows) -> Result<Vec<String>, Error> {
         let (namespace, erased) = (&append.namespace, self.state.erased_subjects());
         let rows = append.rows.into_iter().filter_map(|saved| {
-            let ImportRow::OptOut {
-                mut tokens,
-                purposes,
-                expressed_at,
-                ..
-            } = saved
-            else {
+            let ImportRow::OptOut { mut tokens, purposes, expressed_at, .. } = saved else {
                 return None;
             };
             let erased_at = |token| erased.get(namespace, token).map(|erased| erased.at);
@@ -268,10 +249,7 @@ impl Cluster<'_> {
         tokens: &[SubjectToken],
     ) -> Result<Outcome, Error> {
         let tokens = self.rebased(namespace, tokens);
-        let linked = self
-            .state
-            .identifiers(namespace, &tokens)
-            .unwrap_or_default();
+        let linked = self.state.identifiers(namespace, &tokens).unwrap_or_default();
         let (earlier, others): (Vec<_>, Vec<_>) = linked
             .iter()
             .chain([&tokens])
@@ -280,9 +258,7 @@ impl Cluster<'_> {
             .map(|(_, record)| record)
             .filter(|record| record.change == Change::OptIn)
             .partition(|record| record.revision <= after);
-        let at = earlier
-            .iter()
-            .fold(at, |at, record| at.max(Millis(record.stated_at.0 + 1)));
+        let at = earlier.iter().fold(at, |at, record| at.max(Millis(record.stated_at.0 + 1)));
         let has_opted_in = others.iter().any(|record| record.stated_at > at);
         let purposes = match body {
             _ if !has_opted_in => {
@@ -290,27 +266,14 @@ impl Cluster<'_> {
                 return sent.await.map(Outcome::from);
             }
             Body::SetPreference(set) => set.denied.clone(),
-            _ => self
-                .state
-                .namespace_signal_purposes(namespace)
-                .unwrap_or_default(),
+            _ => self.state.namespace_signal_purposes(namespace).unwrap_or_default(),
         };
-        let rows = purposes
-            .chunks(1)
-            .map(|purpose| row(&tokens, purpose, Some(at)));
-        let reasons = committed::append(
-            self.client,
-            namespace,
-            RECOVERED_LIST,
-            rows.collect(),
-            false,
-        )
-        .await?;
+        let rows = purposes.chunks(1).map(|purpose| row(&tokens, purpose, Some(at)));
+        let reasons =
+            committed::append(self.client, namespace, RECOVERED_LIST, rows.collect(), false)
+                .await?;
         let outranked = committed::outranked(&self.state, namespace, &tokens, &purposes, at);
-        Ok(Outcome {
-            reasons,
-            outranked: outranked.into_iter().collect(),
-        })
+        Ok(Outcome { reasons, outranked: outranked.into_iter().collect() })
     }
 
     fn rebased(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Vec<SubjectToken> {

@@ -30,8 +30,7 @@ pub async fn head(client: &Client) -> Result<Option<StateHead>, Failure> {
         first => first?,
     };
     let head = first.and_then(|part| part.head);
-    head.map(Some)
-        .ok_or_else(|| Failure::other("the cluster sent its state without a header"))
+    head.map(Some).ok_or_else(|| Failure::other("the cluster sent its state without a header"))
 }
 
 /// Downloads the state. A download that restarts fails the verification of the state's hash.
@@ -98,7 +97,5 @@ pub async fn has_replicated(
     };
     let id = refrain_base::NodeId(identity.node_id).to_string();
     let members = client.cluster_status().await.map_err(failure)?.members;
-    Ok(!members
-        .iter()
-        .any(|member| member.node_id == id && member.reachable))
+    Ok(!members.iter().any(|member| member.node_id == id && member.reachable))
 }

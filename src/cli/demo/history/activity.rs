@@ -34,9 +34,7 @@ pub struct Activity {
 }
 
 fn customer(days_ago: u64, number: u64) -> Vec<Identifier> {
-    vec![identifier::email(format!(
-        "customer-{days_ago}-{number}@example.com"
-    ))]
+    vec![identifier::email(format!("customer-{days_ago}-{number}@example.com"))]
 }
 
 fn strings(names: &[&str]) -> Vec<String> {
@@ -70,10 +68,9 @@ impl Activity {
             40 => self.import_and_undo().await?,
             12 => self.recall().await?,
             3 => self.flap().await?,
-            0 => drop(
-                self.propose("sale", "data-export", "Finish a delayed partner export")
-                    .await?,
-            ),
+            0 => {
+                drop(self.propose("sale", "data-export", "Finish a delayed partner export").await?)
+            }
             _ => {}
         }
         Ok(())
@@ -82,11 +79,7 @@ impl Activity {
     /// Records one person's request.
     async fn request(&self, days_ago: u64, number: u64) -> Result<(), Error> {
         let mut random = StdRng::seed_from_u64(days_ago << 8 | number);
-        let namespace = if random.random_ratio(1, 6) {
-            "outlet"
-        } else {
-            "default"
-        };
+        let namespace = if random.random_ratio(1, 6) { "outlet" } else { "default" };
         let mut request = v1::SetOptOutRequest {
             namespace: namespace.to_owned(),
             identifiers: customer(days_ago, number),
@@ -169,10 +162,7 @@ impl Activity {
             };
             let mut reports = Vec::new();
             for (check, allowed) in checks.into_iter().zip(results) {
-                reports.push(report(
-                    check.identifiers,
-                    split_decision(allowed)?.1.decision_id,
-                ));
+                reports.push(report(check.identifiers, split_decision(allowed)?.1.decision_id));
             }
             match (service, days_ago) {
                 ("old-crm", 2) => {
@@ -202,10 +192,7 @@ impl Activity {
                 expressed_at: None,
             },
         });
-        let header = v1::ImportHeader {
-            list: list.to_owned(),
-            ..Default::default()
-        };
+        let header = v1::ImportHeader { list: list.to_owned(), ..Default::default() };
         let import = self.support.import(header, stream::iter(rows), |_| {});
         Ok(import.await?.import_id)
     }
@@ -216,17 +203,13 @@ impl Activity {
             import_id: self.import("trade-show", 85).await?,
         };
         let proposal = v1::ProposeChangeRequest {
-            change: Some(v1::PendingChange {
-                change: Some(Change::UndoImport(undo)),
-            }),
+            change: Some(v1::PendingChange { change: Some(Change::UndoImport(undo)) }),
             reason: "The file contained subscribers, not opt-outs".to_owned(),
             ..Default::default()
         };
         let proposed = self.support.propose_change(proposal).await?;
-        let approval = v1::ApproveChangeRequest {
-            change_id: proposed.change_id,
-            ..Default::default()
-        };
+        let approval =
+            v1::ApproveChangeRequest { change_id: proposed.change_id, ..Default::default() };
         self.officer.approve_change(approval).await.map(drop)
     }
 
@@ -249,10 +232,8 @@ impl Activity {
 
     async fn recall(&self) -> Result<(), Error> {
         let proposed = self.propose("marketing.email", "newsletter", "Product recall notice");
-        let approval = v1::ApproveOverrideRequest {
-            override_id: proposed.await?,
-            ..Default::default()
-        };
+        let approval =
+            v1::ApproveOverrideRequest { override_id: proposed.await?, ..Default::default() };
         self.officer.approve_override(approval).await.map(drop)
     }
 

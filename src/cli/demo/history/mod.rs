@@ -70,9 +70,7 @@ pub async fn record(
         entropy: Arc::new(SystemEntropy),
         disk: Disk::open(&node.data, false, &SystemEntropy).map_err(failed)?,
     };
-    let running = refrain_server::start(config, dependencies)
-        .await
-        .map_err(failed)?;
+    let running = refrain_server::start(config, dependencies).await.map_err(failed)?;
     node.client = running.client_address.to_string();
     node.peer = running.peer_address.to_string();
 
@@ -102,10 +100,7 @@ pub async fn record(
         }
         sleep(Duration::from_millis(10)).await;
     }
-    task.done(
-        "sample history recorded",
-        format!("{DAYS} days of made-up activity"),
-    )
+    task.done("sample history recorded", format!("{DAYS} days of made-up activity"))
 }
 
 /// Returns a configuration file with the principals that appear in the history.

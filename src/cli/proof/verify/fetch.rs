@@ -43,9 +43,7 @@ impl LogToken {
         let is_server = |node: HttpEndpoint| {
             (node.host, node.encrypted) == (server.host.clone(), server.encrypted)
         };
-        let mut nodes = endpoints
-            .iter()
-            .filter_map(|endpoint| HttpEndpoint::parse(endpoint).ok());
+        let mut nodes = endpoints.iter().filter_map(|endpoint| HttpEndpoint::parse(endpoint).ok());
         if client.token_file.is_some() || nodes.any(is_server) {
             return Ok(Self::Token(token));
         }
@@ -79,15 +77,8 @@ impl TileClient {
                 "invalid log URL `{url}`: {error}; expected http://HOST:PORT or https://HOST:PORT"
             ))
         })?;
-        let server = HttpEndpoint {
-            trust: client.trust()?,
-            ..server
-        };
-        Ok(Self {
-            bearer: LogToken::for_server(&server, client)?,
-            timeout: client.timeout,
-            server,
-        })
+        let server = HttpEndpoint { trust: client.trust()?, ..server };
+        Ok(Self { bearer: LogToken::for_server(&server, client)?, timeout: client.timeout, server })
     }
 
     /// Fetches the latest checkpoint. Checkpoints are public, so no access token is sent.
@@ -98,9 +89,7 @@ impl TileClient {
 
     /// Fetches `path`, relative to the log's URL. Fails if the response exceeds `max_bytes`.
     pub async fn get(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, Failure> {
-        self.fetch(path, max_bytes, &self.bearer)
-            .await?
-            .ok_or_else(|| self.not_found(path))
+        self.fetch(path, max_bytes, &self.bearer).await?.ok_or_else(|| self.not_found(path))
     }
 
     /// Fetches an entry bundle, or its redacted form if events were removed from it.
@@ -109,9 +98,7 @@ impl TileClient {
             return Ok(bundle);
         }
         let redacted = path.replacen(path::ENTRIES, path::REDACTED, 1);
-        self.fetch(&redacted, max_bytes, &self.bearer)
-            .await?
-            .ok_or_else(|| self.not_found(path))
+        self.fetch(&redacted, max_bytes, &self.bearer).await?.ok_or_else(|| self.not_found(path))
     }
 
     fn not_found(&self, path: &str) -> Failure {
@@ -134,18 +121,17 @@ impl TileClient {
             LogToken::Withheld | LogToken::None => None,
         };
         let response = self.server.send(path, token, None, max_bytes, self.timeout);
-        let (status, body) = response
-            .await
-            .map_err(|error| Failure::unavailable(message(&error)))?;
+        let (status, body) =
+            response.await.map_err(|error| Failure::unavailable(message(&error)))?;
         match status {
             StatusCode::OK => Ok(Some(body)),
             StatusCode::NOT_FOUND => Ok(None),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 Err(Failure::rejected(message("access denied")).advise(bearer.advice(host)))
             }
-            status => Err(Failure::unavailable(message(&format!(
-                "unexpected HTTP status {status}"
-            )))),
+            status => {
+                Err(Failure::unavailable(message(&format!("unexpected HTTP status {status}"))))
+            }
         }
     }
 }

@@ -41,11 +41,7 @@ pub async fn verify(
     if let Some(older) = &since {
         verify_consistency(&log, older, &newer).await?;
     }
-    let removed = if args.all {
-        Some(verify_entries(&log, &newer, keys).await?)
-    } else {
-        None
-    };
+    let removed = if args.all { Some(verify_entries(&log, &newer, keys).await?) } else { None };
     if let Some(path) = &args.save {
         save(path, &signed)?;
     }
@@ -80,9 +76,7 @@ fn save(path: &Path, signed: &str) -> Result<(), Failure> {
     } else {
         atomic_file::replace(path, signed.as_bytes())
     };
-    saved
-        .map_err(Failure::file("write", path))
-        .map_err(|failure| failure.with_status(exit::FAILED))
+    saved.map_err(Failure::file("write", path)).map_err(|failure| failure.with_status(exit::FAILED))
 }
 
 /// Builds a Merkle consistency proof from the log's tiles, and verifies that `newer` extends
@@ -185,19 +179,12 @@ async fn extend(
     for number in known / WIDTH..checkpoint.size.div_ceil(WIDTH) {
         let width = (checkpoint.size - number * WIDTH).min(WIDTH);
         let width = u16::try_from(width).unwrap_or(256);
-        let bundle = Resource {
-            level: None,
-            number,
-            width,
-        };
+        let bundle = Resource { level: None, number, width };
         let path = bundle.path();
         let bytes = log.bundle(&path, MAX_BUNDLE_BYTES).await?;
         let entries = tiles::entries(&bytes, width)
             .ok_or_else(|| tampered(&format!("{path} does not contain {width} complete events")))?;
-        for (_, entry) in (number * WIDTH..)
-            .zip(entries)
-            .filter(|(index, _)| *index >= known)
-        {
+        for (_, entry) in (number * WIDTH..).zip(entries).filter(|(index, _)| *index >= known) {
             removals.push(entry);
             for tile in tree.push(tiles::entry_hash(entry)) {
                 verify_tile(log, tile).await?;
@@ -208,9 +195,7 @@ async fn extend(
         verify_tile(log, tile).await?;
     }
     if tree.root() != checkpoint.root {
-        return Err(tampered(
-            "the downloaded events do not hash to the signed root",
-        ));
+        return Err(tampered("the downloaded events do not hash to the signed root"));
     }
     Ok(())
 }
@@ -230,10 +215,7 @@ impl RemovalCheck {
             self.removed += 1;
             self.unauthorized.insert(self.revision);
         } else if !self.unauthorized.is_empty()
-            && let Ok(Event {
-                detail: Detail::Removal(removal),
-                ..
-            }) = Event::decode(entry)
+            && let Ok(Event { detail: Detail::Removal(removal), .. }) = Event::decode(entry)
         {
             for revision in &removal.revisions {
                 self.unauthorized.remove(revision);
@@ -247,9 +229,7 @@ async fn verify_tile(log: &TileClient, (tile, expected): Tile) -> Result<(), Fai
         return Ok(());
     }
     let path = tile.path();
-    Err(tampered(&format!(
-        "the hashes in {path} do not match the downloaded events"
-    )))
+    Err(tampered(&format!("the hashes in {path} do not match the downloaded events")))
 }
 
 fn tampered(detail: &str) -> Failure {
@@ -277,10 +257,7 @@ fn show(
     };
     let mut lines = vec![format!("{}  {summary}", paint.text(Good, "verified"))];
     if removed.is_some() {
-        lines.push(paint.field(
-            "events",
-            "all events and Merkle tree tiles match the signed root",
-        ));
+        lines.push(paint.field("events", "all events and Merkle tree tiles match the signed root"));
     }
     if let Some(removed) = removed.filter(|removed| *removed > 0) {
         let text = format!(

@@ -46,21 +46,11 @@ pub struct VerifyArgs {
 
     /// File containing an earlier checkpoint; verifies that the journal has only been appended to
     /// since that checkpoint
-    #[arg(
-        long,
-        value_name = "FILE",
-        requires = "log",
-        conflicts_with = "receipt"
-    )]
+    #[arg(long, value_name = "FILE", requires = "log", conflicts_with = "receipt")]
     since: Option<PathBuf>,
 
     /// Save the verified checkpoint to this file for the next run; may be the same file as --since
-    #[arg(
-        long,
-        value_name = "FILE",
-        requires = "log",
-        conflicts_with = "receipt"
-    )]
+    #[arg(long, value_name = "FILE", requires = "log", conflicts_with = "receipt")]
     save: Option<PathBuf>,
 
     /// Also download every event and recompute all hashes
@@ -72,9 +62,8 @@ impl VerifyArgs {
     fn keys(&self) -> Result<VerifierKeys, Failure> {
         let mut keys: Vec<KnownKey> = Vec::new();
         for text in &self.key {
-            let key: VerifierKey = text
-                .parse()
-                .map_err(|error| Failure::usage(format!("--key: {error}")))?;
+            let key: VerifierKey =
+                text.parse().map_err(|error| Failure::usage(format!("--key: {error}")))?;
             keys.push(key.into());
         }
         if let Some(path) = &self.keys {
@@ -117,10 +106,7 @@ impl VerifyArgs {
 fn unverified(subject: impl std::fmt::Display, error: impl std::fmt::Display) -> Failure {
     let failure = Failure::other(format!("cannot verify {subject}: {error}"));
     // The errors of receipts and dossiers retain only the text of their cause.
-    if !error
-        .to_string()
-        .contains(&NoteInvalid::SignedByNobodyKnown.to_string())
-    {
+    if !error.to_string().contains(&NoteInvalid::SignedByNobodyKnown.to_string()) {
         return failure;
     }
     failure.advise(

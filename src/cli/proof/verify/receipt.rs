@@ -20,11 +20,7 @@ pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResul
     let bytes = std::fs::read(path).map_err(Failure::file("read", path))?;
     let verified = signed_file::verify(&bytes, keys, UNPACKED_BYTES_MAX)
         .map_err(|error| super::unverified(path.display(), error))?;
-    let VerifiedReceipt {
-        event,
-        checkpoint,
-        key,
-    } = match verified {
+    let VerifiedReceipt { event, checkpoint, key } = match verified {
         VerifiedFile::Receipt(receipt) => *receipt,
         VerifiedFile::Document(document, attachments) => {
             return show_document(&document, attachments.as_ref(), output);
@@ -35,10 +31,8 @@ pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResul
     let paint = output.paint;
     let recorded = paint.text(Good, "recorded");
     let kind = document["refrain:event"]["kind"].as_str();
-    let mut lines = vec![format!(
-        "{recorded}  {}",
-        describe_event(&event, kind.unwrap_or_default())
-    )];
+    let mut lines =
+        vec![format!("{recorded}  {}", describe_event(&event, kind.unwrap_or_default()))];
     let namespace = event.namespace.as_ref();
     lines.extend(namespace.map(|namespace| paint.field("namespace", namespace)));
     for token in &event.tokens {
@@ -46,11 +40,7 @@ pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResul
         let kind = subject.identifier_type.as_str();
         lines.push(paint.field(kind, subject.token));
     }
-    let journal = format!(
-        "{} with {} events",
-        checkpoint.origin,
-        group_digits(checkpoint.size)
-    );
+    let journal = format!("{} with {} events", checkpoint.origin, group_digits(checkpoint.size));
     lines.extend([
         paint.field("event", event.id),
         paint.field("revision", group_digits(event.revision)),
@@ -77,9 +67,7 @@ fn show_document(
 ) -> CommandResult {
     let paint = output.paint;
     let summary = verified.summary.iter();
-    let summary: Vec<_> = summary
-        .map(|(name, value)| (name.to_lowercase(), value))
-        .collect();
+    let summary: Vec<_> = summary.map(|(name, value)| (name.to_lowercase(), value)).collect();
     let finding = match attachments {
         Some(attachments) => {
             let receipts = pluralize(attachments.receipts as u64, "receipt");
@@ -113,9 +101,7 @@ fn describe_event(event: &Event, kind: &str) -> String {
     let changes = event.changes();
     if changes.is_empty() {
         let purposes: Vec<String> = event.purposes.iter().map(ToString::to_string).collect();
-        return format!("{kind} {}", purposes.join(", "))
-            .trim_end()
-            .to_owned();
+        return format!("{kind} {}", purposes.join(", ")).trim_end().to_owned();
     }
     let purposes_with = |expected: Change| {
         let matching = changes.iter().filter(|(_, change)| *change == expected);
@@ -126,14 +112,10 @@ fn describe_event(event: &Event, kind: &str) -> String {
         Signal::Unconfirmed => "asked to opt in to",
         _ => "opted out of",
     };
-    let parts = [
-        (denial, purposes_with(Change::OptOut)),
-        ("opted in to", purposes_with(Change::OptIn)),
-    ];
+    let parts =
+        [(denial, purposes_with(Change::OptOut)), ("opted in to", purposes_with(Change::OptIn))];
     let parts = parts.into_iter().filter(|(_, names)| !names.is_empty());
-    let parts: Vec<String> = parts
-        .map(|(action, names)| format!("{action} {names}"))
-        .collect();
+    let parts: Vec<String> = parts.map(|(action, names)| format!("{action} {names}")).collect();
     parts.join("; ")
 }
 

@@ -83,10 +83,8 @@ impl Executor<'_> {
                 return self.propose(Change::Purpose(purpose.clone())).await;
             }
             Action::AddPurpose(purpose) | Action::UpdatePurpose(purpose) => {
-                let request = PutPurposeRequest {
-                    purpose: Some(purpose.clone()),
-                    ..Default::default()
-                };
+                let request =
+                    PutPurposeRequest { purpose: Some(purpose.clone()), ..Default::default() };
                 let change = Change::Purpose(purpose.clone());
                 (client.put_purpose(request).await.map(drop), Some(change))
             }
@@ -105,17 +103,11 @@ impl Executor<'_> {
             }
             Action::AddNamespace => (client.add_namespace(&name).await.map(drop), None),
             Action::RemovePurpose => {
-                let request = RemovePurposeRequest {
-                    purpose: name,
-                    ..Default::default()
-                };
+                let request = RemovePurposeRequest { purpose: name, ..Default::default() };
                 (client.remove_purpose(request).await.map(drop), None)
             }
             Action::RemoveNamespace => {
-                let request = RemoveNamespaceRequest {
-                    namespace: name,
-                    ..Default::default()
-                };
+                let request = RemoveNamespaceRequest { namespace: name, ..Default::default() };
                 (client.remove_namespace(request).await.map(drop), None)
             }
         };
@@ -129,26 +121,15 @@ impl Executor<'_> {
 
     /// Proposes a change, unless the same change already awaits approval.
     async fn propose(&self, change: Change) -> Result<Outcome, Error> {
-        let change = Some(PendingChange {
-            change: Some(change),
-        });
+        let change = Some(PendingChange { change: Some(change) });
         let mut pending = self.client.pending_changes().await?.changes.into_iter();
         if let Some(same) = pending.rfind(|pending| pending.change == change) {
-            return Ok(Outcome::Proposed {
-                id: same.change_id,
-                reason: same.reason,
-            });
+            return Ok(Outcome::Proposed { id: same.change_id, reason: same.reason });
         }
-        let request = ProposeChangeRequest {
-            change,
-            reason: self.reason.to_owned(),
-            ..Default::default()
-        };
+        let request =
+            ProposeChangeRequest { change, reason: self.reason.to_owned(), ..Default::default() };
         let response = self.client.propose_change(request).await?;
-        Ok(Outcome::Proposed {
-            id: response.change_id,
-            reason: self.reason.to_owned(),
-        })
+        Ok(Outcome::Proposed { id: response.change_id, reason: self.reason.to_owned() })
     }
 }
 

@@ -105,18 +105,11 @@ impl From<&Purpose> for PurposeEntry {
     fn from(purpose: &Purpose) -> Self {
         let description = Some(purpose.description.clone());
         if purpose.essential {
-            return Self {
-                description,
-                essential: Some(true),
-                ..Self::default()
-            };
+            return Self { description, essential: Some(true), ..Self::default() };
         }
         let regions = purpose.regions.iter().map(|default| {
-            let decision = if default.deny {
-                DefaultDecision::Deny
-            } else {
-                DefaultDecision::Allow
-            };
+            let decision =
+                if default.deny { DefaultDecision::Deny } else { DefaultDecision::Allow };
             (default.region.clone(), decision)
         });
         Self {

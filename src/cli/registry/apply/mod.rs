@@ -110,11 +110,7 @@ impl ApplyArgs {
                 reason: &self.reason,
             };
             interruption = executor.run(&mut results).await.err();
-            warnings.extend(
-                results
-                    .iter()
-                    .filter_map(|row| unused_reason(row, &self.reason)),
-            );
+            warnings.extend(results.iter().filter_map(|row| unused_reason(row, &self.reason)));
         }
 
         let (status, summary) = match interruption {
@@ -129,9 +125,7 @@ impl ApplyArgs {
                 ..=MAX_NAMED => unlisted.join(", "),
                 count => format!("{count} entries (--output json lists them)"),
             };
-            lines.push(format!(
-                "not in the file, and kept without --prune: {names}"
-            ));
+            lines.push(format!("not in the file, and kept without --prune: {names}"));
         }
         lines.push(summary);
         let json = json!({
@@ -164,11 +158,8 @@ async fn warning(step: &Step, session: &Session) -> Option<String> {
             let mut alone = purpose.clone();
             // The purposes in this list may not exist yet.
             alone.also_denied_by.clear();
-            let request = PutPurposeRequest {
-                purpose: Some(alone),
-                dry_run: true,
-                ..Default::default()
-            };
+            let request =
+                PutPurposeRequest { purpose: Some(alone), dry_run: true, ..Default::default() };
             match session.client.put_purpose(request).await {
                 Ok(response) => {
                     let siblings = uncovered_siblings(purpose, &response.siblings).join(", ");
@@ -187,9 +178,9 @@ async fn warning(step: &Step, session: &Session) -> Option<String> {
                 )),
             }
         }
-        Action::RemovePurpose | Action::RemoveNamespace => Some(format!(
-            "removing {name} breaks the unsubscribe links that were sent for it"
-        )),
+        Action::RemovePurpose | Action::RemoveNamespace => {
+            Some(format!("removing {name} breaks the unsubscribe links that were sent for it"))
+        }
         _ => {
             let had_text = step.before.get("consent_text").is_some_and(|old| old != "");
             (had_text && step.after.get("consent_text").is_some_and(|new| new != ""))
@@ -274,11 +265,9 @@ fn summarize(results: &[(Step, Outcome)]) -> (u8, String) {
     let (status, count, state) = match failures.first() {
         Some(failure) => (failure.status, failures.len() as u64, "failed"),
         None if planned > 0 => (exit::ALARM, planned, "to apply"),
-        None if pending > 0 => (
-            exit::ALARM,
-            pending,
-            "pending; run the command again after approval",
-        ),
+        None if pending > 0 => {
+            (exit::ALARM, pending, "pending; run the command again after approval")
+        }
         None => return (exit::OK, "the cluster matches the file".to_owned()),
     };
     let changes = pluralize(count, "change");
@@ -298,9 +287,9 @@ fn as_text((step, outcome): &(Step, Outcome), paint: Paint) -> String {
     lines.extend(match outcome {
         Outcome::Planned => step.obstacle.map(|why| format!("  would fail: {why}")),
         Outcome::Applied => Some("  applied".to_owned()),
-        Outcome::Proposed { id, .. } => Some(format!(
-            "  proposed; another principal must run: refrain changes approve {id}"
-        )),
+        Outcome::Proposed { id, .. } => {
+            Some(format!("  proposed; another principal must run: refrain changes approve {id}"))
+        }
         Outcome::Waiting => Some("  not applied, because it depends on a proposal".to_owned()),
         Outcome::Failed(failure) => Some(failure.text().replacen("refrain:", "  failed:", 1)),
     });

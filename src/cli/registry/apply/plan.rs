@@ -157,20 +157,13 @@ impl Registry {
     }
 
     pub fn plan(&self, file: &RegistryFile, prune: bool) -> Result<Vec<Step>, Failure> {
-        let planner = Planner {
-            registry: self,
-            file,
-            prune,
-        };
+        let planner = Planner { registry: self, file, prune };
         let mut steps = Vec::new();
         for (name, entry) in &file.purpose {
             let invalid = |error| Failure::data(format!("purpose `{name}`: {error}"));
             steps.extend(planner.purpose(name, entry).map_err(invalid)?);
         }
-        let added = file
-            .namespace
-            .keys()
-            .filter(|name| !self.namespaces.contains_key(*name));
+        let added = file.namespace.keys().filter(|name| !self.namespaces.contains_key(*name));
         steps.extend(added.map(|name| Step::new(name, Action::AddNamespace)));
         for (name, entry) in &file.namespace {
             let invalid = |error| Failure::data(format!("namespace `{name}`: {error}"));
@@ -205,9 +198,7 @@ impl Planner<'_> {
         let Some(current) = current else {
             let after = fields(&PurposeEntry::from(&purpose));
             // New purposes that refer to each other are added first and completed by the next plan.
-            purpose
-                .also_denied_by
-                .retain(|other| !self.is_added_after(other, name));
+            purpose.also_denied_by.retain(|other| !self.is_added_after(other, name));
             let step = Step::new(name, Action::AddPurpose(purpose));
             return Ok(step.with_difference(&Fields::new(), &after));
         };
@@ -235,10 +226,7 @@ impl Planner<'_> {
         } else {
             Action::UpdatePurpose(purpose)
         };
-        let step = Step {
-            obstacle,
-            ..Step::new(name, action)
-        };
+        let step = Step { obstacle, ..Step::new(name, action) };
         Ok(step.with_difference(&before, &after))
     }
 
@@ -283,10 +271,7 @@ impl Planner<'_> {
                 None => Fields::new(),
             };
             let after = select(&update);
-            let step = Step {
-                obstacle,
-                ..Step::new(name, Action::Configure(update))
-            };
+            let step = Step { obstacle, ..Step::new(name, Action::Configure(update)) };
             steps.extend(step.with_difference(&before, &after));
         }
         Ok(steps)
@@ -355,11 +340,9 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
     let essential = entry.essential.or(kept.essential) == Some(true);
     if essential {
         if entry.default_deny.is_some() {
-            return Err(
-                "an essential purpose has no `default_deny`; remove the key, or set \
+            return Err("an essential purpose has no `default_deny`; remove the key, or set \
                 `essential = false`"
-                    .into(),
-            );
+                .into());
         }
         kept = PurposeEntry::default();
     }

@@ -31,16 +31,11 @@ fn events_invalidate_earlier_stamps_unless_known_harmless() {
     ];
     // Covers every defined kind and some undefined values.
     for kind in (0..=40).chain([77, i32::MAX, -1]) {
-        let harmless = harmless
-            .iter()
-            .any(|candidate| i32::from(*candidate) == kind);
+        let harmless = harmless.iter().any(|candidate| i32::from(*candidate) == kind);
         let mut ledger = live(time);
         ledger.observe(&event(11, kind, &[]), time.at(1)).unwrap();
         let result = check(&ledger, 10, 1, time.at(1));
-        let denied = NoGoAhead::RulesChanged {
-            revision: 10,
-            changed: 11,
-        };
+        let denied = NoGoAhead::RulesChanged { revision: 10, changed: 11 };
         if harmless {
             assert!(result.is_ok(), "{kind}");
         } else {

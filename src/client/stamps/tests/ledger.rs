@@ -62,21 +62,12 @@ fn token_change_invalidates_older_stamps() {
 #[test]
 fn malformed_event_token_invalidates_all_stamps() {
     let time = TestClock::new();
-    for malformed in [
-        "",
-        "1:",
-        "1:0f",
-        "x:0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f",
-        "0f0f",
-    ] {
+    for malformed in ["", "1:", "1:0f", "x:0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f", "0f0f"] {
         let mut ledger = live(time);
         let event = Seen::Event(Event {
             revision: 11,
             kind: EventKind::OptOut.into(),
-            tokens: vec![EventToken {
-                token: malformed.to_owned(),
-                ..EventToken::default()
-            }],
+            tokens: vec![EventToken { token: malformed.to_owned(), ..EventToken::default() }],
             ..Event::default()
         });
         ledger.observe(&event, time.at(1)).unwrap();
@@ -89,12 +80,8 @@ fn stamp_requires_recent_heartbeat_and_poll() {
     let time = TestClock::new();
     let mut ledger = live(time);
     assert_eq!(check(&ledger, 10, 1, time.at(3_000)), Ok(MAX_STALENESS));
-    let silent = |age| {
-        Err(NoGoAhead::Silent {
-            age: Duration::from_millis(age),
-            bound: MAX_STALENESS,
-        })
-    };
+    let silent =
+        |age| Err(NoGoAhead::Silent { age: Duration::from_millis(age), bound: MAX_STALENESS });
     assert_eq!(check(&ledger, 10, 1, time.at(3_001)), silent(3_001));
     // Heartbeats alone are not enough, because a partitioned node keeps sending them.
     ledger.observe(&heartbeat(10), time.at(3_000)).unwrap();
@@ -112,10 +99,7 @@ fn poll_age_is_measured_from_send_time() {
     ledger.observe(&heartbeat(10), time.at(5_000)).unwrap();
     // The poll was sent at 3 s, and its response arrives at 5 s.
     ledger.confirm(time.at(3_000), 10).unwrap();
-    assert_eq!(
-        check(&ledger, 10, 1, time.at(5_000)),
-        Ok(Duration::from_secs(2))
-    );
+    assert_eq!(check(&ledger, 10, 1, time.at(5_000)), Ok(Duration::from_secs(2)));
     assert!(check(&ledger, 10, 1, time.at(6_001)).is_err());
 }
 
@@ -126,9 +110,7 @@ fn lagging_watch_denies_stamps_until_caught_up() {
     // The cluster commits an opt-out, but the watched node is partitioned and misses it.
     for second in 1..=4 {
         ledger.confirm(time.at(second * 1_000), 11).unwrap();
-        ledger
-            .observe(&heartbeat(10), time.at(second * 1_000))
-            .unwrap();
+        ledger.observe(&heartbeat(10), time.at(second * 1_000)).unwrap();
     }
     assert!(check(&ledger, 10, 1, time.at(4_000)).is_err());
     assert!(ledger.is_behind(time.at(4_001)) && !ledger.is_behind(time.at(4_000)));
@@ -136,10 +118,7 @@ fn lagging_watch_denies_stamps_until_caught_up() {
     // subjects are accepted, and the reported age is the time since the last poll.
     ledger.observe(&opt_out(11, 1), time.at(4_500)).unwrap();
     assert!(check(&ledger, 10, 1, time.at(4_500)).is_err());
-    assert_eq!(
-        check(&ledger, 10, 2, time.at(4_500)),
-        Ok(Duration::from_millis(500))
-    );
+    assert_eq!(check(&ledger, 10, 2, time.at(4_500)), Ok(Duration::from_millis(500)));
     assert!(!ledger.is_behind(time.at(60_000)));
 }
 
@@ -152,9 +131,7 @@ fn pending_polls_are_bounded() {
     }
     assert!(check(&ledger, 10, 1, time.at(3_001)).is_err());
     for revision in 11..=1_010 {
-        ledger
-            .observe(&opt_out(revision, 9), time.at(1_000))
-            .unwrap();
+        ledger.observe(&opt_out(revision, 9), time.at(1_000)).unwrap();
     }
     // The watch has now reached the revision that the last poll returned, so the age is measured
     // from that poll.
@@ -181,15 +158,9 @@ fn interrupted_watch_denies_stamps_until_reconfirmed() {
 fn stamps_outside_watched_range_are_denied() {
     let time = TestClock::new();
     let mut ledger = live(time);
-    let before = NoGoAhead::BeforeTheWatch {
-        revision: 9,
-        began: 10,
-    };
+    let before = NoGoAhead::BeforeTheWatch { revision: 9, began: 10 };
     assert_eq!(check(&ledger, 9, 1, time.at(0)), Err(before));
-    let after = NoGoAhead::NotReached {
-        revision: 11,
-        seen: 10,
-    };
+    let after = NoGoAhead::NotReached { revision: 11, seen: 10 };
     assert_eq!(check(&ledger, 11, 1, time.at(0)), Err(after));
     ledger.observe(&opt_out(11, 2), time.at(1)).unwrap();
     assert!(check(&ledger, 11, 1, time.at(1)).is_ok());
@@ -212,10 +183,7 @@ fn revision_gaps_duplicates_and_regressions_are_detected() {
         heartbeat(11),
         Seen::Synced(10),
     ] {
-        assert!(
-            live(time).observe(&invalid, time.at(1)).is_err(),
-            "{invalid:?}"
-        );
+        assert!(live(time).observe(&invalid, time.at(1)).is_err(), "{invalid:?}");
     }
     let mut ledger = live(time);
     ledger.confirm(time.at(1), 12).unwrap();
@@ -246,38 +214,27 @@ fn stamps_older_than_evicted_change_are_denied() {
     let many = 10 + CAPACITY as u64;
     for revision in 11..=many {
         let number = u8::try_from(revision).unwrap();
-        ledger
-            .observe(&opt_out(revision, number), time.at(1))
-            .unwrap();
+        ledger.observe(&opt_out(revision, number), time.at(1)).unwrap();
     }
     ledger.confirm(time.at(1), many).unwrap();
     assert!(check(&ledger, 10, 1, time.at(1)).is_ok());
     // One more change evicts the oldest one. The ledger can no longer determine which subject the
     // evicted change affected, so it denies every stamp issued before that change.
     ledger.observe(&opt_out(many + 1, 200), time.at(1)).unwrap();
-    let denied = NoGoAhead::Forgotten {
-        revision: 10,
-        forgotten: 11,
-    };
+    let denied = NoGoAhead::Forgotten { revision: 10, forgotten: 11 };
     assert_eq!(check(&ledger, 10, 1, time.at(1)), Err(denied));
     assert!(check(&ledger, 11, 11, time.at(1)).is_ok());
     assert!(check(&ledger, 11, 12, time.at(1)).is_err());
 
     // Changes are also evicted by age, as measured by either clock.
     let later = u64::try_from(limits::STAMP_CHANGE_RETENTION.as_millis()).unwrap() + 2;
-    let asleep = Moment {
-        monotonic: time.at(1).monotonic,
-        ..time.at(later)
-    };
+    let asleep = Moment { monotonic: time.at(1).monotonic, ..time.at(later) };
     for moment in [time.at(later), asleep] {
         let mut ledger = live(time);
         ledger.observe(&opt_out(11, 1), time.at(1)).unwrap();
         ledger.observe(&opt_out(12, 2), moment).unwrap();
         ledger.confirm(moment, 12).unwrap();
-        assert!(matches!(
-            check(&ledger, 10, 3, moment),
-            Err(NoGoAhead::Forgotten { .. })
-        ));
+        assert!(matches!(check(&ledger, 10, 3, moment), Err(NoGoAhead::Forgotten { .. })));
         assert!(check(&ledger, 11, 1, moment).is_ok());
         assert!(check(&ledger, 11, 2, moment).is_err());
     }
@@ -295,10 +252,7 @@ fn eviction_keeps_later_change_to_same_token() {
     ledger.observe(&opt_out(last + 1, 1), time.at(1)).unwrap();
     ledger.confirm(time.at(1), last + 1).unwrap();
     // The first change to token 1 is evicted, but its latest change is retained.
-    let denied = NoGoAhead::SubjectChanged {
-        revision: last,
-        changed: last + 1,
-    };
+    let denied = NoGoAhead::SubjectChanged { revision: last, changed: last + 1 };
     assert_eq!(check(&ledger, last, 1, time.at(1)), Err(denied));
 }
 
@@ -307,21 +261,12 @@ fn staleness_is_detected_despite_suspend_or_clock_jump() {
     let time = TestClock::new();
     let ledger = live(time);
     // Simulate a suspend, during which only the wall clock advances.
-    let asleep = Moment {
-        monotonic: time.at(10).monotonic,
-        ..time.at(60_000)
-    };
+    let asleep = Moment { monotonic: time.at(10).monotonic, ..time.at(60_000) };
     assert!(check(&ledger, 10, 1, asleep).is_err());
     // The wall clock is set back while the monotonic clock advances.
-    let back = Moment {
-        wall: Millis(START_MS - 3_600_000),
-        ..time.at(3_001)
-    };
+    let back = Moment { wall: Millis(START_MS - 3_600_000), ..time.at(3_001) };
     assert!(check(&ledger, 10, 1, back).is_err());
-    let back = Moment {
-        wall: Millis(START_MS - 3_600_000),
-        ..time.at(10)
-    };
+    let back = Moment { wall: Millis(START_MS - 3_600_000), ..time.at(10) };
     assert!(check(&ledger, 10, 1, back).is_ok());
 }
 

@@ -39,11 +39,7 @@ impl TestClock {
 }
 
 fn ledger(dense: bool) -> Ledger {
-    Ledger::new(LedgerOptions {
-        max_staleness: MAX_STALENESS,
-        capacity: CAPACITY,
-        dense,
-    })
+    Ledger::new(LedgerOptions { max_staleness: MAX_STALENESS, capacity: CAPACITY, dense })
 }
 
 fn token(number: u8) -> String {
@@ -56,12 +52,7 @@ fn event(revision: u64, kind: i32, tokens: &[u8]) -> Seen {
         token: token(number),
         previous_revision: 0,
     });
-    Seen::Event(Event {
-        revision,
-        kind,
-        tokens: tokens.collect(),
-        ..Event::default()
-    })
+    Seen::Event(Event { revision, kind, tokens: tokens.collect(), ..Event::default() })
 }
 
 fn opt_out(revision: u64, number: u8) -> Seen {
@@ -69,17 +60,11 @@ fn opt_out(revision: u64, number: u8) -> Seen {
 }
 
 fn heartbeat(revision: u64) -> Seen {
-    Seen::Heartbeat(Heartbeat {
-        revision,
-        sent_at: None,
-    })
+    Seen::Heartbeat(Heartbeat { revision, sent_at: None })
 }
 
 fn interrupted() -> Seen {
-    Seen::Interrupted {
-        why: "simulated failure".to_owned(),
-        from_the_start: false,
-    }
+    Seen::Interrupted { why: "simulated failure".to_owned(), from_the_start: false }
 }
 
 /// Returns a ledger whose watch started at revision 10 and is live at 0 ms.

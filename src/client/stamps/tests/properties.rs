@@ -32,10 +32,8 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let commit = (
-        prop_oneof![8 => 2..=3_i32, 2 => 0..=26_i32],
-        proptest::collection::vec(0..4_u8, 0..3),
-    );
+    let commit =
+        (prop_oneof![8 => 2..=3_i32, 2 => 0..=26_i32], proptest::collection::vec(0..4_u8, 0..3));
     let step = prop_oneof![
         4 => commit.prop_map(|(kind, tokens)| Step::Commit(kind, tokens)),
         6 => Just(Step::Deliver),
@@ -134,11 +132,7 @@ proptest! {
 }
 
 fn options() -> LedgerOptions {
-    LedgerOptions {
-        max_staleness: Duration::from_secs(3),
-        capacity: 0,
-        dense: true,
-    }
+    LedgerOptions { max_staleness: Duration::from_secs(3), capacity: 0, dense: true }
 }
 
 /// With a healthy watch, stamps for unchanged subjects are always accepted.

@@ -59,10 +59,7 @@ impl Wire for types::Vote {
     fn from_form(form: Vote) -> io::Result<Self> {
         let LeaderId { term, voted_for } = form.leader_id;
         let voted_for = voted_for.ok_or_else(|| invalid("the vote names no candidate"))?;
-        Ok(Self {
-            committed: form.committed,
-            ..Self::new(term, voted_for)
-        })
+        Ok(Self { committed: form.committed, ..Self::new(term, voted_for) })
     }
 }
 

@@ -28,11 +28,7 @@ fn stored<T: Wire + PartialEq + std::fmt::Debug>(name: &str, value: &T) {
 fn sent<T: Wire>(name: &str, value: &T) -> T {
     let decoded = from_postcard(&hex::decode(golden(name)).unwrap()).unwrap();
     for value in [value, &decoded] {
-        assert_eq!(
-            hex::encode(to_postcard(value).unwrap()),
-            golden(name),
-            "{name}"
-        );
+        assert_eq!(hex::encode(to_postcard(value).unwrap()), golden(name), "{name}");
     }
     decoded
 }
@@ -47,10 +43,8 @@ fn candidate() -> Vote {
 
 /// A joint configuration with one learner.
 fn members() -> Membership {
-    let peer = |id| Peer {
-        peer_address: format!("n{id}:7401"),
-        client_address: format!("n{id}:7400"),
-    };
+    let peer =
+        |id| Peer { peer_address: format!("n{id}:7401"), client_address: format!("n{id}:7400") };
     let nodes: BTreeMap<u64, _> = (1..=4).map(|id| (id, peer(id))).collect();
     Membership::new(vec![[1, 2].into(), [2, 3].into()], nodes).unwrap()
 }
@@ -114,15 +108,9 @@ fn transfer_messages_keep_their_bytes() {
 fn other_messages_keep_their_bytes() {
     let granted = raft::VoteResponse::<Types>::new(candidate(), Some(log_id(300, 128)), true);
     sent("vote-granted", &granted);
-    sent(
-        "vote-denied",
-        &raft::VoteResponse::<Types>::new(leader(), None, false),
-    );
+    sent("vote-denied", &raft::VoteResponse::<Types>::new(leader(), None, false));
     sent("snapshot", &(leader(), snapshot()));
-    sent(
-        "snapshot-response",
-        &raft::SnapshotResponse::<Types>::new(leader()),
-    );
+    sent("snapshot-response", &raft::SnapshotResponse::<Types>::new(leader()));
     sent("confirm", &leader());
     sent("confirm-response", &true);
     sent("silent", &(leader(), Duration::from_millis(1_200)));
@@ -132,17 +120,11 @@ fn other_messages_keep_their_bytes() {
 #[test]
 fn append_responses_keep_their_bytes() {
     let (previous, last) = (log_id(299, 126), Some(log_id(300, 129)));
-    let conflict = AppendError::Conflict {
-        log_id: previous,
-        hint: None,
-    };
+    let conflict = AppendError::Conflict { log_id: previous, hint: None };
     for (name, result) in [
         ("append-success", Ok(last)),
         ("append-conflict", Err(conflict)),
-        (
-            "append-higher-vote",
-            Err(AppendError::HigherVote(candidate())),
-        ),
+        ("append-higher-vote", Err(AppendError::HigherVote(candidate()))),
     ] {
         let response = sent(name, &AppendResponse::new(&result));
         assert_eq!(response.into_result(Some(previous), last).unwrap(), result);

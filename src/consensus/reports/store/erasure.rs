@@ -16,9 +16,7 @@ pub(super) fn without_erased(mut batch: ReportBatch, erased: &ErasedSubjects) ->
     batch.reports.retain_mut(|report| {
         let at = Millis(report.at_ms.min(batch.received_at_ms));
         let is_kept = |bytes: &&[u8; 16]| {
-            erased
-                .get(&namespace, Token::current(**bytes))
-                .is_none_or(|erased| erased.at < at)
+            erased.get(&namespace, Token::current(**bytes)).is_none_or(|erased| erased.at < at)
         };
         let tokens = segment::tokens(report).iter().filter(is_kept);
         report.tokens = tokens.flatten().copied().collect();
@@ -37,9 +35,7 @@ impl ReportStore {
                 continue;
             };
             let (batches, damaged) = segment::decode(stored.clone().into());
-            let batches = batches
-                .into_iter()
-                .map(|batch| without_erased(batch, erased));
+            let batches = batches.into_iter().map(|batch| without_erased(batch, erased));
             let batches = batches.filter(|batch| !batch.reports.is_empty());
             let frames: Vec<u8> = batches.flat_map(|batch| segment::encode(&batch)).collect();
             if frames == stored {
@@ -54,10 +50,7 @@ impl ReportStore {
                 }
             }
             self.files.write_durably(&segment::path(id), &frames)?;
-            let segment = Segment {
-                bytes: frames.len() as u64,
-                filter: None,
-            };
+            let segment = Segment { bytes: frames.len() as u64, filter: None };
             lock(&self.inner).segments.insert(id, segment);
         }
         Ok(())

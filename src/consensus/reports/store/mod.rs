@@ -31,10 +31,7 @@ use crate::{core::clocks::too_far_ahead, limits};
 
 /// The file that stores `Inner::since`.
 const SINCE_FILE: &str = "reports/since";
-const SINCE: Envelope = Envelope {
-    kind: b"RFRS",
-    format: 1,
-};
+const SINCE: Envelope = Envelope { kind: b"RFRS", format: 1 };
 
 /// An empty file that exists only between a clean shutdown and the next startup.
 const CLOSED_FILE: &str = "reports/closed";
@@ -92,9 +89,7 @@ fn take_closed_marker(files: &dyn Files, expected: &[u8]) -> bool {
         };
         files.remove(Path::new(CLOSED_FILE))?;
         // This also syncs the directory, and with it the removal.
-        files
-            .sync(&[SINCE_FILE.into()])
-            .map(|()| contents == expected)
+        files.sync(&[SINCE_FILE.into()]).map(|()| contents == expected)
     };
     take().unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot remove {CLOSED_FILE}");
@@ -143,12 +138,7 @@ impl ReportStore {
         if !take_closed_marker(&*files, &inner.closed_marker()) {
             inner.note_loss(now.0);
         }
-        Ok(Self {
-            files,
-            retention,
-            writing: Mutex::new(stored),
-            inner: Mutex::new(inner),
-        })
+        Ok(Self { files, retention, writing: Mutex::new(stored), inner: Mutex::new(inner) })
     }
 
     /// Queues evaluated reports. Does no I/O, unless the store has been closed.
@@ -389,10 +379,7 @@ impl ReportStore {
         let reports = reports
             .flat_map(|batch| matching_reports(&erasure::without_erased(batch, erased), tokens));
         let reports = reports.take(limit).collect();
-        ReportedReply {
-            reports,
-            since_ms: lock(&self.inner).since.max(cutoff),
-        }
+        ReportedReply { reports, since_ms: lock(&self.inner).since.max(cutoff) }
     }
 }
 

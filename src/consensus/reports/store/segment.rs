@@ -13,10 +13,7 @@ use refrain_storage::envelope::Envelope;
 
 pub const DIRECTORY: &str = "reports";
 
-const FRAME: Envelope = Envelope {
-    kind: b"RFRP",
-    format: 1,
-};
+const FRAME: Envelope = Envelope { kind: b"RFRP", format: 1 };
 
 /// The size of a segment's filter per stored token. About one lookup in 2,000 is a false positive.
 const FILTER_BITS_PER_TOKEN: usize = 16;

@@ -3,10 +3,7 @@ use refrain_storage::memory::{MemoryFiles, Operation};
 
 use super::*;
 
-const RETENTION: Retention = Retention {
-    max_age_ms: 10 * DAY_MS,
-    max_bytes: 1 << 20,
-};
+const RETENTION: Retention = Retention { max_age_ms: 10 * DAY_MS, max_bytes: 1 << 20 };
 
 fn open(files: &MemoryFiles, retention: Retention, now: u64) -> ReportStore {
     ReportStore::open(Arc::new(files.clone()), retention, Millis(now)).unwrap()
@@ -44,13 +41,7 @@ fn token(person: u8) -> [u8; 16] {
 
 /// Returns the times of the first person's reports, and the time since which they are complete.
 fn found(store: &ReportStore, now: u64) -> (Vec<u64>, u64) {
-    let reply = store.find(
-        "default",
-        &[token(1)],
-        &ErasedSubjects::default(),
-        1_000,
-        Millis(now),
-    );
+    let reply = store.find("default", &[token(1)], &ErasedSubjects::default(), 1_000, Millis(now));
     let times = reply.reports.iter().map(|report| report.at_ms);
     (times.collect(), reply.since_ms)
 }
@@ -61,16 +52,7 @@ fn lookup_matches_any_identifier_once_in_queue_file_and_filter() {
     let assert_found = |store: &ReportStore| {
         let count = |namespace, people: &[u8]| {
             let tokens: Vec<_> = people.iter().copied().map(token).collect();
-            store
-                .find(
-                    namespace,
-                    &tokens,
-                    &ErasedSubjects::default(),
-                    10,
-                    Millis(9),
-                )
-                .reports
-                .len()
+            store.find(namespace, &tokens, &ErasedSubjects::default(), 10, Millis(9)).reports.len()
         };
         let people: [&[u8]; 3] = [&[2], &[1, 2], &[3]];
         assert_eq!(people.map(|people| count("default", people)), [1, 1, 0]);
@@ -175,19 +157,14 @@ fn expired_reports_are_hidden_and_then_deleted() {
     let expected = (21..=30).rev().map(|day| day * DAY_MS).collect();
     assert_eq!(found(&store, 30 * DAY_MS), (expected, 20 * DAY_MS));
     assert!(files.paths().len() <= 12, "{:?}", files.paths());
-    store
-        .flush(|| Millis(41 * DAY_MS), Millis(41 * DAY_MS))
-        .unwrap();
+    store.flush(|| Millis(41 * DAY_MS), Millis(41 * DAY_MS)).unwrap();
     assert_eq!(files.paths(), [Path::new(SINCE_FILE)]);
 }
 
 #[test]
 fn size_limit_drops_the_oldest_reports_and_is_remembered() {
     let files = MemoryFiles::new();
-    let retention = Retention {
-        max_bytes: 400,
-        ..RETENTION
-    };
+    let retention = Retention { max_bytes: 400, ..RETENTION };
     let store = open(&files, retention, 0);
     for day in 1..=9 {
         write(&store, day * DAY_MS).unwrap();
@@ -205,10 +182,7 @@ fn size_limit_drops_the_oldest_reports_and_is_remembered() {
 #[test]
 fn zero_retention_stores_nothing() {
     let files = MemoryFiles::new();
-    let retention = Retention {
-        max_age_ms: 0,
-        ..RETENTION
-    };
+    let retention = Retention { max_age_ms: 0, ..RETENTION };
     let store = open(&files, retention, 0);
     write(&store, 5).unwrap();
     assert_eq!((found(&store, 6), files.paths()), ((vec![], 6), vec![]));
@@ -245,9 +219,7 @@ fn truncated_segment_and_damaged_frame_are_gaps() {
     write(&store, 20).unwrap();
     let path = segment::path(10);
     let mut bytes = files.read(&path).unwrap().unwrap();
-    files
-        .write_durably(&path, &bytes[..bytes.len() - 3])
-        .unwrap();
+    files.write_durably(&path, &bytes[..bytes.len() - 3]).unwrap();
     assert_eq!(found(&restart(&store, &files, 30), 30), (vec![10], 30));
     bytes[30] ^= 1;
     files.write_durably(&path, &bytes).unwrap();
@@ -278,10 +250,7 @@ fn erasure_hides_and_then_deletes_earlier_reports() {
     let (erased, none) = (driven.state.erased_subjects(), ErasedSubjects::default());
     let counts = |erased| {
         [1, 2].map(|person| {
-            store
-                .find("default", &[token(person)], erased, 9, Millis(at))
-                .reports
-                .len()
+            store.find("default", &[token(person)], erased, 9, Millis(at)).reports.len()
         })
     };
     assert_eq!([counts(&none), counts(&erased)], [[3, 1], [1, 1]]);

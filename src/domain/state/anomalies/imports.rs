@@ -61,11 +61,7 @@ impl Apply<'_> {
                 previous_rows: last.and_then(|(last, size)| {
                     // If this import was considered finished and has now resumed, do not compare it
                     // with itself. Keep comparing it with the import that preceded it.
-                    if *last == id {
-                        size.previous_rows
-                    } else {
-                        Some(size.rows)
-                    }
+                    if *last == id { size.previous_rows } else { Some(size.rows) }
                 }),
                 updated_at,
                 reported: false,
@@ -91,17 +87,11 @@ impl Apply<'_> {
     fn end_previous_imports(&mut self, namespace: NamespaceId) {
         let (now, caller) = (self.state.log_time.0, &self.command.principal);
         let is_finished = |size: &ImportSize| {
-            let idle = size
-                .updated_at
-                .0
-                .saturating_add(limits::IMPORT_IDLE_BEFORE_NEXT_MS)
-                <= now;
+            let idle = size.updated_at.0.saturating_add(limits::IMPORT_IDLE_BEFORE_NEXT_MS) <= now;
             idle && size.namespace == namespace && size.principal == *caller
         };
         let running = self.state.anomalies.imports.running.iter();
-        let ended = running
-            .filter(|(_, size)| is_finished(size))
-            .map(|(id, _)| *id);
+        let ended = running.filter(|(_, size)| is_finished(size)).map(|(id, _)| *id);
         for id in ended.collect::<Vec<_>>() {
             self.end_import(id);
         }
@@ -113,9 +103,7 @@ impl Apply<'_> {
         let is_finished =
             |size: &ImportSize| size.updated_at.0.saturating_add(limits::IMPORT_IDLE_MS) <= now;
         let running = self.state.anomalies.imports.running.iter();
-        let ended = running
-            .filter(|(_, size)| is_finished(size))
-            .map(|(id, _)| *id);
+        let ended = running.filter(|(_, size)| is_finished(size)).map(|(id, _)| *id);
         for id in ended.collect::<Vec<_>>() {
             self.end_import(id);
         }

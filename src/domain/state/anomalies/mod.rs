@@ -67,11 +67,8 @@ pub struct AnomalyEntry {
 
 impl Anomalies {
     pub fn reset_counters(&mut self) {
-        *self = Self {
-            found: std::mem::take(&mut self.found),
-            totals: self.totals,
-            ..Self::default()
-        };
+        *self =
+            Self { found: std::mem::take(&mut self.found), totals: self.totals, ..Self::default() };
     }
 
     /// Returns the total number of entries, which is used to detect an incomplete snapshot.
@@ -161,14 +158,10 @@ impl Apply<'_> {
         for (subject, flipped) in tokens {
             let key = (namespace_id, subject.token);
             if *flipped {
-                let flips = tables
-                    .flips
-                    .count(&key, now, window_s, settings.subject_turns);
+                let flips = tables.flips.count(&key, now, window_s, settings.subject_turns);
                 flapping = flapping.or(flips.map(|count| (subject, count)));
             }
-            let changes = tables
-                .changes
-                .count(&key, now, window_s, settings.subject_changes);
+            let changes = tables.changes.count(&key, now, window_s, settings.subject_changes);
             many = many.or(changes.map(|count| (subject, count)));
         }
         let caller = &self.command.principal;
@@ -214,10 +207,8 @@ impl Apply<'_> {
         subject: &SubjectToken,
         max: usize,
     ) {
-        let (now, window_s) = (
-            self.log_time_secs(),
-            self.state.anomaly_settings().subject_window_s,
-        );
+        let (now, window_s) =
+            (self.log_time_secs(), self.state.anomaly_settings().subject_window_s);
         let key = (namespace_id, subject.token);
         let shared = &mut self.state.anomalies.shared;
         if shared.count(&key, now, window_s, 1).is_some() {

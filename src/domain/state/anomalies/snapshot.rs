@@ -23,10 +23,7 @@ impl Anomalies {
             }
         };
         let flips = self.flips.iter().map(subject_row(AnomalyKind::Flapping));
-        let changes = self
-            .changes
-            .iter()
-            .map(subject_row(AnomalyKind::ManyChanges));
+        let changes = self.changes.iter().map(subject_row(AnomalyKind::ManyChanges));
         let callers = self.callers.iter().map(|(principal, entry)| RecentCount {
             principal: principal.to_string(),
             ..store_counts(AnomalyKind::Burst, entry)
@@ -57,13 +54,9 @@ impl Anomalies {
             ..UsageSection::default()
         });
         unhashed_sections(counts, |section| &mut section.recent_counts)
-            .chain(unhashed_sections(running, |section| {
-                &mut section.running_imports
-            }))
+            .chain(unhashed_sections(running, |section| &mut section.running_imports))
             .chain(unhashed_sections(last, |section| &mut section.last_imports))
-            .chain(unhashed_sections(found, |section| {
-                &mut section.found_anomalies
-            }))
+            .chain(unhashed_sections(found, |section| &mut section.found_anomalies))
             .chain(totals)
     }
 
@@ -132,10 +125,7 @@ impl Anomalies {
 
 fn store_counts(kind: AnomalyKind, entry: &KeyCounts) -> RecentCount {
     let seconds = entry.seconds.iter();
-    let seconds = seconds.map(|(at_s, count)| CountedSecond {
-        at_s: *at_s,
-        count: *count,
-    });
+    let seconds = seconds.map(|(at_s, count)| CountedSecond { at_s: *at_s, count: *count });
     RecentCount {
         kind: kind.store(),
         seconds: seconds.collect(),

@@ -73,10 +73,7 @@ pub struct KeyCounts {
 
 impl<K> Default for Shard<K> {
     fn default() -> Self {
-        Self {
-            by_key: BTreeMap::new(),
-            order: BTreeSet::new(),
-        }
+        Self { by_key: BTreeMap::new(), order: BTreeSet::new() }
     }
 }
 
@@ -181,11 +178,7 @@ mod tests {
     fn threshold_is_reported_once_per_window() {
         let mut recent = WindowCounter::<[u8; 16]>::default();
         let mut count = |now| recent.count(&[1; 16], now, 10, 3);
-        assert_eq!(
-            [100, 101, 110].map(&mut count),
-            [None; 3],
-            "the count at 100 has expired"
-        );
+        assert_eq!([100, 101, 110].map(&mut count), [None; 3], "the count at 100 has expired");
         assert_eq!(count(110), Some(3));
         assert_eq!([110, 115, 119].map(&mut count), [None; 3], "quiet");
         assert_eq!(

@@ -70,8 +70,7 @@ impl EvidenceKeys {
             return false;
         }
         for token in &entry.tokens {
-            self.by_token
-                .insert((entry.namespace, *token, revision), ());
+            self.by_token.insert((entry.namespace, *token, revision), ());
         }
         self.adjust_count(entry.key.under, 1);
         self.by_revision.insert(revision, entry);
@@ -133,9 +132,7 @@ impl EvidenceKeys {
     pub fn replace(&mut self, revision: Revision, from: WrappingId, key: WrappedKey) {
         // Check first with a read-only lookup, because `get_mut` would trigger a copy-on-write if
         // the data is shared with a clone.
-        if self
-            .get(revision)
-            .is_some_and(|entry| entry.key.under == from)
+        if self.get(revision).is_some_and(|entry| entry.key.under == from)
             && let Some(entry) = self.by_revision.get_mut(revision)
         {
             entry.key = key;
@@ -175,17 +172,11 @@ impl EvidenceKeys {
             revision,
             key: Some(entry.key.store()),
             namespace: u32::from(entry.namespace.0),
-            tokens: entry
-                .tokens
-                .iter()
-                .flat_map(|token| token.to_bytes())
-                .collect(),
+            tokens: entry.tokens.iter().flat_map(|token| token.to_bytes()).collect(),
         });
         let rotations = self.rotated.iter();
-        let rotations = rotations.map(|(node_id, since)| Rotation {
-            node_id: *node_id,
-            since: *since,
-        });
+        let rotations =
+            rotations.map(|(node_id, since)| Rotation { node_id: *node_id, since: *since });
         let any = self.stale > 0 || self.stray || !self.retired.is_empty();
         let rest = any.then(|| UsageSection {
             retired_wrapping_keys: self.retired.iter().map(Stored::store).collect(),
@@ -195,9 +186,7 @@ impl EvidenceKeys {
             ..UsageSection::default()
         });
         unhashed_sections(keys, |section| &mut section.evidence_keys)
-            .chain(unhashed_sections(rotations, |section| {
-                &mut section.rotations
-            }))
+            .chain(unhashed_sections(rotations, |section| &mut section.rotations))
             .chain(rest)
     }
 

@@ -120,9 +120,7 @@ impl State {
         match key {
             Some(key) if self.is_retired(key.under) => Err(Rejection::EvidenceOutdated),
             Some(_) if self.evidence_key_count() >= self.evidence_key_limit() => {
-                Err(Rejection::EvidenceFull {
-                    limit: self.evidence_key_limit(),
-                })
+                Err(Rejection::EvidenceFull { limit: self.evidence_key_limit() })
             }
             _ => Ok(()),
         }
@@ -131,11 +129,7 @@ impl State {
     pub fn insert_evidence_key(&mut self, event: &Event, namespace: NamespaceId, key: WrappedKey) {
         let tokens = event.tokens.iter().map(|token| token.subject.token);
         let tokens = tokens.collect();
-        let entry = EvidenceKeyEntry {
-            namespace,
-            tokens,
-            key,
-        };
+        let entry = EvidenceKeyEntry { namespace, tokens, key };
         self.evidence.push(event.revision, entry);
     }
 
@@ -181,9 +175,7 @@ impl Apply<'_> {
         let namespace = self.state.namespaces.id(&erase.namespace)?;
         let evidence = &mut self.state.evidence;
         let mut revisions = evidence.revisions_of(namespace, &erase.tokens);
-        let remaining = revisions
-            .len()
-            .saturating_sub(limits::MAX_ERASURES_PER_REQUEST) as u64;
+        let remaining = revisions.len().saturating_sub(limits::MAX_ERASURES_PER_REQUEST) as u64;
         revisions.truncate(limits::MAX_ERASURES_PER_REQUEST);
         // The Raft log may contain evidence from redundant or rejected requests, and that evidence
         // could belong to this subject. If the log has such evidence, trigger a log purge and key
@@ -263,10 +255,7 @@ impl Apply<'_> {
 
     pub fn rotate_wrapping_key(&mut self, rotate: &RotateWrappingKey) -> CommandOutcome {
         let evidence = &mut self.state.evidence;
-        let remaining = rotate
-            .retired
-            .iter()
-            .map(|id| evidence.count_wrapped_by(*id));
+        let remaining = rotate.retired.iter().map(|id| evidence.count_wrapped_by(*id));
         let remaining: u64 = remaining.sum();
         let given_up = rotate.given_up.iter().filter(|revision| {
             let entry = evidence.get(**revision);

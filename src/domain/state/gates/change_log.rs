@@ -46,10 +46,7 @@ struct ChangeLogEntry {
 
 impl ChangeLogEntry {
     fn position(&self) -> GatePosition {
-        GatePosition {
-            index: self.index,
-            command_id: self.command.0.as_bytes().to_vec(),
-        }
+        GatePosition { index: self.index, command_id: self.command.0.as_bytes().to_vec() }
     }
 
     fn size(&self) -> usize {
@@ -148,10 +145,7 @@ impl ChangeLog {
     }
 
     fn find(&self, position: &GatePosition) -> Option<usize> {
-        let at = self
-            .entries
-            .binary_search_by_key(&position.index, |entry| entry.index)
-            .ok()?;
+        let at = self.entries.binary_search_by_key(&position.index, |entry| entry.index).ok()?;
         (self.entries[at].position() == *position).then_some(at)
     }
 
@@ -168,10 +162,8 @@ impl ChangeLog {
     ) -> Option<GateChanges> {
         let mut later = self.entries.range(self.find(position)?..);
         let (mut last, mut size, scope) = (later.next()?, 0, state.scope(subscription));
-        let mut changes = GateChanges {
-            overrides: !state.overrides.is_empty(),
-            ..GateChanges::default()
-        };
+        let mut changes =
+            GateChanges { overrides: !state.overrides.is_empty(), ..GateChanges::default() };
         if self.rules_changed_at > position.index {
             changes.rules = state.rules();
         }
@@ -179,13 +171,9 @@ impl ChangeLog {
             && changes.records.len() < BATCH_BYTES
             && let Some(entry) = later.next()
         {
-            let removed = entry
-                .removed
-                .iter()
-                .filter(|key| scope.partitions.contains(&key.namespace()));
-            changes
-                .erased
-                .extend(removed.flat_map(|key| key.to_bytes()));
+            let removed =
+                entry.removed.iter().filter(|key| scope.partitions.contains(&key.namespace()));
+            changes.erased.extend(removed.flat_map(|key| key.to_bytes()));
             // An earlier update may have delivered rows that were written after the removal.
             for key in entry.touched.iter().chain(&entry.removed) {
                 scope.add(state, key, &mut changes);

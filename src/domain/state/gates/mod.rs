@@ -69,15 +69,9 @@ impl Apply<'_> {
     pub fn change_gates(&mut self, change: &ChangeGates) -> Reply {
         let lease_ms = change.lease_ms.unwrap_or(self.state.lease_ms());
         let gates = &mut self.state.gates;
-        if let Some(id) = change
-            .register
-            .filter(|id| !gates.registered.contains_key(id))
-        {
+        if let Some(id) = change.register.filter(|id| !gates.registered.contains_key(id)) {
             if gates.registered.len() >= limits::MAX_GATES {
-                return Err(Rejection::RegistryFull {
-                    what: "gates",
-                    limit: limits::MAX_GATES,
-                });
+                return Err(Rejection::RegistryFull { what: "gates", limit: limits::MAX_GATES });
             }
             let (principal, service) = (
                 self.command.principal.clone(),

@@ -142,28 +142,17 @@ impl PartialReplica {
         {
             return None;
         }
-        let purposes = scope
-            .checkable
-            .iter()
-            .filter_map(|id| rules.registry.purpose(*id));
+        let purposes = scope.checkable.iter().filter_map(|id| rules.registry.purpose(*id));
         let names = purposes.flat_map(|purpose| purpose.former_names.iter().chain([&purpose.name]));
         self.purposes = names
-            .filter(|name| {
-                rules
-                    .registry
-                    .id(name)
-                    .is_some_and(|id| scope.checkable.contains(&id))
-            })
+            .filter(|name| rules.registry.id(name).is_some_and(|id| scope.checkable.contains(&id)))
             .map(|name| (name.clone(), OnceLock::new()))
             .collect();
         let namespaces = self.subscription.namespaces.iter();
         self.namespaces = namespaces.map(|name| rules.read_settings(name)).collect();
         if let Some(exact) = &mut self.exact {
             let records = std::mem::replace(&mut exact.records, Records::small());
-            *exact = State {
-                records,
-                ..rules.clone()
-            };
+            *exact = State { records, ..rules.clone() };
         }
         (self.rules, self.scope) = (rules, scope);
         Some(())
@@ -172,15 +161,9 @@ impl PartialReplica {
     /// Returns the parameters for deriving subject tokens in a subscribed namespace. An empty name
     /// means `default`.
     pub fn naming<'a>(&'a self, key: &'a TokenKey, namespace: &str) -> Option<Tokenizer<'a>> {
-        let namespace = if namespace.is_empty() {
-            "default"
-        } else {
-            namespace
-        };
-        let subscribed = self
-            .namespaces
-            .iter()
-            .find(|subscribed| subscribed.namespace.as_str() == namespace)?;
+        let namespace = if namespace.is_empty() { "default" } else { namespace };
+        let subscribed =
+            self.namespaces.iter().find(|subscribed| subscribed.namespace.as_str() == namespace)?;
         Some(subscribed.tokenizer(key))
     }
 
@@ -196,9 +179,7 @@ impl PartialReplica {
         revision: u64,
     ) -> Option<Vec<PurposeName>> {
         let state = self.exact.as_ref().unwrap_or(&self.rules);
-        state
-            .unrecorded_signal_purposes(namespace, tokens, revision)
-            .ok()
+        state.unrecorded_signal_purposes(namespace, tokens, revision).ok()
     }
 
     /// Returns `name` if it is a current or former name of a subscribed purpose.
@@ -259,11 +240,7 @@ impl PartialReplica {
             return decide();
         }
         let (cached_for, decision) = cached.get_or_init(|| ((id, schema_version), decide()));
-        if *cached_for == (id, schema_version) {
-            *decision
-        } else {
-            decide()
-        }
+        if *cached_for == (id, schema_version) { *decision } else { decide() }
     }
 
     /// Evaluates a check for a subscribed namespace and purpose, with the same result as a node.
@@ -309,16 +286,10 @@ mod tests {
         let count: u32 =
             std::env::var("OPT_OUTS").map_or(1_000_000, |value| value.parse().unwrap());
         let mut replica = PartialReplica::new(Subscription::parse(None).unwrap(), count.into(), 0);
-        let tokens = |seed| {
-            SmallRng::seed_from_u64(seed)
-                .random_iter::<u64>()
-                .take(count as usize)
-        };
+        let tokens = |seed| SmallRng::seed_from_u64(seed).random_iter::<u64>().take(count as usize);
         tokens(1).for_each(|hash| replica.insert_fingerprint(hash));
         assert!(tokens(1).all(|hash| replica.filter.contains_hash(hash)));
-        let false_positives = tokens(2)
-            .filter(|hash| replica.filter.contains_hash(*hash))
-            .count();
+        let false_positives = tokens(2).filter(|hash| replica.filter.contains_hash(*hash)).count();
         let bytes = size_of_val(replica.filter.as_slice());
         println!(
             "{count} opt-outs: {} MiB, {false_positives} false positives in as many lookups",

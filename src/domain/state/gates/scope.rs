@@ -34,12 +34,7 @@ impl Scope {
     /// Appends the subject's region and in-scope records to `changes`.
     pub fn add(&self, state: &State, key: &Key, changes: &mut GateChanges) {
         if self.partitions.contains(&key.namespace()) {
-            for record in state
-                .records
-                .get(key)
-                .all()
-                .filter(|record| self.contains(key, record))
-            {
+            for record in state.records.get(key).all().filter(|record| self.contains(key, record)) {
                 write_record(key, record, changes);
             }
             changes.regions.extend(
@@ -71,45 +66,29 @@ pub fn read_records(rows: &[u8]) -> impl Iterator<Item = Option<(Key, Record)>> 
 /// Returns the Bloom filter hash of a subject token. Tokens are already keyed hashes, so their last
 /// eight bytes are used directly.
 pub fn fingerprint(token: &[u8]) -> u64 {
-    token
-        .last_chunk()
-        .map_or(0, |bytes| u64::from_le_bytes(*bytes))
+    token.last_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
 impl State {
     /// Rejects a subscription that includes an unregistered namespace or purpose.
     pub fn check_subscription(&self, subscription: &Subscription) -> Result<(), Rejection> {
-        subscription
-            .namespaces
-            .iter()
-            .try_for_each(|name| self.namespaces.id(name).map(drop))?;
-        subscription
-            .purposes
-            .iter()
-            .try_for_each(|name| self.purpose_id(name).map(drop))
+        subscription.namespaces.iter().try_for_each(|name| self.namespaces.id(name).map(drop))?;
+        subscription.purposes.iter().try_for_each(|name| self.purpose_id(name).map(drop))
     }
 
     pub(super) fn scope(&self, subscription: &Subscription) -> Scope {
         let (namespaces, registry) = (&self.namespaces, &self.registry);
-        let own = subscription
-            .namespaces
-            .iter()
-            .filter_map(|name| namespaces.id(name).ok());
+        let own = subscription.namespaces.iter().filter_map(|name| namespaces.id(name).ok());
         let partitions = own
             .flat_map(|id| iter::once(id).chain(namespaces.parent(id)))
             .flat_map(|id| namespaces.partitions(id));
-        let named: Vec<PurposeId> = subscription
-            .purposes
-            .iter()
-            .filter_map(|name| registry.id(name))
-            .collect();
+        let named: Vec<PurposeId> =
+            subscription.purposes.iter().filter_map(|name| registry.id(name)).collect();
         let all = (1..).map(PurposeId).take(registry.in_order().count());
-        let checkable: BTreeSet<PurposeId> = all
-            .filter(|id| registry.path(*id).any(|step| named.contains(&step)))
-            .collect();
-        let deciding = checkable
-            .iter()
-            .flat_map(|id| iter::once(id).chain(registry.also_denied_by(*id)));
+        let checkable: BTreeSet<PurposeId> =
+            all.filter(|id| registry.path(*id).any(|step| named.contains(&step))).collect();
+        let deciding =
+            checkable.iter().flat_map(|id| iter::once(id).chain(registry.also_denied_by(*id)));
         Scope {
             partitions: partitions.collect(),
             purposes: deciding.flat_map(|id| registry.path(*id)).collect(),
@@ -129,25 +108,15 @@ impl State {
         let counts = self.records.counts().filter(|(partition, purpose, _)| {
             scope.partitions.contains(partition) && scope.purposes.contains(purpose)
         });
-        let regions = scope
-            .partitions
-            .iter()
-            .map(|id| self.records.regions_in(*id));
+        let regions = scope.partitions.iter().map(|id| self.records.regions_in(*id));
         let rows: u64 = counts.flat_map(|(.., counts)| counts).chain(regions).sum();
-        let records = self
-            .records
-            .iter()
-            .map(|(key, record)| (key, Some(record), None));
-        let all = records.chain(
-            self.records
-                .regions()
-                .map(|(key, region)| (key, None, Some(region))),
-        );
+        let records = self.records.iter().map(|(key, record)| (key, Some(record), None));
+        let all =
+            records.chain(self.records.regions().map(|(key, region)| (key, None, Some(region))));
         let chunks = batches(all, |_| RECORD_BYTES).map(move |batch| {
             let mut changes = GateChanges::default();
-            for (key, record, region) in batch
-                .into_iter()
-                .filter(|(key, ..)| scope.partitions.contains(&key.namespace()))
+            for (key, record, region) in
+                batch.into_iter().filter(|(key, ..)| scope.partitions.contains(&key.namespace()))
             {
                 match record {
                     Some(record) if !scope.contains(&key, &record) => {}
@@ -156,18 +125,13 @@ impl State {
                     }
                     Some(record) => write_record(&key, &record, &mut changes),
                     None => changes.regions.extend(
-                        region
-                            .into_iter()
-                            .flat_map(|region| region_row::row(&key, region)),
+                        region.into_iter().flat_map(|region| region_row::row(&key, region)),
                     ),
                 }
             }
             changes
         });
-        let first = GateChanges {
-            rules: self.rules(),
-            ..GateChanges::default()
-        };
+        let first = GateChanges { rules: self.rules(), ..GateChanges::default() };
         let last = GateChanges {
             position: Some(position),
             revision: self.revision,
@@ -177,9 +141,6 @@ impl State {
         iter::once(first)
             .chain(chunks)
             .chain([last])
-            .map(move |changes| GetGateSnapshotResponse {
-                rows,
-                changes: Some(changes),
-            })
+            .map(move |changes| GetGateSnapshotResponse { rows, changes: Some(changes) })
     }
 }

@@ -95,10 +95,7 @@ impl State {
             then.min(now) > report.schema_version
         });
         if below {
-            ReportVerdict::Violation {
-                kind: ViolationKind::BelowFloor,
-                opt_out: None,
-            }
+            ReportVerdict::Violation { kind: ViolationKind::BelowFloor, opt_out: None }
         } else {
             ReportVerdict::Compliant
         }
@@ -125,17 +122,12 @@ impl State {
         let in_parent = |subject: &SubjectToken| subject.in_parent(parent?.0);
         let inherited: Vec<_> = report.tokens.iter().filter_map(in_parent).collect();
         let own = self.stored_tokens(namespace, &report.tokens).into_iter();
-        let own: Vec<_> = own
-            .map(|token| SubjectToken {
-                token,
-                ..report.tokens[0].clone()
-            })
-            .collect();
+        let own: Vec<_> =
+            own.map(|token| SubjectToken { token, ..report.tokens[0].clone() }).collect();
         let sources = iter::once((namespace, &own)).chain(parent.zip(Some(&inherited)));
         let changed = sources.clone().any(|(id, tokens)| {
-            let mut records = tokens
-                .iter()
-                .flat_map(|one| self.records_by_partition(id, one.token));
+            let mut records =
+                tokens.iter().flat_map(|one| self.records_by_partition(id, one.token));
             records.any(|(_, of)| of.iter().any(|record| record.received_at() > since))
         });
         let identifiers = SubjectToken::identifiers(&report.tokens);
@@ -185,23 +177,21 @@ impl State {
         opt_out: &Record,
     ) -> bool {
         let at = report.at;
-        let overridden = self
-            .overrides_of(report, token)
-            .any(|(candidate, approved_at)| {
-                let in_effect = |time: Millis| approved_at <= time && time < candidate.ends_at();
-                // Allow for clock skew. If the service made its check while the override was in
-                // effect, also accept a reported processing time shortly before the override began
-                // or shortly after it ended. The margin equals the grace period for opt-outs.
-                let decided_in_effect = matches!(
-                    report.proof,
-                    Proof::Decided(decided_in_effect) if in_effect(decided_in_effect.at)
-                );
-                (in_effect(at)
-                    || decided_in_effect
-                        && approved_at <= plus_grace(at)
-                        && minus_grace(at) < candidate.ends_at())
-                    && self.suspends(candidate, opt_out)
-            });
+        let overridden = self.overrides_of(report, token).any(|(candidate, approved_at)| {
+            let in_effect = |time: Millis| approved_at <= time && time < candidate.ends_at();
+            // Allow for clock skew. If the service made its check while the override was in
+            // effect, also accept a reported processing time shortly before the override began
+            // or shortly after it ended. The margin equals the grace period for opt-outs.
+            let decided_in_effect = matches!(
+                report.proof,
+                Proof::Decided(decided_in_effect) if in_effect(decided_in_effect.at)
+            );
+            (in_effect(at)
+                || decided_in_effect
+                    && approved_at <= plus_grace(at)
+                    && minus_grace(at) < candidate.ends_at())
+                && self.suspends(candidate, opt_out)
+        });
         let was_erased = |namespace| {
             let mut identifiers = SubjectToken::identifiers(&report.tokens);
             identifiers.any(|tokens| tokens[0] == *token && self.was_erased(namespace, tokens))
@@ -273,10 +263,7 @@ impl State {
         let active = self.overrides();
         let active = active
             .map(move |current| (current, approved_at(current).unwrap_or(current.proposed_at)));
-        let ended = monitor
-            .ended
-            .iter()
-            .map(|ended| (&ended.definition, ended.approved_at));
+        let ended = monitor.ended.iter().map(|ended| (&ended.definition, ended.approved_at));
         let known = active.chain(ended);
         // Overrides refer to purposes by their current names, but the report may use a former name.
         let purpose = self.registry.get(&report.purpose);
@@ -325,10 +312,7 @@ impl PastRecords {
         });
         self.owners.insert(partition, owner);
         let is_named = |subject: &&SubjectToken| {
-            event
-                .tokens
-                .iter()
-                .any(|named| named.subject.token == subject.token)
+            event.tokens.iter().any(|named| named.subject.token == subject.token)
         };
         let tokens = tokens.iter().filter(is_named);
         self.records.fold(

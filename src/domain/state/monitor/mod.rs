@@ -177,10 +177,7 @@ fn total(tallies: &BTreeMap<u64, ReportCounts>, hours: impl RangeBounds<u64>) ->
 impl Monitor {
     /// Adds a report to the hourly counts. Returns `false` if the report is a duplicate.
     fn count_report(&mut self, report: &ReportViolations, at: Millis) -> bool {
-        if !self
-            .reports
-            .register(report.node_id, report.start, report.number)
-        {
+        if !self.reports.register(report.node_id, report.start, report.number) {
             return false;
         }
         let hour = at.0 / HOUR_MS;
@@ -244,15 +241,8 @@ impl Monitor {
 
     /// Adds an override to the bounded history of ended overrides.
     pub fn override_ended(&mut self, definition: Override, lifted: Vec<(ServiceName, u64)>) {
-        let approved_at = self
-            .approved_at
-            .remove(&definition.id)
-            .unwrap_or(definition.proposed_at);
-        let ended = PastOverride {
-            definition,
-            approved_at,
-            lifted,
-        };
+        let approved_at = self.approved_at.remove(&definition.id).unwrap_or(definition.proposed_at);
+        let ended = PastOverride { definition, approved_at, lifted };
         push_bounded(&mut self.ended, ended, limits::OVERRIDES_ENDED);
     }
 
@@ -268,11 +258,7 @@ impl Monitor {
     /// Records the time at which a schema floor was set, and the version that it replaced.
     pub fn record_floor_change(&mut self, id: PurposeId, since: Millis, previous: u32) {
         let floor = self.floors.entry(id).or_default();
-        *floor = FloorChange {
-            since,
-            previous,
-            previous_since: floor.since,
-        };
+        *floor = FloorChange { since, previous, previous_since: floor.since };
     }
 
     /// Returns a purpose's schema floor at time `at`, given its `current` floor. Returns 0 if the
@@ -295,14 +281,12 @@ impl Monitor {
         });
         let mut tallies: Vec<_> = tallies.collect();
         tallies.sort_unstable_by_key(|(hour, service, _)| (*hour, *service));
-        let hours = tallies
-            .into_iter()
-            .map(|(hour, service, tally)| MonitoredHour {
-                hour,
-                service: service.to_string(),
-                judged: tally.evaluated,
-                found: tally.violations.to_vec(),
-            });
+        let hours = tallies.into_iter().map(|(hour, service, tally)| MonitoredHour {
+            hour,
+            service: service.to_string(),
+            judged: tally.evaluated,
+            found: tally.violations.to_vec(),
+        });
         let reports = self.reports.rows();
         let reports = reports.map(|(node_id, start, number)| persisted::ReportViolations {
             node_id,
@@ -316,10 +300,10 @@ impl Monitor {
             service: found.service.to_string(),
             received_at_ms: found.received_at.0,
         });
-        let approvals = self.approved_at.iter().map(|(id, at)| OverrideApproval {
-            id: id.store(),
-            at_ms: at.0,
-        });
+        let approvals = self
+            .approved_at
+            .iter()
+            .map(|(id, at)| OverrideApproval { id: id.store(), at_ms: at.0 });
         let ended = self.ended.iter().map(|ended| EndedOverride {
             r#override: ended.definition.store(),
             approved_at_ms: ended.approved_at.0,
@@ -328,30 +312,17 @@ impl Monitor {
         let floors = self.floors.iter().map(|(id, change)| FloorTime {
             // The cluster-wide schema floor is keyed by the root purpose, `*`. The root is not in
             // the registry, so this floor is stored with an empty purpose name.
-            purpose: registry
-                .purpose(*id)
-                .map(|purpose| purpose.name.clone())
-                .store(),
+            purpose: registry.purpose(*id).map(|purpose| purpose.name.clone()).store(),
             at_ms: change.since.0,
             before: change.previous,
             before_at_ms: change.previous_since.0,
         });
         unhashed_sections(hours, |section| &mut section.monitored_hours)
-            .chain(unhashed_sections(reports, |section| {
-                &mut section.violation_reports
-            }))
-            .chain(unhashed_sections(found, |section| {
-                &mut section.found_violations
-            }))
-            .chain(unhashed_sections(approvals, |section| {
-                &mut section.override_approvals
-            }))
-            .chain(unhashed_sections(ended, |section| {
-                &mut section.ended_overrides
-            }))
-            .chain(unhashed_sections(floors, |section| {
-                &mut section.floor_times
-            }))
+            .chain(unhashed_sections(reports, |section| &mut section.violation_reports))
+            .chain(unhashed_sections(found, |section| &mut section.found_violations))
+            .chain(unhashed_sections(approvals, |section| &mut section.override_approvals))
+            .chain(unhashed_sections(ended, |section| &mut section.ended_overrides))
+            .chain(unhashed_sections(floors, |section| &mut section.floor_times))
     }
 
     pub fn restore(
@@ -388,11 +359,7 @@ impl Monitor {
             });
         }
         for row in &section.override_approvals {
-            append(
-                &mut self.approved_at,
-                Stored::load(&row.id)?,
-                Millis(row.at_ms),
-            )?;
+            append(&mut self.approved_at, Stored::load(&row.id)?, Millis(row.at_ms))?;
         }
         for row in section.ended_overrides {
             self.ended.push_back(PastOverride {

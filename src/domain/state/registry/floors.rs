@@ -55,10 +55,7 @@ impl Floors {
         if caller_version >= needed {
             Ok(())
         } else {
-            Err(Rejection::SchemaTooOld {
-                asked: caller_version,
-                needed,
-            })
+            Err(Rejection::SchemaTooOld { asked: caller_version, needed })
         }
     }
 
@@ -69,28 +66,19 @@ impl Floors {
         id: PurposeId,
         caller_version: u32,
     ) -> Result<(), Rejection> {
-        let descendants = self
-            .0
-            .iter()
-            .filter(|(at, _)| registry.is_descendant(**at, id));
+        let descendants = self.0.iter().filter(|(at, _)| registry.is_descendant(**at, id));
         let descendants = descendants.map(|(_, version)| *version).max().unwrap_or(0);
         let needed = self.needed(registry, id).max(descendants);
         if caller_version >= needed {
             Ok(())
         } else {
-            Err(Rejection::SchemaTooOld {
-                asked: caller_version,
-                needed,
-            })
+            Err(Rejection::SchemaTooOld { asked: caller_version, needed })
         }
     }
 
     pub fn hash(&self, sum: &mut Sum) {
         for (id, version) in &self.0 {
-            sum.add_row(
-                RowTag::Floor,
-                &[&id.0.to_be_bytes(), &version.to_be_bytes()],
-            );
+            sum.add_row(RowTag::Floor, &[&id.0.to_be_bytes(), &version.to_be_bytes()]);
         }
     }
 }
@@ -152,10 +140,7 @@ impl State {
             SchemaFloor {
                 // This is `None` for the cluster-wide floor, because its key `*` is not a
                 // registered purpose.
-                purpose: self
-                    .registry
-                    .purpose(*id)
-                    .map(|purpose| purpose.name.clone()),
+                purpose: self.registry.purpose(*id).map(|purpose| purpose.name.clone()),
                 version: *version,
             }
             .store()
@@ -175,9 +160,7 @@ impl State {
             })?;
             let before = self.floors.0.insert(id, floor.version);
             if before.is_some() || floor.version == 0 {
-                return Err(DecodeError::Damaged(
-                    "a schema floor is duplicated or has version 0",
-                ));
+                return Err(DecodeError::Damaged("a schema floor is duplicated or has version 0"));
             }
         }
         Ok(())

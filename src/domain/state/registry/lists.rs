@@ -70,10 +70,7 @@ impl Namespaces {
             return Vec::new();
         };
         let qualified_name = name.qualified(namespace);
-        let others = self
-            .children(id)
-            .map(|(child, _)| child)
-            .chain(self.parent(id));
+        let others = self.children(id).map(|(child, _)| child).chain(self.parent(id));
         let others = others.filter_map(|other| self.list(other, &qualified_name));
         self.list(id, name).into_iter().chain(others).collect()
     }
@@ -89,11 +86,7 @@ impl State {
         if let Some(partition) = self.namespaces.list(namespace_id, &list.name) {
             return Ok(partition);
         }
-        self.add_list(ListInfo::new(
-            namespace_id,
-            list.name.clone(),
-            event.revision,
-        ))
+        self.add_list(ListInfo::new(namespace_id, list.name.clone(), event.revision))
     }
 
     pub fn fold_undone(&mut self, event: &Event) -> Result<(), Rejection> {
@@ -139,12 +132,7 @@ impl State {
         let undo_progress = self.namespaces.all_lists().filter_map(|(_, list)| {
             let namespace = self.namespaces.name(list.owner)?.clone();
             let undo_progress = list.undo_progress?;
-            Some((
-                namespace,
-                list.name.clone(),
-                undo_progress.scanned_to,
-                undo_progress.until,
-            ))
+            Some((namespace, list.name.clone(), undo_progress.scanned_to, undo_progress.until))
         });
         undo_progress.collect()
     }
@@ -160,10 +148,8 @@ impl State {
     pub fn advance_undo(&mut self, partition: NamespaceId, to: Revision) {
         let info = Arc::make_mut(&mut self.namespaces).list_info_mut(partition);
         if let Some(info) = info {
-            let progress = info.undo_progress.map(|progress| UndoProgress {
-                scanned_to: to,
-                ..progress
-            });
+            let progress =
+                info.undo_progress.map(|progress| UndoProgress { scanned_to: to, ..progress });
             info.undo_progress = progress.filter(|progress| progress.scanned_to < progress.until);
         }
     }
@@ -186,21 +172,15 @@ impl State {
     }
 
     pub fn list_sections(&self) -> impl Iterator<Item = RuleSection> + '_ {
-        let rows = self
-            .namespaces
-            .all_lists()
-            .map(|(partition, list)| ImportedList {
-                place: partition.0.into(),
-                imports: list.imports,
-                undone: list.undone.iter().copied().collect(),
-                since: list.since,
-                undone_by: list
-                    .undo_progress
-                    .map(|progress| progress.undone_by)
-                    .store(),
-                ended_to: list.undo_progress.map_or(0, |progress| progress.scanned_to),
-                end_until: list.undo_progress.map_or(0, |progress| progress.until),
-            });
+        let rows = self.namespaces.all_lists().map(|(partition, list)| ImportedList {
+            place: partition.0.into(),
+            imports: list.imports,
+            undone: list.undone.iter().copied().collect(),
+            since: list.since,
+            undone_by: list.undo_progress.map(|progress| progress.undone_by).store(),
+            ended_to: list.undo_progress.map_or(0, |progress| progress.scanned_to),
+            end_until: list.undo_progress.map_or(0, |progress| progress.until),
+        });
         rule_sections(rows, |section| &mut section.lists)
     }
 
@@ -208,9 +188,8 @@ impl State {
         let namespaces = Arc::make_mut(&mut self.namespaces);
         for row in rows {
             let info = namespaces.list_info_mut(NamespaceId::stored(row.place)?);
-            let info = info.ok_or(DecodeError::Damaged(
-                "the snapshot refers to an unknown imported list",
-            ))?;
+            let info = info
+                .ok_or(DecodeError::Damaged("the snapshot refers to an unknown imported list"))?;
             let undone_by: Option<EventId> = Stored::load(&row.undone_by)?;
             *info = ListInfo {
                 imports: row.imports.min(limits::MAX_IMPORTS_PER_LIST),

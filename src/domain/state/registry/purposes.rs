@@ -27,11 +27,7 @@ use crate::{
 /// Returns the revision and time to record when a purpose is created or redefined. Both are zero
 /// below feature level 3.
 pub fn purpose_since(at: (Revision, Millis), feature_level: u32) -> (Revision, Millis) {
-    if feature_level < Feature::PurposeSettings.level() {
-        (0, Millis(0))
-    } else {
-        at
-    }
+    if feature_level < Feature::PurposeSettings.level() { (0, Millis(0)) } else { at }
 }
 
 impl State {
@@ -111,22 +107,13 @@ impl State {
             sums[0] += opted_out;
             sums[1] += signaled;
         }
-        let siblings = self
-            .registry
-            .purposes()
-            .filter(|purpose| !purpose.essential && purpose.name != *name);
+        let siblings =
+            self.registry.purposes().filter(|purpose| !purpose.essential && purpose.name != *name);
         let siblings = siblings.filter_map(|purpose| self.registry.id(&purpose.name));
         let siblings = siblings.filter(|id| self.registry.path(*id).nth(1) == Some(parent));
-        let with_counts = |id| {
-            Some((
-                self.registry.name(id)?,
-                opt_outs.get(&id).copied().unwrap_or_default(),
-            ))
-        };
-        Ok(iter::once(parent)
-            .chain(siblings)
-            .filter_map(with_counts)
-            .collect())
+        let with_counts =
+            |id| Some((self.registry.name(id)?, opt_outs.get(&id).copied().unwrap_or_default()));
+        Ok(iter::once(parent).chain(siblings).filter_map(with_counts).collect())
     }
 
     pub fn fold_purpose(&mut self, purpose: &Purpose) -> Result<(), Rejection> {
@@ -233,18 +220,11 @@ impl Apply<'_> {
     /// purpose was created or last redefined.
     pub fn date_purposes(&mut self, date: &DatePurposes) -> Reply {
         for (ordinal, (name, since)) in (0_u64..).zip(&date.purposes) {
-            let existing = self
-                .state
-                .registry
-                .get(name)
-                .filter(|purpose| purpose.since == 0);
+            let existing = self.state.registry.get(name).filter(|purpose| purpose.since == 0);
             if let Some(existing) = existing
                 && (1..=self.state.revision).contains(since)
             {
-                let event = self.purpose_event(Purpose {
-                    since: *since,
-                    ..existing.clone()
-                });
+                let event = self.purpose_event(Purpose { since: *since, ..existing.clone() });
                 let id = self.command.event_id.derive(ordinal);
                 self.record(Event { id, ..event })?;
             }
@@ -261,7 +241,5 @@ impl Apply<'_> {
 }
 
 fn unknown(name: &PurposeName) -> Rejection {
-    Rejection::PurposeUnknown {
-        purpose: name.to_string(),
-    }
+    Rejection::PurposeUnknown { purpose: name.to_string() }
 }

@@ -20,10 +20,7 @@ impl Apply<'_> {
     pub fn remove_purpose(&mut self, remove: &RemovePurpose) -> Reply {
         let (id, existing) = self.state.purpose(&remove.purpose)?;
         ensure_unused(remove.purpose.as_str(), &self.state.uses_of_purpose(id))?;
-        let event = self.purpose_event(Purpose {
-            removed: true,
-            ..existing.clone()
-        });
+        let event = self.purpose_event(Purpose { removed: true, ..existing.clone() });
         self.record_and_reply(Some(event))
     }
 
@@ -42,10 +39,7 @@ fn ensure_unused(name: &str, uses: &[String]) -> Result<(), Rejection> {
     if uses.is_empty() {
         return Ok(());
     }
-    Err(Rejection::StillInUse {
-        what: name.to_owned(),
-        by: uses.join(", "),
-    })
+    Err(Rejection::StillInUse { what: name.to_owned(), by: uses.join(", ") })
 }
 
 impl State {
@@ -59,10 +53,7 @@ impl State {
         let purpose_counts = self.records.counts().filter(|(_, at, _)| *at == id);
         let recorded: u64 = purpose_counts.flat_map(|(.., counts)| counts).sum();
         let child = |purpose: &&Purpose| {
-            let parent = purpose
-                .name
-                .parent()
-                .and_then(|name| PurposeName::parse(name).ok());
+            let parent = purpose.name.parent().and_then(|name| PurposeName::parse(name).ok());
             parent.is_some_and(|parent| named(&[parent]))
         };
         let child = self.registry.purposes().find(child);
@@ -82,15 +73,11 @@ impl State {
         let opted_out_of = opted_out_of.and_then(|other| self.names(&[*other]).pop());
         let mut namespaces = self.namespaces();
         let gpc_namespace = namespaces.find(|name| {
-            let settings = self
-                .namespaces
-                .id(name)
-                .map(|namespace| self.signal_settings(namespace));
+            let settings =
+                self.namespaces.id(name).map(|namespace| self.signal_settings(namespace));
             settings.is_ok_and(|settings| settings.contains(&id))
         });
-        let overridden = self
-            .overrides()
-            .any(|existing| named(&existing.terms.purposes));
+        let overridden = self.overrides().any(|existing| named(&existing.terms.purposes));
         let proposed = self.pending_changes(self.log_time).any(|pending| {
             let denying = match &pending.change {
                 ProposedChange::Purpose(put) => &put.also_denied_by[..],
@@ -134,10 +121,7 @@ impl State {
         let mut partitions = self.namespaces.partitions(id);
         let linked = !recorded && partitions.any(|partition| self.records.has_links(partition));
         let uses = [
-            (
-                *name == Namespace::default_namespace(),
-                "it is the default namespace",
-            ),
+            (*name == Namespace::default_namespace(), "it is the default namespace"),
             (recorded, "the namespace contains recorded preferences"),
             (linked, "the namespace contains linked identifiers"),
             (
@@ -145,8 +129,7 @@ impl State {
                 "the namespace has custom settings or child namespaces",
             ),
             (
-                self.overrides()
-                    .any(|existing| existing.terms.namespace == *name),
+                self.overrides().any(|existing| existing.terms.namespace == *name),
                 "an override applies to the namespace",
             ),
             (
@@ -155,7 +138,6 @@ impl State {
             ),
         ];
         let uses = uses.into_iter().filter(|(applies, _)| *applies);
-        uses.map(|(_, description)| description.to_owned())
-            .collect()
+        uses.map(|(_, description)| description.to_owned()).collect()
     }
 }

@@ -68,10 +68,7 @@ impl Rewind {
             erased.revisions.retain(|revision| *revision <= self.until);
             if !erased.revisions.is_empty() {
                 let detail = Detail::ErasedEvidence(erased);
-                self.append(Event {
-                    detail,
-                    ..event.clone()
-                })?;
+                self.append(Event { detail, ..event.clone() })?;
             }
         }
         if event.is_erasure() {
@@ -92,9 +89,7 @@ impl Rewind {
 
     /// Repeats an erasure, even if all other later events are dropped.
     fn replay_erasure(&mut self, mut event: Event) -> Result<Vec<Event>, Rejection> {
-        self.original
-            .iter_mut()
-            .try_for_each(|original| original.fold_from_backup(&event))?;
+        self.original.iter_mut().try_for_each(|original| original.fold_from_backup(&event))?;
         // Only an erasure's first event schedules the removal, and its namespace may not be
         // restored.
         if let Detail::Erasure(erasure) = &mut event.detail {
@@ -109,8 +104,7 @@ impl Rewind {
         if !event.from_parent {
             let is_erased =
                 |subject: &SubjectToken| event.subjects().any(|own| own.token == subject.token);
-            self.changed
-                .retain(|(name, subject)| name != namespace || !is_erased(subject));
+            self.changed.retain(|(name, subject)| name != namespace || !is_erased(subject));
         }
         self.append(event)?;
         Ok(mem::take(&mut self.events))

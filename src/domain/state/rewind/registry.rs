@@ -20,14 +20,12 @@ impl State {
             (EventKind::FeatureLevel, Detail::FeatureLevel(level), _) => {
                 (*level > self.feature_level()).then(|| event.detail.clone())
             }
-            (EventKind::Namespace, _, Some(namespace)) => self
-                .namespaces
-                .id(namespace)
-                .is_err()
-                .then_some(Detail::None),
-            (EventKind::NamespaceSettings, Detail::Settings(gpc), Some(namespace)) => self
-                .more_signal_purposes(namespace, gpc)?
-                .map(Detail::Settings),
+            (EventKind::Namespace, _, Some(namespace)) => {
+                self.namespaces.id(namespace).is_err().then_some(Detail::None)
+            }
+            (EventKind::NamespaceSettings, Detail::Settings(gpc), Some(namespace)) => {
+                self.more_signal_purposes(namespace, gpc)?.map(Detail::Settings)
+            }
             (EventKind::NamespaceSettings, Detail::Configured(settings), _) => {
                 let stricter = self.stricter_settings(settings)?;
                 stricter.map(|settings| Detail::Configured(Box::new(settings)))
@@ -78,11 +76,7 @@ impl State {
                  one",
             );
         }
-        if later
-            .phone_country
-            .zip(current.phone_country)
-            .is_some_and(|(new, old)| new != old)
-        {
+        if later.phone_country.zip(current.phone_country).is_some_and(|(new, old)| new != old) {
             return conflict(
                 "the namespace's default country for phone numbers changed after the restore \
                  point, so a number without a country code could refer to two different people",
@@ -97,10 +91,7 @@ impl State {
         let longer = |days: &u32| Some(*days) > current.ask_again_after_days;
         let mut aliases = current.types.aliases.unwrap_or_default();
         let added = later.types.aliases.iter().flatten();
-        let added: Vec<_> = added
-            .filter(|one| !aliases.contains(one))
-            .cloned()
-            .collect();
+        let added: Vec<_> = added.filter(|one| !aliases.contains(one)).cloned().collect();
         aliases.extend_from_slice(&added);
         // Keep the later declaration, or the services that use a newer type would be rejected.
         let declared = later.types.declared.clone();
@@ -114,9 +105,7 @@ impl State {
             linked_types,
             ask_again_after_days: later.ask_again_after_days.filter(longer),
             parent: parent.filter(|_| current.parent.is_none()),
-            phone_country: later
-                .phone_country
-                .filter(|_| current.phone_country.is_none()),
+            phone_country: later.phone_country.filter(|_| current.phone_country.is_none()),
         };
         let is_empty = stricter.gpc_purposes.is_empty() && stricter.required_feature().is_none();
         Ok((!is_empty).then_some(stricter))
@@ -129,10 +118,7 @@ impl State {
     /// If the purpose did not exist at the restore point, it is added as a default-deny purpose.
     fn stricter_purpose(&self, later: &Purpose, event: &Event) -> Option<Purpose> {
         let revision = self.revision + 1;
-        let known = later
-            .also_denied_by
-            .iter()
-            .filter_map(|name| self.registry.get(name));
+        let known = later.also_denied_by.iter().filter_map(|name| self.registry.get(name));
         let also_denied_by: Vec<PurposeName> = known.map(|other| other.name.clone()).collect();
         let mut names = iter::once(&later.name).chain(later.former_names.iter().rev());
         let Some(current) = names.find_map(|name| self.registry.get(name)) else {

@@ -38,12 +38,10 @@ impl State {
     /// state.
     fn opt_out_at(&self, location: RecordLocation<'_>) -> Option<Record> {
         let namespace = self.namespaces.id(location.namespace).ok()?;
-        let partition = location.list.map_or(Some(namespace), |list| {
-            self.namespaces.list(namespace, &list.name)
-        })?;
-        let records = self
-            .records
-            .get(&Key::new(partition, location.subject.token));
+        let partition = location
+            .list
+            .map_or(Some(namespace), |list| self.namespaces.list(namespace, &list.name))?;
+        let records = self.records.get(&Key::new(partition, location.subject.token));
         let opt_outs = records.opt_outs(self.registry.id(location.purpose)?, location.from_signal);
         opt_outs.max_by_key(|record| record.recency()).copied()
     }
@@ -78,15 +76,10 @@ impl State {
         location: RecordLocation<'_>,
         now: Millis,
     ) -> Result<Option<Record>, Rejection> {
-        let records = self.token_view(
-            self.namespaces.id(location.namespace)?,
-            location.subject,
-            now,
-        );
+        let records =
+            self.token_view(self.namespaces.id(location.namespace)?, location.subject, now);
         let id = self.purpose_id(location.purpose)?;
-        Ok(records
-            .denying_record(&self.registry, id, &Record::opts_in)
-            .copied())
+        Ok(records.denying_record(&self.registry, id, &Record::opts_in).copied())
     }
 }
 
@@ -98,19 +91,13 @@ impl Rewind {
         let subjects = event.tokens.iter().map(|token| token.subject.clone());
         let subjects: Vec<SubjectToken> = subjects.collect();
         if event.region.is_some() || event.opted_in_at().is_some() {
-            let changed = subjects
-                .iter()
-                .map(|subject| (namespace.clone(), subject.clone()));
+            let changed = subjects.iter().map(|subject| (namespace.clone(), subject.clone()));
             self.changed.extend(changed);
         }
         // Remove the region and consent fields from the event. The effect of these fields depends
         // on the final state of the registry, so `finish` applies them at the end of the restore.
-        let mut event = Event {
-            region: None,
-            valid_until: None,
-            consent_text: String::new(),
-            ..event
-        };
+        let mut event =
+            Event { region: None, valid_until: None, consent_text: String::new(), ..event };
         let inherits = self.restored.supports(Feature::Inheritance);
         let persons = match (event.kind, &event.detail) {
             (EventKind::OptOut | EventKind::Repeated, _) if event.derivation.is_some() => {
@@ -181,25 +168,12 @@ impl Rewind {
                 purpose,
                 from_signal: event.signal == Signal::Gpc,
             };
-            let original = self
-                .original
-                .as_ref()
-                .and_then(|state| state.opt_out_at(location));
+            let original = self.original.as_ref().and_then(|state| state.opt_out_at(location));
             let original = original.filter(|record| record.revision() == event.revision);
             let original = original.map(|record| {
-                (
-                    record.stated_at(),
-                    if event.derivation.is_some() {
-                        0
-                    } else {
-                        self.until + 1
-                    },
-                )
+                (record.stated_at(), if event.derivation.is_some() { 0 } else { self.until + 1 })
             });
-            let before = self
-                .restored
-                .opt_out_at(location)
-                .map(|record| record.recency());
+            let before = self.restored.opt_out_at(location).map(|record| record.recency());
             expected.extend(original.max(before).map(|moment| (location, moment)));
         }
         if event.derivation.is_none() {
@@ -223,11 +197,7 @@ impl Rewind {
         origin: Origin,
     ) -> Result<(), Rejection> {
         let event = |rewind: &Self, kind| Event {
-            signal: if location.from_signal {
-                Signal::Gpc
-            } else {
-                Signal::Link
-            },
+            signal: if location.from_signal { Signal::Gpc } else { Signal::Link },
             list: location.list.cloned(),
             follows: (!location.from_signal).then_some(origin.0),
             expressed_at: Some(expressed_at),
@@ -279,8 +249,7 @@ impl Rewind {
             apply.spread(partition, namespace, tokens)?;
         }
         apply.record_repeats()?;
-        self.events
-            .extend(apply.events.into_iter().map(|(event, _)| event));
+        self.events.extend(apply.events.into_iter().map(|(event, _)| event));
         Ok(())
     }
 
@@ -323,11 +292,7 @@ impl Rewind {
         };
         self.append(Event {
             purposes: Vec::new(),
-            region: if covers(latest, then) {
-                latest
-            } else {
-                Some(Region::STRICTEST)
-            },
+            region: if covers(latest, then) { latest } else { Some(Region::STRICTEST) },
             ..self.new_event(EventKind::Region, location, origin)
         })
     }
@@ -369,11 +334,8 @@ impl Rewind {
         // allows. For example, a later opt-in to an ancestor purpose can cause a denial by
         // superseding an older opt-in. Visit descendants first, so that as few purposes as possible
         // are denied.
-        for location in purposes()
-            .map(|purpose| location(&purpose.name))
-            .collect::<Vec<_>>()
-            .into_iter()
-            .rev()
+        for location in
+            purposes().map(|purpose| location(&purpose.name)).collect::<Vec<_>>().into_iter().rev()
         {
             for region in [None, Some(Region::STRICTEST)] {
                 if original.denies(location, region, now)?
@@ -415,10 +377,7 @@ impl Rewind {
         let id = id.derive(revision);
         Event {
             namespace: Some(location.namespace.clone()),
-            tokens: vec![EventToken {
-                subject: location.subject.clone(),
-                previous: 0,
-            }],
+            tokens: vec![EventToken { subject: location.subject.clone(), previous: 0 }],
             purposes: vec![location.purpose.clone()],
             ..Event::cluster_wide(id, revision, Principal::cluster(), at, kind, Detail::None)
         }

@@ -13,10 +13,7 @@ fn anomaly(harness: &StateHarness) -> Vec<Anomaly> {
 }
 
 fn kinds(harness: &StateHarness) -> Vec<AnomalyKind> {
-    anomaly(harness)
-        .iter()
-        .map(|anomaly| anomaly.kind)
-        .collect()
+    anomaly(harness).iter().map(|anomaly| anomaly.kind).collect()
 }
 
 fn flip(harness: &mut StateHarness, n: u8, times: usize) {
@@ -29,10 +26,7 @@ fn flip(harness: &mut StateHarness, n: u8, times: usize) {
 
 fn configure(harness: &mut StateHarness, settings: AnomalySettings) -> Reply {
     let request_id = harness.next_request_id();
-    harness.send(Body::ConfigureAnomalies(ConfigureAnomalies {
-        request_id,
-        settings,
-    }))
+    harness.send(Body::ConfigureAnomalies(ConfigureAnomalies { request_id, settings }))
 }
 
 fn import(harness: &mut StateHarness, n: u64, first_row: u64, rows: u64) -> Reply {
@@ -155,19 +149,12 @@ fn import_size_is_compared_with_previous_import() {
     harness.set(Change::OptOut, &[1], &["sale"]).unwrap();
     assert_eq!(kinds(&harness), [AnomalyKind::ImportSize]);
     let short = anomaly(&harness).remove(0);
-    assert_eq!(
-        (short.count, short.expected, short.window_s),
-        (99, 1_000, 0)
-    );
+    assert_eq!((short.count, short.expected, short.window_s), (99, 1_000, 0));
 
     import(&mut harness, 3, 0, 989).unwrap();
     assert_eq!(kinds(&harness).len(), 1, "too few rows to count");
     import(&mut harness, 3, 989, 11).unwrap();
-    assert_eq!(
-        kinds(&harness).len(),
-        2,
-        "a much larger import is reported immediately"
-    );
+    assert_eq!(kinds(&harness).len(), 2, "a much larger import is reported immediately");
     import(&mut harness, 3, 1_000, 400).unwrap();
     harness.now += limits::IMPORT_IDLE_MS;
     import(&mut harness, 3, 1_400, 10).unwrap();
@@ -206,14 +193,8 @@ fn anomaly_counters_survive_snapshot() {
     harness.now += limits::IMPORT_IDLE_MS;
     import(&mut harness, 2, 0, 1).unwrap();
     flip(&mut harness, 1, 1);
-    let chunks = harness
-        .state
-        .chunks()
-        .map(Ok::<_, std::convert::Infallible>);
-    let mut copy = StateHarness {
-        state: State::from_chunks(chunks).unwrap(),
-        ..harness.clone()
-    };
+    let chunks = harness.state.chunks().map(Ok::<_, std::convert::Infallible>);
+    let mut copy = StateHarness { state: State::from_chunks(chunks).unwrap(), ..harness.clone() };
     assert_eq!(copy.state.anomaly_settings(), thresholds(3));
     for replica in [&mut harness, &mut copy] {
         flip(replica, 1, 4);
@@ -232,26 +213,11 @@ fn settings_are_validated_and_idempotent() {
     let mut harness = StateHarness::new();
     let hash = harness.state.hash();
     let invalid = [
-        AnomalySettings {
-            repeats: 1,
-            ..DEFAULT_ANOMALY_SETTINGS
-        },
-        AnomalySettings {
-            caller_window_s: 0,
-            ..DEFAULT_ANOMALY_SETTINGS
-        },
-        AnomalySettings {
-            subject_window_s: 3_601,
-            ..DEFAULT_ANOMALY_SETTINGS
-        },
-        AnomalySettings {
-            import_rows: 0,
-            ..DEFAULT_ANOMALY_SETTINGS
-        },
-        AnomalySettings {
-            caller_changes: 1_000_001,
-            ..DEFAULT_ANOMALY_SETTINGS
-        },
+        AnomalySettings { repeats: 1, ..DEFAULT_ANOMALY_SETTINGS },
+        AnomalySettings { caller_window_s: 0, ..DEFAULT_ANOMALY_SETTINGS },
+        AnomalySettings { subject_window_s: 3_601, ..DEFAULT_ANOMALY_SETTINGS },
+        AnomalySettings { import_rows: 0, ..DEFAULT_ANOMALY_SETTINGS },
+        AnomalySettings { caller_changes: 1_000_001, ..DEFAULT_ANOMALY_SETTINGS },
     ];
     for settings in invalid {
         let rejection = configure(&mut harness, settings).unwrap_err();

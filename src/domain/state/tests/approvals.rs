@@ -61,10 +61,9 @@ fn propose_and_approve(
 
 #[test]
 fn approver_needs_distinct_name_and_credential() {
-    for change in [
-        marketing_override(fixtures::START, 30),
-        ProposedChange::Purpose(purpose("ai_training")),
-    ] {
+    for change in
+        [marketing_override(fixtures::START, 30), ProposedChange::Purpose(purpose("ai_training"))]
+    {
         let alike = propose_and_approve(
             &mut StateHarness::new(),
             change.clone(),
@@ -125,11 +124,7 @@ fn override_expiry_is_required_and_bounded() {
     let mut harness = StateHarness::new();
     for minutes in [0, 61] {
         let reply = harness.propose("ann", marketing_override(harness.now, minutes));
-        assert_eq!(
-            rejection_reason(&reply),
-            "OVERRIDE_EXPIRY_INVALID",
-            "{minutes}"
-        );
+        assert_eq!(rejection_reason(&reply), "OVERRIDE_EXPIRY_INVALID", "{minutes}");
     }
     // The duration is capped at 30 days regardless of node configuration.
     let request_id = harness.next_request_id();
@@ -140,10 +135,7 @@ fn override_expiry_is_required_and_bounded() {
         credential: None,
         reason: String::new(),
     });
-    assert_eq!(
-        rejection_reason(&harness.send(propose)),
-        "OVERRIDE_EXPIRY_INVALID"
-    );
+    assert_eq!(rejection_reason(&harness.send(propose)), "OVERRIDE_EXPIRY_INVALID");
     // The override expires before it is approved.
     let id = registry_event_id(&harness.propose("ann", marketing_override(harness.now, 1)));
     harness.now += MINUTE;
@@ -207,15 +199,9 @@ fn relaxing_registry_requires_approval() {
     let mut harness = StateHarness::new();
     let open = purpose("ai_training");
     assert_eq!(rejection_reason(&harness.put(open.clone())), "WIDENS_ALLOW");
-    let essential = Purpose {
-        essential: true,
-        ..purpose("newsletter")
-    };
+    let essential = Purpose { essential: true, ..purpose("newsletter") };
     assert_eq!(rejection_reason(&harness.put(essential)), "WIDENS_ALLOW");
-    let narrow = Purpose {
-        default_deny: true,
-        ..purpose("sale")
-    };
+    let narrow = Purpose { default_deny: true, ..purpose("sale") };
     let nothing = harness.propose("ann", ProposedChange::Purpose(narrow));
     assert_eq!(rejection_reason(&nothing), "CHANGE_WIDENS_NOTHING");
 
@@ -226,10 +212,7 @@ fn relaxing_registry_requires_approval() {
     registry_event_id(&harness.approve("bob", id, ChangeKind::Registry));
     assert_eq!(harness.reason(&[1], "ai_training"), Reason::DefaultAllow);
     let event = harness.events.last().unwrap();
-    assert_eq!(
-        (event.kind, event.change_id),
-        (EventKind::Purpose, Some(id))
-    );
+    assert_eq!((event.kind, event.change_id), (EventKind::Purpose, Some(id)));
 }
 
 /// A write that is applied between a proposal and its approval.
@@ -237,24 +220,17 @@ type InterleavedWrite<'a> = &'a dyn Fn(&mut StateHarness);
 
 #[test]
 fn outdated_proposal_is_rejected() {
-    let floor = |version| SchemaFloor {
-        purpose: Some(name("sale")),
-        version,
-    };
+    let floor = |version| SchemaFloor { purpose: Some(name("sale")), version };
     let raise = |harness: &mut StateHarness, version| {
         let request_id = harness.next_request_id();
-        registry_event_id(&harness.send(Body::SetSchemaFloor(SetSchemaFloor {
-            request_id,
-            floor: floor(version),
-        })));
+        registry_event_id(
+            &harness
+                .send(Body::SetSchemaFloor(SetSchemaFloor { request_id, floor: floor(version) })),
+        );
     };
     let reworded = |harness: &mut StateHarness| {
         let description = "Reworded.".to_owned();
-        let purpose = Purpose {
-            description,
-            default_deny: true,
-            ..purpose("ai_training")
-        };
+        let purpose = Purpose { description, default_deny: true, ..purpose("ai_training") };
         registry_event_id(&harness.put(purpose));
     };
     let more = |harness: &mut StateHarness| {

@@ -8,23 +8,12 @@ const PURPOSES: [&str; 5] = ["*", "marketing", "marketing.email", "sale", "ai_tr
 fn census_matches_one_check_per_person() {
     let mut harness = StateHarness::new();
     // Every third person has two identifiers, which the first request links.
-    let people: Vec<Vec<u8>> = (0..60)
-        .map(|n| {
-            if n % 3 == 0 {
-                vec![n, 100 + n]
-            } else {
-                vec![n]
-            }
-        })
-        .collect();
+    let people: Vec<Vec<u8>> =
+        (0..60).map(|n| if n % 3 == 0 { vec![n, 100 + n] } else { vec![n] }).collect();
     for step in 0..150_usize {
         harness.now += 1_000;
         let (person, purpose) = (&people[step * 7 % 60], PURPOSES[step * step / 3 % 5]);
-        let named = if step < 60 {
-            person
-        } else {
-            &person[person.len() - 1..]
-        };
+        let named = if step < 60 { person } else { &person[person.len() - 1..] };
         match step % 7 {
             0 | 1 if purpose != "*" => harness.opt_in(named, &[purpose]),
             2 if step >= 60 => harness.gpc(named),
@@ -66,10 +55,7 @@ fn census_matches_one_check_per_person() {
     assert!((30..60).contains(&expected.opted_out), "{expected:?}");
     assert!(expected.purposes[&name("marketing.email")][1] > 0);
     let counted = harness.state.count_people(Millis(harness.now)).unwrap();
-    assert_eq!(
-        Vec::from_iter(counted),
-        [(Namespace::default_namespace(), expected)]
-    );
+    assert_eq!(Vec::from_iter(counted), [(Namespace::default_namespace(), expected)]);
 }
 
 #[test]
@@ -88,10 +74,7 @@ fn unlinked_identifier_with_alternate_tokens_counts_once() {
         ("6d92078a-8246-4ba4-ae5b-76104861e7dc", "marketing"),
         ("00000000-8246-4ba4-ae5b-76104861e7dc", "sale"),
     ] {
-        let device = IdentifierRef {
-            r#type: "device",
-            form: Some(FormRef::Value(id)),
-        };
+        let device = IdentifierRef { r#type: "device", form: Some(FormRef::Value(id)) };
         let mut set = harness.preference(Change::OptOut, &[], &[purpose]);
         set.tokens = tokenizer.tokens(&[device]).unwrap();
         assert_eq!(set.tokens.len(), 3);

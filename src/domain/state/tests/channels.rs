@@ -21,11 +21,7 @@ fn repeated_request_is_recorded_but_its_retry_is_not() {
     assert_eq!(event.revision, preference_outcome(&reply).1);
     assert_eq!(
         (event.signal, event.channel, event.evidence_sha256),
-        (
-            Signal::Operator,
-            Some(Channel::Phone),
-            Some(evidence("SUP-1").sha256())
-        )
+        (Signal::Operator, Some(Channel::Phone), Some(evidence("SUP-1").sha256()))
     );
     assert_eq!(harness.send(Body::SetPreference(set)), reply);
     assert_eq!(harness.events.last(), Some(&event));
@@ -35,14 +31,9 @@ fn repeated_request_is_recorded_but_its_retry_is_not() {
 #[test]
 fn channel_requires_operator_signal_and_only_opt_outs() {
     let mut harness = StateHarness::new();
-    let as_user = SetPreference {
-        signal: Signal::User,
-        ..by_phone(&mut harness, &["sale"])
-    };
-    let with_opt_in = SetPreference {
-        opt_in: names(&["ai_training"]),
-        ..by_phone(&mut harness, &["sale"])
-    };
+    let as_user = SetPreference { signal: Signal::User, ..by_phone(&mut harness, &["sale"]) };
+    let with_opt_in =
+        SetPreference { opt_in: names(&["ai_training"]), ..by_phone(&mut harness, &["sale"]) };
     for set in [as_user, with_opt_in] {
         let rejection = Body::SetPreference(set).validate().unwrap_err();
         assert_eq!(rejection.reason(), "SIGNAL_INVALID");

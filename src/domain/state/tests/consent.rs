@@ -20,9 +20,7 @@ fn with_regions(text: &str, default_deny: bool, regions: &[(&str, bool)]) -> Pur
     let regions = regions.iter();
     Purpose {
         default_deny,
-        regions: regions
-            .map(|(region, deny)| (Region::parse(region).unwrap(), *deny))
-            .collect(),
+        regions: regions.map(|(region, deny)| (Region::parse(region).unwrap(), *deny)).collect(),
         ..purpose(text)
     }
 }
@@ -42,11 +40,8 @@ fn advance_days(harness: &mut StateHarness, days: u64) {
 #[test]
 fn regional_default_is_strictest_when_region_is_unknown() {
     let mut harness = StateHarness::new();
-    let put = with_regions(
-        "marketing.email",
-        false,
-        &[("EU", true), ("DE-BY", false), ("US-CA", true)],
-    );
+    let put =
+        with_regions("marketing.email", false, &[("EU", true), ("DE-BY", false), ("US-CA", true)]);
     harness.put(put.clone()).unwrap();
     for (region, decision) in [
         ("DE", Decision::Deny),
@@ -58,24 +53,14 @@ fn regional_default_is_strictest_when_region_is_unknown() {
         ("CH", Decision::Allow),
         ("", Decision::Deny),
     ] {
-        assert_eq!(
-            decided(&harness, 1, "marketing.email", region),
-            decision,
-            "{region}"
-        );
+        assert_eq!(decided(&harness, 1, "marketing.email", region), decision, "{region}");
     }
     // Other purposes are unaffected.
     assert_eq!(decided(&harness, 1, "sale", ""), Decision::Allow);
     // An update that omits `regions` keeps the existing regional defaults.
-    let reworded = Purpose {
-        description: "News.".to_owned(),
-        ..purpose("marketing.email")
-    };
+    let reworded = Purpose { description: "News.".to_owned(), ..purpose("marketing.email") };
     harness.put(reworded).unwrap();
-    assert_eq!(
-        decided(&harness, 1, "marketing.email", "DE"),
-        Decision::Deny
-    );
+    assert_eq!(decided(&harness, 1, "marketing.email", "DE"), Decision::Deny);
     let open = with_regions("marketing.email", false, &[("EU", false), ("US-CA", true)]);
     assert_eq!(rejection_reason(&harness.put(open)), "WIDENS_ALLOW");
     assert_eq!(restored(&harness.state).hash(), harness.state.hash());
@@ -94,10 +79,7 @@ fn stricter_of_stored_and_requested_region_applies() {
     harness.send(Body::SetPreference(opt_in_us)).unwrap();
     for n in [1, 2] {
         assert_eq!(decided(&harness, n, "marketing.email", ""), Decision::Allow);
-        assert_eq!(
-            decided(&harness, n, "marketing.email", "DE"),
-            Decision::Deny
-        );
+        assert_eq!(decided(&harness, n, "marketing.email", "DE"), Decision::Deny);
     }
     assert_eq!(restored(&harness.state).hash(), harness.state.hash());
 }
@@ -109,22 +91,13 @@ fn expired_consent_denies_until_renewed() {
     advance_days(&mut harness, 29);
     let verdict = harness.verdict(&[1], "marketing.email");
     let ends = Millis(START + 30 * DAY);
-    assert_eq!(
-        (verdict.reason, verdict.holds_until),
-        (Reason::OptedIn, Some(ends))
-    );
+    assert_eq!((verdict.reason, verdict.holds_until), (Reason::OptedIn, Some(ends)));
     advance_days(&mut harness, 1);
-    assert_eq!(
-        harness.reason(&[1], "marketing.email"),
-        Reason::ConsentEnded
-    );
+    assert_eq!(harness.reason(&[1], "marketing.email"), Reason::ConsentEnded);
     let restored = restored(&harness.state);
     assert_eq!(restored.hash(), harness.state.hash());
     harness.state = restored;
-    assert_eq!(
-        harness.reason(&[1], "marketing.email"),
-        Reason::ConsentEnded
-    );
+    assert_eq!(harness.reason(&[1], "marketing.email"), Reason::ConsentEnded);
     opt_in(&mut harness, 1, |_| ()).unwrap();
     assert_eq!(harness.reason(&[1], "marketing.email"), Reason::OptedIn);
 }
@@ -132,10 +105,8 @@ fn expired_consent_denies_until_renewed() {
 #[test]
 fn consent_is_bound_to_text_version() {
     let mut harness = StateHarness::new();
-    let text = |version: &str| Purpose {
-        consent_text: version.to_owned(),
-        ..purpose("marketing.email")
-    };
+    let text =
+        |version: &str| Purpose { consent_text: version.to_owned(), ..purpose("marketing.email") };
     opt_in(&mut harness, 1, |_| ()).unwrap();
     harness.opt_in(&[2], &["marketing"]).unwrap();
     harness.put(text("2026-01")).unwrap();
@@ -144,21 +115,12 @@ fn consent_is_bound_to_text_version() {
         Reason::OptedIn,
         "setting the first consent text keeps existing consent valid"
     );
-    assert_eq!(
-        rejection_reason(&opt_in(&mut harness, 3, |_| ())),
-        "CONSENT_TEXT_DIFFERS"
-    );
+    assert_eq!(rejection_reason(&opt_in(&mut harness, 3, |_| ())), "CONSENT_TEXT_DIFFERS");
     harness.put(text("2026-02")).unwrap();
     for n in [1, 2] {
-        assert_eq!(
-            harness.reason(&[n], "marketing.email"),
-            Reason::ConsentEnded
-        );
+        assert_eq!(harness.reason(&[n], "marketing.email"), Reason::ConsentEnded);
     }
-    assert_eq!(
-        harness.reason(&[3], "marketing.email"),
-        Reason::DefaultAllow
-    );
+    assert_eq!(harness.reason(&[3], "marketing.email"), Reason::DefaultAllow);
     let old = opt_in(&mut harness, 1, |set| {
         set.consent_text = "2026-01".to_owned();
     });
@@ -228,10 +190,7 @@ fn confirmation_does_not_revoke_later_opt_out() {
     harness.opt_out(&[1], &["marketing.email"]).unwrap();
     harness.now += 1_000;
     let again = confirmed(&mut harness);
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(again))),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(again))), "OPTED_OUT_SINCE");
 }
 
 #[test]
@@ -245,14 +204,8 @@ fn backdated_opt_in_skips_later_consents_and_purposes() {
     };
     let set = form(&mut harness, 1, "marketing.email");
     assert!(!preference_outcome(&harness.send(Body::SetPreference(set))).2);
-    assert_eq!(
-        harness.reason(&[1], "marketing.email"),
-        Reason::ConsentEnded
-    );
-    let post = Purpose {
-        default_deny: true,
-        ..purpose("marketing.post")
-    };
+    assert_eq!(harness.reason(&[1], "marketing.email"), Reason::ConsentEnded);
+    let post = Purpose { default_deny: true, ..purpose("marketing.post") };
     harness.put(post).unwrap();
     let set = form(&mut harness, 2, "marketing");
     harness.send(Body::SetPreference(set)).unwrap();
@@ -276,33 +229,22 @@ fn parent_opt_in_does_not_satisfy_consent_text() {
 #[test]
 fn opt_out_region_never_relaxes_default() {
     let mut harness = StateHarness::new();
-    harness
-        .put(with_regions("marketing.email", false, &[("EU", true)]))
-        .unwrap();
+    harness.put(with_regions("marketing.email", false, &[("EU", true)])).unwrap();
     for (n, region, decision) in [(1, "US", Decision::Deny), (2, "DE", Decision::Deny)] {
         let out = SetPreference {
             region: Some(Region::parse(region).unwrap()),
             ..harness.preference(Change::OptOut, &[n], &["sale"])
         };
         harness.send(Body::SetPreference(out)).unwrap();
-        assert_eq!(
-            decided(&harness, n, "marketing.email", ""),
-            decision,
-            "{region}"
-        );
+        assert_eq!(decided(&harness, n, "marketing.email", ""), decision, "{region}");
     }
-    assert_eq!(
-        harness.events.last().unwrap().region,
-        Some(Region::parse("DE").unwrap())
-    );
+    assert_eq!(harness.events.last().unwrap().region, Some(Region::parse("DE").unwrap()));
 }
 
 #[test]
 fn nested_region_does_not_hide_relaxed_default() {
     let mut harness = StateHarness::new();
-    harness
-        .put(with_regions("marketing.email", false, &[("EU", true)]))
-        .unwrap();
+    harness.put(with_regions("marketing.email", false, &[("EU", true)])).unwrap();
     let open = with_regions("marketing.email", false, &[("EU", false), ("DE", true)]);
     assert_eq!(rejection_reason(&harness.put(open)), "WIDENS_ALLOW");
 }
@@ -313,17 +255,12 @@ fn event_records_decision_per_purpose() {
     let last_decisions = |harness: &StateHarness| -> Vec<(String, Decision)> {
         let event = harness.events.last().unwrap();
         let decisions = event.decisions.iter();
-        decisions
-            .map(|(purpose, decision)| (purpose.to_string(), *decision))
-            .collect()
+        decisions.map(|(purpose, decision)| (purpose.to_string(), *decision)).collect()
     };
     harness.opt_out(&[1], &["marketing.email"]).unwrap();
     let denied = |text: &str| (text.to_owned(), Decision::Deny);
     let allowed = |text: &str| (text.to_owned(), Decision::Allow);
-    assert_eq!(
-        last_decisions(&harness),
-        [denied("marketing.email"), denied("marketing")]
-    );
+    assert_eq!(last_decisions(&harness), [denied("marketing.email"), denied("marketing")]);
     harness.opt_in(&[1], &["marketing"]).unwrap();
     assert_eq!(
         last_decisions(&harness),
@@ -374,16 +311,11 @@ fn parent_consent_outlives_expired_child_consent() {
 fn repeated_sign_up_emits_no_event() {
     let mut harness = StateHarness::new();
     harness
-        .put(Purpose {
-            consent_text: "2026-01".to_owned(),
-            ..purpose("marketing.email")
-        })
+        .put(Purpose { consent_text: "2026-01".to_owned(), ..purpose("marketing.email") })
         .unwrap();
     let mut sign_up = || {
-        let set = SetPreference {
-            consent_text: "2026-01".to_owned(),
-            ..unconfirmed(&mut harness, &[1])
-        };
+        let set =
+            SetPreference { consent_text: "2026-01".to_owned(), ..unconfirmed(&mut harness, &[1]) };
         preference_outcome(&harness.send(Body::SetPreference(set)))
     };
     let first = sign_up();

@@ -86,20 +86,11 @@ fn repeat_within_day_emits_no_event() {
     let mut harness = StateHarness::new();
     let first = preference_outcome(&harness.opt_out(&[1, 2], &["sale", "sharing"]));
     harness.now += DAY - 1;
-    assert_eq!(
-        preference_outcome(&harness.opt_out(&[2], &["sharing"])),
-        (first.0, first.1, false)
-    );
+    assert_eq!(preference_outcome(&harness.opt_out(&[2], &["sharing"])), (first.0, first.1, false));
     assert_eq!(harness.state.repeat_count(), 1);
-    assert!(
-        preference_outcome(&harness.opt_out(&[2, 3], &["sharing"])).2,
-        "subject 3 is new"
-    );
+    assert!(preference_outcome(&harness.opt_out(&[2, 3], &["sharing"])).2, "subject 3 is new");
     harness.now += 1;
-    assert!(
-        preference_outcome(&harness.opt_out(&[1], &["sale"])).2,
-        "a day has passed"
-    );
+    assert!(preference_outcome(&harness.opt_out(&[1], &["sale"])).2, "a day has passed");
     assert_eq!(harness.state.revision(), harness.events.len() as u64);
 }
 
@@ -162,46 +153,19 @@ fn invalid_queries_are_rejected() {
         harness.state.decide(&query).unwrap_err().reason()
     };
     let one = subjects(&[1]);
-    assert_eq!(
-        query_error(&harness, &namespace, &one, "sale", 0, 0),
-        "CLUSTER_NOT_INITIALISED"
-    );
+    assert_eq!(query_error(&harness, &namespace, &one, "sale", 0, 0), "CLUSTER_NOT_INITIALISED");
     harness.send(create_command(FEATURE_LEVEL)).unwrap();
     let other = Namespace::parse("other").unwrap();
-    assert_eq!(
-        query_error(&harness, &other, &one, "sale", 0, 0),
-        "NAMESPACE_UNKNOWN"
-    );
-    assert_eq!(
-        query_error(&harness, &namespace, &[], "sale", 0, 0),
-        "IDENTIFIERS_REQUIRED"
-    );
+    assert_eq!(query_error(&harness, &other, &one, "sale", 0, 0), "NAMESPACE_UNKNOWN");
+    assert_eq!(query_error(&harness, &namespace, &[], "sale", 0, 0), "IDENTIFIERS_REQUIRED");
     let twice = subjects(&[1, 1]);
-    assert_eq!(
-        query_error(&harness, &namespace, &twice, "sale", 0, 0),
-        "DUPLICATE_IDENTIFIER"
-    );
+    assert_eq!(query_error(&harness, &namespace, &twice, "sale", 0, 0), "DUPLICATE_IDENTIFIER");
     let many: Vec<_> = (0..17).map(subject).collect();
-    assert_eq!(
-        query_error(&harness, &namespace, &many, "sale", 0, 0),
-        "TOO_MANY_IDENTIFIERS"
-    );
-    assert_eq!(
-        query_error(&harness, &namespace, &one, "nothing", 0, 0),
-        "PURPOSE_UNKNOWN"
-    );
-    assert_eq!(
-        query_error(&harness, &namespace, &one, "*", 0, 0),
-        "PURPOSE_INVALID"
-    );
-    assert_eq!(
-        query_error(&harness, &namespace, &one, "sale", 2, 0),
-        "SCHEMA_UNKNOWN"
-    );
-    assert_eq!(
-        query_error(&harness, &namespace, &one, "sale", 1, 2),
-        "REVISION_AHEAD"
-    );
+    assert_eq!(query_error(&harness, &namespace, &many, "sale", 0, 0), "TOO_MANY_IDENTIFIERS");
+    assert_eq!(query_error(&harness, &namespace, &one, "nothing", 0, 0), "PURPOSE_UNKNOWN");
+    assert_eq!(query_error(&harness, &namespace, &one, "*", 0, 0), "PURPOSE_INVALID");
+    assert_eq!(query_error(&harness, &namespace, &one, "sale", 2, 0), "SCHEMA_UNKNOWN");
+    assert_eq!(query_error(&harness, &namespace, &one, "sale", 1, 2), "REVISION_AHEAD");
 }
 
 #[test]
@@ -226,13 +190,7 @@ fn preferences_list_records_and_decisions() {
     let records: Vec<_> = preferences
         .records
         .iter()
-        .map(|(_, record)| {
-            (
-                record.token.bytes[0],
-                record.purpose.as_str(),
-                record.change,
-            )
-        })
+        .map(|(_, record)| (record.token.bytes[0], record.purpose.as_str(), record.change))
         .collect();
     assert_eq!(
         records,
@@ -244,11 +202,7 @@ fn preferences_list_records_and_decisions() {
             (1, "sale", Change::OptOut),
         ]
     );
-    assert!(
-        preferences
-            .decisions
-            .is_sorted_by_key(|(purpose, _)| purpose.clone())
-    );
+    assert!(preferences.decisions.is_sorted_by_key(|(purpose, _)| purpose.clone()));
     assert_eq!(preferences.decisions.len(), default_purposes().len());
     for (purpose, decided) in preferences.decisions {
         let verdict = harness.verdict(&[2, 1, 3], purpose.as_str());

@@ -17,9 +17,7 @@ fn rows(people: &[u8]) -> Body {
 }
 
 fn is_linked(driven: &StateHarness, person: u8) -> bool {
-    let persons = driven
-        .state
-        .identifiers(&Namespace::default_namespace(), &subjects(&[person]));
+    let persons = driven.state.identifiers(&Namespace::default_namespace(), &subjects(&[person]));
     persons.unwrap().iter().any(|person| person.len() > 1)
 }
 
@@ -30,10 +28,7 @@ fn unlink(driven: &mut StateHarness, person: u8) {
 }
 
 fn device(number: u8) -> SubjectToken {
-    SubjectToken::new(
-        IdentifierType::parse("device").unwrap(),
-        subject(number).token,
-    )
+    SubjectToken::new(IdentifierType::parse("device").unwrap(), subject(number).token)
 }
 
 #[test]
@@ -43,10 +38,7 @@ fn delayed_opt_in_does_not_revoke_erasure() {
     driven.now += 10;
     driven.erase(&[1]).unwrap();
     driven.now += 10;
-    assert_eq!(
-        rejection_reason(&driven.send(Body::SetPreference(delayed))),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&driven.send(Body::SetPreference(delayed))), "OPTED_OUT_SINCE");
     driven.opt_in(&[1], &["sale"]).unwrap();
     assert_eq!(driven.reason(&[1], "sale"), Reason::OptedIn);
 }
@@ -62,10 +54,7 @@ fn lists_link_an_erased_person_only_after_an_opt_in() {
     driven.opt_in(&[1], &["analytics"]).unwrap();
     driven.send(rows(&[1, 3])).unwrap();
     assert!(is_linked(&driven, 1));
-    assert_eq!(
-        driven.reason(&[3], "profiling"),
-        driven.reason(&[4], "profiling")
-    );
+    assert_eq!(driven.reason(&[3], "profiling"), driven.reason(&[4], "profiling"));
 }
 
 #[test]
@@ -96,16 +85,10 @@ fn opt_out_inherited_through_the_erased_survives_unlinking() {
 #[test]
 fn changed_scope_rejects_the_erasure() {
     let mut driven = StateHarness::new();
-    let mut erase = ErasePerson {
-        linked: true,
-        ..driven.erasure(&[1])
-    };
+    let mut erase = ErasePerson { linked: true, ..driven.erasure(&[1]) };
     erase.scope_digest = driven.state.erasure_scope(&erase).unwrap().digest();
     driven.opt_out(&[1, 2], &["sale"]).unwrap();
-    assert_eq!(
-        rejection_reason(&driven.send(Body::ErasePerson(erase))),
-        "ERASURE_SCOPE_CHANGED"
-    );
+    assert_eq!(rejection_reason(&driven.send(Body::ErasePerson(erase))), "ERASURE_SCOPE_CHANGED");
     assert!(is_linked(&driven, 1));
 }
 
@@ -121,10 +104,7 @@ fn saved_command_loses_only_the_erased_tokens() {
     driven.erase(&[1]).unwrap();
     driven.now += 10;
     let (later, erased) = (opt_out(&mut driven, &[1]), driven.state.erased_subjects());
-    assert_eq!(
-        [alone, row].map(|command| command.without_erased(&erased)),
-        [None, None]
-    );
+    assert_eq!([alone, row].map(|command| command.without_erased(&erased)), [None, None]);
     assert_eq!(later.clone().without_erased(&erased), Some(later));
     let Body::SetPreference(set) = shared.without_erased(&erased).unwrap().body else {
         panic!("the kind of command changed");
@@ -149,11 +129,7 @@ fn removed_request_is_neither_confirmed_nor_applied_again() {
     let opt_in = Body::SetPreference(driven.preference(Change::OptIn, &[1], &["sale"]));
     let (_, revision, _) = preference_outcome(&driven.send(opt_in.clone()));
     driven.erase(&[1]).unwrap();
-    let removal = Removal {
-        revisions: vec![revision],
-        completes: 1,
-        ..Removal::default()
-    };
+    let removal = Removal { revisions: vec![revision], completes: 1, ..Removal::default() };
     driven.send(Body::RemoveEvents(removal)).unwrap();
     driven.state = restored(&driven.state);
     assert_eq!(rejection_reason(&driven.send(opt_in)), "REQUEST_ID_REUSED");
@@ -195,10 +171,7 @@ fn evidence_is_destroyed_with_its_last_device() {
 #[test]
 fn unsupported_erasure_names_its_feature_level() {
     let rejected = crate::State::default().check_erasure_support();
-    assert_eq!(
-        rejected,
-        Err(crate::Rejection::FeatureLevelNeeded { needed: 15 })
-    );
+    assert_eq!(rejected, Err(crate::Rejection::FeatureLevelNeeded { needed: 15 }));
 }
 
 /// Parses identifiers such as `email:1 account:2`.
@@ -229,32 +202,14 @@ fn other_account_keeps_its_evidence_unless_it_is_meant() {
         ([ADA, BOB], "email:1", true, false, None),
         ([ADA, BOB], "email:1 account:2", true, false, None),
         ([ADA, BOB], "phone:3", false, false, None),
-        (
-            [ADA, "email:4 phone:3"],
-            "phone:3",
-            false,
-            false,
-            Some([true; 2]),
-        ),
+        ([ADA, "email:4 phone:3"], "phone:3", false, false, Some([true; 2])),
         ([ADA, "email:1 account:5"], "email:1", false, false, None),
         ([ADA, "email:1 account:5"], ADA, false, false, only_ada),
         ([ADA, BOB], ADA, false, false, only_ada),
         ([ADA, BOB], "email:1", false, false, only_ada),
         ([ADA, BOB], "email:1 phone:3", false, false, only_ada),
-        (
-            ["email:1 phone:3", BOB],
-            "email:1 phone:3",
-            false,
-            false,
-            only_ada,
-        ),
-        (
-            [ADA, "email:4 account:5"],
-            "phone:3",
-            false,
-            false,
-            only_ada,
-        ),
+        (["email:1 phone:3", BOB], "email:1 phone:3", false, false, only_ada),
+        ([ADA, "email:4 account:5"], "phone:3", false, false, only_ada),
         ([ADA, "email:4 account:5"], "email:1", true, false, only_ada),
         ([ADA, BOB], "account:2 account:5", true, false, both),
         ([ADA, BOB], "email:1", true, true, both),
@@ -262,13 +217,7 @@ fn other_account_keeps_its_evidence_unless_it_is_meant() {
         (["email:1 phone:3", BOB], "email:1", true, false, None),
         ([ADA, "email:4 phone:3"], "account:2", true, false, None),
         ([ADA, "email:4 phone:3"], ADA, false, false, only_ada),
-        (
-            [ADA, "email:4 account:2 phone:3"],
-            "email:1",
-            true,
-            false,
-            both,
-        ),
+        ([ADA, "email:4 account:2 phone:3"], "email:1", true, false, both),
     ] {
         let mut driven = StateHarness::new();
         let revisions = people.map(|who| choose(&mut driven, Change::OptIn, who, "profiling"));
@@ -305,16 +254,9 @@ fn device_does_not_keep_the_events_of_an_erased_person() {
         let mut driven = StateHarness::new();
         choose(&mut driven, Change::OptOut, who, "sale");
         let event = driven.events.last().unwrap().clone();
-        let erase = ErasePerson {
-            tokens: typed(named),
-            ..driven.erasure(&[])
-        };
+        let erase = ErasePerson { tokens: typed(named), ..driven.erasure(&[]) };
         driven.send(Body::ErasePerson(erase)).unwrap();
-        assert_eq!(
-            driven.state.erased_subjects().is_removable(&event),
-            is_removable,
-            "{who}"
-        );
+        assert_eq!(driven.state.erased_subjects().is_removable(&event), is_removable, "{who}");
     }
 }
 
@@ -329,14 +271,10 @@ fn restated_opt_outs_keep_their_dates_and_decisions() {
     }
     driven.erase(&[1]).unwrap();
     let start = driven.events.len();
-    let restate = RestateOptOuts {
-        namespace: Namespace::default_namespace(),
-        tokens: vec![device(9)],
-    };
+    let restate =
+        RestateOptOuts { namespace: Namespace::default_namespace(), tokens: vec![device(9)] };
     driven.send(Body::RestateOptOuts(restate)).unwrap();
-    let [event] = &driven.events[start..] else {
-        panic!("expected one event")
-    };
+    let [event] = &driven.events[start..] else { panic!("expected one event") };
     assert_eq!(event.changes(), [(&name("marketing"), Change::OptOut)]);
     assert_eq!(event.expressed_at, Some(stated_at));
     assert!(!driven.state.erased_subjects().is_removable(event));
@@ -349,28 +287,12 @@ fn restated_opt_outs_keep_their_dates_and_decisions() {
 #[test]
 fn former_owner_of_a_number_keeps_evidence() {
     let mut driven = StateHarness::new();
-    let bob = choose(
-        &mut driven,
-        Change::OptIn,
-        "email:4 account:5 phone:3",
-        "profiling",
-    );
+    let bob = choose(&mut driven, Change::OptIn, "email:4 account:5 phone:3", "profiling");
     let unlink = Unlink::new(Namespace::default_namespace(), typed("phone:3"));
     let change = registry_event_id(&driven.propose("ann", ProposedChange::Unlink(unlink)));
-    driven
-        .approve("grace", change, ChangeKind::Registry)
-        .unwrap();
-    let ada = choose(
-        &mut driven,
-        Change::OptIn,
-        "email:1 account:2 phone:3",
-        "profiling",
-    );
-    let erase = ErasePerson {
-        tokens: typed("email:1"),
-        linked: true,
-        ..driven.erasure(&[])
-    };
+    driven.approve("grace", change, ChangeKind::Registry).unwrap();
+    let ada = choose(&mut driven, Change::OptIn, "email:1 account:2 phone:3", "profiling");
+    let erase = ErasePerson { tokens: typed("email:1"), linked: true, ..driven.erasure(&[]) };
     driven.send(Body::ErasePerson(erase)).unwrap();
     assert_eq!(
         [ada, bob].map(|revision| driven.state.evidence_key(revision).is_some()),

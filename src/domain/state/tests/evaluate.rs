@@ -19,10 +19,7 @@ fn processed(at: u64, proof: Proof) -> ProcessingReport {
 }
 
 fn as_of(revision: Revision, at: u64) -> DecisionPoint {
-    DecisionPoint {
-        revision,
-        at: Millis(at),
-    }
+    DecisionPoint { revision, at: Millis(at) }
 }
 
 fn evaluate(harness: &StateHarness, report: &ProcessingReport) -> ReportVerdict {
@@ -32,16 +29,9 @@ fn evaluate(harness: &StateHarness, report: &ProcessingReport) -> ReportVerdict 
                 let mut tokens = event.tokens.iter().map(|entry| entry.subject.token);
                 tokens.any(|token| report.tokens.iter().any(|subject| subject.token == token))
             };
-            let history: Vec<Event> = harness
-                .events
-                .iter()
-                .filter(concerns_subject)
-                .cloned()
-                .collect();
-            harness
-                .state
-                .evaluate_report(report, Some(&history))
-                .unwrap()
+            let history: Vec<Event> =
+                harness.events.iter().filter(concerns_subject).cloned().collect();
+            harness.state.evaluate_report(report, Some(&history)).unwrap()
         }
         verdict => verdict,
     }
@@ -61,24 +51,12 @@ fn report_is_compliant_only_with_prior_check() {
     harness.now += MINUTE;
     let checked = allowed(&harness);
     assert_eq!(kind(&harness, harness.now, checked), None);
-    assert_eq!(
-        kind(&harness, harness.now, Proof::Stamped(as_of(1, harness.now))),
-        None
-    );
-    assert_eq!(
-        kind(&harness, harness.now, Proof::None),
-        Some(ViolationKind::NoCheck)
-    );
-    assert_eq!(
-        kind(&harness, harness.now, Proof::Invalid),
-        Some(ViolationKind::FalseProof)
-    );
+    assert_eq!(kind(&harness, harness.now, Proof::Stamped(as_of(1, harness.now))), None);
+    assert_eq!(kind(&harness, harness.now, Proof::None), Some(ViolationKind::NoCheck));
+    assert_eq!(kind(&harness, harness.now, Proof::Invalid), Some(ViolationKind::FalseProof));
     // A check made after the processing is treated as a missing check.
     let later = Proof::Decided(as_of(1, harness.now + limits::VIOLATION_GRACE_MS + 1));
-    assert_eq!(
-        kind(&harness, harness.now, later),
-        Some(ViolationKind::NoCheck)
-    );
+    assert_eq!(kind(&harness, harness.now, later), Some(ViolationKind::NoCheck));
 }
 
 #[test]
@@ -91,23 +69,12 @@ fn opt_out_applies_after_grace_period() {
     let (opt_out, ..) = preference_outcome(&harness.opt_out(&[1], &["sale"]));
     let effective_at = harness.now + limits::VIOLATION_GRACE_MS;
     assert_eq!(kind(&harness, effective_at - 1, checked), None);
-    assert_eq!(
-        kind(&harness, effective_at, checked),
-        Some(ViolationKind::AfterOptOut)
-    );
-    assert_eq!(
-        kind(&harness, effective_at, stamped),
-        Some(ViolationKind::StaleStamp)
-    );
+    assert_eq!(kind(&harness, effective_at, checked), Some(ViolationKind::AfterOptOut));
+    assert_eq!(kind(&harness, effective_at, stamped), Some(ViolationKind::StaleStamp));
     // An opt-out violation takes precedence over a missing check.
-    assert_eq!(
-        kind(&harness, effective_at, Proof::None),
-        Some(ViolationKind::AfterOptOut)
-    );
+    assert_eq!(kind(&harness, effective_at, Proof::None), Some(ViolationKind::AfterOptOut));
     let verdict = evaluate(&harness, &processed(effective_at, checked));
-    let ReportVerdict::Violation { opt_out: cited, .. } = verdict else {
-        panic!("{verdict:?}")
-    };
+    let ReportVerdict::Violation { opt_out: cited, .. } = verdict else { panic!("{verdict:?}") };
     assert_eq!(cited, Some(opt_out));
 }
 
@@ -133,10 +100,7 @@ fn later_writes_do_not_affect_earlier_processing() {
     assert_eq!(at(again + MINUTE), Some(ViolationKind::AfterOptOut));
     assert_eq!(at(harness.now), Some(ViolationKind::AfterOptOut));
     let report = processed(back + MINUTE, Proof::None);
-    assert_eq!(
-        harness.state.evaluate_report(&report, None),
-        Ok(ReportVerdict::NeedsHistory)
-    );
+    assert_eq!(harness.state.evaluate_report(&report, None), Ok(ReportVerdict::NeedsHistory));
 }
 
 #[test]
@@ -157,11 +121,7 @@ fn processing_during_override_is_compliant() {
             kind(harness, began + MINUTE, checked),
             kind(harness, ends - 1, checked),
             kind(harness, ends + limits::VIOLATION_GRACE_MS, checked),
-            kind(
-                harness,
-                ends + MINUTE,
-                Proof::Decided(as_of(1, ends + MINUTE)),
-            ),
+            kind(harness, ends + MINUTE, Proof::Decided(as_of(1, ends + MINUTE))),
         ]
     };
     let expected = [
@@ -208,10 +168,7 @@ fn floor_does_not_apply_retroactively() {
     harness
         .send(Body::SetSchemaFloor(SetSchemaFloor {
             request_id,
-            floor: SchemaFloor {
-                purpose: None,
-                version,
-            },
+            floor: SchemaFloor { purpose: None, version },
         }))
         .unwrap();
     assert!(version > 1);
@@ -222,16 +179,10 @@ fn floor_does_not_apply_retroactively() {
     // A service with an outdated schema version cannot submit a decision ID or stamp as proof,
     // because the cluster rejects its checks. The violation must therefore be `BelowFloor`, not
     // `NoCheck`.
-    assert_eq!(
-        kind(&harness, effective_at, Proof::None),
-        Some(ViolationKind::BelowFloor)
-    );
+    assert_eq!(kind(&harness, effective_at, Proof::None), Some(ViolationKind::BelowFloor));
     let mut new = processed(effective_at, Proof::Decided(as_of(1, effective_at)));
     new.schema_version = version;
-    assert_eq!(
-        harness.state.evaluate_report(&new, None),
-        Ok(ReportVerdict::Compliant)
-    );
+    assert_eq!(harness.state.evaluate_report(&new, None), Ok(ReportVerdict::Compliant));
 }
 
 #[test]
@@ -253,10 +204,7 @@ fn allowed(harness: &StateHarness) -> Proof {
 }
 
 pub fn current_point(harness: &StateHarness) -> DecisionPoint {
-    DecisionPoint {
-        revision: harness.state.revision(),
-        at: Millis(harness.now),
-    }
+    DecisionPoint { revision: harness.state.revision(), at: Millis(harness.now) }
 }
 
 #[test]
@@ -299,10 +247,8 @@ fn allow_after_opt_out_requires_plausible_timestamp() {
     assert_eq!(kind(&harness, harness.now, Proof::Stamped(seen)), None);
     // Simulate a decision from before a restore from backup: its revision is later than the
     // opt-out, but its timestamp is earlier.
-    let lost = DecisionPoint {
-        revision: seen.revision + 7,
-        at: Millis(harness.now - MINUTE - SECOND),
-    };
+    let lost =
+        DecisionPoint { revision: seen.revision + 7, at: Millis(harness.now - MINUTE - SECOND) };
     let expected = Some(ViolationKind::AfterOptOut);
     assert_eq!(kind(&harness, harness.now, Proof::Decided(lost)), expected);
 }
@@ -335,9 +281,7 @@ fn subject_override_does_not_cover_other_subjects() {
     };
     assert_eq!(verdict_for(&[1]), ReportVerdict::Compliant);
     for both in [&[1, 2][..], &[2, 1], &[2]] {
-        let ReportVerdict::Violation { kind, .. } = verdict_for(both) else {
-            panic!("{both:?}")
-        };
+        let ReportVerdict::Violation { kind, .. } = verdict_for(both) else { panic!("{both:?}") };
         assert_eq!(kind, ViolationKind::AfterOptOut);
     }
 }
@@ -352,10 +296,8 @@ fn override_does_not_cover_impersonating_reporter() {
     harness.now += MINUTE;
     let during_override = harness.now;
     let verdict = |harness: &StateHarness, proof, at, speaks_for_service| {
-        let report = ProcessingReport {
-            acts_for_service: speaks_for_service,
-            ..processed(at, proof)
-        };
+        let report =
+            ProcessingReport { acts_for_service: speaks_for_service, ..processed(at, proof) };
         match evaluate(harness, &report) {
             ReportVerdict::Violation { kind, .. } => Some(kind),
             _ => None,
@@ -366,14 +308,8 @@ fn override_does_not_cover_impersonating_reporter() {
     // is a violation, even while the override is in effect.
     let violation = Some(ViolationKind::AfterOptOut);
     assert_eq!(verdict(&harness, checked, during_override, true), None);
-    assert_eq!(
-        verdict(&harness, checked, during_override, false),
-        violation
-    );
-    assert_eq!(
-        verdict(&harness, Proof::None, during_override, false),
-        violation
-    );
+    assert_eq!(verdict(&harness, checked, during_override, false), violation);
+    assert_eq!(verdict(&harness, Proof::None, during_override, false), violation);
     registry_event_id(&harness.withdraw("bob", id, ChangeKind::Override));
     harness.now += MINUTE;
     assert_eq!(verdict(&harness, checked, harness.now, false), violation);
@@ -391,10 +327,7 @@ fn override_boundaries_tolerate_clock_skew() {
     assert_eq!(kind(&harness, began - grace, checked), None);
     let expired = Some(ViolationKind::ExpiredOverride);
     assert_eq!(kind(&harness, began - grace - 1, checked), expired);
-    assert_eq!(
-        kind(&harness, began - 1, Proof::None),
-        Some(ViolationKind::AfterOptOut)
-    );
+    assert_eq!(kind(&harness, began - 1, Proof::None), Some(ViolationKind::AfterOptOut));
     harness.now += MINUTE;
     let just_before = allowed(&harness);
     harness.now += 50;
@@ -403,10 +336,7 @@ fn override_boundaries_tolerate_clock_skew() {
     harness.now += MINUTE;
     assert_eq!(kind(&harness, over + 100, just_before), None);
     assert_eq!(kind(&harness, over + grace, just_before), expired);
-    assert_eq!(
-        kind(&harness, over + 1, Proof::None),
-        Some(ViolationKind::AfterOptOut)
-    );
+    assert_eq!(kind(&harness, over + 1, Proof::None), Some(ViolationKind::AfterOptOut));
 }
 
 #[test]
@@ -414,19 +344,13 @@ fn late_or_unverifiable_stamp_is_not_proof() {
     let mut harness = StateHarness::new();
     harness.now += MINUTE;
     let later = Proof::Stamped(as_of(1, harness.now + limits::VIOLATION_GRACE_MS + 1));
-    assert_eq!(
-        kind(&harness, harness.now, later),
-        Some(ViolationKind::NoCheck)
-    );
+    assert_eq!(kind(&harness, harness.now, later), Some(ViolationKind::NoCheck));
     let forgotten = processed(harness.now, Proof::UnknownKey);
     assert_eq!(evaluate(&harness, &forgotten), ReportVerdict::UnknownKey);
     // An opt-out violation is reported even if the stamp cannot be verified.
     harness.opt_out(&[1], &["sale"]).unwrap();
     harness.now += MINUTE;
-    assert_eq!(
-        kind(&harness, harness.now, Proof::UnknownKey),
-        Some(ViolationKind::AfterOptOut)
-    );
+    assert_eq!(kind(&harness, harness.now, Proof::UnknownKey), Some(ViolationKind::AfterOptOut));
 }
 
 #[test]
@@ -436,10 +360,7 @@ fn previous_floor_applies_to_earlier_processing() {
     harness.now += MINUTE;
     let raise = |harness: &mut StateHarness, version| {
         let request_id = harness.next_request_id();
-        let floor = SchemaFloor {
-            purpose: None,
-            version,
-        };
+        let floor = SchemaFloor { purpose: None, version };
         let floor = SetSchemaFloor { request_id, floor };
         harness.send(Body::SetSchemaFloor(floor)).unwrap();
         harness.now

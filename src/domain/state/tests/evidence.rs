@@ -13,20 +13,15 @@ fn erase(harness: &mut StateHarness, subjects: &[u8]) -> Reply {
 
 fn erased(reply: Reply) -> (bool, u64, u64) {
     match reply.unwrap() {
-        CommandOutcome::Erased {
-            event_id,
-            erased,
-            remaining,
-            ..
-        } => (event_id.is_some(), erased, remaining),
+        CommandOutcome::Erased { event_id, erased, remaining, .. } => {
+            (event_id.is_some(), erased, remaining)
+        }
         other => panic!("{other:?}"),
     }
 }
 
 fn revisions_with_evidence(state: &State) -> Vec<Revision> {
-    (1..=state.revision())
-        .filter(|at| state.evidence_key(*at).is_some())
-        .collect()
+    (1..=state.revision()).filter(|at| state.evidence_key(*at).is_some()).collect()
 }
 
 #[test]
@@ -47,9 +42,7 @@ fn erasure_removes_only_subject_evidence() {
     assert_eq!(counts(&harness.state), before);
     let event = harness.events.last().unwrap();
     assert_eq!(event.kind, EventKind::EvidenceErased);
-    let Detail::ErasedEvidence(detail) = &event.detail else {
-        panic!("{event:?}")
-    };
+    let Detail::ErasedEvidence(detail) = &event.detail else { panic!("{event:?}") };
     assert_eq!(detail.revisions, [2, 4]);
     assert!(event.subjects().eq([&subject(1)]));
     assert_eq!(harness.state.evidence_erased_at(), event.revision);
@@ -57,10 +50,7 @@ fn erasure_removes_only_subject_evidence() {
     assert!(harness.events[1].evidence_sha256.is_some());
 
     // If there is no evidence to erase, neither the revision nor `stale_evidence_keys` changes.
-    let (revision, stale) = (
-        harness.state.revision(),
-        harness.state.stale_evidence_keys(),
-    );
+    let (revision, stale) = (harness.state.revision(), harness.state.stale_evidence_keys());
     assert_eq!(erased(erase(&mut harness, &[1])), (false, 0, 0));
     assert_eq!(erased(erase(&mut harness, &[4])), (false, 0, 0));
     assert_eq!(harness.state.revision(), revision);
@@ -88,20 +78,11 @@ fn evidence_reads_are_audited_until_erasure() {
         let result = read(&mut harness, number, revision, "an audit");
         assert_eq!(result, Err("EVIDENCE_UNKNOWN"));
     }
-    assert_eq!(
-        harness.state.revision(),
-        revision,
-        "rejected reads must emit no event"
-    );
+    assert_eq!(harness.state.revision(), revision, "rejected reads must emit no event");
     read(&mut harness, 1, revision, "an audit").unwrap();
     let event = harness.events.last().unwrap();
-    let Detail::EvidenceRead(detail) = &event.detail else {
-        panic!("{event:?}")
-    };
-    assert_eq!(
-        (detail.revision, detail.reason.as_str()),
-        (revision, "an audit")
-    );
+    let Detail::EvidenceRead(detail) = &event.detail else { panic!("{event:?}") };
+    assert_eq!((detail.revision, detail.reason.as_str()), (revision, "an audit"));
     assert!(event.subjects().eq([&subject(1)]));
     erase(&mut harness, &[1]).unwrap();
     let result = read(&mut harness, 1, revision, "an audit");
@@ -119,10 +100,7 @@ fn large_erasure_reports_remaining_count() {
         harness.set(Change::OptOut, &[1], &["sale"]).unwrap();
     }
     assert_eq!(harness.state.evidence_key_count(), all);
-    assert_eq!(
-        erased(erase(&mut harness, &[1])),
-        (true, first, all - first)
-    );
+    assert_eq!(erased(erase(&mut harness, &[1])), (true, first, all - first));
     assert_eq!(erased(erase(&mut harness, &[1])), (true, all - first, 0));
     assert_eq!(harness.state.evidence_key_count(), 0);
 }
@@ -171,14 +149,9 @@ fn unused_wrapping_key_is_retired_then_rejected() {
     assert!(harness.state.must_rotate(0xFEED) && !harness.state.is_retired(sealer().id()));
     let (found, next) = harness.state.evidence_keys_wrapped_by(sealer().id(), 0);
     assert_eq!(next, None);
-    let [(3, key)] = found[..] else {
-        panic!("{found:?}")
-    };
+    let [(3, key)] = found[..] else { panic!("{found:?}") };
     let rewrapped = sealer().rewrap(&key, &next_sealer(), &[5; 24]).unwrap();
-    let rewrap = RewrapEvidence {
-        from: sealer().id(),
-        keys: vec![(2, rewrapped), (3, rewrapped)],
-    };
+    let rewrap = RewrapEvidence { from: sealer().id(), keys: vec![(2, rewrapped), (3, rewrapped)] };
     let stale = harness.state.stale_evidence_keys();
     harness.send(Body::RewrapEvidence(rewrap.clone())).unwrap();
     // Rewrapping must not restore the erased key. However, the rewrap command adds another copy of
@@ -187,10 +160,7 @@ fn unused_wrapping_key_is_retired_then_rejected() {
     assert_eq!(harness.state.stale_evidence_keys(), stale + 1);
     assert_eq!(harness.state.evidence_key(3), Some(rewrapped));
     // A duplicate or late rewrap is ignored, because the key is no longer wrapped under `from`.
-    let late = RewrapEvidence {
-        keys: vec![(3, key)],
-        ..rewrap
-    };
+    let late = RewrapEvidence { keys: vec![(3, key)], ..rewrap };
     harness.send(Body::RewrapEvidence(late)).unwrap();
     assert_eq!(harness.state.evidence_key(3), Some(rewrapped));
 
@@ -276,10 +246,7 @@ fn evidence_key_scan_is_paginated() {
     }
     assert_eq!(all, revisions_with_evidence(&harness.state));
     assert_eq!(all.len(), 600);
-    assert_eq!(
-        *harness.state.wrapping_keys(),
-        [(sealer().id(), 600)].into()
-    );
+    assert_eq!(*harness.state.wrapping_keys(), [(sealer().id(), 600)].into());
 }
 
 #[test]
@@ -294,24 +261,15 @@ fn evidence_keys_survive_snapshot() {
     let chunks: Vec<_> = harness.state.chunks().collect();
     let all_chunks = || chunks.clone().into_iter().map(Ok::<_, ()>);
     let restored = State::from_chunks(all_chunks()).unwrap();
-    assert_eq!(
-        revisions_with_evidence(&restored),
-        revisions_with_evidence(&harness.state)
-    );
+    assert_eq!(revisions_with_evidence(&restored), revisions_with_evidence(&harness.state));
     assert_eq!(restored.evidence_key_count(), 38);
-    assert_eq!(
-        restored.evidence_erased_at(),
-        harness.state.evidence_erased_at()
-    );
+    assert_eq!(restored.evidence_erased_at(), harness.state.evidence_erased_at());
     assert_eq!(restored.stale_evidence_keys(), 1);
     assert!(restored.is_retired(sealer().id()) && !restored.must_rotate(0xFEED));
     assert!(restored.chunks().eq(chunks.iter().cloned()));
     // Restoring fails if any chunk is missing.
     for omitted in 0..chunks.len() {
         let some = all_chunks().enumerate().filter(|(at, _)| *at != omitted);
-        assert!(
-            State::from_chunks(some.map(|(_, chunk)| chunk)).is_err(),
-            "{omitted}"
-        );
+        assert!(State::from_chunks(some.map(|(_, chunk)| chunk)).is_err(), "{omitted}");
     }
 }

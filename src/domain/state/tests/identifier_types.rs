@@ -58,25 +58,16 @@ fn no_type_is_unknown_until_earlier_events_are_scanned() {
         },
     );
     harness.events.iter().for_each(|event| history.add(event));
-    harness
-        .send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 16 }))
-        .unwrap();
+    harness.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 16 })).unwrap();
     write(&mut harness, 2, "card");
     harness.state = restored(&harness.state);
     assert!(!settings(&harness.state).types.is_new("user_id"));
 
     harness
-        .send(Body::BackfillTypes(BackfillTypes {
-            after: 0,
-            to,
-            found: vec![history],
-        }))
+        .send(Body::BackfillTypes(BackfillTypes { after: 0, to, found: vec![history] }))
         .unwrap();
     let types = settings(&restored(&harness.state)).types;
-    assert_eq!(
-        ["patron", "card", "user_id"].map(|name| types.is_new(name)),
-        [false, false, true]
-    );
+    assert_eq!(["patron", "card", "user_id"].map(|name| types.is_new(name)), [false, false, true]);
 }
 
 #[test]
@@ -89,10 +80,7 @@ fn misplaced_identifiers_are_not_stored_and_leave_room_for_types() {
     let written = &harness.state.written_types()[0].types;
     assert_eq!((written.len(), &*written[64]), (65, "card"));
     assert!(
-        !harness
-            .state
-            .chunks()
-            .any(|chunk| String::from_utf8_lossy(&chunk).contains("lovelace"))
+        !harness.state.chunks().any(|chunk| String::from_utf8_lossy(&chunk).contains("lovelace"))
     );
 }
 
@@ -108,10 +96,7 @@ fn flood_of_checksums_evicts_no_named_mistake() {
     mistakes.add(source("user_id"), 1, Millis(1));
     (2..50).for_each(|number| mistakes.add(source(&format!("u{number}")), 9, Millis(number)));
     let mistakes: Vec<_> = mistakes.rows().collect();
-    assert_eq!(
-        (mistakes.len(), &mistakes[3].source),
-        (4, &source("user_id"))
-    );
+    assert_eq!((mistakes.len(), &mistakes[3].source), (4, &source("user_id")));
 
     let mut harness = StateHarness::new();
     let report = ReportUsage {
@@ -127,10 +112,7 @@ fn flood_of_checksums_evicts_no_named_mistake() {
     }
     let state = restored(&harness.state);
     assert_eq!(state.mistakes(Vec::new(), state.log_time())[3].calls, 1);
-    assert_eq!(
-        state.mistakes(Vec::new(), Millis(state.log_time().0 + DAY + 1)),
-        []
-    );
+    assert_eq!(state.mistakes(Vec::new(), Millis(state.log_time().0 + DAY + 1)), []);
 }
 
 #[test]
@@ -151,19 +133,11 @@ fn extended_token_is_accepted_after_leaving_the_parent() {
     harness.add_namespace("company").unwrap();
     let mut above = [0; 18];
     above[1] = 1;
-    let tokens = vec![SubjectToken {
-        above: Some(above),
-        ..subject(1)
-    }];
+    let tokens = vec![SubjectToken { above: Some(above), ..subject(1) }];
     assert!(settings(&harness.state).own_parts(tokens.clone()).is_err());
     configure(&mut harness, None, Some("company"));
     approve(&mut harness, None, Some("-"));
-    assert_eq!(
-        settings(&restored(&harness.state))
-            .own_parts(tokens.clone())
-            .unwrap(),
-        tokens
-    );
+    assert_eq!(settings(&restored(&harness.state)).own_parts(tokens.clone()).unwrap(), tokens);
 }
 
 #[test]
@@ -171,24 +145,13 @@ fn repeated_opt_out_beats_an_earlier_opt_in_under_another_spelling() {
     let mut harness = StateHarness::at_level(15);
     harness.opt_out(&[1], &["marketing"]).unwrap();
     harness.opt_in(&[2], &["marketing.email"]).unwrap();
-    let tokens = [
-        subject(1),
-        SubjectToken {
-            role: TokenRole::Alternate,
-            ..subject(2)
-        },
-    ];
-    let reason = |state: &State| {
-        decide(state, "default", &tokens, "marketing.email")
-            .unwrap()
-            .reason
-    };
+    let tokens = [subject(1), SubjectToken { role: TokenRole::Alternate, ..subject(2) }];
+    let reason =
+        |state: &State| decide(state, "default", &tokens, "marketing.email").unwrap().reason;
     assert_eq!(reason(&harness.state), Reason::OptedIn);
     harness.now += 1_000;
     harness.opt_out(&[1], &["marketing"]).unwrap();
     assert_eq!(reason(&harness.state), Reason::OptedIn);
-    harness
-        .send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 16 }))
-        .unwrap();
+    harness.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 16 })).unwrap();
     assert_eq!(reason(&harness.state), Reason::OptedOut);
 }

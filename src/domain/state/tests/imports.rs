@@ -24,27 +24,12 @@ fn chunk(first_row: u64, rows: Vec<ImportRow>) -> ImportChunk {
 
 /// Returns the changed, unchanged and skipped counts, the rejected rows, and the next row number.
 fn counts(reply: &Reply) -> (u64, u64, u64, Vec<(u64, &'static str)>, u64) {
-    let Ok(CommandOutcome::Import {
-        changed,
-        unchanged,
-        skipped,
-        refusals,
-        next_row,
-        ..
-    }) = reply
+    let Ok(CommandOutcome::Import { changed, unchanged, skipped, refusals, next_row, .. }) = reply
     else {
         panic!("{reply:?}");
     };
-    let refusals = refusals
-        .iter()
-        .map(|(row, rejection)| (*row, rejection.reason()));
-    (
-        *changed,
-        *unchanged,
-        *skipped,
-        refusals.collect(),
-        *next_row,
-    )
+    let refusals = refusals.iter().map(|(row, rejection)| (*row, rejection.reason()));
+    (*changed, *unchanged, *skipped, refusals.collect(), *next_row)
 }
 
 #[test]
@@ -102,15 +87,9 @@ fn resent_rows_are_skipped() {
     assert_eq!(counts(&again), (0, 0, 2, vec![], 2));
     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedIn);
     let overlap = chunk(1, vec![row(2, "sale"), row(3, "sale")]);
-    assert_eq!(
-        counts(&harness.send(Body::ImportChunk(overlap))),
-        (1, 0, 1, vec![], 3)
-    );
+    assert_eq!(counts(&harness.send(Body::ImportChunk(overlap))), (1, 0, 1, vec![], 3));
     let within = chunk(0, vec![row(9, "sale")]);
-    assert_eq!(
-        counts(&harness.send(Body::ImportChunk(within))),
-        (0, 0, 1, vec![], 3)
-    );
+    assert_eq!(counts(&harness.send(Body::ImportChunk(within))), (0, 0, 1, vec![], 3));
     let other = Namespace::parse("other").unwrap();
     assert_eq!(harness.state.import_next_row(&other, &import_id), 0);
 }
@@ -123,10 +102,7 @@ fn invalid_chunks_are_rejected() {
     assert_eq!(send(chunk(0, vec![])), "IMPORT_ROWS_REQUIRED");
     let many = vec![ImportRow::Refused; limits::MAX_IMPORT_CHUNK_ROWS + 1];
     assert_eq!(send(chunk(0, many)), "IMPORT_CHUNK_TOO_LARGE");
-    assert_eq!(
-        send(chunk(u64::MAX, vec![ImportRow::Refused])),
-        "IMPORT_CHUNK_TOO_LARGE"
-    );
+    assert_eq!(send(chunk(u64::MAX, vec![ImportRow::Refused])), "IMPORT_CHUNK_TOO_LARGE");
     let mut other = chunk(0, vec![row(1, "sale")]);
     other.schema_version = 9;
     assert_eq!(send(other.clone()), "SCHEMA_UNKNOWN");
@@ -142,21 +118,13 @@ fn invalid_chunks_are_rejected() {
 fn import_id_is_bound_to_principal_and_namespace() {
     let mut harness = StateHarness::new();
     harness.add_namespace("other").unwrap();
-    harness
-        .send(Body::ImportChunk(chunk(0, vec![row(1, "sale")])))
-        .unwrap();
+    harness.send(Body::ImportChunk(chunk(0, vec![row(1, "sale")]))).unwrap();
     let mut other = chunk(1, vec![row(2, "sale")]);
     let mut command = harness.command(Body::ImportChunk(other.clone()));
     command.principal = Principal::parse("somebody-else").unwrap();
-    assert_eq!(
-        rejection_reason(&harness.apply(&command)),
-        "REQUEST_ID_REUSED"
-    );
+    assert_eq!(rejection_reason(&harness.apply(&command)), "REQUEST_ID_REUSED");
     other.namespace = Namespace::parse("other").unwrap();
-    assert_eq!(
-        rejection_reason(&harness.send(Body::ImportChunk(other))),
-        "REQUEST_ID_REUSED"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::ImportChunk(other))), "REQUEST_ID_REUSED");
 }
 
 #[test]
@@ -174,10 +142,7 @@ fn imports_are_evicted_by_age() {
     // The table is full of recent imports, which cannot be evicted. New imports are rejected and
     // must be retried later.
     for n in [5, 30] {
-        assert_eq!(
-            rejection_reason(&send_by(&mut harness, n)),
-            "TOO_MANY_REQUESTS"
-        );
+        assert_eq!(rejection_reason(&send_by(&mut harness, n)), "TOO_MANY_REQUESTS");
     }
     harness.now += limits::IMPORT_WINDOW_MS;
     let mut send = |n| send_by(&mut harness, n);
@@ -220,22 +185,14 @@ fn large_chunk_is_split_to_fit_log() {
     assert_eq!(rows, whole.rows);
     let short = chunk(0, (0..1_000).map(|_| row(1, "marketing.email")).collect());
     assert_eq!(short.clone().split(), [short]);
-    let too_large = Proposal {
-        principal: principal(),
-        body: Body::ImportChunk(whole),
-    };
-    assert_eq!(
-        too_large.validate().unwrap_err().reason(),
-        "COMMAND_TOO_LARGE"
-    );
+    let too_large = Proposal { principal: principal(), body: Body::ImportChunk(whole) };
+    assert_eq!(too_large.validate().unwrap_err().reason(), "COMMAND_TOO_LARGE");
 }
 
 #[test]
 fn backdated_row_keeps_later_opt_in() {
     let mut harness = StateHarness::new();
-    harness
-        .opt_in(&[1, 2], &["marketing.email", "sale"])
-        .unwrap();
+    harness.opt_in(&[1, 2], &["marketing.email", "sale"]).unwrap();
     let row = |n: u8, purpose: &str| ImportRow::OptOut {
         tokens: subjects(&[n]),
         purposes: names(&[purpose]),

@@ -15,18 +15,12 @@ fn ns(text: &str) -> Namespace {
 fn identifier(word: &str) -> Identifier {
     let (kind, form) = match word.as_bytes() {
         [b'+', ..] => ("phone", Form::Value(word.into())),
-        [b'#', ..] => (
-            "phone",
-            Form::Sha256(token::value_sha256(&word[1..]).to_vec()),
-        ),
+        [b'#', ..] => ("phone", Form::Sha256(token::value_sha256(&word[1..]).to_vec())),
         [b'd', b':', ..] => ("device", Form::Value(word[2..].into())),
         [.., b'@'] => ("email", Form::Value(format!("{word}example.com"))),
         _ => ("account", Form::Value(word.into())),
     };
-    Identifier {
-        r#type: kind.into(),
-        form: Some(form),
-    }
+    Identifier { r#type: kind.into(), form: Some(form) }
 }
 
 impl Family {
@@ -35,10 +29,7 @@ impl Family {
     }
 
     fn raise(&mut self) {
-        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel {
-            level: FEATURE_LEVEL,
-        }))
-        .unwrap();
+        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: FEATURE_LEVEL })).unwrap();
     }
 
     fn at_level(level: u32) -> Self {
@@ -83,14 +74,9 @@ impl Family {
     }
 
     fn tokens(&self, name: &str, who: &str) -> Vec<SubjectToken> {
-        let (key, settings) = (
-            TokenKey::new([7; 32]),
-            self.0.state.token_settings(&ns(name)),
-        );
+        let (key, settings) = (TokenKey::new([7; 32]), self.0.state.token_settings(&ns(name)));
         let identifiers: Vec<_> = who.split(' ').map(identifier).collect();
-        let tokens = settings
-            .tokenizer(&key)
-            .lasting_tokens(&identifiers, true, &|_| true);
+        let tokens = settings.tokenizer(&key).lasting_tokens(&identifiers, true, &|_| true);
         let (mut tokens, codes) = tokens.unwrap();
         codes.add_suffixes(&mut tokens);
         tokens.retain(|one| one.role != TokenRole::PhoneSuffix);
@@ -124,11 +110,7 @@ impl Family {
 
     fn opt_in(&mut self, name: &str, who: &str, valid_for_days: u32) {
         let set = self.request(Change::OptIn, name, who);
-        self.send(Body::SetPreference(SetPreference {
-            valid_for_days,
-            ..set
-        }))
-        .unwrap();
+        self.send(Body::SetPreference(SetPreference { valid_for_days, ..set })).unwrap();
     }
 
     fn link(&mut self, name: &str, who: &str) -> bool {
@@ -165,10 +147,7 @@ impl Family {
             list: Some(ListName::parse("crm").unwrap()),
         }))
         .unwrap();
-        UndoImport {
-            namespace: ns(name),
-            import_id,
-        }
+        UndoImport { namespace: ns(name), import_id }
     }
 
     fn undo(&mut self, import: UndoImport) {
@@ -181,14 +160,8 @@ impl Family {
                 .iter()
                 .filter(|event| event.list.is_some() && event.follows.is_none());
             let tokens = rows.flat_map(Event::named_tokens).cloned().collect();
-            self.send(Body::CleanUpUndone(CleanUpUndone {
-                namespace,
-                list,
-                tokens,
-                after,
-                to,
-            }))
-            .unwrap();
+            self.send(Body::CleanUpUndone(CleanUpUndone { namespace, list, tokens, after, to }))
+                .unwrap();
         }
     }
 
@@ -215,11 +188,7 @@ impl Family {
 
     fn has_opt_out_event(&self, name: &str, who: &str) -> bool {
         let token = self.tokens(name, who)[0].token;
-        let mut events = self
-            .0
-            .events
-            .iter()
-            .filter(|event| event.kind == EventKind::OptOut);
+        let mut events = self.0.events.iter().filter(|event| event.kind == EventKind::OptOut);
         events.any(|event| event.subjects().any(|one| one.token == token))
     }
 }
@@ -253,24 +222,11 @@ fn token_of_sibling_means_the_same_person() {
     let mut family = Family::new();
     family.opt_in("a", "ada@", 0);
     let set = family.request(Change::OptOut, "a", "ada@");
-    family
-        .send(Body::SetPreference(SetPreference {
-            namespace: ns("b"),
-            ..set
-        }))
-        .unwrap();
+    family.send(Body::SetPreference(SetPreference { namespace: ns("b"), ..set })).unwrap();
     assert_eq!(family.denied("ada@"), "b");
-    assert!(
-        family.has_opt_out_event("co", "ada@"),
-        "watchers need the shared token"
-    );
+    assert!(family.has_opt_out_event("co", "ada@"), "watchers need the shared token");
     family.out("b", "bob@");
-    let verdict = decide(
-        &family.0.state,
-        "b",
-        &family.tokens("a", "bob@"),
-        "marketing",
-    );
+    let verdict = decide(&family.0.state, "b", &family.tokens("a", "bob@"), "marketing");
     assert_eq!(verdict.unwrap().reason, Reason::OptedOut);
 }
 
@@ -284,19 +240,12 @@ fn erasure_follows_links_of_family() {
             namespace: ns("co"),
             tokens: family.tokens("co", "ada@"),
             linked: true,
-            related: related
-                .iter()
-                .map(|name| (ns(name), family.tokens(name, "ada@")))
-                .collect(),
+            related: related.iter().map(|name| (ns(name), family.tokens(name, "ada@"))).collect(),
             ..family.0.erasure(&[])
         };
         family.send(Body::ErasePerson(erase)).unwrap();
         assert!(family.has_opt_out_event("a", "1"));
-        let has_opt_in = family
-            .0
-            .state
-            .active_records()
-            .any(|one| one.change == Change::OptIn);
+        let has_opt_in = family.0.state.active_records().any(|one| one.change == Change::OptIn);
         assert_eq!(has_opt_in, related.is_empty());
     }
 }
@@ -309,9 +258,7 @@ fn brand_unlinks_only_its_own_links() {
     family.out("co", "1");
     family.unlink("a", "1", false);
     let tokens = vec![family.tokens("b", "2")[0].without_parent()];
-    let again = family
-        .0
-        .propose("ada", ProposedChange::Unlink(Unlink::new(ns("b"), tokens)));
+    let again = family.0.propose("ada", ProposedChange::Unlink(Unlink::new(ns("b"), tokens)));
     assert!(again.unwrap_err().to_string().contains("in the parent"));
     assert_eq!(family.denied("ada@"), "co a b");
     family.unlink("co", "1", false);
@@ -380,10 +327,7 @@ fn device_that_is_linked_at_every_login_stays() {
         family.link("solo", &format!("1 d:tablet{n}"));
     }
     family.out("solo", "1");
-    assert_eq!(
-        ["d:laptop", "d:tablet0"].map(|who| family.denied(who)),
-        ["solo", ""]
-    );
+    assert_eq!(["d:laptop", "d:tablet0"].map(|who| family.denied(who)), ["solo", ""]);
     let events = family.0.events.len();
     family.link("solo", "1 d:laptop");
     family.link("solo", "1 d:tablet14");
@@ -399,22 +343,13 @@ fn device_that_connects_an_address_makes_room_last() {
         assert!(family.link("solo", &format!("1 d:tablet{n}")));
     }
     family.out("solo", "1");
-    assert_eq!(
-        ["ada@", "d:tablet1"].map(|who| family.denied(who)),
-        ["solo", ""]
-    );
+    assert_eq!(["ada@", "d:tablet1"].map(|who| family.denied(who)), ["solo", ""]);
 }
 
 #[test]
 fn erasure_spares_evidence_of_an_unrelated_address() {
     for (space, link, consent, named, is_refused) in [
-        (
-            "a",
-            "ada@ +12025550100",
-            "bob@ 1 +12025550100",
-            "ada@",
-            true,
-        ),
+        ("a", "ada@ +12025550100", "bob@ 1 +12025550100", "ada@", true),
         ("b", "ada@ 1 +12025550100", "bob@ +12025550100", "1", true),
         ("b", "ada@ 1", "bob@ 1", "ada@", true),
         ("a", "ada@ +12025550100 bob@ 1", "1", "ada@", true),
@@ -431,9 +366,7 @@ fn erasure_spares_evidence_of_an_unrelated_address() {
             namespace: ns("b"),
             tokens: family.tokens("b", named),
             linked: true,
-            related: ["a", "co"]
-                .map(|name| (ns(name), family.tokens(name, named)))
-                .into(),
+            related: ["a", "co"].map(|name| (ns(name), family.tokens(name, named))).into(),
             ..family.0.erasure(&[])
         };
         let rejection = family.send(Body::ErasePerson(erase)).err();
@@ -462,18 +395,11 @@ fn erasure_in_parent_spares_the_customer_of_another_brand() {
             namespace: ns("co"),
             tokens: family.tokens("co", named),
             linked,
-            related: related
-                .iter()
-                .map(|name| (ns(name), family.tokens(name, named)))
-                .collect(),
+            related: related.iter().map(|name| (ns(name), family.tokens(name, named))).collect(),
             ..family.0.erasure(&[])
         };
         let rejection = family.send(Body::ErasePerson(erase)).err();
-        assert_eq!(
-            rejection,
-            is_refused.then_some(Rejection::SeveralAccounts),
-            "{other}, {named}"
-        );
+        assert_eq!(rejection, is_refused.then_some(Rejection::SeveralAccounts), "{other}, {named}");
     }
 }
 
@@ -487,20 +413,14 @@ fn statements_survive_each_other() {
     family.opt_in("solo", "1 2", 0);
     family.out("solo", "2");
     family.unlink("solo", "2", false);
-    assert_eq!(
-        family.reason("solo", "1", "marketing.email"),
-        Reason::OptedIn
-    );
+    assert_eq!(family.reason("solo", "1", "marketing.email"), Reason::OptedIn);
     family.0.now += 86_400_000;
     assert_eq!(family.reason("solo", "ada@", "marketing"), Reason::OptedOut);
     family.approve(ProposedChange::Override(OverrideTerms {
         namespace: ns("solo"),
         ..terms(family.0.now, 10, &["marketing"])
     }));
-    assert_eq!(
-        family.reason("solo", "bob@", "marketing.email"),
-        Reason::ConsentEnded
-    );
+    assert_eq!(family.reason("solo", "bob@", "marketing.email"), Reason::ConsentEnded);
 }
 
 #[test]
@@ -513,10 +433,7 @@ fn undo_restores_earlier_date_and_removes_only_its_link() {
     assert_eq!(["ada@", "bob@"].map(|who| family.denied(who)), ["a", "a"]);
     family.undo(wrong);
     family.out("b", "2");
-    assert_eq!(
-        ["ada@", "1", "bob@"].map(|who| family.denied(who)),
-        ["", "a", "b"]
-    );
+    assert_eq!(["ada@", "1", "bob@"].map(|who| family.denied(who)), ["", "a", "b"]);
 }
 
 #[test]
@@ -541,10 +458,7 @@ fn ten_digit_hash_reaches_links_of_the_countrys_number() {
             family.undo(import);
         }
         family.out("a", "1");
-        assert_eq!(
-            ["1", "2", "#2079460958"].map(|who| family.denied(who)),
-            ["a", "", ""]
-        );
+        assert_eq!(["1", "2", "#2079460958"].map(|who| family.denied(who)), ["a", "", ""]);
     }
 }
 
@@ -566,10 +480,7 @@ fn earlier_import_can_be_undone_after_another_identifier_left() {
     family.raise();
     family.unlink("solo", "old@", true);
     family.undo(import);
-    assert_eq!(
-        ["ada@", "1", "old@"].map(|who| family.denied(who)),
-        ["", "", "solo"]
-    );
+    assert_eq!(["ada@", "1", "old@"].map(|who| family.denied(who)), ["", "", "solo"]);
 }
 
 #[test]

@@ -40,10 +40,7 @@ pub(super) fn send_chunk(
         rows: rows.iter().map(row).collect(),
         list: Some(list(name)),
     }));
-    let CommandOutcome::Import {
-        changed, refusals, ..
-    } = reply?
-    else {
+    let CommandOutcome::Import { changed, refusals, .. } = reply? else {
         panic!("expected an import outcome");
     };
     assert!(refusals.is_empty(), "{refusals:?}");
@@ -65,10 +62,7 @@ pub(super) fn undo(harness: &mut StateHarness, import_id: RequestId) {
     approved.unwrap();
     for (namespace, list, after, until) in harness.state.undo_progress() {
         let named = harness.events.iter().filter(|event| {
-            let of_list = event
-                .list
-                .as_ref()
-                .is_some_and(|list_ref| list_ref.name == list);
+            let of_list = event.list.as_ref().is_some_and(|list_ref| list_ref.name == list);
             of_list && event.follows.is_none() && event.revision > after
         });
         let tokens: BTreeSet<SubjectToken> = named.flat_map(Event::named_tokens).cloned().collect();
@@ -167,29 +161,17 @@ fn appended_row_outlives_an_undone_import_of_its_list() {
 #[test]
 fn reimport_does_not_override_opt_in() {
     let mut harness = StateHarness::new();
-    assert_eq!(
-        import(&mut harness, "nightly", &[(&[1], "sale", None)]).1,
-        1
-    );
+    assert_eq!(import(&mut harness, "nightly", &[(&[1], "sale", None)]).1, 1);
     assert!(!allows(&harness, &[1], "sale"));
     harness.now += 60_000;
     harness.opt_in(&[1], &["sale"]).unwrap();
     assert!(allows(&harness, &[1], "sale"));
     harness.now += 3 * DAY;
-    assert_eq!(
-        import(&mut harness, "nightly", &[(&[1], "sale", None)]).1,
-        0
-    );
-    assert!(
-        allows(&harness, &[1], "sale"),
-        "the subject was already listed before the opt-in"
-    );
+    assert_eq!(import(&mut harness, "nightly", &[(&[1], "sale", None)]).1, 0);
+    assert!(allows(&harness, &[1], "sale"), "the subject was already listed before the opt-in");
     // Importing the same subject from a different list denies the purpose again, because that
     // list's row may represent an opt-out made after the opt-in.
-    assert_eq!(
-        import(&mut harness, "bounces", &[(&[1], "sale", None)]).1,
-        1
-    );
+    assert_eq!(import(&mut harness, "bounces", &[(&[1], "sale", None)]).1, 1);
     assert!(!allows(&harness, &[1], "sale"));
 }
 
@@ -198,16 +180,10 @@ fn unnamed_reimport_overrides_opt_in() {
     let mut harness = StateHarness::new();
     import(&mut harness, "unnamed", &[(&[1], "sale", None)]);
     harness.now += 60_000;
-    assert_eq!(
-        import(&mut harness, "unnamed", &[(&[1], "sale", None)]).1,
-        0
-    );
+    assert_eq!(import(&mut harness, "unnamed", &[(&[1], "sale", None)]).1, 0);
     harness.opt_in(&[1], &["sale"]).unwrap();
     harness.now += 60_000;
-    assert_eq!(
-        import(&mut harness, "unnamed", &[(&[1], "sale", None)]).1,
-        1
-    );
+    assert_eq!(import(&mut harness, "unnamed", &[(&[1], "sale", None)]).1, 1);
     assert!(!allows(&harness, &[1], "sale"));
 }
 
@@ -232,12 +208,8 @@ fn undo_keeps_opt_outs_from_other_sources() {
     import(&mut harness, "nightly", &[(&[1], "sale", None)]);
     harness.opt_out(&[3], &["sale"]).unwrap();
     harness.now += DAY;
-    let rows: [Row<'_>; 4] = [
-        (&[1], "sale", None),
-        (&[2], "sale", None),
-        (&[3], "sale", None),
-        (&[4], "sale", None),
-    ];
+    let rows: [Row<'_>; 4] =
+        [(&[1], "sale", None), (&[2], "sale", None), (&[3], "sale", None), (&[4], "sale", None)];
     let (wrong, _) = import(&mut harness, "nightly", &rows);
     import(&mut harness, "bounces", &[(&[4], "sale", None)]);
     undo(&mut harness, wrong);
@@ -261,14 +233,10 @@ fn undo_keeps_opt_outs_from_other_sources() {
 #[test]
 fn subject_stays_denied_until_all_imports_are_undone() {
     let mut harness = StateHarness::new();
-    let each: Vec<RequestId> = (0..3)
-        .map(|_| import(&mut harness, "nightly", &[(&[1], "sale", None)]).0)
-        .collect();
+    let each: Vec<RequestId> =
+        (0..3).map(|_| import(&mut harness, "nightly", &[(&[1], "sale", None)]).0).collect();
     for (at, import_id) in [2, 0, 1].into_iter().zip([&each[2], &each[0], &each[1]]) {
-        assert!(
-            !allows(&harness, &[1], "sale"),
-            "before undoing import {at}"
-        );
+        assert!(!allows(&harness, &[1], "sale"), "before undoing import {at}");
         undo(&mut harness, *import_id);
     }
     assert!(allows(&harness, &[1], "sale"));
@@ -288,10 +256,7 @@ fn undo_removes_links_and_propagated_opt_outs() {
         );
     }
     harness.opt_out(&[1], &["sharing"]).unwrap();
-    assert!(
-        !allows(&harness, &[4], "sharing"),
-        "the opt-out propagates through the imported link"
-    );
+    assert!(!allows(&harness, &[4], "sharing"), "the opt-out propagates through the imported link");
     undo(&mut harness, wrong);
     for number in 1..=4 {
         assert!(allows(&harness, &[number], "sale"), "{number}");
@@ -312,11 +277,7 @@ fn undo_removes_links_and_propagated_opt_outs() {
 #[test]
 fn list_removal_keeps_other_lists_and_preferences() {
     let mut harness = StateHarness::new();
-    import(
-        &mut harness,
-        "drop",
-        &[(&[1], "sale", None), (&[2], "sale", None)],
-    );
+    import(&mut harness, "drop", &[(&[1], "sale", None), (&[2], "sale", None)]);
     import(&mut harness, "bounces", &[(&[2], "sale", None)]);
     harness.opt_out(&[1], &["sharing"]).unwrap();
     let leave = |harness: &mut StateHarness, number: u8| {
@@ -326,16 +287,10 @@ fn list_removal_keeps_other_lists_and_preferences() {
     };
     leave(&mut harness, 1).unwrap();
     assert!(allows(&harness, &[1], "sale"));
-    assert!(
-        !allows(&harness, &[1], "sharing"),
-        "the direct opt-out must remain"
-    );
+    assert!(!allows(&harness, &[1], "sharing"), "the direct opt-out must remain");
     assert!(harness.events.last().unwrap().evidence_sha256.is_some());
     leave(&mut harness, 2).unwrap();
-    assert!(
-        !allows(&harness, &[2], "sale"),
-        "the other list still applies"
-    );
+    assert!(!allows(&harness, &[2], "sale"), "the other list still applies");
     assert_eq!(leave(&mut harness, 3).unwrap_err().reason(), "NOT_LISTED");
     // Removal from a list does not grant consent.
     assert!(!allows(&harness, &[1], "ai_training"));
@@ -355,10 +310,7 @@ fn lists_survive_snapshot_and_replay() {
     assert_eq!(rebuilt.hash(), harness.state.hash());
     std::mem::swap(&mut back, &mut harness.state);
     undo(&mut harness, wrong);
-    assert!(
-        !allows(&harness, &[1], "sale"),
-        "the second import still applies"
-    );
+    assert!(!allows(&harness, &[1], "sale"), "the second import still applies");
     assert!(allows(&harness, &[2], "sale"));
 }
 
@@ -370,15 +322,9 @@ fn imports_into_one_list_can_interleave() {
     send_chunk(&mut harness, "crm", first, 1, &[(&[1], "sale", None)]).unwrap();
     let (third, _) = import(&mut harness, "crm", &[(&[9], "sale", None)]);
     undo(&mut harness, third);
-    assert!(
-        !allows(&harness, &[1], "sale"),
-        "the imports that list the subject were not undone"
-    );
+    assert!(!allows(&harness, &[1], "sale"), "the imports that list the subject were not undone");
     undo(&mut harness, first);
-    assert!(
-        !allows(&harness, &[1], "sale"),
-        "the second import lists the subject"
-    );
+    assert!(!allows(&harness, &[1], "sale"), "the second import lists the subject");
     let late = send_chunk(&mut harness, "crm", first, 2, &[(&[7], "sale", None)]);
     assert_eq!(late.unwrap_err().reason(), "IMPORT_UNKNOWN");
 }
@@ -399,9 +345,7 @@ fn child_opt_in_keeps_earlier_imported_parent_opt_out() {
 fn conditional_opt_in_fails_after_import() {
     let mut harness = StateHarness::new();
     harness.opt_out(&[1], &["analytics"]).unwrap();
-    let seen = harness
-        .state
-        .last_revision_of(&Namespace::default_namespace(), &subjects(&[1]));
+    let seen = harness.state.last_revision_of(&Namespace::default_namespace(), &subjects(&[1]));
     import(&mut harness, "crm", &[(&[1], "sale", None)]);
     let mut set = harness.preference(Change::OptIn, &[1], &["sale"]);
     set.if_last_revision = Some(seen);
@@ -426,9 +370,7 @@ fn alternate_tokens_are_merged() {
         tokens
     };
     let decision = |harness: &StateHarness, second, purpose: &str| {
-        decide(&harness.state, "default", &tokens(second), purpose)
-            .unwrap()
-            .decision
+        decide(&harness.state, "default", &tokens(second), purpose).unwrap().decision
     };
     harness.opt_out(&[1], &["marketing.email", "sale"]).unwrap();
     harness.now += 1_000;
@@ -447,21 +389,12 @@ fn alternate_tokens_are_merged() {
         Decision::Allow,
         "the newest preference applies"
     );
-    assert_eq!(
-        decision(&harness, TokenRole::Alternate, "ai_training"),
-        Decision::Allow
-    );
+    assert_eq!(decision(&harness, TokenRole::Alternate, "ai_training"), Decision::Allow);
     // If both tokens are primary, they are evaluated separately, and the stricter decision applies.
     // If the second token represents only the last digits of a phone number, its opt-in never
     // counts as consent.
-    assert_eq!(
-        decision(&harness, TokenRole::Primary, "sale"),
-        Decision::Deny
-    );
-    assert_eq!(
-        decision(&harness, TokenRole::PhoneSuffix, "ai_training"),
-        Decision::Deny
-    );
+    assert_eq!(decision(&harness, TokenRole::Primary, "sale"), Decision::Deny);
+    assert_eq!(decision(&harness, TokenRole::PhoneSuffix, "ai_training"), Decision::Deny);
 }
 
 #[test]
@@ -481,18 +414,11 @@ fn newer_row_applies_to_linked_identifiers() {
     }
     let before = harness.state.revision();
     import(&mut harness, "crm", &row);
-    assert_eq!(
-        harness.state.revision(),
-        before,
-        "an identical import emits no event"
-    );
+    assert_eq!(harness.state.revision(), before, "an identical import emits no event");
     for import_id in [first, second, newer] {
         undo(&mut harness, import_id);
     }
-    assert!(
-        !allows(&harness, &[1], "sale"),
-        "the last import still lists the subject"
-    );
+    assert!(!allows(&harness, &[1], "sale"), "the last import still lists the subject");
 }
 
 #[test]
@@ -514,53 +440,30 @@ fn list_removal_keeps_propagated_opt_outs() {
 fn undo_removes_only_its_own_links() {
     let mut harness = StateHarness::new();
     import(&mut harness, "crm", &[(&[1, 2], "sale", Some(0))]);
-    import(
-        &mut harness,
-        "crm",
-        &[(&[3], "sale", None), (&[4], "sale", None)],
-    );
+    import(&mut harness, "crm", &[(&[3], "sale", None), (&[4], "sale", None)]);
     harness.now += 60_000;
     harness.opt_in(&[1], &["sale"]).unwrap();
     harness.opt_in(&[2], &["sale"]).unwrap();
     harness.now += 60_000;
-    let rows: [Row<'_>; 3] = [
-        (&[1], "sale", Some(100)),
-        (&[2], "sale", Some(100)),
-        (&[3, 4], "sale", None),
-    ];
+    let rows: [Row<'_>; 3] =
+        [(&[1], "sale", Some(100)), (&[2], "sale", Some(100)), (&[3, 4], "sale", None)];
     let (wrong, _) = import(&mut harness, "crm", &rows);
     harness.opt_out(&[1], &["sharing"]).unwrap();
     harness.opt_out(&[3], &["sharing"]).unwrap();
     assert!(!allows(&harness, &[4], "sharing"));
     harness.state = restored(&harness.state);
     undo(&mut harness, wrong);
-    assert!(
-        !allows(&harness, &[2], "sharing"),
-        "an earlier import links them"
-    );
-    assert!(
-        allows(&harness, &[4], "sharing"),
-        "only the undone import linked them"
-    );
-    assert!(
-        !allows(&harness, &[4], "sale"),
-        "an earlier import lists the subject"
-    );
+    assert!(!allows(&harness, &[2], "sharing"), "an earlier import links them");
+    assert!(allows(&harness, &[4], "sharing"), "only the undone import linked them");
+    assert!(!allows(&harness, &[4], "sale"), "an earlier import lists the subject");
 }
 
 #[test]
 fn unnamed_reimport_denies_by_phone_suffix() {
     let mut harness = StateHarness::new();
     let phone = IdentifierType::parse("phone").unwrap();
-    let token = |n: u8, role| SubjectToken {
-        identifier_type: phone.clone(),
-        role,
-        ..subject(n)
-    };
-    let query_tokens = [
-        token(1, TokenRole::Primary),
-        token(2, TokenRole::PhoneSuffix),
-    ];
+    let token = |n: u8, role| SubjectToken { identifier_type: phone.clone(), role, ..subject(n) };
+    let query_tokens = [token(1, TokenRole::Primary), token(2, TokenRole::PhoneSuffix)];
     let listed = |harness: &mut StateHarness| {
         let row = ImportRow::OptOut {
             tokens: vec![token(2, TokenRole::Primary)],
@@ -580,16 +483,12 @@ fn unnamed_reimport_denies_by_phone_suffix() {
         harness.send(Body::ImportChunk(chunk)).unwrap();
     };
     let decided = |harness: &StateHarness| {
-        decide(&harness.state, "default", &query_tokens, "sale")
-            .unwrap()
-            .decision
+        decide(&harness.state, "default", &query_tokens, "sale").unwrap().decision
     };
     listed(&mut harness);
     assert_eq!(decided(&harness), Decision::Deny);
     harness.now += 60_000;
-    let seen = harness
-        .state
-        .last_revision_of(&Namespace::default_namespace(), &query_tokens);
+    let seen = harness.state.last_revision_of(&Namespace::default_namespace(), &query_tokens);
     let opt_in = |harness: &mut StateHarness, seen| {
         let mut set = harness.preference(Change::OptIn, &[1], &["sale"]);
         set.tokens = query_tokens.to_vec();
@@ -598,29 +497,16 @@ fn unnamed_reimport_denies_by_phone_suffix() {
     };
     opt_in(&mut harness, seen).unwrap();
     assert_eq!(decided(&harness), Decision::Allow);
-    let strangers = [
-        token(3, TokenRole::Primary),
-        token(2, TokenRole::PhoneSuffix),
-    ];
+    let strangers = [token(3, TokenRole::Primary), token(2, TokenRole::PhoneSuffix)];
     let both = [&query_tokens[..], &strangers].concat();
     let both = decide(&harness.state, "default", &both, "sale").unwrap();
-    assert_eq!(
-        both.decision,
-        Decision::Deny,
-        "the other number has not opted in"
-    );
+    assert_eq!(both.decision, Decision::Deny, "the other number has not opted in");
     harness.now += 60_000;
-    let seen = harness
-        .state
-        .last_revision_of(&Namespace::default_namespace(), &query_tokens);
+    let seen = harness.state.last_revision_of(&Namespace::default_namespace(), &query_tokens);
     listed(&mut harness);
     assert_eq!(decided(&harness), Decision::Deny);
     let rejection = opt_in(&mut harness, seen).unwrap_err();
-    assert_eq!(
-        rejection.reason(),
-        "SUBJECT_CHANGED",
-        "the opt-in's revision predates the import"
-    );
+    assert_eq!(rejection.reason(), "SUBJECT_CHANGED", "the opt-in's revision predates the import");
 }
 
 #[test]
@@ -640,15 +526,9 @@ fn restore_keeps_subjects_listed_by_repeated_import() {
     harness.state = state;
     let now = Millis(harness.now);
     let id = EventId::new(now, [5; 10]);
-    harness
-        .state
-        .restore_as(restored_payload(), id, now)
-        .unwrap();
+    harness.state.restore_as(restored_payload(), id, now).unwrap();
     assert!(harness.state.undo_progress().is_empty());
-    let change = UndoImport {
-        namespace: Namespace::default_namespace(),
-        import_id: right,
-    };
+    let change = UndoImport { namespace: Namespace::default_namespace(), import_id: right };
     let rejection = harness.state.import_to_undo(&change);
     assert_eq!(rejection.unwrap_err(), Rejection::ImportUnknown);
     harness.now += 10;

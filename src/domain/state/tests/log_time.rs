@@ -31,10 +31,7 @@ fn list(cluster: &mut StateHarness, subject: u8, at: u64) {
 }
 
 fn reset(cluster: &mut StateHarness) {
-    let reset = ResetTime {
-        caller_time: Millis(cluster.now),
-        last_correct: Millis(START),
-    };
+    let reset = ResetTime { caller_time: Millis(cluster.now), last_correct: Millis(START) };
     cluster.send(Body::ResetTime(reset)).unwrap();
 }
 
@@ -72,15 +69,9 @@ fn known_list_entry_does_not_revoke_opt_in_from_fast_clock() {
 fn opt_in_is_dated_by_the_clock_while_log_time_is_ahead() {
     let mut cluster = after_jump(FEATURE_LEVEL, YEAR);
     cluster.request_id_offset_ms = YEAR;
-    assert_eq!(
-        cluster.opt_in(&[2], &["sale"]),
-        Err(Rejection::OptedOutSince)
-    );
+    assert_eq!(cluster.opt_in(&[2], &["sale"]), Err(Rejection::OptedOutSince));
     cluster.opt_in(&[3], &["sale"]).unwrap();
-    assert_eq!(
-        cluster.events.last().unwrap().opted_in_at(),
-        Some(Millis(cluster.now))
-    );
+    assert_eq!(cluster.events.last().unwrap().opted_in_at(), Some(Millis(cluster.now)));
 }
 
 #[test]
@@ -88,9 +79,7 @@ fn reset_restores_the_order_of_choices() {
     let mut cluster = after_jump(17, YEAR);
     list(&mut cluster, 1, START + 500);
     assert!(!denies(&cluster, 1));
-    let raise = RaiseFeatureLevel {
-        level: FEATURE_LEVEL,
-    };
+    let raise = RaiseFeatureLevel { level: FEATURE_LEVEL };
     cluster.send(Body::RaiseFeatureLevel(raise)).unwrap();
     reset(&mut cluster);
     assert_eq!(cluster.state.log_time(), Millis(cluster.now));
@@ -107,12 +96,7 @@ fn reset_restores_the_order_of_choices() {
         rebuilt.fold(event).unwrap();
     }
     assert_eq!(rebuilt.hash(), cluster.state.hash());
-    assert!(
-        !rewound(&cluster, 1)
-            .unwrap()
-            .0
-            .is_ahead_of(Millis(START + DAY))
-    );
+    assert!(!rewound(&cluster, 1).unwrap().0.is_ahead_of(Millis(START + DAY)));
 }
 
 #[test]
@@ -132,9 +116,7 @@ fn reset_revives_no_override_or_proposal() {
         let change = ProposedChange::Override(terms(START, minutes, &["sale"]));
         registry_event_id(&cluster.propose("ada", change))
     });
-    cluster
-        .approve("grace", approved, ChangeKind::Override)
-        .unwrap();
+    cluster.approve("grace", approved, ChangeKind::Override).unwrap();
     cluster.now += 60_001;
     cluster.opt_out(&[1], &["sale"]).unwrap();
     assert_eq!(cluster.state.overrides().count(), 1, "it awaits its totals");
@@ -150,14 +132,8 @@ fn reset_revives_no_override_or_proposal() {
 #[test]
 fn reset_requires_the_callers_clock_to_agree() {
     let mut cluster = after_jump(FEATURE_LEVEL, YEAR);
-    let reset = ResetTime {
-        caller_time: Millis(START + YEAR),
-        last_correct: Millis(START),
-    };
-    assert_eq!(
-        cluster.send(Body::ResetTime(reset)),
-        Err(Rejection::ClocksDiffer)
-    );
+    let reset = ResetTime { caller_time: Millis(START + YEAR), last_correct: Millis(START) };
+    assert_eq!(cluster.send(Body::ResetTime(reset)), Err(Rejection::ClocksDiffer));
     assert_eq!(cluster.state.log_time(), Millis(START + YEAR));
 }
 

@@ -18,9 +18,7 @@ fn record_change(
 
 fn members(state: &State) -> Vec<(u64, &str, bool)> {
     let members = state.members();
-    members
-        .map(|member| (member.node_id, member.peer_address.as_str(), member.voter))
-        .collect()
+    members.map(|member| (member.node_id, member.peer_address.as_str(), member.voter)).collect()
 }
 
 const REMOVED: MembershipChange = MembershipChange::Removed { forced: false };
@@ -73,23 +71,13 @@ fn founder_is_recorded_at_creation() {
     harness.send(Body::Create(create)).unwrap();
     assert_ne!(harness.state.hash(), StateHarness::new().state.hash());
     assert_eq!(members(&harness.state), [(1, "node-1:7401", true)]);
-    let known = record_change(
-        &mut harness,
-        "cluster",
-        membership(1, MembershipChange::Voter),
-    );
+    let known = record_change(&mut harness, "cluster", membership(1, MembershipChange::Voter));
     assert_eq!(known, Ok(false));
-    let new = record_change(
-        &mut harness,
-        "olga",
-        membership(2, MembershipChange::Learner),
-    );
+    let new = record_change(&mut harness, "olga", membership(2, MembershipChange::Learner));
     assert_eq!(new, Ok(true));
     let mut folded = State::default();
     for event in &harness.events {
-        folded
-            .fold(&Event::decode(&event.encode()).unwrap())
-            .unwrap();
+        folded.fold(&Event::decode(&event.encode()).unwrap()).unwrap();
     }
     let restored = State::from_chunks(harness.state.chunks().map(Ok::<_, ()>)).unwrap();
     for state in [folded, restored] {
@@ -123,11 +111,9 @@ fn member_count_is_limited() {
     let full = submit(more, MembershipChange::Learner).unwrap_err();
     assert_eq!(full.reason(), "REGISTRY_FULL");
     // At the limit, existing members can still be changed or removed.
-    for (node_id, change) in [
-        (0, MembershipChange::Voter),
-        (1, REMOVED),
-        (more, MembershipChange::Learner),
-    ] {
+    for (node_id, change) in
+        [(0, MembershipChange::Voter), (1, REMOVED), (more, MembershipChange::Learner)]
+    {
         assert_eq!(submit(node_id, change), Ok(true));
     }
 }

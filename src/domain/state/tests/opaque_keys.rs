@@ -13,10 +13,7 @@ fn keyed(harness: &mut StateHarness, change: Change, key: u8) -> SetPreference {
 fn attempt(harness: &mut StateHarness, set: &SetPreference) -> Reply {
     harness.now += 1_000;
     let request_id = harness.next_request_id();
-    harness.send(Body::SetPreference(SetPreference {
-        request_id,
-        ..set.clone()
-    }))
+    harness.send(Body::SetPreference(SetPreference { request_id, ..set.clone() }))
 }
 
 fn evict_all(harness: &mut StateHarness) {
@@ -43,14 +40,8 @@ fn reused_key_rejects_opt_in_but_not_opt_out() {
     let mut harness = StateHarness::new();
     let set = keyed(&mut harness, Change::OptIn, 1);
     attempt(&mut harness, &set).unwrap();
-    let other = SetPreference {
-        tokens: subjects(&[2]),
-        ..set
-    };
-    assert_eq!(
-        rejection_reason(&attempt(&mut harness, &other)),
-        "REQUEST_ID_REUSED"
-    );
+    let other = SetPreference { tokens: subjects(&[2]), ..set };
+    assert_eq!(rejection_reason(&attempt(&mut harness, &other)), "REQUEST_ID_REUSED");
     let opt_out = keyed(&mut harness, Change::OptOut, 1);
     attempt(&mut harness, &opt_out).unwrap();
     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedOut);
@@ -82,10 +73,7 @@ fn dated_opt_in_revokes_only_earlier_opt_outs() {
     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedIn);
     harness.opt_out(&[1], &["sale"]).unwrap();
     evict_all(&mut harness);
-    assert_eq!(
-        rejection_reason(&attempt(&mut harness, &set)),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&attempt(&mut harness, &set)), "OPTED_OUT_SINCE");
 }
 
 #[test]
@@ -99,10 +87,7 @@ fn delayed_opt_in_does_not_revoke_repeated_opt_out() {
     };
     let repeat = keyed(&mut harness, Change::OptOut, 2);
     assert!(!preference_outcome(&attempt(&mut harness, &repeat)).2);
-    assert_eq!(
-        rejection_reason(&attempt(&mut harness, &set)),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&attempt(&mut harness, &set)), "OPTED_OUT_SINCE");
 }
 
 #[test]

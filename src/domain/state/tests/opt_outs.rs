@@ -7,9 +7,9 @@ use crate::{fixtures::*, limits, *};
 /// applied, and the reason that the rest of the request was rejected.
 fn opted_out(reply: &Reply) -> (Vec<PurposeName>, &'static str) {
     match reply {
-        Ok(CommandOutcome::OptOuts {
-            purposes, refusal, ..
-        }) => (purposes.clone(), refusal.reason()),
+        Ok(CommandOutcome::OptOuts { purposes, refusal, .. }) => {
+            (purposes.clone(), refusal.reason())
+        }
         other => panic!("expected a partially applied request, got {other:?}"),
     }
 }
@@ -35,11 +35,7 @@ fn opt_out_applies_despite_partial_rejection() {
         let reply = harness.send(Body::SetPreference(set.clone()));
         assert_eq!(opted_out(&reply), (names(&["sale"]), reason));
         assert_eq!(harness.reason(&[1], "sale"), Reason::OptedOut, "{reason}");
-        assert_eq!(
-            harness.reason(&[1], "marketing"),
-            Reason::DefaultAllow,
-            "{reason}"
-        );
+        assert_eq!(harness.reason(&[1], "marketing"), Reason::DefaultAllow, "{reason}");
         // The corrected request can be resent under the same ID.
         set = SetPreference {
             denied: names(&["sale"]),
@@ -49,11 +45,7 @@ fn opt_out_applies_despite_partial_rejection() {
             ..set
         };
         harness.send(Body::SetPreference(set)).unwrap();
-        assert_eq!(
-            harness.reason(&[1], "marketing"),
-            Reason::OptedIn,
-            "{reason}"
-        );
+        assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedIn, "{reason}");
     }
 }
 
@@ -69,10 +61,7 @@ fn opt_out_is_accepted_with_any_request_id() {
             request_id,
             ..harness.preference(Change::OptOut, &[subject], &["sale"])
         };
-        assert!(
-            preference_outcome(&harness.send(Body::SetPreference(set))).2,
-            "{subject}"
-        );
+        assert!(preference_outcome(&harness.send(Body::SetPreference(set))).2, "{subject}");
         assert_eq!(harness.reason(&[subject], "sale"), Reason::OptedOut);
     }
     // An opt-in with a reused request ID is still rejected.
@@ -113,29 +102,14 @@ fn opt_in_revokes_only_opt_outs_before_expressed_at() {
         };
         harness.send(Body::SetPreference(set))
     };
-    assert_eq!(
-        rejection_reason(&form(&mut harness, None)),
-        "EXPRESSED_AT_REQUIRED"
-    );
-    assert_eq!(
-        rejection_reason(&form(&mut harness, Some(START - DAY))),
-        "OPTED_OUT_SINCE"
-    );
-    assert_eq!(
-        rejection_reason(&form(&mut harness, Some(START))),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&form(&mut harness, None)), "EXPRESSED_AT_REQUIRED");
+    assert_eq!(rejection_reason(&form(&mut harness, Some(START - DAY))), "OPTED_OUT_SINCE");
+    assert_eq!(rejection_reason(&form(&mut harness, Some(START))), "OPTED_OUT_SINCE");
     let ahead = harness.now + limits::MAX_REQUEST_ID_AHEAD_MS + 1;
-    assert_eq!(
-        rejection_reason(&form(&mut harness, Some(ahead))),
-        "EXPRESSED_AT_INVALID"
-    );
+    assert_eq!(rejection_reason(&form(&mut harness, Some(ahead))), "EXPRESSED_AT_INVALID");
     form(&mut harness, Some(START + 1)).unwrap();
     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedIn);
-    assert_eq!(
-        harness.events.last().unwrap().expressed_at,
-        Some(Millis(START + 1))
-    );
+    assert_eq!(harness.events.last().unwrap().expressed_at, Some(Millis(START + 1)));
     // `expressed_at` is not required if there is no opt-out to revoke.
     let set = SetPreference {
         signal: Signal::Operator,
@@ -171,11 +145,7 @@ fn imported_row_applies_from_expressed_at() {
     let old = START - 9 * DAY;
     assert_eq!(rows(&mut harness, old), 1);
     harness.now += 3 * DAY;
-    assert_eq!(
-        rows(&mut harness, old),
-        0,
-        "an identical import changes nothing"
-    );
+    assert_eq!(rows(&mut harness, old), 0, "an identical import changes nothing");
     // An operator enters an opt-in from a paper form. The form was signed after the date of the
     // imported opt-out, but before the import ran.
     let set = SetPreference {
@@ -185,11 +155,7 @@ fn imported_row_applies_from_expressed_at() {
     };
     harness.send(Body::SetPreference(set)).unwrap();
     assert_eq!(rows(&mut harness, old), 0);
-    assert_eq!(
-        harness.reason(&[1], "sale"),
-        Reason::OptedIn,
-        "the newer opt-in still applies"
-    );
+    assert_eq!(harness.reason(&[1], "sale"), Reason::OptedIn, "the newer opt-in still applies");
     assert_eq!(rows(&mut harness, START), 1);
     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedOut);
 }
@@ -201,16 +167,8 @@ fn child_opt_out_denies_parent_check() {
     let verdict = harness.verdict(&[1], "advertising");
     assert_eq!(verdict.reason, Reason::OptedOut);
     assert_eq!(verdict.refused_part, Some(name("advertising.targeted")));
-    assert_eq!(
-        harness.verdict(&[1], "advertising.targeted").refused_part,
-        None
-    );
-    harness
-        .put(Purpose {
-            default_deny: true,
-            ..purpose("advertising.video")
-        })
-        .unwrap();
+    assert_eq!(harness.verdict(&[1], "advertising.targeted").refused_part, None);
+    harness.put(Purpose { default_deny: true, ..purpose("advertising.video") }).unwrap();
     assert_eq!(
         harness.reason(&[2], "advertising"),
         Reason::DefaultAllow,
@@ -225,13 +183,11 @@ fn child_opt_out_denies_parent_check() {
     );
     harness.opt_in(&[1], &["advertising.targeted"]).unwrap();
     assert_eq!(harness.reason(&[1], "advertising"), Reason::OptedIn);
-    let change = registry_event_id(&harness.propose(
-        "ann",
-        ProposedChange::Override(terms(harness.now, 30, &["marketing.email"])),
-    ));
-    harness
-        .approve("bob", change, ChangeKind::Override)
-        .unwrap();
+    let change = registry_event_id(
+        &harness
+            .propose("ann", ProposedChange::Override(terms(harness.now, 30, &["marketing.email"]))),
+    );
+    harness.approve("bob", change, ChangeKind::Override).unwrap();
     harness.opt_out(&[1], &["marketing.email"]).unwrap();
     assert_eq!(
         harness.reason(&[1], "marketing"),
@@ -245,29 +201,17 @@ fn child_opt_out_denies_parent_check() {
 #[test]
 fn also_denied_by_is_transitive() {
     let mut harness = StateHarness::new();
-    let denied_by = |text: &str, others: &[&str]| Purpose {
-        also_denied_by: names(others),
-        ..purpose(text)
-    };
+    let denied_by =
+        |text: &str, others: &[&str]| Purpose { also_denied_by: names(others), ..purpose(text) };
     harness.opt_out(&[1], &["marketing"]).unwrap();
-    harness
-        .put(denied_by("offers", &["marketing.email"]))
-        .unwrap();
+    harness.put(denied_by("offers", &["marketing.email"])).unwrap();
     harness.put(purpose("offers.post")).unwrap();
-    harness
-        .put(denied_by("leaflets", &["offers.post"]))
-        .unwrap();
+    harness.put(denied_by("leaflets", &["offers.post"])).unwrap();
     harness.put(purpose("paper")).unwrap();
-    harness
-        .put(denied_by("paper.leaflets", &["leaflets"]))
-        .unwrap();
+    harness.put(denied_by("paper.leaflets", &["leaflets"])).unwrap();
     for purpose in ["offers", "offers.post", "leaflets", "paper.leaflets"] {
         let verdict = harness.verdict(&[1], purpose);
-        assert_eq!(
-            (verdict.reason, verdict.refused_part),
-            (Reason::OptedOut, None),
-            "{purpose}"
-        );
+        assert_eq!((verdict.reason, verdict.refused_part), (Reason::OptedOut, None), "{purpose}");
         assert_eq!(harness.reason(&[2], purpose), Reason::DefaultAllow);
     }
     let parent = harness.verdict(&[1], "paper");
@@ -287,27 +231,16 @@ fn earlier_opt_in_excludes_new_default_deny_purpose() {
     let mut harness = StateHarness::new();
     harness.opt_in(&[1], &["marketing"]).unwrap();
     harness.put(purpose("marketing.post")).unwrap();
-    let partners = || Purpose {
-        default_deny: true,
-        ..purpose("marketing.partners")
-    };
+    let partners = || Purpose { default_deny: true, ..purpose("marketing.partners") };
     harness.put(partners()).unwrap();
     assert_eq!(harness.reason(&[1], "marketing.post"), Reason::OptedIn);
-    assert_eq!(
-        harness.reason(&[1], "marketing.partners"),
-        Reason::DefaultDeny
-    );
+    assert_eq!(harness.reason(&[1], "marketing.partners"), Reason::DefaultDeny);
     harness.now += 1;
     assert!(
         preference_outcome(&harness.opt_in(&[1], &["marketing"])).2,
         "repeating the opt-in gives new consent"
     );
     assert_eq!(harness.reason(&[1], "marketing.partners"), Reason::OptedIn);
-    harness
-        .put(Purpose {
-            description: "Reworded.".to_owned(),
-            ..partners()
-        })
-        .unwrap();
+    harness.put(Purpose { description: "Reworded.".to_owned(), ..partners() }).unwrap();
     assert_eq!(harness.reason(&[1], "marketing.partners"), Reason::OptedIn);
 }

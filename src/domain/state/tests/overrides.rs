@@ -36,20 +36,12 @@ fn approved_override_suspends_opt_out() {
     registry_event_id(&harness.approve("bob", id, ChangeKind::Override));
     let verdict = harness.verdict(&[1], "marketing.email");
     assert_eq!(verdict.decision, Decision::Allow);
-    assert_eq!(
-        (verdict.reason, verdict.override_id),
-        (Reason::Overridden, Some(id))
-    );
+    assert_eq!((verdict.reason, verdict.override_id), (Reason::Overridden, Some(id)));
     let began = harness.events.last().unwrap();
     assert_eq!(began.kind, EventKind::OverrideBegan);
-    assert_eq!(
-        (began.principal.as_str(), began.change_id),
-        ("bob", Some(id))
-    );
+    assert_eq!((began.principal.as_str(), began.change_id), ("bob", Some(id)));
     assert_eq!(began.proposed_by, Principal::parse("ann").ok());
-    let Detail::Proposed(change) = &began.detail else {
-        panic!("{began:?}")
-    };
+    let Detail::Proposed(change) = &began.detail else { panic!("{began:?}") };
     assert_eq!(
         **change,
         marketing_override(harness.now, 30),
@@ -85,10 +77,9 @@ fn override_suspends_only_opt_outs_in_scope() {
     assert_eq!(reason_for(""), Reason::OptedOut);
 
     // An override suspends only opt-outs, so a default-deny purpose is still denied.
-    let id = registry_event_id(&harness.propose(
-        "ann",
-        ProposedChange::Override(terms(harness.now, 30, &["profiling"])),
-    ));
+    let id = registry_event_id(
+        &harness.propose("ann", ProposedChange::Override(terms(harness.now, 30, &["profiling"]))),
+    );
     registry_event_id(&harness.approve("bob", id, ChangeKind::Override));
     assert_eq!(harness.reason(&[1], "profiling"), Reason::DefaultDeny);
 }
@@ -115,11 +106,7 @@ fn preferences_ignore_overrides() {
         marketing.map(|(_, decided)| (decided.decision, decided.reason)),
         Some((Decision::Deny, Reason::OptedOut))
     );
-    assert!(
-        found
-            .iter()
-            .all(|(_, decided)| decided.reason != Reason::Overridden)
-    );
+    assert!(found.iter().all(|(_, decided)| decided.reason != Reason::Overridden));
 }
 
 #[test]
@@ -175,9 +162,7 @@ fn override_expires_by_latest_clock() {
     assert_eq!(at(&harness, 0).evaluated_at, Millis(ends_at));
     let restored = State::from_chunks(harness.state.chunks().map(Ok::<_, ()>)).unwrap();
     assert_eq!(
-        decide(&restored, "default", &subjects(&[1]), "marketing")
-            .unwrap()
-            .reason,
+        decide(&restored, "default", &subjects(&[1]), "marketing").unwrap().reason,
         Reason::OptedOut
     );
 }
@@ -192,11 +177,7 @@ fn override_end_event_contains_usage_totals() {
             start: 1,
             number,
             services: Vec::new(),
-            lifted: vec![OverrideUsage {
-                override_id: id,
-                service: service("shop"),
-                count,
-            }],
+            lifted: vec![OverrideUsage { override_id: id, service: service("shop"), count }],
         })
     };
     harness.send(report(1, 5)).unwrap();
@@ -218,10 +199,7 @@ fn override_end_event_contains_usage_totals() {
     assert_eq!(harness.state.overrides().count(), 0);
     assert_eq!(harness.state.override_counts(id).count(), 0);
     let listed = harness.state.ended_overrides().next().unwrap();
-    assert_eq!(
-        (listed.definition.id, &listed.lifted[..]),
-        (id, &[(service("shop"), 7)][..])
-    );
+    assert_eq!((listed.definition.id, &listed.lifted[..]), (id, &[(service("shop"), 7)][..]));
 }
 
 #[test]
@@ -233,10 +211,7 @@ fn any_principal_can_revoke_override() {
     assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);
     let revision = harness.state.revision();
     let again = harness.withdraw("eve", id, ChangeKind::Override).unwrap();
-    assert!(matches!(
-        again,
-        CommandOutcome::Registry { changed: false, .. }
-    ));
+    assert!(matches!(again, CommandOutcome::Registry { changed: false, .. }));
     assert_eq!(harness.state.revision(), revision);
     harness.now += 3 * MINUTE;
     harness.opt_out(&[9], &["sale"]).unwrap();
@@ -253,16 +228,10 @@ fn pending_change_can_be_withdrawn_or_expire() {
 
     let floor = SetSchemaFloor {
         request_id: harness.next_request_id(),
-        floor: SchemaFloor {
-            purpose: None,
-            version: 1,
-        },
+        floor: SchemaFloor { purpose: None, version: 1 },
     };
     harness.send(Body::SetSchemaFloor(floor)).unwrap();
-    let lower = ProposedChange::SchemaFloor(SchemaFloor {
-        purpose: None,
-        version: 0,
-    });
+    let lower = ProposedChange::SchemaFloor(SchemaFloor { purpose: None, version: 0 });
     let id = registry_event_id(&harness.propose("ann", lower.clone()));
     harness.now += DAY;
     let late = harness.approve("bob", id, ChangeKind::Registry);
@@ -279,68 +248,20 @@ fn invalid_override_terms_are_rejected() {
     let mut harness = StateHarness::new();
     let valid = terms(harness.now, 30, &["marketing"]);
     let cases: [(&str, OverrideTerms); 9] = [
+        ("OVERRIDE_INVALID", OverrideTerms { services: Vec::new(), ..valid.clone() }),
+        ("OVERRIDE_INVALID", OverrideTerms { services: vec![service("")], ..valid.clone() }),
         (
             "OVERRIDE_INVALID",
-            OverrideTerms {
-                services: Vec::new(),
-                ..valid.clone()
-            },
+            OverrideTerms { services: vec![service("a"), service("a")], ..valid.clone() },
         ),
-        (
-            "OVERRIDE_INVALID",
-            OverrideTerms {
-                services: vec![service("")],
-                ..valid.clone()
-            },
-        ),
-        (
-            "OVERRIDE_INVALID",
-            OverrideTerms {
-                services: vec![service("a"), service("a")],
-                ..valid.clone()
-            },
-        ),
-        (
-            "OVERRIDE_INVALID",
-            OverrideTerms {
-                reason: " ".to_owned(),
-                ..valid.clone()
-            },
-        ),
-        (
-            "OVERRIDE_INVALID",
-            OverrideTerms {
-                purposes: names(&["*"]),
-                ..valid.clone()
-            },
-        ),
-        (
-            "PURPOSES_REQUIRED",
-            OverrideTerms {
-                purposes: Vec::new(),
-                ..valid.clone()
-            },
-        ),
-        (
-            "PURPOSE_UNKNOWN",
-            OverrideTerms {
-                purposes: names(&["nothing"]),
-                ..valid.clone()
-            },
-        ),
-        (
-            "PURPOSE_ESSENTIAL",
-            OverrideTerms {
-                purposes: names(&["service"]),
-                ..valid.clone()
-            },
-        ),
+        ("OVERRIDE_INVALID", OverrideTerms { reason: " ".to_owned(), ..valid.clone() }),
+        ("OVERRIDE_INVALID", OverrideTerms { purposes: names(&["*"]), ..valid.clone() }),
+        ("PURPOSES_REQUIRED", OverrideTerms { purposes: Vec::new(), ..valid.clone() }),
+        ("PURPOSE_UNKNOWN", OverrideTerms { purposes: names(&["nothing"]), ..valid.clone() }),
+        ("PURPOSE_ESSENTIAL", OverrideTerms { purposes: names(&["service"]), ..valid.clone() }),
         (
             "NAMESPACE_UNKNOWN",
-            OverrideTerms {
-                namespace: Namespace::parse("nowhere").unwrap(),
-                ..valid.clone()
-            },
+            OverrideTerms { namespace: Namespace::parse("nowhere").unwrap(), ..valid.clone() },
         ),
     ];
     let before = harness.state.hash();

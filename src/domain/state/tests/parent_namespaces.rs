@@ -20,10 +20,7 @@ fn settings(text: &str) -> NamespaceSettings {
 }
 
 fn child_settings(text: &str, parent: &str) -> NamespaceSettings {
-    NamespaceSettings {
-        parent: Some(Parent::parse(parent).unwrap()),
-        ..settings(text)
-    }
+    NamespaceSettings { parent: Some(Parent::parse(parent).unwrap()), ..settings(text) }
 }
 
 fn configure(harness: &mut StateHarness, settings: NamespaceSettings) -> Reply {
@@ -64,10 +61,7 @@ fn parent_token(n: u8, namespace_id: u8) -> [u8; 18] {
 /// Returns the token of subject `n` in the `brand` namespace, with `above` set to the same
 /// subject's token in the parent namespace.
 fn full_token(n: u8) -> SubjectToken {
-    SubjectToken {
-        above: Some(parent_token(n, 1)),
-        ..subject(n)
-    }
+    SubjectToken { above: Some(parent_token(n, 1)), ..subject(n) }
 }
 
 fn set(
@@ -84,9 +78,7 @@ fn set(
 }
 
 fn reason(harness: &StateHarness) -> Reason {
-    decide(&harness.state, "brand", &[full_token(1)], "sale")
-        .unwrap()
-        .reason
+    decide(&harness.state, "brand", &[full_token(1)], "sale").unwrap().reason
 }
 
 #[test]
@@ -95,10 +87,7 @@ fn parent_opt_out_applies_to_child_namespaces() {
     assert_eq!(reason(&harness), Reason::DefaultAllow);
     let bare = decide(&harness.state, "brand", &[subject(1)], "sale").unwrap_err();
     assert_eq!(bare.reason(), "TOKEN_INCOMPLETE");
-    let wrong_parent = SubjectToken {
-        above: Some(parent_token(1, 0)),
-        ..subject(1)
-    };
+    let wrong_parent = SubjectToken { above: Some(parent_token(1, 0)), ..subject(1) };
     let old = decide(&harness.state, "brand", &[wrong_parent], "sale").unwrap_err();
     assert_eq!(old.reason(), "TOKEN_INCOMPLETE");
     // Opt out using only the parent namespace's token.
@@ -120,10 +109,7 @@ fn parent_opt_out_applies_to_child_namespaces() {
         panic!("expected an event");
     };
     assert_eq!(event.namespace, Some(namespace("brand")));
-    assert_eq!(
-        (event.signal, event.follows.is_some()),
-        (Signal::Link, true)
-    );
+    assert_eq!((event.signal, event.follows.is_some()), (Signal::Link, true));
     assert_eq!(
         harness.reason(&[1], "sale"),
         Reason::DefaultAllow,
@@ -133,10 +119,7 @@ fn parent_opt_out_applies_to_child_namespaces() {
 
     harness.now += 1_000;
     let bare = set(&mut harness, Change::OptIn, "brand", subject(1));
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(bare))),
-        "TOKEN_INCOMPLETE"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(bare))), "TOKEN_INCOMPLETE");
     let back = set(&mut harness, Change::OptIn, "brand", full_token(1));
     harness.send(Body::SetPreference(back)).unwrap();
     assert_eq!(reason(&harness), Reason::OptedIn);
@@ -188,19 +171,14 @@ fn link_in_child_applies_to_parent() {
 #[test]
 fn parent_opt_out_fails_conditional_child_opt_in() {
     let mut harness = company();
-    let seen = harness
-        .state
-        .last_revision_of(&namespace("brand"), &[full_token(1)]);
+    let seen = harness.state.last_revision_of(&namespace("brand"), &[full_token(1)]);
     let out = set(&mut harness, Change::OptOut, "company", subject(101));
     harness.send(Body::SetPreference(out)).unwrap();
     let back = SetPreference {
         if_last_revision: Some(seen),
         ..set(&mut harness, Change::OptIn, "brand", full_token(1))
     };
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(back))),
-        "SUBJECT_CHANGED"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(back))), "SUBJECT_CHANGED");
 }
 
 #[test]
@@ -219,9 +197,7 @@ fn parent_cannot_nest_or_change_without_approval() {
     }
     let detach = ProposedChange::Settings(child_settings("brand", "-"));
     let change = registry_event_id(&harness.propose("ann", detach));
-    harness
-        .approve("bob", change, ChangeKind::Registry)
-        .unwrap();
+    harness.approve("bob", change, ChangeKind::Registry).unwrap();
     assert_eq!(harness.state.parent(&namespace("brand")), None);
     decide(&harness.state, "brand", &[subject(1)], "sale").unwrap();
     let old = decide(&harness.state, "brand", &[full_token(1)], "sale").unwrap_err();
@@ -232,26 +208,14 @@ fn parent_cannot_nest_or_change_without_approval() {
 #[test]
 fn namespace_configures_linked_types() {
     let mut harness = StateHarness::new();
-    let device = SubjectToken {
-        identifier_type: IdentifierType::parse("device").unwrap(),
-        ..subject(2)
-    };
+    let device =
+        SubjectToken { identifier_type: IdentifierType::parse("device").unwrap(), ..subject(2) };
     let types = |texts: &[&str]| NamespaceSettings {
-        linked_types: texts
-            .iter()
-            .map(|text| IdentifierType::parse(text).unwrap())
-            .collect(),
+        linked_types: texts.iter().map(|text| IdentifierType::parse(text).unwrap()).collect(),
         ..settings("default")
     };
-    assert_eq!(
-        rejection_reason(&configure(&mut harness, types(&["email"]))),
-        "WIDENS_ALLOW"
-    );
-    configure(
-        &mut harness,
-        types(&["email", "phone", "account", "device"]),
-    )
-    .unwrap();
+    assert_eq!(rejection_reason(&configure(&mut harness, types(&["email"]))), "WIDENS_ALLOW");
+    configure(&mut harness, types(&["email", "phone", "account", "device"])).unwrap();
     let seen = SetPreference {
         tokens: vec![subject(1), device.clone()],
         ..harness.preference(Change::OptOut, &[1], &["analytics"])
@@ -326,10 +290,7 @@ fn child_import_links_in_parent_until_undone() {
         verdict.unwrap().decision
     };
     assert_eq!(decision(&harness), Decision::Deny);
-    let undo = ProposedChange::UndoImport(UndoImport {
-        namespace: namespace("brand"),
-        import_id,
-    });
+    let undo = ProposedChange::UndoImport(UndoImport { namespace: namespace("brand"), import_id });
     let CommandOutcome::Registry { event_id, .. } = harness.propose("ada", undo).unwrap() else {
         panic!("expected a registry outcome");
     };
@@ -337,13 +298,7 @@ fn child_import_links_in_parent_until_undone() {
     approved.unwrap();
     for (namespace, list, after, to) in harness.state.undo_progress() {
         let tokens = (1..=2).chain(101..=102).map(subject).collect();
-        let end = CleanUpUndone {
-            namespace,
-            list,
-            tokens,
-            after,
-            to,
-        };
+        let end = CleanUpUndone { namespace, list, tokens, after, to };
         harness.send(Body::CleanUpUndone(end)).unwrap();
     }
     assert_eq!(decision(&harness), Decision::Allow);
@@ -356,9 +311,7 @@ fn restore_across_parent_change_is_rejected() {
     let until = harness.events.len();
     let other = ProposedChange::Settings(child_settings("brand", "holding"));
     let change = registry_event_id(&harness.propose("ann", other));
-    harness
-        .approve("bob", change, ChangeKind::Registry)
-        .unwrap();
+    harness.approve("bob", change, ChangeKind::Registry).unwrap();
     let rejection = rewound(&harness, until).err().unwrap();
     assert_eq!(rejection.reason(), "NAMESPACE_SETTINGS_INVALID");
 }
@@ -383,10 +336,8 @@ fn processing_in_child_violates_parent_opt_out() {
         at: Millis(harness.now + limits::VIOLATION_GRACE_MS),
         proof,
     };
-    let violation = Ok(ReportVerdict::Violation {
-        kind: ViolationKind::StaleStamp,
-        opt_out: Some(opt_out),
-    });
+    let violation =
+        Ok(ReportVerdict::Violation { kind: ViolationKind::StaleStamp, opt_out: Some(opt_out) });
     assert_eq!(harness.state.evaluate_report(&report, None), violation);
 
     // A later opt-in in the parent does not excuse the processing, but only the history shows that.
@@ -394,15 +345,9 @@ fn processing_in_child_violates_parent_opt_out() {
     let back = set(&mut harness, Change::OptIn, "company", subject(101));
     harness.send(Body::SetPreference(back)).unwrap();
     let state = &harness.state;
-    assert_eq!(
-        state.evaluate_report(&report, None),
-        Ok(ReportVerdict::NeedsHistory)
-    );
+    assert_eq!(state.evaluate_report(&report, None), Ok(ReportVerdict::NeedsHistory));
     let history = &harness.events[harness.events.len() - 3..];
     assert_eq!(state.evaluate_report(&report, Some(history)), violation);
     report.at.0 -= 1;
-    assert_eq!(
-        state.evaluate_report(&report, Some(history)),
-        Ok(ReportVerdict::Compliant)
-    );
+    assert_eq!(state.evaluate_report(&report, Some(history)), Ok(ReportVerdict::Compliant));
 }

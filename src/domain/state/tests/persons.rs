@@ -29,10 +29,7 @@ fn opt_out_propagates_to_linked_identifiers() {
         let verdict = harness.verdict(&[n], "marketing.email");
         assert_eq!(verdict.reason, Reason::OptedOut, "{n}");
     }
-    assert_eq!(
-        harness.reason(&[3], "marketing.email"),
-        Reason::DefaultAllow
-    );
+    assert_eq!(harness.reason(&[3], "marketing.email"), Reason::DefaultAllow);
     let [.., own, propagated] = &harness.events[..] else {
         panic!("expected at least two events");
     };
@@ -43,10 +40,7 @@ fn opt_out_propagates_to_linked_identifiers() {
         subjects(&[2]),
         "the linked identifier gets a separate event, outside the receipt"
     );
-    assert_eq!(
-        (propagated.signal, propagated.follows),
-        (Signal::Link, Some(own.id))
-    );
+    assert_eq!((propagated.signal, propagated.follows), (Signal::Link, Some(own.id)));
     assert_eq!(
         propagated.tokens[0].previous, 2,
         "the event must continue the linked identifier's history"
@@ -129,11 +123,7 @@ fn new_link_copies_existing_opt_outs() {
     assert_eq!(harness.reason(&[3], "marketing"), Reason::OptedOut);
     for n in 1..=3 {
         for purpose in ["sale", "sharing", "advertising.targeted"] {
-            assert_eq!(
-                harness.reason(&[n], purpose),
-                Reason::OptedOut,
-                "{n}, {purpose}"
-            );
+            assert_eq!(harness.reason(&[n], purpose), Reason::OptedOut, "{n}, {purpose}");
         }
     }
     let before = harness.state.hash();
@@ -147,10 +137,7 @@ fn new_link_copies_existing_opt_outs() {
     }
     for state in [restored, folded] {
         assert_eq!(state.hash(), before);
-        let mut again = StateHarness {
-            state,
-            ..harness.clone()
-        };
+        let mut again = StateHarness { state, ..harness.clone() };
         again.opt_out(&[3], &["analytics"]).unwrap();
         assert_eq!(again.reason(&[1], "analytics"), Reason::OptedOut);
     }
@@ -159,19 +146,13 @@ fn new_link_copies_existing_opt_outs() {
 #[test]
 fn devices_are_not_linked_by_default() {
     let mut harness = StateHarness::new();
-    let device = SubjectToken {
-        identifier_type: IdentifierType::parse("device").unwrap(),
-        ..subject(9)
-    };
+    let device =
+        SubjectToken { identifier_type: IdentifierType::parse("device").unwrap(), ..subject(9) };
     let mut both = harness.preference(Change::OptOut, &[1], &["sale"]);
     both.tokens.push(device.clone());
     harness.send(Body::SetPreference(both)).unwrap();
     harness.opt_out(&[1], &["marketing"]).unwrap();
-    assert_eq!(
-        harness.reason(&[9], "sale"),
-        Reason::OptedOut,
-        "the opt-out named the device"
-    );
+    assert_eq!(harness.reason(&[9], "sale"), Reason::OptedOut, "the opt-out named the device");
     assert_eq!(harness.reason(&[9], "marketing"), Reason::DefaultAllow);
     let request_id = harness.next_request_id();
     let link = harness.send(Body::LinkIdentifiers(LinkIdentifiers {
@@ -187,28 +168,21 @@ fn devices_are_not_linked_by_default() {
 fn token_identity_ignores_identifier_type() {
     let mut harness = StateHarness::new();
     link(&mut harness, &[1, 2]).unwrap();
-    let by_token = SubjectToken {
-        identifier_type: IdentifierType::parse("token").unwrap(),
-        ..subject(1)
-    };
+    let by_token =
+        SubjectToken { identifier_type: IdentifierType::parse("token").unwrap(), ..subject(1) };
     let mut set = harness.preference(Change::OptOut, &[], &["sale"]);
     set.tokens = vec![by_token.clone()];
     harness.send(Body::SetPreference(set)).unwrap();
     assert_eq!(harness.reason(&[2], "sale"), Reason::OptedOut);
     let namespace = Namespace::default_namespace();
-    let device = SubjectToken {
-        identifier_type: IdentifierType::parse("device").unwrap(),
-        ..subject(9)
-    };
-    let persons = harness
-        .state
-        .identifiers(&namespace, &[by_token.clone(), device.clone(), subject(2)]);
+    let device =
+        SubjectToken { identifier_type: IdentifierType::parse("device").unwrap(), ..subject(9) };
+    let persons =
+        harness.state.identifiers(&namespace, &[by_token.clone(), device.clone(), subject(2)]);
     assert_eq!(persons, Ok(vec![subjects(&[1, 2]), vec![device]]));
     let unlink = ProposedChange::Unlink(Unlink::new(namespace, vec![by_token]));
     let change = registry_event_id(&harness.propose("ann", unlink));
-    harness
-        .approve("bob", change, ChangeKind::Registry)
-        .unwrap();
+    harness.approve("bob", change, ChangeKind::Registry).unwrap();
     assert_eq!(harness.reason(&[2], "sale"), Reason::DefaultAllow);
     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedOut);
 }
@@ -231,10 +205,7 @@ fn shared_identifier_stops_linking_and_is_reported_once() {
         _ => false,
     });
     assert_eq!(anomalies.count(), 1);
-    assert_eq!(
-        rejection_reason(&link(&mut harness, &[0, 30])),
-        "LINK_INVALID"
-    );
+    assert_eq!(rejection_reason(&link(&mut harness, &[0, 30])), "LINK_INVALID");
 }
 
 #[test]
@@ -245,10 +216,7 @@ fn unlink_requires_approval_and_removes_propagated_opt_outs() {
     link(&mut harness, &[1, 2, 3]).unwrap();
     harness.opt_out(&[2], &["marketing"]).unwrap();
     let unlink = |numbers: &[u8]| {
-        ProposedChange::Unlink(Unlink::new(
-            Namespace::default_namespace(),
-            subjects(numbers),
-        ))
+        ProposedChange::Unlink(Unlink::new(Namespace::default_namespace(), subjects(numbers)))
     };
     let not_linked = harness.propose("ann", unlink(&[7]));
     assert_eq!(rejection_reason(&not_linked), "LINK_INVALID");
@@ -256,9 +224,7 @@ fn unlink_requires_approval_and_removes_propagated_opt_outs() {
     let alone = harness.approve("ann", change, ChangeKind::Registry);
     assert_eq!(rejection_reason(&alone), "SECOND_PRINCIPAL_REQUIRED");
     assert_eq!(harness.reason(&[3], "sale"), Reason::OptedOut);
-    harness
-        .approve("bob", change, ChangeKind::Registry)
-        .unwrap();
+    harness.approve("bob", change, ChangeKind::Registry).unwrap();
     assert_eq!(harness.reason(&[3], "sale"), Reason::DefaultAllow);
     assert_eq!(harness.reason(&[3], "marketing"), Reason::DefaultAllow);
     assert_eq!(
@@ -268,24 +234,14 @@ fn unlink_requires_approval_and_removes_propagated_opt_outs() {
     );
     for purpose in ["sale", "marketing"] {
         for n in [1, 2] {
-            assert_eq!(
-                harness.reason(&[n], purpose),
-                Reason::OptedOut,
-                "{n}, {purpose}"
-            );
+            assert_eq!(harness.reason(&[n], purpose), Reason::OptedOut, "{n}, {purpose}");
         }
     }
     harness.opt_out(&[1], &["profiling"]).unwrap();
     assert_eq!(harness.reason(&[3], "profiling"), Reason::DefaultDeny);
-    let history = harness
-        .state
-        .last_revision(&Namespace::default_namespace(), &subject(3).token);
+    let history = harness.state.last_revision(&Namespace::default_namespace(), &subject(3).token);
     let last = &harness.events[usize::try_from(history).unwrap() - 1];
-    assert_eq!(
-        last.kind,
-        EventKind::Released,
-        "the unlink must appear in the subject's history"
-    );
+    assert_eq!(last.kind, EventKind::Released, "the unlink must appear in the subject's history");
 }
 
 #[test]
@@ -294,9 +250,7 @@ fn link_backfill_is_idempotent() {
     harness.opt_out(&[1, 2], &["sale"]).unwrap();
     harness.opt_out(&[2], &["marketing"]).unwrap();
     let level = FEATURE_LEVEL;
-    harness
-        .send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }))
-        .unwrap();
+    harness.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level })).unwrap();
     let backfill = harness.state.link_backfill();
     assert_eq!((backfill.scanned_to, backfill.scan_until), (0, 4));
     assert_eq!(harness.reason(&[1], "marketing"), Reason::DefaultAllow);
@@ -313,13 +267,7 @@ fn link_backfill_is_idempotent() {
     let before = harness.state.hash();
     harness.send(backfill_step(0, 4)).unwrap();
     harness.send(backfill_step(3, 9)).unwrap();
-    assert_eq!(
-        (
-            harness.state.hash(),
-            harness.state.link_backfill().scanned_to
-        ),
-        (before, 4)
-    );
+    assert_eq!((harness.state.hash(), harness.state.link_backfill().scanned_to), (before, 4));
 }
 
 /// Unlinks identifier `n` from the person's other identifiers.
@@ -327,9 +275,7 @@ fn unlink(harness: &mut StateHarness, n: u8) {
     let unlink =
         ProposedChange::Unlink(Unlink::new(Namespace::default_namespace(), subjects(&[n])));
     let change = registry_event_id(&harness.propose("ann", unlink));
-    harness
-        .approve("bob", change, ChangeKind::Registry)
-        .unwrap();
+    harness.approve("bob", change, ChangeKind::Registry).unwrap();
 }
 
 #[test]
@@ -376,16 +322,8 @@ fn linking_opt_in_outranks_older_opt_out() {
     harness.now += 1_000;
     harness.opt_in(&[1, 2], &["marketing.email"]).unwrap();
     for n in [1, 2] {
-        assert_eq!(
-            harness.reason(&[n], "marketing.email"),
-            Reason::OptedIn,
-            "{n}"
-        );
-        assert_eq!(
-            harness.reason(&[n], "marketing.sms"),
-            Reason::OptedOut,
-            "{n}"
-        );
+        assert_eq!(harness.reason(&[n], "marketing.email"), Reason::OptedIn, "{n}");
+        assert_eq!(harness.reason(&[n], "marketing.sms"), Reason::OptedOut, "{n}");
     }
     harness.now += 1_000;
     harness.opt_out(&[1], &["marketing"]).unwrap();
@@ -419,10 +357,7 @@ fn signal_sent_before_link_survives_unlink() {
 #[test]
 fn renewed_opt_out_propagates_through_also_denied_by() {
     let mut harness = StateHarness::new();
-    let broker = Purpose {
-        also_denied_by: names(&["sale"]),
-        ..purpose("broker")
-    };
+    let broker = Purpose { also_denied_by: names(&["sale"]), ..purpose("broker") };
     harness.put(broker).unwrap();
     harness.opt_out(&[1, 2], &["sale"]).unwrap();
     harness.now += 1_000;
@@ -516,10 +451,7 @@ fn latest_opt_out_time_applies_across_sources() {
     harness.now = began + 10 * HOUR;
     row(&mut harness, 1, began + 8 * HOUR);
     assert_eq!(harness.reason(&[2], "sale"), Reason::OptedOut);
-    assert_eq!(
-        rejection_reason(&opt_in_at(&mut harness, 1, 6)),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&opt_in_at(&mut harness, 1, 6)), "OPTED_OUT_SINCE");
     opt_in_at(&mut harness, 1, 9).unwrap();
 
     // The direct opt-out is repeated after the date of the imported row.
@@ -529,8 +461,5 @@ fn latest_opt_out_time_applies_across_sources() {
     harness.opt_out(&[1], &["sale"]).unwrap();
     harness.now = began + 50 * HOUR;
     row(&mut harness, 1, began + 3 * HOUR);
-    assert_eq!(
-        rejection_reason(&opt_in_at(&mut harness, 1, 6)),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&opt_in_at(&mut harness, 1, 6)), "OPTED_OUT_SINCE");
 }

@@ -4,10 +4,7 @@ use crate::{fixtures::*, *};
 
 fn remove(harness: &mut StateHarness, text: &str) -> Result<CommandOutcome, Rejection> {
     let request_id = harness.next_request_id();
-    harness.send(Body::RemovePurpose(RemovePurpose {
-        request_id,
-        purpose: name(text),
-    }))
+    harness.send(Body::RemovePurpose(RemovePurpose { request_id, purpose: name(text) }))
 }
 
 fn remove_namespace(harness: &mut StateHarness, text: &str) -> Result<CommandOutcome, Rejection> {
@@ -30,18 +27,9 @@ fn removed_purpose_can_be_registered_again() {
     harness.put(purpose("gmaes")).unwrap();
     harness.put(purpose("games")).unwrap();
     remove(&mut harness, "gmaes").unwrap();
-    assert_eq!(
-        rejection_reason(&remove(&mut harness, "gmaes")),
-        "PURPOSE_UNKNOWN"
-    );
-    assert_eq!(
-        rejection_reason(&remove(&mut harness, "*")),
-        "PURPOSE_UNKNOWN"
-    );
-    assert_eq!(
-        rejection_reason(&harness.opt_out(&[1], &["gmaes"])),
-        "PURPOSE_UNKNOWN"
-    );
+    assert_eq!(rejection_reason(&remove(&mut harness, "gmaes")), "PURPOSE_UNKNOWN");
+    assert_eq!(rejection_reason(&remove(&mut harness, "*")), "PURPOSE_UNKNOWN");
+    assert_eq!(rejection_reason(&harness.opt_out(&[1], &["gmaes"])), "PURPOSE_UNKNOWN");
     harness.state = restored(&harness);
     // Purposes registered after the removed one keep their IDs.
     harness.opt_out(&[1], &["games"]).unwrap();
@@ -50,12 +38,7 @@ fn removed_purpose_can_be_registered_again() {
     assert_eq!(harness.reason(&[1], "gmaes"), Reason::DefaultAllow);
     remove(&mut harness, "gmaes").unwrap();
     let listed = harness.state.registry().purposes();
-    assert_eq!(
-        listed
-            .filter(|purpose| purpose.name == name("gmaes"))
-            .count(),
-        0
-    );
+    assert_eq!(listed.filter(|purpose| purpose.name == name("gmaes")).count(), 0);
     restored(&harness);
 }
 
@@ -73,39 +56,30 @@ fn referenced_purpose_cannot_be_removed() {
             harness.put(purpose("games.chess")).unwrap();
         }),
         ("`analytics` lists the purpose", &|harness| {
-            let put = Purpose {
-                also_denied_by: names(&["games"]),
-                ..purpose("analytics")
-            };
+            let put = Purpose { also_denied_by: names(&["games"]), ..purpose("analytics") };
             harness.put(put).unwrap();
         }),
         ("the purpose has a schema floor", &|harness| {
             let request_id = harness.next_request_id();
-            let floor = SchemaFloor {
-                purpose: Some(name("games")),
-                version: 1,
-            };
+            let floor = SchemaFloor { purpose: Some(name("games")), version: 1 };
             let set = SetSchemaFloor { request_id, floor };
             harness.send(Body::SetSchemaFloor(set)).unwrap();
         }),
-        (
-            "Global Privacy Control applies to the purpose in the namespace `default`",
-            &|harness| {
-                let request_id = harness.next_request_id();
-                let all = ["sale", "sharing", "advertising.targeted", "games"];
-                let configure = ConfigureNamespace {
-                    request_id,
-                    namespace: Namespace::default_namespace(),
-                    gpc_purposes: names(&all),
-                    linked_types: Vec::new(),
-                    ask_again_after_days: None,
-                    parent: None,
-                    phone_country: None,
-                    types: crate::TypeSettings::default(),
-                };
-                harness.send(Body::ConfigureNamespace(configure)).unwrap();
-            },
-        ),
+        ("Global Privacy Control applies to the purpose in the namespace `default`", &|harness| {
+            let request_id = harness.next_request_id();
+            let all = ["sale", "sharing", "advertising.targeted", "games"];
+            let configure = ConfigureNamespace {
+                request_id,
+                namespace: Namespace::default_namespace(),
+                gpc_purposes: names(&all),
+                linked_types: Vec::new(),
+                ask_again_after_days: None,
+                parent: None,
+                phone_country: None,
+                types: crate::TypeSettings::default(),
+            };
+            harness.send(Body::ConfigureNamespace(configure)).unwrap();
+        }),
         ("a proposed change refers to the purpose", &|harness| {
             let terms = terms(harness.now, 30, &["games"]);
             registry_event_id(&harness.propose("ann", ProposedChange::Override(terms)));
@@ -116,10 +90,7 @@ fn referenced_purpose_cannot_be_removed() {
             registry_event_id(&harness.approve("bob", id, ChangeKind::Override));
         }),
         ("a proposed change refers to the purpose", &|harness| {
-            let open = Purpose {
-                also_denied_by: names(&["games"]),
-                ..purpose("ai_training")
-            };
+            let open = Purpose { also_denied_by: names(&["games"]), ..purpose("ai_training") };
             registry_event_id(&harness.propose("ann", ProposedChange::Purpose(open)));
         }),
     ];
@@ -132,24 +103,15 @@ fn referenced_purpose_cannot_be_removed() {
         assert!(rejection.to_string().contains(expected), "{rejection}");
     }
     // An unconfigured namespace uses the default GPC purposes, which include `sale`.
-    assert_eq!(
-        rejection_reason(&remove(&mut StateHarness::new(), "sale")),
-        "STILL_IN_USE"
-    );
+    assert_eq!(rejection_reason(&remove(&mut StateHarness::new(), "sale")), "STILL_IN_USE");
 }
 
 #[test]
 fn relaxing_removed_purpose_requires_approval() {
     let mut harness = StateHarness::new();
-    let denied = Purpose {
-        default_deny: true,
-        ..purpose("ai_training")
-    };
+    let denied = Purpose { default_deny: true, ..purpose("ai_training") };
     remove(&mut harness, "ai_training").unwrap();
-    assert_eq!(
-        rejection_reason(&harness.put(purpose("ai_training"))),
-        "WIDENS_ALLOW"
-    );
+    assert_eq!(rejection_reason(&harness.put(purpose("ai_training"))), "WIDENS_ALLOW");
     harness.put(denied.clone()).unwrap();
     remove(&mut harness, "ai_training").unwrap();
     let open = ProposedChange::Purpose(purpose("ai_training"));
@@ -158,16 +120,10 @@ fn relaxing_removed_purpose_requires_approval() {
     remove(&mut harness, "ai_training").unwrap();
     harness.put(purpose("ai_training")).unwrap();
 
-    let denied_by = Purpose {
-        also_denied_by: names(&["marketing"]),
-        ..purpose("games")
-    };
+    let denied_by = Purpose { also_denied_by: names(&["marketing"]), ..purpose("games") };
     harness.put(denied_by).unwrap();
     remove(&mut harness, "games").unwrap();
-    assert_eq!(
-        rejection_reason(&harness.put(purpose("games"))),
-        "WIDENS_ALLOW"
-    );
+    assert_eq!(rejection_reason(&harness.put(purpose("games"))), "WIDENS_ALLOW");
 }
 
 #[test]
@@ -182,29 +138,17 @@ fn indirectly_denied_child_purpose_cannot_be_removed() {
     harness.now += 1_000;
     harness.opt_in(&[1], &["marketing"]).unwrap();
     let rejection = remove(&mut harness, "marketing.letters").unwrap_err();
-    assert!(
-        rejection
-            .to_string()
-            .contains("inherits opt-outs from those purposes"),
-        "{rejection}"
-    );
+    assert!(rejection.to_string().contains("inherits opt-outs from those purposes"), "{rejection}");
     assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);
 
     // Removal is also blocked through a transitive `also_denied_by` chain.
-    let denied_by = |text: &str, other: &str| Purpose {
-        also_denied_by: names(&[other]),
-        ..purpose(text)
-    };
+    let denied_by =
+        |text: &str, other: &str| Purpose { also_denied_by: names(&[other]), ..purpose(text) };
     let mut harness = StateHarness::new();
     harness.put(denied_by("texts", "sale")).unwrap();
-    harness
-        .put(denied_by("marketing.letters", "texts"))
-        .unwrap();
+    harness.put(denied_by("marketing.letters", "texts")).unwrap();
     harness.opt_out(&[1], &["sale"]).unwrap();
-    assert_eq!(
-        rejection_reason(&remove(&mut harness, "marketing.letters")),
-        "STILL_IN_USE"
-    );
+    assert_eq!(rejection_reason(&remove(&mut harness, "marketing.letters")), "STILL_IN_USE");
 }
 
 #[test]

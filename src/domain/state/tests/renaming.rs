@@ -24,50 +24,26 @@ fn rename_keeps_preferences_and_former_names() {
     harness.opt_out(&[2], &["marketing"]).unwrap();
     registry_event_id(&rename(&mut harness, "marketing.email", "marketing.mail"));
     let event = harness.events.last().unwrap();
-    assert_eq!(
-        event.purposes,
-        names(&["marketing.mail", "marketing.email"])
-    );
+    assert_eq!(event.purposes, names(&["marketing.mail", "marketing.email"]));
     registry_event_id(&rename(&mut harness, "marketing", "adverts"));
     harness.state = restored(&harness);
-    let all = [
-        "adverts.mail",
-        "adverts.email",
-        "marketing.mail",
-        "marketing.email",
-    ];
+    let all = ["adverts.mail", "adverts.email", "marketing.mail", "marketing.email"];
     for purpose in all {
         assert_eq!(harness.reason(&[1], purpose), Reason::OptedOut, "{purpose}");
         assert_eq!(harness.reason(&[2], purpose), Reason::OptedOut, "{purpose}");
-        assert_eq!(
-            harness.reason(&[3], purpose),
-            Reason::DefaultAllow,
-            "{purpose}"
-        );
+        assert_eq!(harness.reason(&[3], purpose), Reason::DefaultAllow, "{purpose}");
     }
-    assert_eq!(
-        harness.state.registry().aliases(&name("marketing.email")),
-        names(&all)
-    );
+    assert_eq!(harness.state.registry().aliases(&name("marketing.email")), names(&all));
     // The oldest name still works for new opt-outs and for registering child purposes.
     harness.opt_out(&[3], &["marketing.email"]).unwrap();
     assert_eq!(harness.reason(&[3], "adverts.mail"), Reason::OptedOut);
     harness.put(purpose("marketing.email.weekly")).unwrap();
-    let weekly = harness
-        .state
-        .registry()
-        .get(&name("marketing.email.weekly"));
+    let weekly = harness.state.registry().get(&name("marketing.email.weekly"));
     assert_eq!(weekly.unwrap().name, name("adverts.mail.weekly"));
-    assert_eq!(
-        harness.reason(&[1], "adverts.email.weekly"),
-        Reason::OptedOut
-    );
+    assert_eq!(harness.reason(&[1], "adverts.email.weekly"), Reason::OptedOut);
     // Writing a purpose under a former name updates the existing purpose instead of registering a
     // new one.
-    let denied = Purpose {
-        default_deny: true,
-        ..purpose("marketing.email")
-    };
+    let denied = Purpose { default_deny: true, ..purpose("marketing.email") };
     harness.put(denied).unwrap();
     assert_eq!(harness.reason(&[4], "adverts.mail"), Reason::DefaultDeny);
     // Rename the purpose back to its original name.
@@ -80,10 +56,7 @@ fn rename_keeps_preferences_and_former_names() {
 #[test]
 fn references_follow_renamed_purpose() {
     let mut harness = StateHarness::new();
-    let denied_by = Purpose {
-        also_denied_by: names(&["marketing.email"]),
-        ..purpose("analytics")
-    };
+    let denied_by = Purpose { also_denied_by: names(&["marketing.email"]), ..purpose("analytics") };
     harness.put(denied_by).unwrap();
     harness.opt_out(&[1], &["marketing.email"]).unwrap();
     let lift = |now| ProposedChange::Override(terms(now, 30, &["marketing"]));
@@ -95,9 +68,7 @@ fn references_follow_renamed_purpose() {
     let second = registry_event_id(&harness.propose("ann", change));
     registry_event_id(&rename(&mut harness, "marketing", "adverts"));
     assert_eq!(harness.reason(&[1], "marketing.email"), Reason::Overridden);
-    harness
-        .withdraw("ann", first, ChangeKind::Override)
-        .unwrap();
+    harness.withdraw("ann", first, ChangeKind::Override).unwrap();
     assert_eq!(harness.reason(&[1], "adverts.email"), Reason::OptedOut);
     // This override was proposed under the old name.
     registry_event_id(&harness.approve("bob", second, ChangeKind::Override));
@@ -119,10 +90,7 @@ fn purpose_names_cannot_be_reused() {
     registry_event_id(&rename(&mut harness, "sale", "selling"));
     harness.put(purpose("games")).unwrap();
     let request_id = harness.next_request_id();
-    let remove = RemovePurpose {
-        request_id,
-        purpose: name("games"),
-    };
+    let remove = RemovePurpose { request_id, purpose: name("games") };
     harness.send(Body::RemovePurpose(remove)).unwrap();
     for (from, to, reason) in [
         ("sharing", "sale", "NAME_TAKEN"),
@@ -139,10 +107,7 @@ fn purpose_names_cannot_be_reused() {
         assert_eq!(rejection_reason(&reply), reason, "{from} {to}");
     }
     let again = rename(&mut harness, "sale", "selling").unwrap();
-    assert!(matches!(
-        again,
-        CommandOutcome::Registry { changed: false, .. }
-    ));
+    assert!(matches!(again, CommandOutcome::Registry { changed: false, .. }));
     // GPC still applies to the renamed purpose.
     harness.gpc(&[1]).unwrap();
     assert_eq!(harness.reason(&[1], "selling"), Reason::OptedOut);

@@ -31,10 +31,7 @@ fn retry_may_change_preconditions_and_ciphertext() {
     }
     assert_eq!(harness.send(Body::SetPreference(set.clone())), first);
     set.evidence = Some(evidence("something else"));
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(set))),
-        "REQUEST_ID_REUSED"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(set))), "REQUEST_ID_REUSED");
 }
 
 #[test]
@@ -72,28 +69,18 @@ fn reused_request_id_is_rejected() {
             set.opt_in = names(&["sharing"]);
             set.evidence = Some(evidence("x"));
         }),
-        Body::PutPurpose(PutPurpose {
-            request_id: set.request_id,
-            purpose: purpose("new"),
-        }),
+        Body::PutPurpose(PutPurpose { request_id: set.request_id, purpose: purpose("new") }),
         Body::AddNamespace(AddNamespace {
             request_id: set.request_id,
             namespace: Namespace::parse("new").unwrap(),
         }),
     ];
     for body in bodies {
-        assert_eq!(
-            rejection_reason(&harness.send(body.clone())),
-            "REQUEST_ID_REUSED",
-            "{body:?}"
-        );
+        assert_eq!(rejection_reason(&harness.send(body.clone())), "REQUEST_ID_REUSED", "{body:?}");
     }
     let mut command = harness.command(Body::SetPreference(set));
     command.principal = Principal::parse("somebody-else").unwrap();
-    assert_eq!(
-        rejection_reason(&harness.apply(&command)),
-        "REQUEST_ID_REUSED"
-    );
+    assert_eq!(rejection_reason(&harness.apply(&command)), "REQUEST_ID_REUSED");
 }
 
 #[test]
@@ -101,10 +88,7 @@ fn rejected_request_can_be_retried() {
     let mut harness = StateHarness::new();
     let mut set = harness.preference(Change::OptOut, &[1], &["later"]);
     let body = Body::SetPreference(set.clone());
-    assert_eq!(
-        rejection_reason(&harness.send(body.clone())),
-        "PURPOSE_UNKNOWN"
-    );
+    assert_eq!(rejection_reason(&harness.send(body.clone())), "PURPOSE_UNKNOWN");
     harness.put(purpose("later")).unwrap();
     assert!(preference_outcome(&harness.send(body)).2);
     set.request_id = harness.next_request_id();
@@ -120,16 +104,10 @@ fn request_id_outside_window_is_rejected() {
     harness.opt_out(&[2], &["sale"]).unwrap();
     harness.now += limits::IDEMPOTENCY_WINDOW_MS + harness.request_id_offset_ms;
     harness.opt_out(&[3], &["sale"]).unwrap();
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(first))),
-        "REQUEST_ID_EXPIRED"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(first))), "REQUEST_ID_EXPIRED");
     let mut future = harness.preference(Change::OptOut, &[4], &["sale"]);
     future.request_id = request_id(harness.now + limits::MAX_REQUEST_ID_AHEAD_MS + 1, 0);
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(future))),
-        "REQUEST_ID_INVALID"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(future))), "REQUEST_ID_INVALID");
 }
 
 #[test]
@@ -181,10 +159,7 @@ fn request_id_is_validated_against_log_time() {
     let reply = harness.send(Body::SetPreference(ahead));
     assert_eq!(rejection_reason(&reply), "REQUEST_ID_INVALID");
     let advice = reply.unwrap_err().to_string();
-    assert!(
-        advice.contains("check the client and cluster clocks"),
-        "{advice}"
-    );
+    assert!(advice.contains("check the client and cluster clocks"), "{advice}");
 }
 
 #[test]
@@ -249,10 +224,7 @@ fn invalid_preferences_leave_state_unchanged() {
             let before = harness.state.hash();
             let mut set = harness.preference(kind, &[1], &["sale"]);
             change(&mut set);
-            assert_eq!(
-                rejection_reason(&harness.send(Body::SetPreference(set))),
-                reason
-            );
+            assert_eq!(rejection_reason(&harness.send(Body::SetPreference(set))), reason);
             assert_eq!(harness.state.hash(), before);
         }
     }
@@ -286,10 +258,7 @@ fn opt_in_requires_evidence_and_explicit_signal() {
         sealed.bytes = vec![0; limits::MAX_SEALED_EVIDENCE_BYTES + 1].into();
     }
     set.signal = Signal::User;
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(set))),
-        "EVIDENCE_INVALID"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(set))), "EVIDENCE_INVALID");
 }
 
 #[test]
@@ -305,11 +274,7 @@ fn evidence_is_stored_outside_event() {
     assert_eq!(*stored, sealed);
     assert_eq!(event.evidence_sha256, Some(sealed.sha256()));
     let leaf = event.encode();
-    assert!(
-        !leaf
-            .windows(16)
-            .any(|part| sealed.bytes.windows(16).any(|w| w == part))
-    );
+    assert!(!leaf.windows(16).any(|part| sealed.bytes.windows(16).any(|w| w == part)));
 }
 
 #[test]
@@ -320,10 +285,7 @@ fn log_time_is_monotonic() {
     let reply = harness.opt_out(&[2], &["sale"]);
     assert!(matches!(
         reply,
-        Ok(CommandOutcome::Preference(Recorded {
-            received_at: Millis(START),
-            ..
-        }))
+        Ok(CommandOutcome::Preference(Recorded { received_at: Millis(START), .. }))
     ));
     assert_eq!(harness.state.log_time(), Millis(START));
     harness.now = u64::MAX - harness.request_id_offset_ms;

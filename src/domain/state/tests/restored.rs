@@ -20,10 +20,7 @@ fn restore_keeps_opt_outs_and_drops_cluster_state() {
     registry_event_id(&harness.approve("bob", id, ChangeKind::Override));
     let pending = registry_event_id(&harness.propose("ann", override_of("sale")));
     assert_eq!(harness.reason(&[1], "marketing"), Reason::Overridden);
-    let key = ReplaceKey {
-        node_id: 1,
-        public_key: Some([1; 32]),
-    };
+    let key = ReplaceKey { node_id: 1, public_key: Some([1; 32]) };
     registry_event_id(&harness.send(Body::StampKey(key)));
     registry_event_id(&harness.send(Body::JournalKey(key)));
     let member = membership(1, MembershipChange::Voter);
@@ -34,11 +31,7 @@ fn restore_keeps_opt_outs_and_drops_cluster_state() {
     assert_eq!(last.kind, EventKind::Restored);
     assert_eq!(last.revision, harness.state.revision());
     assert_eq!(harness.state.cluster_id(), Some([9; 16]));
-    let members: Vec<u64> = harness
-        .state
-        .members()
-        .map(|member| member.node_id)
-        .collect();
+    let members: Vec<u64> = harness.state.members().map(|member| member.node_id).collect();
     assert_eq!(members, [0xF00D]);
     assert!(harness.state.stamp_keys().is_empty() && harness.state.journal_keys().is_empty());
     for purpose in ["marketing", "sale"] {
@@ -106,9 +99,7 @@ fn rewind_replays_only_restrictive_events() {
     harness.put(purpose("games")).unwrap();
     harness.add_namespace("shop").unwrap();
     harness.opt_out(&[4], &["games"]).unwrap();
-    harness
-        .opt_out_and_in(&[5], &["sale"], &["profiling"])
-        .unwrap();
+    harness.opt_out_and_in(&[5], &["sale"], &["profiling"]).unwrap();
     harness.now += 10;
     harness.opt_in(&[4], &["games"]).unwrap();
     let erase = Body::EraseEvidence(EraseEvidence {

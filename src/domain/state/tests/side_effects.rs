@@ -53,23 +53,16 @@ fn import(
         panic!("expected an import outcome");
     };
     let result = results.first()?;
-    Some([
-        result.kept_consent,
-        result.revoked_consent,
-        result.joined_accounts,
-    ])
+    Some([result.kept_consent, result.revoked_consent, result.joined_accounts])
 }
 
 fn shared_identifiers(harness: &StateHarness) -> Vec<SubjectToken> {
-    let shared = harness
-        .events
-        .iter()
-        .filter_map(|event| match &event.detail {
-            Detail::Anomaly(found) if found.kind == AnomalyKind::SharedIdentifier => {
-                found.subject.clone()
-            }
-            _ => None,
-        });
+    let shared = harness.events.iter().filter_map(|event| match &event.detail {
+        Detail::Anomaly(found) if found.kind == AnomalyKind::SharedIdentifier => {
+            found.subject.clone()
+        }
+        _ => None,
+    });
     shared.collect()
 }
 
@@ -77,19 +70,13 @@ fn shared_identifiers(harness: &StateHarness) -> Vec<SubjectToken> {
 fn shared_number_that_joins_accounts_is_reported() {
     let mut harness = StateHarness::new();
     assert!(!sign_up(&mut harness, &[1, PHONE, 101]));
-    assert!(
-        !sign_up(&mut harness, &[3, 101]),
-        "a new address of the same account"
-    );
+    assert!(!sign_up(&mut harness, &[3, 101]), "a new address of the same account");
     assert!(!sign_up(&mut harness, &[4, 104, 101]), "a deliberate merge");
     assert!(sign_up(&mut harness, &[2, PHONE, 102]));
     assert!(!sign_up(&mut harness, &[2, PHONE, 102]), "already joined");
     assert_eq!(shared_identifiers(&harness), tokens(&[PHONE]));
 
-    assert_eq!(
-        import(&mut harness, &[1, 105], "sale", None),
-        Some([false, false, true])
-    );
+    assert_eq!(import(&mut harness, &[1, 105], "sale", None), Some([false, false, true]));
     let link = LinkIdentifiers {
         request_id: harness.next_request_id(),
         namespace: Namespace::default_namespace(),
@@ -98,10 +85,7 @@ fn shared_number_that_joins_accounts_is_reported() {
     };
     assert!(is_joined(harness.send(Body::LinkIdentifiers(link.clone()))));
     harness.state = restored(&harness.state);
-    assert!(
-        is_joined(harness.send(Body::LinkIdentifiers(link))),
-        "a retry gets the same reply"
-    );
+    assert!(is_joined(harness.send(Body::LinkIdentifiers(link))), "a retry gets the same reply");
     assert_eq!(shared_identifiers(&harness), tokens(&[PHONE, 1, 2]));
 }
 

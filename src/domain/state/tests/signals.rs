@@ -7,14 +7,9 @@ use crate::{fixtures::*, *};
 fn signal_opts_out_of_configured_purposes() {
     let mut harness = StateHarness::new();
     let reply = harness.gpc(&[1]);
-    let Ok(CommandOutcome::Signal { recorded, purposes }) = &reply else {
-        panic!("{reply:?}")
-    };
+    let Ok(CommandOutcome::Signal { recorded, purposes }) = &reply else { panic!("{reply:?}") };
     assert!(recorded.changed);
-    assert_eq!(
-        *purposes,
-        names(&["sale", "sharing", "advertising.targeted"])
-    );
+    assert_eq!(*purposes, names(&["sale", "sharing", "advertising.targeted"]));
     for purpose in ["sale", "sharing", "advertising.targeted"] {
         assert_eq!(harness.reason(&[1], purpose), Reason::OptedOut);
     }
@@ -38,10 +33,7 @@ fn signal_opts_out_of_configured_purposes() {
     let more = ["sale", "sharing", "advertising", "analytics"];
     registry_event_id(&configure(&mut harness, &more));
     let again = configure(&mut harness, &more).unwrap();
-    assert!(matches!(
-        again,
-        CommandOutcome::Registry { changed: false, .. }
-    ));
+    assert!(matches!(again, CommandOutcome::Registry { changed: false, .. }));
     harness.gpc(&[2]).unwrap();
     for purpose in ["analytics", "sale", "advertising.targeted"] {
         assert_eq!(harness.reason(&[2], purpose), Reason::OptedOut);
@@ -49,14 +41,8 @@ fn signal_opts_out_of_configured_purposes() {
     registry_event_id(&configure(&mut harness, &["*"]));
     harness.gpc(&[3]).unwrap();
     assert_eq!(harness.reason(&[3], "marketing"), Reason::OptedOut);
-    assert_eq!(
-        rejection_reason(&configure(&mut harness, &["service"])),
-        "PURPOSE_ESSENTIAL"
-    );
-    assert_eq!(
-        rejection_reason(&configure(&mut harness, &[])),
-        "PURPOSES_REQUIRED"
-    );
+    assert_eq!(rejection_reason(&configure(&mut harness, &["service"])), "PURPOSE_ESSENTIAL");
+    assert_eq!(rejection_reason(&configure(&mut harness, &[])), "PURPOSES_REQUIRED");
 }
 
 #[test]
@@ -80,9 +66,7 @@ fn signal_overrides_only_older_opt_ins() {
     assert_eq!(event.purposes, names(&["sharing", "advertising.targeted"]));
 
     // Once the person has opted in to every GPC purpose, a signal emits no event.
-    harness
-        .opt_in(&[1], &["sharing", "advertising.targeted"])
-        .unwrap();
+    harness.opt_in(&[1], &["sharing", "advertising.targeted"]).unwrap();
     harness.now += 2 * DAY;
     let events = harness.events.len();
     let (_, _, changed) = preference_outcome(&harness.gpc(&[1]));
@@ -118,10 +102,7 @@ fn gpc_is_accepted_only_through_report_signal() {
     let mut harness = StateHarness::new();
     let mut set = harness.preference(Change::OptOut, &[1], &["sale"]);
     set.signal = Signal::Gpc;
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(set))),
-        "SIGNAL_INVALID"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(set))), "SIGNAL_INVALID");
     let report = Body::ReportSignal(ReportSignal {
         request_id: harness.next_request_id(),
         namespace: Namespace::default_namespace(),
@@ -138,10 +119,7 @@ fn gpc_is_accepted_only_through_report_signal() {
 #[test]
 fn signal_skips_essential_purposes() {
     let mut harness = StateHarness::new();
-    let essential = Purpose {
-        essential: true,
-        ..purpose("sale")
-    };
+    let essential = Purpose { essential: true, ..purpose("sale") };
     let id = registry_event_id(&harness.propose("ann", ProposedChange::Purpose(essential)));
     registry_event_id(&harness.approve("bob", id, ChangeKind::Registry));
     harness.gpc(&[1]).unwrap();
@@ -155,11 +133,7 @@ fn narrowing_gpc_purposes_requires_approval() {
     harness.add_namespace("other").unwrap();
     for namespace in ["default", "other"].map(|text| Namespace::parse(text).unwrap()) {
         let signals = |harness: &StateHarness| {
-            harness
-                .state
-                .namespace_settings(&namespace)
-                .unwrap()
-                .gpc_purposes
+            harness.state.namespace_settings(&namespace).unwrap().gpc_purposes
         };
         let settings = |purposes: &[&str]| NamespaceSettings {
             namespace: namespace.clone(),
@@ -171,11 +145,7 @@ fn narrowing_gpc_purposes_requires_approval() {
             types: crate::TypeSettings::default(),
         };
         let configure = |harness: &mut StateHarness, purposes: &[&str]| {
-            let NamespaceSettings {
-                namespace,
-                gpc_purposes,
-                ..
-            } = settings(purposes);
+            let NamespaceSettings { namespace, gpc_purposes, .. } = settings(purposes);
             let request_id = harness.next_request_id();
             harness.send(Body::ConfigureNamespace(ConfigureNamespace {
                 request_id,
@@ -189,15 +159,9 @@ fn narrowing_gpc_purposes_requires_approval() {
             }))
         };
         let less = ["sale", "sharing"];
-        assert_eq!(
-            rejection_reason(&configure(&mut harness, &less)),
-            "WIDENS_ALLOW"
-        );
+        assert_eq!(rejection_reason(&configure(&mut harness, &less)), "WIDENS_ALLOW");
         let beneath = ["sale", "sharing", "marketing"];
-        assert_eq!(
-            rejection_reason(&configure(&mut harness, &beneath)),
-            "WIDENS_ALLOW"
-        );
+        assert_eq!(rejection_reason(&configure(&mut harness, &beneath)), "WIDENS_ALLOW");
         let more = ["sale", "sharing", "advertising"];
         let propose = |purposes: &[&str]| ProposedChange::Settings(settings(purposes));
         let reply = harness.propose("ann", propose(&more));
@@ -206,10 +170,7 @@ fn narrowing_gpc_purposes_requires_approval() {
         // If a purpose were replaced with its child, the signal would opt people out of fewer
         // purposes. This change requires approval, so applying it directly fails.
         let targeted = ["sale", "sharing", "advertising.targeted"];
-        assert_eq!(
-            rejection_reason(&configure(&mut harness, &targeted)),
-            "WIDENS_ALLOW"
-        );
+        assert_eq!(rejection_reason(&configure(&mut harness, &targeted)), "WIDENS_ALLOW");
 
         let id = registry_event_id(&harness.propose("ann", propose(&less)));
         assert_eq!(signals(&harness), names(&more));
@@ -239,13 +200,8 @@ fn settings_with_essential_purpose_survive_snapshot() {
         types: crate::TypeSettings::default(),
     });
     harness.send(configure).unwrap();
-    let essential = Purpose {
-        essential: true,
-        ..purpose("sale")
-    };
+    let essential = Purpose { essential: true, ..purpose("sale") };
     let change = registry_event_id(&harness.propose("ann", ProposedChange::Purpose(essential)));
-    harness
-        .approve("bob", change, ChangeKind::Registry)
-        .unwrap();
+    harness.approve("bob", change, ChangeKind::Registry).unwrap();
     assert_eq!(restored(&harness.state).hash(), harness.state.hash());
 }

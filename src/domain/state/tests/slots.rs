@@ -45,10 +45,7 @@ fn append(
 fn fill(harness: &mut StateHarness, owner: &str, count: usize) {
     for _ in 0..count {
         let number = usize::try_from(harness.commands).unwrap();
-        assert_eq!(
-            append(harness, owner, &format!("l{number}"), token(number)),
-            None
-        );
+        assert_eq!(append(harness, owner, &format!("l{number}"), token(number)), None);
     }
 }
 
@@ -81,10 +78,7 @@ fn empty_list_frees_its_slot_and_keeps_its_history() {
     assert_eq!(harness.reason(&[1], "sale"), Reason::DefaultAllow);
     assert_eq!(last(&restored(&harness.state)), removed_at);
     harness.opt_out(&[1], &["sale"]).unwrap();
-    assert_eq!(
-        harness.events.last().unwrap().tokens[0].previous,
-        removed_at
-    );
+    assert_eq!(harness.events.last().unwrap().tokens[0].previous, removed_at);
     let rejection = append(&mut harness, "default", "newer", subject(4)).unwrap();
     assert!(rejection.contains("256 lists"), "{rejection}");
     assert_rebuilds(&harness);
@@ -126,26 +120,17 @@ fn undone_import_stays_undone_after_its_list_name_is_used_again() {
     let (third, _) = import(&mut harness, "crm", &[(&[4], "sale", None)]);
     harness.state = restored(&harness.state);
     let imports = harness.state.imports_into(&namespace("default")).unwrap();
-    let undone: Vec<_> = imports
-        .iter()
-        .map(|(id, _, undone)| (*id, *undone))
-        .collect();
+    let undone: Vec<_> = imports.iter().map(|(id, _, undone)| (*id, *undone)).collect();
     assert_eq!(undone, [(first, true), (second, true), (third, false)]);
     let again = ProposedChange::UndoImport(UndoImport {
         namespace: namespace("default"),
         import_id: first,
     });
-    assert_eq!(
-        rejection_reason(&harness.propose("ada", again)),
-        "IMPORT_UNKNOWN"
-    );
+    assert_eq!(rejection_reason(&harness.propose("ada", again)), "IMPORT_UNKNOWN");
     let resumed = send_chunk(&mut harness, "crm", first, 1, &[(&[5], "sale", None)]);
     assert_eq!(resumed, Err(Rejection::ImportUnknown));
     // A child namespace may remember that the earlier numbers were undone.
-    assert_eq!(
-        harness.events.last().unwrap().list.as_ref().unwrap().number,
-        3
-    );
+    assert_eq!(harness.events.last().unwrap().list.as_ref().unwrap().number, 3);
     undo(&mut harness, third);
     assert_eq!(harness.reason(&[4], "sale"), Reason::DefaultAllow);
 }
@@ -167,15 +152,9 @@ fn report_is_evaluated_against_a_list_that_has_lost_its_slot() {
         at: Millis(START + DAY / 2),
         proof: Proof::None,
     };
-    let before = harness
-        .state
-        .evaluate_report(&report, Some(&history))
-        .unwrap();
+    let before = harness.state.evaluate_report(&report, Some(&history)).unwrap();
     assert_eq!(append(&mut harness, "default", "new", subject(3)), None);
-    assert_eq!(
-        harness.state.evaluate_report(&report, Some(&history)),
-        Ok(before)
-    );
+    assert_eq!(harness.state.evaluate_report(&report, Some(&history)), Ok(before));
 }
 
 #[test]
@@ -219,10 +198,8 @@ fn full_table_passes_vacant_slots_to_other_namespaces() {
     let mut harness = StateHarness::new();
     let imports = [1, 2].map(|n| import(&mut harness, &format!("l{n}"), &[(&[n], "sale", None)]).0);
     harness.add_namespace("removed").unwrap();
-    let remove = RemoveNamespace {
-        request_id: harness.next_request_id(),
-        namespace: namespace("removed"),
-    };
+    let remove =
+        RemoveNamespace { request_id: harness.next_request_id(), namespace: namespace("removed") };
     harness.send(Body::RemoveNamespace(remove)).unwrap();
     harness.add_namespace("late").unwrap();
     harness.state.withhold_slots(0);
@@ -243,10 +220,7 @@ fn full_table_passes_vacant_slots_to_other_namespaces() {
     assert_eq!([1, 2].map(|n| last(&state, "default", n)), removed_at);
     assert_eq!([last(&state, "late", 1), last(&state, "later", 2)], [0, 0]);
     let reason = |owner| decide(&state, owner, &[subject(3)], "sale").unwrap().reason;
-    assert_eq!(
-        ["late", "default"].map(reason),
-        [Reason::OptedOut, Reason::DefaultAllow]
-    );
+    assert_eq!(["late", "default"].map(reason), [Reason::OptedOut, Reason::DefaultAllow]);
 }
 
 #[test]
@@ -261,23 +235,12 @@ fn command_is_rejected_if_its_token_settings_have_changed() {
     adopt(&mut harness, "b", "default");
     // A snapshot does not preserve the order of adoption.
     let current = digest(&restored(&harness.state), "default");
-    for (settings_digest, reason) in [
-        (Some(stale), Some("SETTINGS_CHANGED")),
-        (Some(current), None),
-        (None, None),
-    ] {
+    for (settings_digest, reason) in
+        [(Some(stale), Some("SETTINGS_CHANGED")), (Some(current), None), (None, None)]
+    {
         let opt_out = Body::SetPreference(harness.preference(Change::OptOut, &[1], &["sale"]));
-        let command = Command {
-            settings_digest,
-            ..harness.command(opt_out)
-        };
-        assert_eq!(
-            harness.apply(&command).err().map(|error| error.reason()),
-            reason
-        );
-        assert_eq!(
-            harness.reason(&[1], "sale") == Reason::OptedOut,
-            reason.is_none()
-        );
+        let command = Command { settings_digest, ..harness.command(opt_out) };
+        assert_eq!(harness.apply(&command).err().map(|error| error.reason()), reason);
+        assert_eq!(harness.reason(&[1], "sale") == Reason::OptedOut, reason.is_none());
     }
 }

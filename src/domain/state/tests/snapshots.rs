@@ -44,10 +44,7 @@ fn populated_state_round_trips() {
     assert_eq!(restored.state.hash(), harness.state.hash());
     assert_eq!(restored.state.log_time(), harness.state.log_time());
     assert_eq!(restored.state.repeat_count(), harness.state.repeat_count());
-    assert_eq!(
-        restored.opt_out(&[9], &["*"]),
-        harness.opt_out(&[9], &["*"])
-    );
+    assert_eq!(restored.opt_out(&[9], &["*"]), harness.opt_out(&[9], &["*"]));
     assert_eq!(restored.put(purpose("more")), harness.put(purpose("more")));
     assert_eq!(restored.state.hash(), harness.state.hash());
     let import = request_id(START, 900);
@@ -78,11 +75,7 @@ fn chunks_respect_size_limit() {
     }
     let chunks: Vec<_> = harness.state.chunks().collect();
     assert!(chunks.len() > 5);
-    assert!(
-        chunks
-            .iter()
-            .all(|chunk| chunk.len() <= limits::SNAPSHOT_CHUNK_BYTES)
-    );
+    assert!(chunks.iter().all(|chunk| chunk.len() <= limits::SNAPSHOT_CHUNK_BYTES));
     let restored = restore(&chunks).unwrap();
     assert_eq!(restored.hash(), harness.state.hash());
     let points: Vec<_> = restored.hash_points().collect();
@@ -95,10 +88,7 @@ fn missing_duplicate_and_swapped_chunks_are_rejected() {
     let chunks: Vec<_> = populated().state.chunks().collect();
     let usage = |chunk: &Vec<u8>| chunk[0] == 0x4A;
     let sections = chunks.len() - chunks.iter().filter(|chunk| usage(chunk)).count();
-    assert_eq!(
-        sections, 8,
-        "expected one chunk for each section other than usage"
-    );
+    assert_eq!(sections, 8, "expected one chunk for each section other than usage");
     for at in 0..chunks.len() {
         let mut missing = chunks.clone();
         missing.remove(at);
@@ -116,10 +106,7 @@ fn missing_duplicate_and_swapped_chunks_are_rejected() {
     }
     assert!(restore(&[]).is_err());
     let broken = chunks.iter().cloned().map(Ok).chain([Err("disk")]);
-    assert!(matches!(
-        State::from_chunks(broken),
-        Err(RestoreError::Source("disk"))
-    ));
+    assert!(matches!(State::from_chunks(broken), Err(RestoreError::Source("disk"))));
 }
 
 #[test]

@@ -1,10 +1,7 @@
 //! Throughput and memory benchmarks. Run them with `cargo test --release -p refrain-domain
 //! state::tests::speed -- --ignored --nocapture --test-threads 1`.
 
-#![expect(
-    clippy::cast_precision_loss,
-    reason = "benchmark output is approximate"
-)]
+#![expect(clippy::cast_precision_loss, reason = "benchmark output is approximate")]
 
 use std::time::Instant;
 
@@ -44,10 +41,7 @@ fn resident_kib() -> u64 {
 
 fn print_rate(label: &str, count: u64, since: Instant) {
     let seconds = since.elapsed().as_secs_f64();
-    println!(
-        "{label}: {:.0} k/s ({seconds:.2} s)",
-        count as f64 / seconds / 1e3
-    );
+    println!("{label}: {:.0} k/s ({seconds:.2} s)", count as f64 / seconds / 1e3);
 }
 
 #[test]
@@ -64,10 +58,7 @@ fn speed_and_memory() {
     let mut bare = state.clone();
     bare.requests = super::super::Requests::default();
     let grown = resident_kib() - before;
-    println!(
-        "memory: {} MiB including the idempotency table",
-        grown / 1_024
-    );
+    println!("memory: {} MiB including the idempotency table", grown / 1_024);
     let (bytes, _) = state.records.bytes();
     let bytes = bytes as f64;
     println!("tables: {:.0} bytes per subject", bytes / SUBJECTS as f64);
@@ -78,9 +69,7 @@ fn speed_and_memory() {
     let purpose = name("marketing.email");
     let service = ServiceName::none();
     let mut denied = 0;
-    let subjects: Vec<_> = (0..SUBJECTS)
-        .map(|n| [spread(n * 7 % (2 * SUBJECTS))])
-        .collect();
+    let subjects: Vec<_> = (0..SUBJECTS).map(|n| [spread(n * 7 % (2 * SUBJECTS))]).collect();
     print_rate("(token generation)", SUBJECTS, started);
     let started = Instant::now();
     for subject in &subjects {
@@ -138,9 +127,8 @@ fn memory_of_links() {
         for person in 0..people {
             harness.now += 60_000;
             let named = types.iter().zip(5 * person..);
-            let mut tokens: Vec<_> = named
-                .map(|(kind, n)| SubjectToken::new(kind.clone(), spread(n).token))
-                .collect();
+            let mut tokens: Vec<_> =
+                named.map(|(kind, n)| SubjectToken::new(kind.clone(), spread(n).token)).collect();
             tokens[2].suffix = Some(Box::new(Suffix {
                 calling_code: 1,
                 token: spread(5 * person + 4).token.bytes,

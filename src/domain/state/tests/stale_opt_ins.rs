@@ -48,11 +48,7 @@ fn delayed_opt_in_does_not_revoke_newer_opt_out() {
             drop(harness.opt_out(&[2, 1], &["sale"]).unwrap());
         }),
         ("combined with an opt-in", &|harness| {
-            drop(
-                harness
-                    .opt_out_and_in(&[1], &["sale"], &["analytics"])
-                    .unwrap(),
-            );
+            drop(harness.opt_out_and_in(&[1], &["sale"], &["analytics"]).unwrap());
         }),
         ("imported row", &import),
         ("a signal", &|harness| drop(harness.gpc(&[1]).unwrap())),
@@ -78,11 +74,7 @@ fn delayed_opt_in_does_not_revoke_newer_opt_out() {
                     reply.unwrap();
                     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedIn);
                 } else {
-                    assert_eq!(
-                        rejection_reason(&reply),
-                        "OPTED_OUT_SINCE",
-                        "{case}, {before}"
-                    );
+                    assert_eq!(rejection_reason(&reply), "OPTED_OUT_SINCE", "{case}, {before}");
                     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedOut, "{case}");
                 }
             }
@@ -108,10 +100,7 @@ fn unrelated_opt_outs_do_not_block_opt_in() {
         request_id: set.request_id,
         ..harness.preference(Change::OptIn, &[1], &["sharing"])
     };
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(other))),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(other))), "OPTED_OUT_SINCE");
     harness.send(Body::SetPreference(set)).unwrap();
     assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);
 }
@@ -225,16 +214,10 @@ fn subject_override_is_rejected_after_newer_opt_out() {
 #[test]
 fn delayed_opt_in_respects_also_denied_by() {
     let mut harness = StateHarness::new();
-    let phone = Purpose {
-        also_denied_by: names(&["marketing.sms"]),
-        ..purpose("marketing.phone")
-    };
+    let phone = Purpose { also_denied_by: names(&["marketing.sms"]), ..purpose("marketing.phone") };
     harness.put(phone).unwrap();
     let late = harness.preference(Change::OptIn, &[1], &["marketing.phone"]);
     harness.now += 1_000;
     harness.opt_out(&[1], &["marketing.sms"]).unwrap();
-    assert_eq!(
-        rejection_reason(&harness.send(Body::SetPreference(late))),
-        "OPTED_OUT_SINCE"
-    );
+    assert_eq!(rejection_reason(&harness.send(Body::SetPreference(late))), "OPTED_OUT_SINCE");
 }

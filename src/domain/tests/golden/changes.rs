@@ -7,9 +7,7 @@ use crate::{fixtures::*, *};
 /// key.
 fn cluster_with_admin_changes() -> StateHarness {
     let mut driven = StateHarness::at_level(1);
-    driven
-        .opt_out_and_in(&[1, 2], &["sale"], &["analytics"])
-        .unwrap();
+    driven.opt_out_and_in(&[1, 2], &["sale"], &["analytics"]).unwrap();
     driven.gpc(&[2]).unwrap();
     for body in admin_commands(&mut driven) {
         let principal = match &body {
@@ -39,10 +37,7 @@ fn admin_commands(driven: &mut StateHarness) -> Vec<Body> {
     };
     let raise = SetSchemaFloor {
         request_id: driven.next_request_id(),
-        floor: SchemaFloor {
-            purpose: Some(name("marketing")),
-            version: 1,
-        },
+        floor: SchemaFloor { purpose: Some(name("marketing")), version: 1 },
     };
     let mut propose = |change| Propose {
         request_id: driven.next_request_id(),
@@ -78,14 +73,8 @@ fn admin_commands(driven: &mut StateHarness) -> Vec<Body> {
         change_id: EventId::new(Millis(0), [0; 10]),
         kind: ChangeKind::Registry,
     };
-    let approve = Approve {
-        change_id: change_id(driven, 3),
-        ..approve
-    };
-    let withdraw = Withdraw {
-        change_id: change_id(driven, 4),
-        ..withdraw
-    };
+    let approve = Approve { change_id: change_id(driven, 3), ..approve };
+    let withdraw = Withdraw { change_id: change_id(driven, 4), ..withdraw };
     let report = ReportUsage {
         mistakes: Vec::new(),
         node_id: 0xFEED,
@@ -111,14 +100,8 @@ fn admin_commands(driven: &mut StateHarness) -> Vec<Body> {
         Body::Propose(propose_lower_floor),
         Body::Approve(approve),
         Body::Withdraw(withdraw),
-        Body::StampKey(ReplaceKey {
-            node_id: 0xFEED,
-            public_key: Some([3; 32]),
-        }),
-        Body::StampKey(ReplaceKey {
-            node_id: 0xFEED,
-            public_key: None,
-        }),
+        Body::StampKey(ReplaceKey { node_id: 0xFEED, public_key: Some([3; 32]) }),
+        Body::StampKey(ReplaceKey { node_id: 0xFEED, public_key: None }),
         Body::ReportUsage(report),
     ]
 }
@@ -127,9 +110,7 @@ fn admin_commands(driven: &mut StateHarness) -> Vec<Body> {
 fn admin_and_signal_events_match_golden() {
     let mut driven = cluster_with_admin_changes();
     let change_id = driven.state.overrides().next().unwrap().id;
-    driven
-        .withdraw("ann", change_id, ChangeKind::Override)
-        .unwrap();
+    driven.withdraw("ann", change_id, ChangeKind::Override).unwrap();
     driven.now += 200_000;
     driven.opt_out(&[9], &["sale"]).unwrap();
     for (file, kind) in [
@@ -228,11 +209,7 @@ fn proposal_with_credential_matches_golden() {
     assert_round_trip(file, &command, &command.encode(), Command::decode);
     let restored = State::from_chunks(driven.state.chunks().map(Ok::<_, ()>)).unwrap();
     assert_eq!(restored.hash(), driven.state.hash());
-    assert!(
-        restored
-            .pending_changes(Millis(0))
-            .eq(driven.state.pending_changes(Millis(0)))
-    );
+    assert!(restored.pending_changes(Millis(0)).eq(driven.state.pending_changes(Millis(0))));
 }
 
 #[test]
@@ -248,10 +225,5 @@ fn opt_out_with_service_name_matches_golden() {
     assert_round_trip(file, &command, &command.encode(), Command::decode);
     driven.send(body).unwrap();
     let event = driven.events.last().unwrap();
-    assert_round_trip(
-        "leaf-opt-out-service",
-        event,
-        &event.encode(),
-        Event::decode,
-    );
+    assert_round_trip("leaf-opt-out-service", event, &event.encode(), Event::decode);
 }

@@ -7,14 +7,8 @@ use crate::{fixtures::*, *};
 #[test]
 fn journal_key_changes_match_golden() {
     let mut driven = StateHarness::at_level(1);
-    let add = Body::JournalKey(ReplaceKey {
-        node_id: 0xFEED,
-        public_key: Some([7; 32]),
-    });
-    let retire = Body::JournalKey(ReplaceKey {
-        node_id: 0xFEED,
-        public_key: None,
-    });
+    let add = Body::JournalKey(ReplaceKey { node_id: 0xFEED, public_key: Some([7; 32]) });
+    let retire = Body::JournalKey(ReplaceKey { node_id: 0xFEED, public_key: None });
     for (name, body) in [("add", add), ("retire", retire)] {
         let command = driven.command(body.clone());
         let file = format!("command-{name}-journal-key");
@@ -53,10 +47,9 @@ fn membership_changes_match_golden() {
         let file = format!("leaf-{name}");
         assert_round_trip(&file, event, &event.encode(), Event::decode);
     }
-    for (node_id, became) in [
-        (0xCAFE, MembershipChange::Voter),
-        (0xBEEF, MembershipChange::Learner),
-    ] {
+    for (node_id, became) in
+        [(0xCAFE, MembershipChange::Voter), (0xBEEF, MembershipChange::Learner)]
+    {
         let body = Body::RecordMembership(membership(node_id, became));
         driven.send(body).unwrap();
     }
@@ -70,10 +63,7 @@ fn membership_changes_match_golden() {
 fn restore_event_matches_golden() {
     let mut driven = StateHarness::new();
     let (id, now) = (EventId::new(Millis(START), [5; 10]), Millis(START));
-    let events = driven
-        .state
-        .restore_as(restored_payload(), id, now)
-        .unwrap();
+    let events = driven.state.restore_as(restored_payload(), id, now).unwrap();
     let event = events.last().unwrap();
     assert_round_trip("leaf-restored", event, &event.encode(), Event::decode);
 }
@@ -108,9 +98,7 @@ fn anomaly_settings_and_event_match_golden() {
         driven.set(Change::OptOut, &[1], &[purpose]).unwrap();
     }
     let mut found = driven.events.iter();
-    let event = found
-        .find(|event| event.kind == EventKind::Anomaly)
-        .unwrap();
+    let event = found.find(|event| event.kind == EventKind::Anomaly).unwrap();
     assert_round_trip("leaf-anomaly", event, &event.encode(), Event::decode);
 }
 
@@ -143,10 +131,7 @@ fn evidence_erasure_and_key_rotation_match_golden() {
     let bodies = [
         (
             "rewrap-evidence",
-            Body::RewrapEvidence(RewrapEvidence {
-                from: under,
-                keys: vec![(2, key)],
-            }),
+            Body::RewrapEvidence(RewrapEvidence { from: under, keys: vec![(2, key)] }),
         ),
         (
             "rotate-wrapping-key",

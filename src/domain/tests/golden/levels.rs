@@ -29,9 +29,7 @@ impl SplitMix64 {
         let all = ["*", "marketing", "marketing.email", "sale", "ai_training"];
         let first = self.below(5);
         let count = 1 + self.below(2);
-        (first..first + count)
-            .map(|at| name(all[usize::from((at % 5).to_le_bytes()[0])]))
-            .collect()
+        (first..first + count).map(|at| name(all[usize::from((at % 5).to_le_bytes()[0])])).collect()
     }
 }
 
@@ -135,10 +133,8 @@ fn with_level_4_features(
             let off_list = set.denied.is_empty() && rng.below(3) == 0;
             set.list = off_list.then_some(list);
             set.tokens = with_extra_token(set.tokens, TokenRole::Alternate);
-            set.tokens.push(SubjectToken {
-                role: TokenRole::PhoneSuffix,
-                ..subject(60 + rng.byte(4))
-            });
+            set.tokens
+                .push(SubjectToken { role: TokenRole::PhoneSuffix, ..subject(60 + rng.byte(4)) });
             Body::SetPreference(set)
         }
         Body::ReportSignal(mut report) => {
@@ -152,10 +148,9 @@ fn with_level_4_features(
             }),
             ..propose
         }),
-        Body::Approve(approve) if rng.below(2) == 0 => Body::Approve(Approve {
-            kind: ChangeKind::Registry,
-            ..approve
-        }),
+        Body::Approve(approve) if rng.below(2) == 0 => {
+            Body::Approve(Approve { kind: ChangeKind::Registry, ..approve })
+        }
         other => other,
     }
 }

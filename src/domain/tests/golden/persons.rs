@@ -23,10 +23,7 @@ fn identifier_links_match_golden() {
     let recall = Body::BackfillLinks(BackfillLinks {
         after: 0,
         to: 9,
-        persons: vec![(
-            Namespace::default_namespace(),
-            vec![subjects(&[1, 3]), subjects(&[4, 5])],
-        )],
+        persons: vec![(Namespace::default_namespace(), vec![subjects(&[1, 3]), subjects(&[4, 5])])],
     });
     let bodies = [("link", link(&mut driven, &[1, 2])), ("recall", recall)];
     for (file, body) in bodies {
@@ -72,21 +69,15 @@ fn expressed_at_matches_golden() {
         }],
         list: None,
     };
-    for (file, body) in [
-        ("said-before", Body::SetPreference(set)),
-        ("import-dated", Body::ImportChunk(rows)),
-    ] {
+    for (file, body) in
+        [("said-before", Body::SetPreference(set)), ("import-dated", Body::ImportChunk(rows))]
+    {
         let command = driven.command(body);
         let name = format!("command-{file}");
         assert_round_trip(&name, &command, &command.encode(), Command::decode);
         driven.apply(&command).unwrap();
         let event = driven.events.last().unwrap();
-        assert_round_trip(
-            &format!("leaf-{file}"),
-            event,
-            &event.encode(),
-            Event::decode,
-        );
+        assert_round_trip(&format!("leaf-{file}"), event, &event.encode(), Event::decode);
     }
 }
 
@@ -146,24 +137,14 @@ fn settings_digest_matches_golden() {
         ..driven.command(Body::SetPreference(opt_out))
     };
     let encoded = command.encode();
-    assert_round_trip(
-        "command-settings-digest",
-        &command,
-        &encoded,
-        Command::decode,
-    );
+    assert_round_trip("command-settings-digest", &command, &encoded, Command::decode);
 }
 
 #[test]
 fn partially_accepted_request_reply_matches_golden() {
     let mut driven = StateHarness::at_level(3);
     let reply = driven.opt_out(&[1], &["sale", "nosuch"]);
-    assert_round_trip(
-        "reply-opt-outs",
-        &reply,
-        &encode_reply(&reply),
-        decode_reply,
-    );
+    assert_round_trip("reply-opt-outs", &reply, &encode_reply(&reply), decode_reply);
 }
 
 #[test]
@@ -171,10 +152,7 @@ fn erasure_encodings_are_stable() {
     let mut driven = StateHarness::at_level(15);
     driven.opt_out(&[1], &["sale"]).unwrap();
     let erase = ErasePerson {
-        counts: Some(EventCounts {
-            removed: 1,
-            kept: 2,
-        }),
+        counts: Some(EventCounts { removed: 1, kept: 2 }),
         scope_digest: 0,
         ..driven.erasure(&[1])
     };
@@ -199,24 +177,13 @@ fn erasure_encodings_are_stable() {
         completes: 1,
         scanned_at: Millis(START),
     };
-    for (name, body) in [
-        ("erasure", Body::ErasePerson(erase)),
-        ("removal", Body::RemoveEvents(removal)),
-    ] {
+    for (name, body) in
+        [("erasure", Body::ErasePerson(erase)), ("removal", Body::RemoveEvents(removal))]
+    {
         let command = driven.command(body);
-        assert_round_trip(
-            &format!("command-{name}"),
-            &command,
-            &command.encode(),
-            Command::decode,
-        );
+        assert_round_trip(&format!("command-{name}"), &command, &command.encode(), Command::decode);
         driven.apply(&command).unwrap();
         let event = driven.events.last().unwrap();
-        assert_round_trip(
-            &format!("leaf-{name}"),
-            event,
-            &event.encode(),
-            Event::decode,
-        );
+        assert_round_trip(&format!("leaf-{name}"), event, &event.encode(), Event::decode);
     }
 }

@@ -8,15 +8,8 @@ use crate::{fixtures::*, *};
 fn cluster() -> StateHarness {
     let mut driven = StateHarness::at_level(1);
     driven.add_namespace("other").unwrap();
-    driven
-        .put(Purpose {
-            description: "Games.".to_owned(),
-            ..purpose("games")
-        })
-        .unwrap();
-    driven
-        .opt_out(&[1, 2], &["sale", "marketing.email"])
-        .unwrap();
+    driven.put(Purpose { description: "Games.".to_owned(), ..purpose("games") }).unwrap();
+    driven.opt_out(&[1, 2], &["sale", "marketing.email"]).unwrap();
     driven.now += 1_000;
     driven.opt_in(&[1], &["marketing.email"]).unwrap();
     driven.opt_out(&[3], &["*"]).unwrap();
@@ -47,14 +40,7 @@ fn chunk() -> ImportChunk {
 #[test]
 fn basic_events_match_golden() {
     let driven = cluster();
-    let first_event = |kind| {
-        driven
-            .events
-            .iter()
-            .find(|event| event.kind == kind)
-            .unwrap()
-            .clone()
-    };
+    let first_event = |kind| driven.events.iter().find(|event| event.kind == kind).unwrap().clone();
     let mut level = first_event(EventKind::Namespace);
     level.kind = EventKind::FeatureLevel;
     level.namespace = None;
@@ -79,10 +65,7 @@ fn basic_commands_match_golden() {
     let mut opt_in = driven.preference(Change::OptIn, &[1], &["sale"]);
     opt_in.schema_version = 3;
     opt_in.min_revision = 4;
-    let put = PutPurpose {
-        request_id: driven.next_request_id(),
-        purpose: purpose("games"),
-    };
+    let put = PutPurpose { request_id: driven.next_request_id(), purpose: purpose("games") };
     let add = AddNamespace {
         request_id: driven.next_request_id(),
         namespace: Namespace::parse("other").unwrap(),
@@ -94,18 +77,12 @@ fn basic_commands_match_golden() {
         ("command-import", Body::ImportChunk(chunk())),
         ("command-purpose", Body::PutPurpose(put)),
         ("command-namespace", Body::AddNamespace(add)),
-        (
-            "command-feature-level",
-            Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 1 }),
-        ),
+        ("command-feature-level", Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 1 })),
     ] {
         let command = driven.command(body.clone());
         assert_round_trip(file, &command, &command.encode(), Command::decode);
         if file == "command-opt-out" {
-            let proposal = Proposal {
-                principal: principal(),
-                body,
-            };
+            let proposal = Proposal { principal: principal(), body };
             assert_round_trip("proposal", &proposal, &proposal.encode(), Proposal::decode);
         }
     }
@@ -161,20 +138,13 @@ fn sealed_evidence_matches_golden() {
 #[test]
 fn unknown_command_is_distinguished_from_corruption() {
     let mut driven = StateHarness::at_level(1);
-    let command = driven.command(Body::RaiseFeatureLevel(RaiseFeatureLevel {
-        level: FEATURE_LEVEL + 1,
-    }));
-    assert_eq!(
-        Command::decode(&command.encode()),
-        Err(DecodeError::UnknownCommand)
-    );
+    let command =
+        driven.command(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: FEATURE_LEVEL + 1 }));
+    assert_eq!(Command::decode(&command.encode()), Err(DecodeError::UnknownCommand));
     let mut create = Create::new([7; 16], KeyFingerprint([8; 16]));
     create.feature_level = FEATURE_LEVEL + 1;
     let command = driven.command(Body::Create(create));
-    assert_eq!(
-        Command::decode(&command.encode()),
-        Err(DecodeError::UnknownCommand)
-    );
+    assert_eq!(Command::decode(&command.encode()), Err(DecodeError::UnknownCommand));
 
     // Simulate an unknown command. Inside the body (field 4), replace the `oneof` tag with the
     // two-byte tag of field 127, which is unassigned.
@@ -184,9 +154,6 @@ fn unknown_command_is_distinguished_from_corruption() {
     bytes.splice(body..=body, [0xFA, 0x07]);
     bytes[body - 1] += 1;
     assert_eq!(Command::decode(&bytes), Err(DecodeError::UnknownCommand));
-    assert!(matches!(
-        Command::decode(&bytes[..body]),
-        Err(DecodeError::Damaged(_))
-    ));
+    assert!(matches!(Command::decode(&bytes[..body]), Err(DecodeError::Damaged(_))));
     assert!(matches!(Command::decode(&[]), Err(DecodeError::Damaged(_))));
 }

@@ -20,9 +20,7 @@ fn level_9_encodings_match_golden() {
         tokens: subjects(&[3, 4]),
         children: vec![(Namespace::parse("brand").unwrap(), subjects(&[5, 6]))],
     };
-    let export = ExportEvidenceKeys {
-        request_id: driven.next_request_id(),
-    };
+    let export = ExportEvidenceKeys { request_id: driven.next_request_id() };
     for (name, body) in [
         ("command-opaque-key", Body::SetPreference(repeat)),
         ("command-link-children", Body::LinkIdentifiers(link)),

@@ -13,9 +13,7 @@ fn purpose_with_also_denied_by_matches_golden() {
             ..purpose("marketing.sms")
         },
     };
-    let date = DatePurposes {
-        purposes: vec![(name("sale"), 1), (name("games"), 7)],
-    };
+    let date = DatePurposes { purposes: vec![(name("sale"), 1), (name("games"), 7)] };
     for (file, body) in [
         ("command-purpose-also-denied-by", Body::PutPurpose(put)),
         ("command-date-purposes", Body::DatePurposes(date)),
@@ -41,14 +39,11 @@ fn purpose_and_namespace_removal_match_golden() {
         request_id: driven.next_request_id(),
         namespace: Namespace::parse("other").unwrap(),
     };
-    let mistaken = RemovePurpose {
-        request_id: driven.next_request_id(),
-        purpose: name("marketing.phone"),
-    };
-    for (kind, body) in [
-        ("namespace", Body::RemoveNamespace(remove)),
-        ("purpose", Body::RemovePurpose(mistaken)),
-    ] {
+    let mistaken =
+        RemovePurpose { request_id: driven.next_request_id(), purpose: name("marketing.phone") };
+    for (kind, body) in
+        [("namespace", Body::RemoveNamespace(remove)), ("purpose", Body::RemovePurpose(mistaken))]
+    {
         let command = driven.command(body.clone());
         let file = format!("command-remove-{kind}");
         assert_round_trip(&file, &command, &command.encode(), Command::decode);

@@ -43,11 +43,7 @@ struct OptOutChecker {
 
 impl OptOutChecker {
     fn new(person_wide: bool) -> Self {
-        Self {
-            person_wide,
-            preferences: Vec::new(),
-            persons: Vec::new(),
-        }
+        Self { person_wide, preferences: Vec::new(), persons: Vec::new() }
     }
 
     /// Links `tokens` as one person. Existing opt-outs are extended to each newly linked token,
@@ -93,14 +89,13 @@ impl OptOutChecker {
         scopes: &[PurposeName],
         change: Change,
     ) {
-        self.preferences
-            .extend(scopes.iter().map(|scope| AcknowledgedPreference {
-                at,
-                names: tokens.iter().map(|subject| subject.token).collect(),
-                scope: scope.clone(),
-                change,
-                signalled: false,
-            }));
+        self.preferences.extend(scopes.iter().map(|scope| AcknowledgedPreference {
+            at,
+            names: tokens.iter().map(|subject| subject.token).collect(),
+            scope: scope.clone(),
+            change,
+            signalled: false,
+        }));
     }
 
     /// Records a GPC signal. The signal is ignored if the same person has already sent one from any
@@ -147,10 +142,8 @@ impl OptOutChecker {
     fn denies(&self, state: &State, name: Token, purpose: &PurposeName) -> bool {
         // An opt-out of a purpose that has become essential does not deny its ancestors.
         let essential = |at| state.registry().get(at).is_some_and(|at| at.essential);
-        let mut outs = self
-            .preferences
-            .iter()
-            .filter(|preference| preference.change == Change::OptOut);
+        let mut outs =
+            self.preferences.iter().filter(|preference| preference.change == Change::OptOut);
         outs.any(|out| {
             let target = if purpose.is_within(&out.scope) {
                 purpose
@@ -176,10 +169,9 @@ fn play(script: &[Step], level: u32, person_wide: bool) -> Result<(), TestCaseEr
             continue;
         };
         let next_row = match &command.body {
-            Body::ImportChunk(chunk) => player
-                .driven
-                .state
-                .import_next_row(&default, &chunk.import_id),
+            Body::ImportChunk(chunk) => {
+                player.driven.state.import_next_row(&default, &chunk.import_id)
+            }
             _ => 0,
         };
         let reply = player.driven.apply(&command);
@@ -218,9 +210,7 @@ fn play(script: &[Step], level: u32, person_wide: bool) -> Result<(), TestCaseEr
             (Body::ImportChunk(chunk), Ok(CommandOutcome::Import { refusals, .. })) => {
                 for (number, row) in (chunk.first_row..).zip(&chunk.rows) {
                     let rejected = refusals.iter().any(|(at, _)| *at == number);
-                    if let ImportRow::OptOut {
-                        tokens, purposes, ..
-                    } = row
+                    if let ImportRow::OptOut { tokens, purposes, .. } = row
                         && !rejected
                         && number >= next_row
                     {
@@ -265,10 +255,7 @@ proptest! {
 #[test]
 fn levels_below_3_violate_person_wide_opt_outs() {
     for level in [1, 2] {
-        let config = ProptestConfig {
-            failure_persistence: None,
-            ..ProptestConfig::default()
-        };
+        let config = ProptestConfig { failure_persistence: None, ..ProptestConfig::default() };
         let mut runner =
             TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
         let found = runner.run(&scripts(), |script| play(&script, level, true));

@@ -17,10 +17,7 @@ fn comparable(reply: Result<CommandOutcome, &'static str>) -> ComparableReply {
     let mut outcome = reply?;
     let mut reasons = Vec::new();
     if let CommandOutcome::Import { refusals, .. } = &mut outcome {
-        reasons = refusals
-            .drain(..)
-            .map(|(row, rejection)| (row, rejection.reason()))
-            .collect();
+        reasons = refusals.drain(..).map(|(row, rejection)| (row, rejection.reason())).collect();
     }
     Ok((outcome, reasons))
 }
@@ -43,11 +40,7 @@ fn callers(log_time: u64) -> [(ServiceName, u32, Millis); 7] {
 fn same_decisions(state: &State, model: &Model) -> Result<(), TestCaseError> {
     let subjects = (0..SUBJECTS).flat_map(|a| (a..SUBJECTS).map(move |b| (a, b)));
     for (a, b) in subjects {
-        let tokens: Vec<_> = if a == b {
-            vec![subject(a)]
-        } else {
-            vec![subject(b), subject(a)]
-        };
+        let tokens: Vec<_> = if a == b { vec![subject(a)] } else { vec![subject(b), subject(a)] };
         for namespace in NAMESPACES.map(|text| Namespace::parse(text).unwrap()) {
             for (service, schema_version, at) in callers(state.log_time().0) {
                 let root = PurposeName::root();
@@ -63,10 +56,7 @@ fn same_decisions(state: &State, model: &Model) -> Result<(), TestCaseError> {
                 };
                 same_preferences(state, model, &question)?;
                 for purpose in PURPOSES.into_iter().filter(|purpose| *purpose != "*") {
-                    let question = DecisionQuery {
-                        purpose: &name(purpose),
-                        ..question
-                    };
+                    let question = DecisionQuery { purpose: &name(purpose), ..question };
                     let actual = state
                         .decide(&question)
                         .map(|verdict| {
@@ -96,23 +86,12 @@ fn same_preferences(
         let decided = found.decisions.into_iter();
         let decided = decided
             .map(|(purpose, verdict)| {
-                (
-                    purpose.to_string(),
-                    verdict.decision,
-                    verdict.reason,
-                    verdict.event_id,
-                )
+                (purpose.to_string(), verdict.decision, verdict.reason, verdict.event_id)
             })
             .collect();
         let records = found.records.into_iter().map(|(_, record)| {
             let purpose = record.purpose.to_string();
-            (
-                record.token,
-                purpose,
-                record.from_signal,
-                record.change,
-                record.event_id,
-            )
+            (record.token, purpose, record.from_signal, record.change, record.event_id)
         });
         (decided, records.collect())
     });

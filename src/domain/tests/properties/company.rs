@@ -14,14 +14,8 @@ use crate::{fixtures::*, *};
 pub const NAMESPACES: [&str; 3] = ["co", "b1", "b2"];
 pub const PEOPLE: [u8; 3] = [0, 1, 2];
 /// Purposes used in histories. `marketing.push` is initially unregistered.
-pub const PURPOSES: [&str; 6] = [
-    "marketing",
-    "marketing.email",
-    "marketing.sms",
-    "marketing.push",
-    "sale",
-    "profiling",
-];
+pub const PURPOSES: [&str; 6] =
+    ["marketing", "marketing.email", "marketing.sms", "marketing.push", "sale", "profiling"];
 const REGIONS: [&str; 3] = ["DE", "US", "US-CA"];
 
 #[derive(Debug, Clone)]
@@ -86,35 +80,19 @@ impl Step {
 pub fn histories() -> impl Strategy<Value = Vec<Step>> {
     let target = || {
         let people = prop_oneof![3 => subsequence(&PEOPLE, 1), 1 => subsequence(&PEOPLE, 2)];
-        (select(&NAMESPACES), people, any::<bool>()).prop_map(|(namespace, people, by_value)| {
-            Target {
-                namespace,
-                people,
-                by_value,
-            }
-        })
+        (select(&NAMESPACES), people, any::<bool>())
+            .prop_map(|(namespace, people, by_value)| Target { namespace, people, by_value })
     };
     let purpose = || prop_oneof![2 => select(&PURPOSES[..3]), 1 => select(&PURPOSES)];
     let or_all = || prop_oneof![6 => purpose(), 1 => Just("*")];
     let region = || option::weighted(0.2, select(&REGIONS));
     let back = || option::weighted(0.3, select(&[15, 45, 200, DAY][..]));
-    let opt_in = (
-        target(),
-        or_all(),
-        region(),
-        select(&[0, 0, 1, 3]),
-        back(),
-        prop::bool::weighted(0.1),
-    );
+    let opt_in =
+        (target(), or_all(), region(), select(&[0, 0, 1, 3]), back(), prop::bool::weighted(0.1));
     let regions = vec((select(&["EU", "US", "US-CA"]), any::<bool>()), 0..2);
     let texts = select(&["", "", "v1", "v2"]);
-    let put = (
-        purpose(),
-        prop::bool::weighted(0.3),
-        regions,
-        texts,
-        option::weighted(0.3, purpose()),
-    );
+    let put =
+        (purpose(), prop::bool::weighted(0.3), regions, texts, option::weighted(0.3, purpose()));
     let step = prop_oneof![
         12 => (target(), or_all(), region())
             .prop_map(|(target, purpose, region)| Step::OptOut(target, purpose, region)),
@@ -154,9 +132,7 @@ pub fn namespace(text: &str) -> Namespace {
 }
 
 pub fn token(namespace: &Namespace, person: u8) -> SubjectToken {
-    let index = NAMESPACES
-        .iter()
-        .position(|text| *text == namespace.as_str());
+    let index = NAMESPACES.iter().position(|text| *text == namespace.as_str());
     subject(u8::try_from(index.unwrap()).unwrap() * 10 + person)
 }
 
@@ -164,17 +140,10 @@ pub fn token(namespace: &Namespace, person: u8) -> SubjectToken {
 /// namespace.
 pub fn token_in(state: &State, namespace: &Namespace, person: u8) -> SubjectToken {
     let parent_token = state.parent(namespace).map(|(index, parent)| {
-        let bytes = [
-            &index.to_be_bytes()[..],
-            &token(&parent, person).token.bytes,
-        ]
-        .concat();
+        let bytes = [&index.to_be_bytes()[..], &token(&parent, person).token.bytes].concat();
         bytes.try_into().unwrap()
     });
-    SubjectToken {
-        above: parent_token,
-        ..token(namespace, person)
-    }
+    SubjectToken { above: parent_token, ..token(namespace, person) }
 }
 
 /// The namespace, person, purpose and region of a consent check.
@@ -183,15 +152,13 @@ pub type Check = (&'static str, u8, &'static str, Option<&'static str>);
 /// Returns the verdict for every combination of namespace, person, registered purpose and region.
 pub fn verdicts(state: &State, at: u64) -> BTreeMap<Check, Verdict> {
     let mut verdicts = BTreeMap::new();
-    for (text, person) in NAMESPACES
-        .into_iter()
-        .flat_map(|text| PEOPLE.map(|person| (text, person)))
+    for (text, person) in
+        NAMESPACES.into_iter().flat_map(|text| PEOPLE.map(|person| (text, person)))
     {
         let namespace = namespace(text);
         let tokens = [token_in(state, &namespace, person)];
-        for (purpose, region) in PURPOSES
-            .into_iter()
-            .flat_map(|purpose| [(purpose, None), (purpose, Some("US-TX"))])
+        for (purpose, region) in
+            PURPOSES.into_iter().flat_map(|purpose| [(purpose, None), (purpose, Some("US-TX"))])
         {
             let verdict = state.decide(&DecisionQuery {
                 namespace: &namespace,
@@ -239,30 +206,19 @@ impl Company {
         };
         let reply = body.map(|body| self.driven.send(body));
         let needs_approval = matches!(reply, None | Some(Err(Rejection::WidensAllow { .. })));
-        change
-            .filter(|_| needs_approval)
-            .is_some_and(|change| self.approve(change))
+        change.filter(|_| needs_approval).is_some_and(|change| self.approve(change))
     }
 
     fn approve(&mut self, change: ProposedChange) -> bool {
         let driven = &mut self.driven;
-        let Some(id) = driven
-            .propose("ann", change)
-            .ok()
-            .and_then(|outcome| outcome.event_id())
+        let Some(id) = driven.propose("ann", change).ok().and_then(|outcome| outcome.event_id())
         else {
             return false;
         };
         driven.approve("bob", id, ChangeKind::Registry).unwrap();
         for (namespace, list, after, to) in driven.state.undo_progress() {
             let tokens = PEOPLE.map(|person| token(&namespace, person)).to_vec();
-            let end = CleanUpUndone {
-                namespace,
-                list,
-                tokens,
-                after,
-                to,
-            };
+            let end = CleanUpUndone { namespace, list, tokens, after, to };
             driven.send(Body::CleanUpUndone(end)).unwrap();
         }
         true
@@ -277,20 +233,10 @@ impl Company {
         let (state, now) = (&self.driven.state, self.driven.now);
         let namespace = namespace(target.namespace);
         let people = || target.people.iter();
-        let tokens: Vec<_> = people()
-            .map(|person| token_in(state, &namespace, *person))
-            .collect();
-        let children = state
-            .children(&namespace)
-            .into_iter()
-            .filter(|_| target.by_value);
+        let tokens: Vec<_> = people().map(|person| token_in(state, &namespace, *person)).collect();
+        let children = state.children(&namespace).into_iter().filter(|_| target.by_value);
         let children: TokensByNamespace = children
-            .map(|child| {
-                (
-                    child.clone(),
-                    people().map(|person| token(&child, *person)).collect(),
-                )
-            })
+            .map(|child| (child.clone(), people().map(|person| token(&child, *person)).collect()))
             .collect();
         let region = |text: Option<&str>| text.map(|text| Region::parse(text).unwrap());
         let list = Some(ListName::parse("crm").unwrap());
@@ -313,36 +259,26 @@ impl Company {
             ..opt_out(purpose)
         };
         let body = match step {
-            Step::OptOut(_, purpose, at) => Body::SetPreference(SetPreference {
-                region: region(*at),
-                ..opt_out(purpose)
-            }),
-            Step::OptIn {
-                purpose,
-                unconfirmed: true,
-                ..
-            } => Body::SetPreference(SetPreference {
+            Step::OptOut(_, purpose, at) => {
+                Body::SetPreference(SetPreference { region: region(*at), ..opt_out(purpose) })
+            }
+            Step::OptIn { purpose, unconfirmed: true, .. } => Body::SetPreference(SetPreference {
                 denied: names(&[purpose]),
                 opt_in: Vec::new(),
                 signal: Signal::Unconfirmed,
                 ..opt_in(purpose)
             }),
-            Step::OptIn {
-                purpose,
-                region: at,
-                valid_for_days,
-                backdated_ms,
-                ..
-            } => Body::SetPreference(SetPreference {
-                region: region(*at),
-                valid_for_days: *valid_for_days,
-                expressed_at: backdated_ms.map(|back| Millis(now - back)),
-                ..opt_in(purpose)
-            }),
-            Step::LeaveList(_, purpose) => Body::SetPreference(SetPreference {
-                list,
-                ..opt_in(purpose)
-            }),
+            Step::OptIn { purpose, region: at, valid_for_days, backdated_ms, .. } => {
+                Body::SetPreference(SetPreference {
+                    region: region(*at),
+                    valid_for_days: *valid_for_days,
+                    expressed_at: backdated_ms.map(|back| Millis(now - back)),
+                    ..opt_in(purpose)
+                })
+            }
+            Step::LeaveList(_, purpose) => {
+                Body::SetPreference(SetPreference { list, ..opt_in(purpose) })
+            }
             Step::Gpc(_) => Body::ReportSignal(ReportSignal {
                 request_id,
                 namespace,
@@ -353,12 +289,9 @@ impl Company {
                 children,
                 opaque_key: None,
             }),
-            Step::Link(_) => Body::LinkIdentifiers(LinkIdentifiers {
-                request_id,
-                namespace,
-                tokens,
-                children,
-            }),
+            Step::Link(_) => {
+                Body::LinkIdentifiers(LinkIdentifiers { request_id, namespace, tokens, children })
+            }
             Step::Append(_, purpose, back, keep_times) => Body::AppendRows(AppendRows {
                 namespace,
                 list: ListName::parse("crm").unwrap(),
@@ -371,10 +304,8 @@ impl Company {
                 keep_times: *keep_times,
             }),
             Step::Import(_, purpose, back) => {
-                self.imports.push(UndoImport {
-                    namespace: namespace.clone(),
-                    import_id: request_id,
-                });
+                self.imports
+                    .push(UndoImport { namespace: namespace.clone(), import_id: request_id });
                 let row = ImportRow::OptOut {
                     tokens,
                     purposes: names(&[purpose]),
@@ -392,10 +323,7 @@ impl Company {
             }
             _ => {
                 let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
-                return (
-                    None,
-                    Some(ProposedChange::Unlink(Unlink::new(namespace, tokens))),
-                );
+                return (None, Some(ProposedChange::Unlink(Unlink::new(namespace, tokens))));
             }
         };
         (Some(body), None)
@@ -421,13 +349,7 @@ impl Company {
             (Some(Body::ConfigureNamespace(configure)), Some(change))
         };
         match step {
-            Step::Put {
-                purpose: text,
-                default_deny,
-                regions,
-                consent_text,
-                also_denied_by,
-            } => {
+            Step::Put { purpose: text, default_deny, regions, consent_text, also_denied_by } => {
                 let purpose = Purpose {
                     default_deny: *default_deny,
                     regions: regions
@@ -439,42 +361,23 @@ impl Company {
                     ..purpose(text)
                 };
                 let change = ProposedChange::Purpose(purpose.clone());
-                (
-                    Some(Body::PutPurpose(PutPurpose {
-                        request_id,
-                        purpose,
-                    })),
-                    Some(change),
-                )
+                (Some(Body::PutPurpose(PutPurpose { request_id, purpose })), Some(change))
             }
             Step::Rename(text) => {
                 let name = name(&format!("{text}{}", self.driven.commands));
-                let rename = RenamePurpose {
-                    request_id,
-                    purpose: self::name(text),
-                    name,
-                };
+                let rename = RenamePurpose { request_id, purpose: self::name(text), name };
                 (Some(Body::RenamePurpose(rename)), None)
             }
-            Step::Remove(text) => (
-                Some(Body::RemovePurpose(RemovePurpose {
-                    request_id,
-                    purpose: name(text),
-                })),
-                None,
-            ),
+            Step::Remove(text) => {
+                (Some(Body::RemovePurpose(RemovePurpose { request_id, purpose: name(text) })), None)
+            }
             Step::Parent(child, parent) => {
                 configure(child, Vec::new(), Some(Parent::parse(parent).unwrap()))
             }
             Step::GpcPurpose(text, purpose) => configure(text, names(&[purpose]), None),
             Step::Undo(back) => (
                 None,
-                self.imports
-                    .iter()
-                    .rev()
-                    .nth(*back)
-                    .cloned()
-                    .map(ProposedChange::UndoImport),
+                self.imports.iter().rev().nth(*back).cloned().map(ProposedChange::UndoImport),
             ),
             Step::Wait(ms) => {
                 self.driven.now += ms;

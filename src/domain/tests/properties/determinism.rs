@@ -89,12 +89,6 @@ fn hash_points_survive_snapshot() {
         }
     }
     let points: Vec<_> = driven.state.hash_points().collect();
-    assert_eq!(
-        points
-            .iter()
-            .map(|(revision, _)| *revision)
-            .collect::<Vec<_>>(),
-        [1_024, 2_048]
-    );
+    assert_eq!(points.iter().map(|(revision, _)| *revision).collect::<Vec<_>>(), [1_024, 2_048]);
     assert!(learner.unwrap().hash_points().eq(points));
 }

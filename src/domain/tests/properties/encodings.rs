@@ -13,13 +13,7 @@ use super::values::*;
 use crate::{encoding::Stored as _, event::ListRef, *};
 
 pub(super) fn bodies() -> impl Strategy<Value = Body> {
-    let imports = (
-        request_ids(),
-        namespaces(),
-        any::<u32>(),
-        any::<u64>(),
-        vec(rows(), 0..4),
-    )
+    let imports = (request_ids(), namespaces(), any::<u32>(), any::<u64>(), vec(rows(), 0..4))
         .prop_map(|(import_id, namespace, schema_version, first_row, rows)| {
             Body::ImportChunk(ImportChunk {
                 import_id,
@@ -35,17 +29,10 @@ pub(super) fn bodies() -> impl Strategy<Value = Body> {
         creates().prop_map(Body::Create),
         set_preferences().prop_map(Body::SetPreference),
         imports,
-        (request_ids(), purposes()).prop_map(|(request_id, purpose)| Body::PutPurpose(
-            PutPurpose {
-                request_id,
-                purpose
-            }
-        )),
+        (request_ids(), purposes())
+            .prop_map(|(request_id, purpose)| Body::PutPurpose(PutPurpose { request_id, purpose })),
         (request_ids(), namespaces()).prop_map(|(request_id, namespace)| Body::AddNamespace(
-            AddNamespace {
-                request_id,
-                namespace
-            }
+            AddNamespace { request_id, namespace }
         )),
         (0..=FEATURE_LEVEL).prop_map(|level| Body::RaiseFeatureLevel(RaiseFeatureLevel { level })),
     ]
@@ -69,12 +56,8 @@ fn generated_preference(set: &SetPreference) -> persisted::SetPreference {
         signal: set.signal.store(),
         schema_version: set.schema_version,
         min_revision: set.min_revision,
-        evidence: evidence
-            .map(|evidence| evidence.bytes.clone())
-            .unwrap_or_default(),
-        evidence_digest: evidence
-            .map(|evidence| evidence.digest.store())
-            .unwrap_or_default(),
+        evidence: evidence.map(|evidence| evidence.bytes.clone()).unwrap_or_default(),
+        evidence_digest: evidence.map(|evidence| evidence.digest.store()).unwrap_or_default(),
         evidence_key: evidence.map(|evidence| evidence.key.store()),
         service: set.service.store(),
         expressed_at_ms: set.expressed_at.store(),
@@ -105,14 +88,8 @@ fn outcomes() -> impl Strategy<Value = CommandOutcome> {
                 })
             }
         ),
-        (
-            event_ids(),
-            any::<u64>(),
-            any::<bool>(),
-            times(),
-            vec(purpose_names(), 0..3)
-        )
-            .prop_map(|(event_id, revision, changed, received_at, purposes)| {
+        (event_ids(), any::<u64>(), any::<bool>(), times(), vec(purpose_names(), 0..3)).prop_map(
+            |(event_id, revision, changed, received_at, purposes)| {
                 CommandOutcome::Signal {
                     recorded: Recorded {
                         event_id,
@@ -123,7 +100,8 @@ fn outcomes() -> impl Strategy<Value = CommandOutcome> {
                     },
                     purposes,
                 }
-            }),
+            }
+        ),
         (any::<[u64; 5]>(), vec((any::<u64>(), rejections()), 0..5)).prop_map(
             |([changed, unchanged, skipped, next_row, revision], rejections)| {
                 CommandOutcome::Import {
@@ -141,20 +119,14 @@ fn outcomes() -> impl Strategy<Value = CommandOutcome> {
                 }
             }
         ),
-        (
-            option::of(event_ids()),
-            any::<u64>(),
-            any::<bool>(),
-            option::of(purposes())
-        )
-            .prop_map(
-                |(event_id, revision, changed, purpose)| CommandOutcome::Registry {
-                    event_id,
-                    revision,
-                    changed,
-                    purpose
-                }
-            ),
+        (option::of(event_ids()), any::<u64>(), any::<bool>(), option::of(purposes())).prop_map(
+            |(event_id, revision, changed, purpose)| CommandOutcome::Registry {
+                event_id,
+                revision,
+                changed,
+                purpose
+            }
+        ),
         any::<u64>().prop_map(|revision| CommandOutcome::Done { revision }),
     ]
 }
@@ -183,40 +155,28 @@ fn details() -> impl Strategy<Value = (EventKind, Detail)> {
             Detail::Configured(Box::new(settings))
         )),
         floors().prop_map(|floor| (EventKind::SchemaFloor, Detail::SchemaFloor(floor))),
-        proposed().prop_map(|change| (
-            EventKind::ChangeProposed,
-            Detail::Proposed(Box::new(change))
-        )),
+        proposed()
+            .prop_map(|change| (EventKind::ChangeProposed, Detail::Proposed(Box::new(change)))),
         vec((services(), any::<u64>()), 0..4)
             .prop_map(|totals| (EventKind::OverrideEnded, Detail::Lifted(totals))),
         (any::<u64>(), option::of(any::<[u8; 32]>())).prop_map(|(node_id, public_key)| (
             EventKind::StampKey,
-            Detail::StampKey(ReplaceKey {
-                node_id,
-                public_key
-            })
+            Detail::StampKey(ReplaceKey { node_id, public_key })
         )),
         memberships().prop_map(|done| (EventKind::Membership, Detail::Membership(done))),
         violations().prop_map(|found| (EventKind::Violation, Detail::Violations(Box::new(found)))),
         anomalies().prop_map(|found| (EventKind::Anomaly, Detail::Anomaly(Box::new(found)))),
-        anomaly_settings().prop_map(|settings| (
-            EventKind::AnomalySettings,
-            Detail::AnomalySettings(settings)
-        )),
+        anomaly_settings()
+            .prop_map(|settings| (EventKind::AnomalySettings, Detail::AnomalySettings(settings))),
         erased().prop_map(|erased| (
             EventKind::EvidenceErased,
             Detail::ErasedEvidence(Box::new(erased))
         )),
-        evidence_read().prop_map(|read| (
-            EventKind::EvidenceRead,
-            Detail::EvidenceRead(Box::new(read))
-        )),
+        evidence_read()
+            .prop_map(|read| (EventKind::EvidenceRead, Detail::EvidenceRead(Box::new(read)))),
         (any::<u64>(), option::of(any::<[u8; 32]>())).prop_map(|(node_id, public_key)| (
             EventKind::JournalKey,
-            Detail::JournalKey(ReplaceKey {
-                node_id,
-                public_key
-            })
+            Detail::JournalKey(ReplaceKey { node_id, public_key })
         )),
     ]
 }
@@ -225,25 +185,14 @@ fn events() -> impl Strategy<Value = Event> {
     let tokens = (subject_tokens(), any::<u64>())
         .prop_map(|(subject, previous)| EventToken { subject, previous });
     (
-        (
-            event_ids(),
-            any::<u64>(),
-            details(),
-            option::of(namespaces()),
-            vec(tokens, 0..4),
-        ),
+        (event_ids(), any::<u64>(), details(), option::of(namespaces()), vec(tokens, 0..4)),
         (
             vec(purpose_names(), 0..4),
             signals(),
             principals(),
             times(),
             option::of(any::<[u8; 32]>()),
-            (
-                option::of(event_ids()),
-                option::of(principals()),
-                option::of(bases()),
-                services(),
-            ),
+            (option::of(event_ids()), option::of(principals()), option::of(bases()), services()),
             (
                 option::of(times()),
                 option::of(event_ids()),

@@ -20,22 +20,12 @@ use crate::{fixtures::*, *};
 #[derive(Debug, Clone)]
 enum Action {
     Step(Step),
-    Erase {
-        name: &'static str,
-        person: u8,
-        linked: bool,
-        related: bool,
-    },
+    Erase { name: &'static str, person: u8, linked: bool, related: bool },
     Override(&'static str),
 }
 
 fn actions() -> impl Strategy<Value = Vec<Action>> {
-    let erase = (
-        select(&NAMESPACES),
-        select(&PEOPLE),
-        any::<bool>(),
-        any::<bool>(),
-    );
+    let erase = (select(&NAMESPACES), select(&PEOPLE), any::<bool>(), any::<bool>());
     let added = prop_oneof![
         3 => erase.prop_map(|(name, person, linked, related)| Action::Erase { name, person, linked, related }),
         2 => select(&NAMESPACES).prop_map(Action::Override),
@@ -60,22 +50,14 @@ fn erase_command(
     let (request_id, state, name) = (driven.next_request_id(), &driven.state, namespace(name));
     let parent = state.parent(&name).map(|(_, parent)| parent);
     let children = state.children(parent.as_ref().unwrap_or(&name));
-    let others = parent
-        .into_iter()
-        .chain(children)
-        .filter(|other| *other != name);
+    let others = parent.into_iter().chain(children).filter(|other| *other != name);
     let with_token = |other: Namespace| (other.clone(), vec![token(&other, person)]);
     ErasePerson {
         request_id,
         tokens: vec![token_in(state, &name, person)],
         linked,
         related: others.filter(|_| related).map(with_token).collect(),
-        children: state
-            .children(&name)
-            .into_iter()
-            .filter(|_| !related)
-            .map(with_token)
-            .collect(),
+        children: state.children(&name).into_iter().filter(|_| !related).map(with_token).collect(),
         namespace: name,
         scope_digest: 0,
         counts: None,
@@ -90,9 +72,7 @@ type Tokens = BTreeSet<(Namespace, Token)>;
 /// Returns whether a check reads the records of one of the tokens.
 fn names_any(state: &State, (name, person, ..): Check, tokens: &Tokens) -> bool {
     let name = namespace(name);
-    let parent = state
-        .parent(&name)
-        .map_or(name.clone(), |(_, parent)| parent);
+    let parent = state.parent(&name).map_or(name.clone(), |(_, parent)| parent);
     [(&name, &name), (&name, &parent), (&parent, &parent)]
         .into_iter()
         .any(|(owner, issuer)| tokens.contains(&(owner.clone(), token(issuer, person).token)))
@@ -109,15 +89,12 @@ fn watch<'a>(
             .into_iter()
             .flat_map(|change| event.tokens.iter().map(move |own| (change, own)))
         {
-            let covered = PURPOSES
-                .into_iter()
-                .filter(|purpose| name(purpose).is_within(changed));
-            latest.extend(covered.map(|purpose| {
-                (
-                    (event.namespace.as_ref(), own.subject.token, purpose),
-                    change,
-                )
-            }));
+            let covered = PURPOSES.into_iter().filter(|purpose| name(purpose).is_within(changed));
+            latest.extend(
+                covered.map(|purpose| {
+                    ((event.namespace.as_ref(), own.subject.token, purpose), change)
+                }),
+            );
         }
     }
     latest
@@ -142,13 +119,7 @@ impl Follower {
         };
         driven.log = Some(Vec::new());
         let gate = gates::snapshot(&state, &change_log, &subscription, 1_000);
-        Self {
-            state,
-            change_log,
-            index: 1,
-            subscription,
-            gate,
-        }
+        Self { state, change_log, index: 1, subscription, gate }
     }
 
     fn follow(&mut self, driven: &mut StateHarness) {
@@ -158,13 +129,8 @@ impl Follower {
             self.change_log.record(delta);
         }
         let (state, position) = (&self.state, self.gate.position().unwrap());
-        let changes = self
-            .change_log
-            .changes_since(state, &self.subscription, position);
-        if changes
-            .and_then(|changes| self.gate.apply(changes))
-            .is_none()
-        {
+        let changes = self.change_log.changes_since(state, &self.subscription, position);
+        if changes.and_then(|changes| self.gate.apply(changes)).is_none() {
             self.gate = gates::snapshot(state, &self.change_log, &self.subscription, 1_000);
         }
         for (check @ (text, person, purpose, region), expected) in verdicts(state, driven.now) {
@@ -198,48 +164,25 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
     driven.send(Body::ErasePerson(command)).unwrap();
     let state = &driven.state;
     // With linked identifiers, a child also denies those that it has linked to the person.
-    let written = driven.events[start..]
-        .iter()
-        .filter(|event| linked && event.is_erasure());
+    let written = driven.events[start..].iter().filter(|event| linked && event.is_erasure());
     let denied = written
-        .map(|event| {
-            (
-                event.namespace.clone().unwrap(),
-                event.tokens[0].subject.token,
-            )
-        })
+        .map(|event| (event.namespace.clone().unwrap(), event.tokens[0].subject.token))
         .collect();
     for (check, verdict) in verdicts(state, driven.now) {
         if names_any(state, check, &tokens) || names_any(state, check, &denied) {
-            assert_eq!(
-                verdict.reason,
-                Reason::OptedOut,
-                "an erased person is allowed: {check:?}"
-            );
+            assert_eq!(verdict.reason, Reason::OptedOut, "an erased person is allowed: {check:?}");
         } else {
             assert_eq!(verdict.reason, before[&check].reason, "{check:?}");
         }
     }
     // A namespace still follows the links of relatives that the erasure does not cover.
     let is_alone = |name| state.parent(name).is_none() && state.children(name).is_empty();
-    for (name, subjects) in scope
-        .iter()
-        .filter(|(name, _)| scope.len() > 1 || is_alone(name))
-    {
-        assert!(
-            state
-                .identifiers(name, subjects)
-                .unwrap()
-                .iter()
-                .all(|person| person.len() == 1)
-        );
+    for (name, subjects) in scope.iter().filter(|(name, _)| scope.len() > 1 || is_alone(name)) {
+        assert!(state.identifiers(name, subjects).unwrap().iter().all(|person| person.len() == 1));
     }
     for record in state.active_records() {
         if tokens.contains(&(record.namespace.clone(), record.token)) {
-            assert!(
-                record.purpose.is_root() && record.change == Change::OptOut,
-                "{record:?}"
-            );
+            assert!(record.purpose.is_root() && record.change == Change::OptOut, "{record:?}");
         }
     }
     tokens
@@ -261,12 +204,7 @@ fn play(company: &mut Company, action: &Action, unrevoked: &mut Tokens) {
             }
             company.play(step);
         }
-        Action::Erase {
-            name,
-            person,
-            linked,
-            related,
-        } => {
+        Action::Erase { name, person, linked, related } => {
             let command = erase_command(driven, name, *person, *linked, *related);
             unrevoked.extend(erase(driven, command));
         }
@@ -329,11 +267,7 @@ proptest! {
 }
 
 fn target(namespace: &'static str, people: &[u8]) -> Target {
-    Target {
-        namespace,
-        people: people.to_vec(),
-        by_value: true,
-    }
+    Target { namespace, people: people.to_vec(), by_value: true }
 }
 
 fn opt_out_of_everything() -> Step {
@@ -378,10 +312,9 @@ fn opt_out_after_erasure_in_parent_reaches_links_in_child() {
 #[test]
 fn erasure_in_parent_keeps_consent_of_links_in_child() {
     let before = [opt_out_of_everything(), opt_in_to("profiling")];
-    for (after, reason) in [
-        (opt_in_to("sale"), Reason::OptedIn),
-        (opt_out_of_everything(), Reason::OptedOut),
-    ] {
+    for (after, reason) in
+        [(opt_in_to("sale"), Reason::OptedIn), (opt_out_of_everything(), Reason::OptedOut)]
+    {
         assert_eq!(reason_in_child(&before, &[after]), reason);
     }
 }
@@ -389,10 +322,9 @@ fn erasure_in_parent_keeps_consent_of_links_in_child() {
 #[test]
 fn revoked_consent_does_not_stop_an_opt_out_from_propagating_in_child() {
     let opt_out = |person| Step::OptOut(target("b1", &[person]), "*", None);
-    for steps in [
-        vec![opt_in_to("sale"), opt_out(0)],
-        vec![opt_out(0), opt_in_to("sale"), opt_out(1)],
-    ] {
+    for steps in
+        [vec![opt_in_to("sale"), opt_out(0)], vec![opt_out(0), opt_in_to("sale"), opt_out(1)]]
+    {
         let mut company = Company::at_level(FEATURE_LEVEL);
         for step in [Step::Link(target("b1", &[0, 1]))].iter().chain(&steps) {
             company.play(step);

@@ -14,17 +14,10 @@ pub fn snapshot(
     exact_up_to: u64,
 ) -> PartialReplica {
     let mut pieces = state
-        .gate_snapshot(
-            subscription,
-            exact_up_to,
-            change_log.last_position().unwrap(),
-        )
+        .gate_snapshot(subscription, exact_up_to, change_log.last_position().unwrap())
         .peekable();
-    let mut replica = PartialReplica::new(
-        subscription.clone(),
-        pieces.peek().unwrap().rows,
-        exact_up_to,
-    );
+    let mut replica =
+        PartialReplica::new(subscription.clone(), pieces.peek().unwrap().rows, exact_up_to);
     pieces.for_each(|piece| replica.apply(piece.changes.unwrap()).unwrap());
     replica
 }
@@ -41,10 +34,8 @@ fn apply(
 }
 
 pub fn register(driven: &mut StateHarness, change_log: &mut ChangeLog) -> State {
-    let register = driven.command(Body::ChangeGates(ChangeGates {
-        register: Some(1),
-        ..Default::default()
-    }));
+    let register =
+        driven.command(Body::ChangeGates(ChangeGates { register: Some(1), ..Default::default() }));
     let mut state = driven.state.clone();
     apply(change_log, &mut state, 1, &register).unwrap();
     driven.apply(&register).unwrap();
@@ -83,13 +74,7 @@ fn assert_matches_node(replica: &PartialReplica, state: &State, subscription: &S
             let (actual, expected) = (replica.decide(&question), state.decide(&question).ok());
             let (tokens, version) = (question.tokens, question.schema_version);
             assert_eq!(
-                replica.decision(
-                    namespace,
-                    tokens,
-                    purpose.as_str(),
-                    question.service,
-                    version
-                ),
+                replica.decision(namespace, tokens, purpose.as_str(), question.service, version),
                 actual.as_ref().map(|verdict| verdict.decision),
                 "{question:?}"
             );
@@ -99,10 +84,7 @@ fn assert_matches_node(replica: &PartialReplica, state: &State, subscription: &S
                 // differ.
                 assert_eq!(
                     actual,
-                    expected.map(|verdict| Verdict {
-                        holds_until: None,
-                        ..verdict
-                    }),
+                    expected.map(|verdict| Verdict { holds_until: None, ..verdict }),
                     "{question:?}"
                 );
             }
@@ -157,11 +139,8 @@ proptest! {
 
 #[test]
 fn lagging_gate_catches_up_in_batches_unless_diverged() {
-    let (mut driven, mut change_log, subscription) = (
-        StateHarness::new(),
-        ChangeLog::default(),
-        Subscription::parse(None).unwrap(),
-    );
+    let (mut driven, mut change_log, subscription) =
+        (StateHarness::new(), ChangeLog::default(), Subscription::parse(None).unwrap());
     let mut state = register(&mut driven, &mut change_log);
     let mut gate = snapshot(&state, &change_log, &subscription, 100);
     for index in 2..3_000 {
@@ -171,24 +150,17 @@ fn lagging_gate_catches_up_in_batches_unless_diverged() {
     }
     for caught_up in [false, true] {
         gate.apply(
-            change_log
-                .changes_since(&state, &subscription, gate.position().unwrap())
-                .unwrap(),
+            change_log.changes_since(&state, &subscription, gate.position().unwrap()).unwrap(),
         )
         .unwrap();
-        assert_eq!(
-            gate.position() == change_log.last_position().as_ref(),
-            caught_up
-        );
+        assert_eq!(gate.position() == change_log.last_position().as_ref(), caught_up);
     }
     assert_matches_node(&gate, &state, &subscription);
     let mut other = change_log.last_position().unwrap();
     other.command_id[15] ^= 1;
     assert!(
         !change_log.contains(&other)
-            && change_log
-                .changes_since(&state, &subscription, &other)
-                .is_none()
+            && change_log.changes_since(&state, &subscription, &other).is_none()
     );
 }
 
@@ -203,10 +175,8 @@ fn gate_snapshot_omits_regions_of_other_namespaces() {
     driven.send(Body::SetPreference(set)).unwrap();
     let state = register(&mut driven, &mut change_log);
     for (namespace, rows) in [("default", 2), ("other", 0)] {
-        let subscription = Subscription {
-            namespaces: vec![namespace.parse().unwrap()],
-            purposes: names(&["*"]),
-        };
+        let subscription =
+            Subscription { namespaces: vec![namespace.parse().unwrap()], purposes: names(&["*"]) };
         let mut pieces = state.gate_snapshot(&subscription, 1, change_log.last_position().unwrap());
         assert_eq!(pieces.next().unwrap().rows, rows);
     }

@@ -40,10 +40,7 @@ fn mark(
 
 /// Runs a check as the service `shop`. Returns the verdict if it is ALLOW, and `None` otherwise.
 fn allows(state: &State, namespace: &Namespace, token: Token, purpose: &str) -> Option<Verdict> {
-    let tokens = [SubjectToken {
-        token,
-        ..subject(0)
-    }];
+    let tokens = [SubjectToken { token, ..subject(0) }];
     let verdict = state.decide(&DecisionQuery {
         namespace,
         tokens: &tokens,
@@ -54,9 +51,7 @@ fn allows(state: &State, namespace: &Namespace, token: Token, purpose: &str) -> 
         at: state.log_time(),
         region: None,
     });
-    verdict
-        .ok()
-        .filter(|verdict| verdict.decision == Decision::Allow)
+    verdict.ok().filter(|verdict| verdict.decision == Decision::Allow)
 }
 
 proptest! {

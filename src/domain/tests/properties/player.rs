@@ -22,10 +22,7 @@ impl Player {
         let mut driven = StateHarness::at_level(level);
         driven.request_id_offset_ms = 1;
         driven.state.set_table_capacities(REQUEST_CAPACITY, IMPORTS);
-        Self {
-            driven,
-            bodies: Vec::new(),
-        }
+        Self { driven, bodies: Vec::new() }
     }
 
     /// Returns the command for a step, or `None` if the step only moves the clock or does not apply
@@ -70,13 +67,9 @@ impl Player {
                 subject: subject_number.map(subject),
                 ..terms(self.driven.now + 1, *minutes, &[])
             }),
-            ProposalSpec::Purpose {
-                purpose: at,
-                essential,
-            } => ProposedChange::Purpose(Purpose {
-                essential: *essential,
-                ..purpose(PURPOSES[*at])
-            }),
+            ProposalSpec::Purpose { purpose: at, essential } => {
+                ProposedChange::Purpose(Purpose { essential: *essential, ..purpose(PURPOSES[*at]) })
+            }
             ProposalSpec::Settings { purposes } => ProposedChange::Settings(NamespaceSettings {
                 namespace: Namespace::default_namespace(),
                 gpc_purposes: purposes.iter().map(|at| name(PURPOSES[*at])).collect(),
@@ -151,23 +144,14 @@ impl Player {
                     version: *version,
                 },
             }),
-            Step::Propose {
-                principal,
-                change,
-                max_minutes,
-            } => Body::Propose(Propose {
+            Step::Propose { principal, change, max_minutes } => Body::Propose(Propose {
                 request_id: self.driven.next_request_id(),
                 change: self.proposal(change),
                 max_minutes: *max_minutes,
                 credential: credential(*principal),
                 reason: String::new(),
             }),
-            Step::Approve {
-                principal,
-                back,
-                kind,
-                max_minutes,
-            } => Body::Approve(Approve {
+            Step::Approve { principal, back, kind, max_minutes } => Body::Approve(Approve {
                 change_id: self.proposed(*back)?,
                 request_id: self.driven.next_request_id(),
                 kind: *kind,
@@ -179,11 +163,7 @@ impl Player {
                 request_id: self.driven.next_request_id(),
                 kind: *kind,
             }),
-            Step::Report {
-                node,
-                number,
-                lifted,
-            } => Body::ReportUsage(ReportUsage {
+            Step::Report { node, number, lifted } => Body::ReportUsage(ReportUsage {
                 mistakes: Vec::new(),
                 node_id: *node,
                 start: 1,
@@ -221,25 +201,21 @@ impl Player {
                     list: None,
                 })
             }
-            Step::Put {
-                purpose: at,
-                default_deny,
-                essential,
-                reworded,
-                also_denied_by,
-            } => Body::PutPurpose(PutPurpose {
-                request_id: self.driven.next_request_id(),
-                purpose: Purpose {
-                    also_denied_by: (also_denied_by.iter())
-                        .filter(|_| self.driven.state.feature_level() > 2)
-                        .map(|at| name(PURPOSES[*at]))
-                        .collect(),
-                    default_deny: *default_deny,
-                    essential: *essential,
-                    description: if *reworded { "Reworded." } else { "" }.to_owned(),
-                    ..purpose(PURPOSES[*at])
-                },
-            }),
+            Step::Put { purpose: at, default_deny, essential, reworded, also_denied_by } => {
+                Body::PutPurpose(PutPurpose {
+                    request_id: self.driven.next_request_id(),
+                    purpose: Purpose {
+                        also_denied_by: (also_denied_by.iter())
+                            .filter(|_| self.driven.state.feature_level() > 2)
+                            .map(|at| name(PURPOSES[*at]))
+                            .collect(),
+                        default_deny: *default_deny,
+                        essential: *essential,
+                        description: if *reworded { "Reworded." } else { "" }.to_owned(),
+                        ..purpose(PURPOSES[*at])
+                    },
+                })
+            }
             Step::Member { node, became } => Body::RecordMembership(membership(*node, *became)),
             Step::Thresholds { threshold: enough } => {
                 Body::ConfigureAnomalies(ConfigureAnomalies {
@@ -302,18 +278,10 @@ impl Player {
                 set.request_id = request_id(at, self.bodies.len() as u64);
                 Body::SetPreference(set)
             }
-            Step::Late {
-                tokens,
-                purposes,
-                by,
-                seen,
-            } => {
+            Step::Late { tokens, purposes, by, seen } => {
                 let purposes: Vec<_> = purposes.iter().map(|at| PURPOSES[*at]).collect();
                 let mut set = self.driven.preference(Change::OptIn, tokens, &purposes);
-                let last = self
-                    .driven
-                    .state
-                    .last_revision_of(&set.namespace, &set.tokens);
+                let last = self.driven.state.last_revision_of(&set.namespace, &set.tokens);
                 set.if_last_revision = seen.then_some(last);
                 set.request_id = request_id(self.driven.now - by, self.driven.commands);
                 Body::SetPreference(set)

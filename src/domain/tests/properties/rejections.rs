@@ -53,10 +53,7 @@ fn accepted_part(command: &Command, reply: &Reply) -> Option<Command> {
         }
         _ => return None,
     };
-    Some(Command {
-        body,
-        ..command.clone()
-    })
+    Some(Command { body, ..command.clone() })
 }
 
 /// Applies the commands, and compares each one that is rejected with its accepted part.

@@ -49,16 +49,10 @@ fn adapted(command: &Command, ours: &State, theirs: &State) -> Command {
     let mut command = command.clone();
     if let Body::SetPreference(set) = &mut command.body {
         let last = |state: &State| state.last_revision_of(&set.namespace, &set.tokens);
-        let missed = set
-            .if_last_revision
-            .map(|expected| expected.wrapping_sub(last(ours)));
+        let missed = set.if_last_revision.map(|expected| expected.wrapping_sub(last(ours)));
         set.if_last_revision = missed.map(|missed| last(theirs).wrapping_add(missed));
         let ahead = set.min_revision.saturating_sub(ours.revision());
-        set.min_revision = if ahead > 0 {
-            theirs.revision() + ahead
-        } else {
-            0
-        };
+        set.min_revision = if ahead > 0 { theirs.revision() + ahead } else { 0 };
     }
     command
 }

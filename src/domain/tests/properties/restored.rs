@@ -32,12 +32,7 @@ fn rewind(original: &StateHarness, until: usize) -> Result<State, Rejection> {
 fn decisions(company: &Company) -> BTreeMap<Check, (Reason, Option<EventId>, Option<PurposeName>)> {
     let verdicts = verdicts(&company.driven.state, company.driven.now).into_iter();
     verdicts
-        .map(|(check, verdict)| {
-            (
-                check,
-                (verdict.reason, verdict.event_id, verdict.refused_part),
-            )
-        })
+        .map(|(check, verdict)| (check, (verdict.reason, verdict.event_id, verdict.refused_part)))
         .collect()
 }
 
@@ -56,27 +51,14 @@ fn restore_matches(history: &[Step], state_after: usize, level: u32) -> Result<(
         state.fold_from_backup(event).unwrap();
     }
     let now = Millis(original.driven.now);
-    state
-        .restore_as(restored_payload(), EventId::new(now, [5; 10]), now)
-        .unwrap();
+    state.restore_as(restored_payload(), EventId::new(now, [5; 10]), now).unwrap();
     let mut copy = original.clone();
     copy.driven.state = state;
     prop_assert_eq!(decisions(&copy), decisions(&original));
     // Run further steps whose results depend on opt-out timestamps, to verify that the restore
     // preserved those timestamps.
-    let link = |namespace| {
-        Step::Link(Target {
-            namespace,
-            people: vec![0, 1, 2],
-            by_value: true,
-        })
-    };
-    for step in [
-        Step::Parent("b2", "co"),
-        link("b1"),
-        link("co"),
-        Step::Wait(2 * DAY),
-    ] {
+    let link = |namespace| Step::Link(Target { namespace, people: vec![0, 1, 2], by_value: true });
+    for step in [Step::Parent("b2", "co"), link("b1"), link("co"), Step::Wait(2 * DAY)] {
         original.play(&step);
         copy.play(&step);
         let (copy, original) = (decisions(&copy), decisions(&original));
@@ -97,28 +79,17 @@ fn is_restricted(history: &[Step], later: &[Step], (namespace, person, purpose, 
             linked.extend(&target.people);
         }
     }
-    let has_relations = history.iter().any(|step| {
-        matches!(
-            step,
-            Step::Put {
-                also_denied_by: Some(_),
-                ..
-            }
-        )
-    });
+    let has_relations =
+        history.iter().any(|step| matches!(step, Step::Put { also_denied_by: Some(_), .. }));
     later.iter().any(|step| match step {
         Step::Put { purpose: put, .. } => {
             has_relations || put.starts_with(purpose) || purpose.starts_with(put)
         }
         Step::Parent(child, parent) => *child == namespace && *parent != "-",
         Step::Unlink(_) => false,
-        Step::OptIn {
-            target,
-            region: None,
-            valid_for_days: 0,
-            unconfirmed: false,
-            ..
-        } if linked.len() == 1 && target.people == [person] => {
+        Step::OptIn { target, region: None, valid_for_days: 0, unconfirmed: false, .. }
+            if linked.len() == 1 && target.people == [person] =>
+        {
             // If the history modifies a purpose, even an opt-in can lead to a DENY. The opt-in may
             // replace an older consent, or the opt-in may be invalidated by a later change to the
             // consent text.
@@ -196,11 +167,8 @@ proptest! {
 
 #[test]
 fn restore_keeps_repeated_opt_out_from_level_9() {
-    let target = |namespace, people: &[u8]| Target {
-        namespace,
-        people: people.to_vec(),
-        by_value: false,
-    };
+    let target =
+        |namespace, people: &[u8]| Target { namespace, people: people.to_vec(), by_value: false };
     let opt_out = Step::OptOut(target("co", &[0]), "marketing", None);
     let opt_in = |target, backdated_ms| Step::OptIn {
         target,
@@ -210,33 +178,16 @@ fn restore_keeps_repeated_opt_out_from_level_9() {
         backdated_ms,
         unconfirmed: false,
     };
-    let in_child_namespace = [
-        opt_out.clone(),
-        opt_in(target("b1", &[0, 1]), None),
-        opt_out.clone(),
-    ];
+    let in_child_namespace =
+        [opt_out.clone(), opt_in(target("b1", &[0, 1]), None), opt_out.clone()];
     let linked_later = [
         opt_out.clone(),
         opt_in(target("b2", &[0]), None),
-        Step::OptOut(
-            Target {
-                by_value: true,
-                ..target("co", &[0])
-            },
-            "marketing",
-            None,
-        ),
+        Step::OptOut(Target { by_value: true, ..target("co", &[0]) }, "marketing", None),
     ];
     let backdated = [
         opt_out.clone(),
-        Step::OptOut(
-            Target {
-                by_value: true,
-                ..target("co", &[0])
-            },
-            "marketing",
-            None,
-        ),
+        Step::OptOut(Target { by_value: true, ..target("co", &[0]) }, "marketing", None),
         opt_in(target("b2", &[0]), Some(15)),
     ];
     for history in [in_child_namespace, linked_later, backdated] {

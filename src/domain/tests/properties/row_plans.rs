@@ -8,10 +8,7 @@ use crate::{fixtures::*, outcome::Applied, state::IGNORE_ROW_PLANS, *};
 
 /// Returns an address and two spellings of a number, whose last digits may be in use.
 fn address_and_number([address, number, alternate, digits]: [u8; 4]) -> Vec<SubjectToken> {
-    let phone = |number| SubjectToken {
-        identifier_type: IdentifierType::PHONE,
-        ..subject(number)
-    };
+    let phone = |number| SubjectToken { identifier_type: IdentifierType::PHONE, ..subject(number) };
     let mut tokens = vec![subject(address), phone(number), phone(alternate)];
     tokens[2].role = TokenRole::Alternate;
     tokens[1].suffix = Some(Box::new(crate::token::Suffix {

@@ -21,19 +21,17 @@ pub(super) fn settings() -> impl Strategy<Value = NamespaceSettings> {
         option::of(any::<u32>()),
         option::of(option::of(namespaces())),
     )
-        .prop_map(
-            |(namespace, gpc_purposes, linked_types, ask_again_after_days, parent)| {
-                NamespaceSettings {
-                    namespace,
-                    gpc_purposes,
-                    linked_types,
-                    ask_again_after_days,
-                    parent: parent.map(Parent),
-                    phone_country: None,
-                    types: crate::TypeSettings::default(),
-                }
-            },
-        )
+        .prop_map(|(namespace, gpc_purposes, linked_types, ask_again_after_days, parent)| {
+            NamespaceSettings {
+                namespace,
+                gpc_purposes,
+                linked_types,
+                ask_again_after_days,
+                parent: parent.map(Parent),
+                phone_country: None,
+                types: crate::TypeSettings::default(),
+            }
+        })
 }
 
 pub(super) fn proposed() -> impl Strategy<Value = ProposedChange> {
@@ -45,16 +43,9 @@ pub(super) fn proposed() -> impl Strategy<Value = ProposedChange> {
         "\\PC{0,40}",
         times(),
     )
-        .prop_map(
-            |(namespace, purposes, services, subject, reason, expires_at)| OverrideTerms {
-                namespace,
-                purposes,
-                services,
-                subject,
-                reason,
-                expires_at,
-            },
-        );
+        .prop_map(|(namespace, purposes, services, subject, reason, expires_at)| {
+            OverrideTerms { namespace, purposes, services, subject, reason, expires_at }
+        });
     prop_oneof![
         terms.prop_map(ProposedChange::Override),
         purposes().prop_map(ProposedChange::Purpose),
@@ -68,18 +59,14 @@ fn credentials() -> impl Strategy<Value = Credential> {
 }
 
 pub(super) fn bases() -> impl Strategy<Value = Basis> {
-    (
-        credentials(),
-        any::<u32>(),
-        option::of(proposed()),
-        ".{0,9}",
-    )
-        .prop_map(|(credential, max_minutes, baseline, reason)| Basis {
+    (credentials(), any::<u32>(), option::of(proposed()), ".{0,9}").prop_map(
+        |(credential, max_minutes, baseline, reason)| Basis {
             reason,
             credential,
             max_minutes,
             stood: baseline.map(Box::new),
-        })
+        },
+    )
 }
 
 pub(super) fn reports() -> impl Strategy<Value = ReportUsage> {
@@ -91,14 +78,8 @@ pub(super) fn reports() -> impl Strategy<Value = ReportUsage> {
             below_floor,
         },
     );
-    let lifted =
-        (event_ids(), services(), any::<u64>()).prop_map(|(override_id, service, count)| {
-            OverrideUsage {
-                override_id,
-                service,
-                count,
-            }
-        });
+    let lifted = (event_ids(), services(), any::<u64>())
+        .prop_map(|(override_id, service, count)| OverrideUsage { override_id, service, count });
     (any::<[u64; 3]>(), vec(usage, 0..3), vec(lifted, 0..3)).prop_map(
         |([node_id, start, number], services, lifted)| ReportUsage {
             mistakes: Vec::new(),
@@ -133,13 +114,8 @@ pub(super) fn erased() -> impl Strategy<Value = ErasedEvidence> {
 }
 
 pub(super) fn evidence_read() -> impl Strategy<Value = EvidenceRead> {
-    (vec(subject_tokens(), 0..4), any::<u64>(), ".{0,8}").prop_map(|(tokens, revision, reason)| {
-        EvidenceRead {
-            tokens,
-            revision,
-            reason,
-        }
-    })
+    (vec(subject_tokens(), 0..4), any::<u64>(), ".{0,8}")
+        .prop_map(|(tokens, revision, reason)| EvidenceRead { tokens, revision, reason })
 }
 
 fn wrapping_ids() -> impl Strategy<Value = WrappingId> {
@@ -154,11 +130,7 @@ pub(super) fn memberships() -> impl Strategy<Value = RecordMembership> {
         MembershipChange::Removed { forced: true },
     ]);
     (any::<u64>(), addresses(), became).prop_map(|(node_id, peer_address, became)| {
-        RecordMembership {
-            node_id,
-            peer_address,
-            became,
-        }
+        RecordMembership { node_id, peer_address, became }
     })
 }
 
@@ -177,13 +149,8 @@ pub(super) fn anomaly_settings() -> impl Strategy<Value = AnomalySettings> {
 }
 
 pub(super) fn violations() -> impl Strategy<Value = Violations> {
-    let sample = (subject_tokens(), any::<u64>(), option::of(event_ids())).prop_map(
-        |(token, at, opt_out)| Sample {
-            token,
-            at: Millis(at),
-            opt_out,
-        },
-    );
+    let sample = (subject_tokens(), any::<u64>(), option::of(event_ids()))
+        .prop_map(|(token, at, opt_out)| Sample { token, at: Millis(at), opt_out });
     (
         (namespaces(), services(), purpose_names(), principals()),
         select(ViolationKind::ALL.to_vec()),
@@ -213,20 +180,15 @@ pub(super) fn violations() -> impl Strategy<Value = Violations> {
 }
 
 fn violation_reports() -> impl Strategy<Value = ReportViolations> {
-    (
-        any::<[u64; 3]>(),
-        vec((services(), any::<u64>()), 0..3),
-        vec(violations(), 0..3),
+    (any::<[u64; 3]>(), vec((services(), any::<u64>()), 0..3), vec(violations(), 0..3)).prop_map(
+        |([node_id, start, number], judged, found)| ReportViolations {
+            node_id,
+            start,
+            number,
+            judged,
+            found,
+        },
     )
-        .prop_map(
-            |([node_id, start, number], judged, found)| ReportViolations {
-                node_id,
-                start,
-                number,
-                judged,
-                found,
-            },
-        )
 }
 
 pub(super) fn kinds() -> impl Strategy<Value = ChangeKind> {
@@ -242,20 +204,18 @@ pub(super) fn later_bodies() -> impl Strategy<Value = Body> {
         signals(),
         (any::<u32>(), services()),
     )
-        .prop_map(
-            |(request_id, namespace, tokens, signal, (schema_version, service))| {
-                Body::ReportSignal(ReportSignal {
-                    request_id,
-                    namespace,
-                    tokens,
-                    signal,
-                    schema_version,
-                    service,
-                    children: Vec::new(),
-                    opaque_key: None,
-                })
-            },
-        );
+        .prop_map(|(request_id, namespace, tokens, signal, (schema_version, service))| {
+            Body::ReportSignal(ReportSignal {
+                request_id,
+                namespace,
+                tokens,
+                signal,
+                schema_version,
+                service,
+                children: Vec::new(),
+                opaque_key: None,
+            })
+        });
     prop_oneof![
         signal,
         (request_ids(), settings()).prop_map(|(request_id, settings)| Body::ConfigureNamespace(
@@ -273,13 +233,8 @@ pub(super) fn later_bodies() -> impl Strategy<Value = Body> {
         (request_ids(), floors()).prop_map(|(request_id, floor)| Body::SetSchemaFloor(
             SetSchemaFloor { request_id, floor }
         )),
-        (
-            request_ids(),
-            proposed(),
-            any::<u32>(),
-            option::of(credentials())
-        )
-            .prop_map(|(request_id, change, max_minutes, credential)| {
+        (request_ids(), proposed(), any::<u32>(), option::of(credentials())).prop_map(
+            |(request_id, change, max_minutes, credential)| {
                 Body::Propose(Propose {
                     request_id,
                     change,
@@ -287,82 +242,41 @@ pub(super) fn later_bodies() -> impl Strategy<Value = Body> {
                     credential,
                     reason: String::new(),
                 })
-            }),
-        (
-            request_ids(),
-            event_ids(),
-            kinds(),
-            option::of(any::<u32>()),
-            option::of(credentials())
-        )
+            }
+        ),
+        (request_ids(), event_ids(), kinds(), option::of(any::<u32>()), option::of(credentials()))
             .prop_map(|(request_id, change_id, kind, max_minutes, credential)| {
-                Body::Approve(Approve {
-                    request_id,
-                    change_id,
-                    kind,
-                    max_minutes,
-                    credential,
-                })
+                Body::Approve(Approve { request_id, change_id, kind, max_minutes, credential })
             }),
         (request_ids(), event_ids(), kinds()).prop_map(|(request_id, change_id, kind)| {
-            Body::Withdraw(Withdraw {
-                request_id,
-                change_id,
-                kind,
-            })
+            Body::Withdraw(Withdraw { request_id, change_id, kind })
         }),
         (any::<u64>(), any::<[u8; 32]>()).prop_map(|(node_id, public_key)| Body::StampKey(
-            ReplaceKey {
-                node_id,
-                public_key: Some(public_key)
-            }
+            ReplaceKey { node_id, public_key: Some(public_key) }
         )),
-        any::<u64>().prop_map(|node_id| Body::StampKey(ReplaceKey {
-            node_id,
-            public_key: None
-        })),
+        any::<u64>().prop_map(|node_id| Body::StampKey(ReplaceKey { node_id, public_key: None })),
         (any::<u64>(), any::<[u8; 32]>()).prop_map(|(node_id, public_key)| {
-            Body::JournalKey(ReplaceKey {
-                node_id,
-                public_key: Some(public_key),
-            })
+            Body::JournalKey(ReplaceKey { node_id, public_key: Some(public_key) })
         }),
-        any::<u64>().prop_map(|node_id| Body::JournalKey(ReplaceKey {
-            node_id,
-            public_key: None
-        })),
+        any::<u64>().prop_map(|node_id| Body::JournalKey(ReplaceKey { node_id, public_key: None })),
         memberships().prop_map(Body::RecordMembership),
         (request_ids(), purpose_names(), purpose_names()).prop_map(
             |(request_id, purpose, name)| {
-                Body::RenamePurpose(RenamePurpose {
-                    request_id,
-                    purpose,
-                    name,
-                })
+                Body::RenamePurpose(RenamePurpose { request_id, purpose, name })
             }
         ),
         (request_ids(), purpose_names()).prop_map(|(request_id, purpose)| Body::RemovePurpose(
-            RemovePurpose {
-                request_id,
-                purpose
-            }
+            RemovePurpose { request_id, purpose }
         )),
         (request_ids(), namespaces()).prop_map(|(request_id, namespace)| Body::RemoveNamespace(
-            RemoveNamespace {
-                request_id,
-                namespace
-            }
+            RemoveNamespace { request_id, namespace }
         )),
         vec((purpose_names(), any::<u64>()), 0..4)
             .prop_map(|purposes| Body::DatePurposes(DatePurposes { purposes })),
         reports().prop_map(Body::ReportUsage),
         (request_ids(), namespaces(), vec(subject_tokens(), 0..4)).prop_map(
             |(request_id, namespace, tokens)| {
-                Body::EraseEvidence(EraseEvidence {
-                    request_id,
-                    namespace,
-                    tokens,
-                })
+                Body::EraseEvidence(EraseEvidence { request_id, namespace, tokens })
             }
         ),
         (request_ids(), namespaces(), evidence_read()).prop_map(|(request_id, namespace, read)| {
@@ -376,25 +290,14 @@ pub(super) fn later_bodies() -> impl Strategy<Value = Body> {
         }),
         (wrapping_ids(), vec((any::<u64>(), wrapped_keys()), 0..4))
             .prop_map(|(from, keys)| Body::RewrapEvidence(RewrapEvidence { from, keys })),
-        (
-            any::<[u64; 2]>(),
-            vec(wrapping_ids(), 0..4),
-            vec(any::<u64>(), 0..4)
-        )
-            .prop_map(|([node_id, since], retired, given_up)| {
-                Body::RotateWrappingKey(RotateWrappingKey {
-                    node_id,
-                    since,
-                    retired,
-                    given_up,
-                })
-            }),
+        (any::<[u64; 2]>(), vec(wrapping_ids(), 0..4), vec(any::<u64>(), 0..4)).prop_map(
+            |([node_id, since], retired, given_up)| {
+                Body::RotateWrappingKey(RotateWrappingKey { node_id, since, retired, given_up })
+            }
+        ),
         violation_reports().prop_map(Body::ReportViolations),
         (request_ids(), anomaly_settings()).prop_map(|(request_id, settings)| {
-            Body::ConfigureAnomalies(ConfigureAnomalies {
-                request_id,
-                settings,
-            })
+            Body::ConfigureAnomalies(ConfigureAnomalies { request_id, settings })
         }),
     ]
 }

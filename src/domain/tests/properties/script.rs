@@ -42,23 +42,10 @@ pub(super) const PRINCIPALS: [&str; 3] = ["ann", "bob", "eve"];
 /// A change to propose for two-person approval.
 #[derive(Debug, Clone)]
 pub(super) enum ProposalSpec {
-    Override {
-        purposes: Vec<usize>,
-        subject: Option<u8>,
-        service: &'static str,
-        minutes: u64,
-    },
-    Purpose {
-        purpose: usize,
-        essential: bool,
-    },
-    Floor {
-        purpose: Option<usize>,
-        version: u32,
-    },
-    Settings {
-        purposes: Vec<usize>,
-    },
+    Override { purposes: Vec<usize>, subject: Option<u8>, service: &'static str, minutes: u64 },
+    Purpose { purpose: usize, essential: bool },
+    Floor { purpose: Option<usize>, version: u32 },
+    Settings { purposes: Vec<usize> },
 }
 
 /// One step of a script. Requests get a fresh ID unless noted otherwise.
@@ -85,43 +72,19 @@ pub(super) enum Step {
     /// Sets the purposes covered by Global Privacy Control.
     Configure { purposes: Vec<usize> },
     /// Sets the schema floor of the cluster or of one purpose.
-    Floor {
-        purpose: Option<usize>,
-        version: u32,
-    },
+    Floor { purpose: Option<usize>, version: u32 },
     /// Proposes a change. `max_minutes` is the proposing node's limit on override duration.
-    Propose {
-        principal: usize,
-        change: ProposalSpec,
-        max_minutes: u32,
-    },
+    Propose { principal: usize, change: ProposalSpec, max_minutes: u32 },
     /// Approves a recent proposal. `max_minutes` is the approving node's limit on override
     /// duration, if any.
-    Approve {
-        principal: usize,
-        back: usize,
-        kind: ChangeKind,
-        max_minutes: Option<u32>,
-    },
+    Approve { principal: usize, back: usize, kind: ChangeKind, max_minutes: Option<u32> },
     /// Withdraws a recent proposal.
-    Withdraw {
-        principal: usize,
-        back: usize,
-        kind: ChangeKind,
-    },
+    Withdraw { principal: usize, back: usize, kind: ChangeKind },
     /// Reports a node's usage counts.
-    Report {
-        node: u64,
-        number: u64,
-        lifted: usize,
-    },
+    Report { node: u64, number: u64, lifted: usize },
     /// Sends a chunk of rows for one of three imports. The chunk starts at or near the import's
     /// next expected row number.
-    Import {
-        import: u64,
-        back: u64,
-        rows: Vec<Option<(Vec<u8>, Vec<usize>)>>,
-    },
+    Import { import: u64, back: u64, rows: Vec<Option<(Vec<u8>, Vec<usize>)>> },
     /// Registers or updates a purpose.
     Put {
         purpose: usize,
@@ -155,12 +118,7 @@ pub(super) enum Step {
     Skewed { by: i64 },
     /// Sends an opt-in that was delayed by `by` milliseconds. If `seen` is set, the request
     /// includes the subject's last revision.
-    Late {
-        tokens: Vec<u8>,
-        purposes: Vec<usize>,
-        by: u64,
-        seen: bool,
-    },
+    Late { tokens: Vec<u8>, purposes: Vec<usize>, by: u64, seen: bool },
     /// Moves the leader's clock forward or backward.
     Clock { by: i64 },
 }
@@ -218,20 +176,15 @@ fn steps() -> impl Strategy<Value = Step> {
     let row = prop::option::weighted(0.9, (vec(0..SUBJECTS, 0..3), vec(0..PURPOSES.len(), 1..3)));
     let import = (0..3_u64, 0..4_u64, vec(row, 0..6))
         .prop_map(|(import, back, rows)| Step::Import { import, back, rows });
-    let put = (
-        1..PURPOSES.len(),
-        any::<[bool; 3]>(),
-        prop_oneof![2 => Just(Vec::new()), 1 => vec(1..PURPOSES.len(), 1..3)],
-    )
-        .prop_map(
-            |(purpose, [default_deny, essential, reworded], also_denied_by)| Step::Put {
-                purpose,
-                default_deny,
-                essential,
-                reworded,
-                also_denied_by,
-            },
-        );
+    let put =
+        (
+            1..PURPOSES.len(),
+            any::<[bool; 3]>(),
+            prop_oneof![2 => Just(Vec::new()), 1 => vec(1..PURPOSES.len(), 1..3)],
+        )
+            .prop_map(|(purpose, [default_deny, essential, reworded], also_denied_by)| {
+                Step::Put { purpose, default_deny, essential, reworded, also_denied_by }
+            });
     let day = i64::try_from(DAY).unwrap();
     prop_oneof![
         8 => governance(),
@@ -265,13 +218,7 @@ fn steps() -> impl Strategy<Value = Step> {
 
 /// Generates steps for two-person approval, settings, schema floors, usage reports and membership.
 fn governance() -> impl Strategy<Value = Step> {
-    let kinds = || {
-        select(vec![
-            ChangeKind::Override,
-            ChangeKind::Override,
-            ChangeKind::Registry,
-        ])
-    };
+    let kinds = || select(vec![ChangeKind::Override, ChangeKind::Override, ChangeKind::Registry]);
     let some_purpose = || prop::option::of(1..PURPOSES.len());
     let proposal = prop_oneof![
         3 => (

@@ -97,22 +97,14 @@ const SIGNALLED: u8 = 200;
 /// A namespace that does not exist yet is treated as a newly added, empty namespace. An
 /// unregistered purpose is treated like its nearest registered ancestor.
 fn allowed(state: &State, versions: [u32; 2], at: Millis) -> BTreeMap<CheckParams, bool> {
-    let mut driven = StateHarness {
-        state: state.clone(),
-        now: at.0,
-        ..StateHarness::empty()
-    };
+    let mut driven = StateHarness { state: state.clone(), now: at.0, ..StateHarness::empty() };
     // Enlarge the idempotency tables so that the setup commands below are not rejected.
-    driven.state.set_table_capacities(
-        limits::MAX_IDEMPOTENCY_ENTRIES,
-        limits::MAX_RETAINED_IMPORTS,
-    );
+    driven
+        .state
+        .set_table_capacities(limits::MAX_IDEMPOTENCY_ENTRIES, limits::MAX_RETAINED_IMPORTS);
     // Re-register the removed purposes with their old settings. More permissive settings would need
     // approval from a second principal.
-    let removed = state
-        .registry()
-        .in_order()
-        .filter(|purpose| purpose.removed);
+    let removed = state.registry().in_order().filter(|purpose| purpose.removed);
     for (number, removed) in (0_u64..).zip(removed) {
         let put = Body::PutPurpose(PutPurpose {
             request_id: request_id(at.0, u64::MAX - 100 - number),
@@ -128,10 +120,7 @@ fn allowed(state: &State, versions: [u32; 2], at: Millis) -> BTreeMap<CheckParam
             },
         });
         let command = Command {
-            event_id: EventId::new(
-                at,
-                [0xFF, 0xFF, 0, 0, 0, 0, 0, 0, 0, number.to_le_bytes()[0]],
-            ),
+            event_id: EventId::new(at, [0xFF, 0xFF, 0, 0, 0, 0, 0, 0, 0, number.to_le_bytes()[0]]),
             ..driven.command(put)
         };
         // Ignore failures: the purpose may already have been re-registered, or its parent may be
@@ -170,11 +159,9 @@ fn allowed(state: &State, versions: [u32; 2], at: Millis) -> BTreeMap<CheckParam
     for namespace in namespaces {
         for subjects in &subject_sets {
             for purpose in PURPOSES.into_iter().filter(|purpose| *purpose != "*") {
-                for (service, schema_version) in [
-                    ("shop", versions[0]),
-                    ("shop", versions[1]),
-                    ("", versions[1]),
-                ] {
+                for (service, schema_version) in
+                    [("shop", versions[0]), ("shop", versions[1]), ("", versions[1])]
+                {
                     let check = CheckParams {
                         namespace: namespace.clone(),
                         subjects: subjects.clone(),
@@ -210,13 +197,8 @@ fn allows(state: &State, check: &CheckParams, at: Millis) -> bool {
         };
         purpose = parent;
     }
-    let question = DecisionQuery {
-        purpose: &name(purpose),
-        ..question
-    };
-    state
-        .decide(&question)
-        .is_ok_and(|verdict| verdict.decision == Decision::Allow)
+    let question = DecisionQuery { purpose: &name(purpose), ..question };
+    state.decide(&question).is_ok_and(|verdict| verdict.decision == Decision::Allow)
 }
 
 /// Returns whether a purpose that is registered in the future would be denied. This is the case if
@@ -226,10 +208,7 @@ fn denies_future_purposes(state: &State, question: &DecisionQuery<'_>) -> bool {
         return true;
     };
     let at_root = |change, subject: &SubjectToken| {
-        let records = found
-            .records
-            .iter()
-            .filter(move |(_, record)| record.purpose.is_root());
+        let records = found.records.iter().filter(move |(_, record)| record.purpose.is_root());
         let matching =
             records.filter(|(_, record)| record.change == change && record.token == subject.token);
         matching.map(|(_, record)| record.revision).max()
@@ -267,9 +246,7 @@ fn check_widening(
         Body::RemovePurpose(remove) => name(check.purpose).is_within(&remove.purpose),
         _ => false,
     };
-    let opened = is
-        .iter()
-        .filter(|(check, now)| **now && !was[*check] && !removed(check));
+    let opened = is.iter().filter(|(check, now)| **now && !was[*check] && !removed(check));
     match permitted_widening(command, before) {
         PermittedWidening::Approved => {}
         PermittedWidening::Nothing => {
@@ -310,29 +287,14 @@ fn extra_commands(driven: &mut StateHarness) -> Vec<Body> {
     let mut id = || driven.next_request_id();
     let mut bodies = vec![
         create_command(FEATURE_LEVEL),
-        Body::StampKey(ReplaceKey {
-            node_id: 1,
-            public_key: Some([1; 32]),
-        }),
-        Body::StampKey(ReplaceKey {
-            node_id: 1,
-            public_key: None,
-        }),
-        Body::JournalKey(ReplaceKey {
-            node_id: 1,
-            public_key: Some([1; 32]),
-        }),
-        Body::JournalKey(ReplaceKey {
-            node_id: 1,
-            public_key: None,
-        }),
+        Body::StampKey(ReplaceKey { node_id: 1, public_key: Some([1; 32]) }),
+        Body::StampKey(ReplaceKey { node_id: 1, public_key: None }),
+        Body::JournalKey(ReplaceKey { node_id: 1, public_key: Some([1; 32]) }),
+        Body::JournalKey(ReplaceKey { node_id: 1, public_key: None }),
         Body::RecordMembership(membership(2, MembershipChange::Voter)),
         Body::RecordMembership(membership(2, MembershipChange::Removed { forced: true })),
         Body::ReportViolations(violation_report(1, 1)),
-        Body::ConfigureAnomalies(ConfigureAnomalies {
-            request_id: id(),
-            settings: thresholds(2),
-        }),
+        Body::ConfigureAnomalies(ConfigureAnomalies { request_id: id(), settings: thresholds(2) }),
         Body::EraseEvidence(EraseEvidence {
             request_id: id(),
             namespace: Namespace::default_namespace(),
@@ -351,15 +313,10 @@ fn extra_commands(driven: &mut StateHarness) -> Vec<Body> {
             retired: vec![sealer().id()],
             given_up: vec![1, 2],
         }),
-        Body::RaiseFeatureLevel(RaiseFeatureLevel {
-            level: FEATURE_LEVEL,
-        }),
+        Body::RaiseFeatureLevel(RaiseFeatureLevel { level: FEATURE_LEVEL }),
         Body::SetSchemaFloor(SetSchemaFloor {
             request_id: id(),
-            floor: SchemaFloor {
-                purpose: None,
-                version: 0,
-            },
+            floor: SchemaFloor { purpose: None, version: 0 },
         }),
     ];
     for text in PURPOSES {
@@ -368,26 +325,16 @@ fn extra_commands(driven: &mut StateHarness) -> Vec<Body> {
         {
             bodies.push(Body::PutPurpose(PutPurpose {
                 request_id: id(),
-                purpose: Purpose {
-                    default_deny,
-                    essential,
-                    ..purpose(text)
-                },
+                purpose: Purpose { default_deny, essential, ..purpose(text) },
             }));
         }
         for version in 0..3 {
             bodies.push(Body::SetSchemaFloor(SetSchemaFloor {
                 request_id: id(),
-                floor: SchemaFloor {
-                    purpose: Some(name(text)),
-                    version,
-                },
+                floor: SchemaFloor { purpose: Some(name(text)), version },
             }));
         }
-        bodies.push(Body::RemovePurpose(RemovePurpose {
-            request_id: id(),
-            purpose: name(text),
-        }));
+        bodies.push(Body::RemovePurpose(RemovePurpose { request_id: id(), purpose: name(text) }));
         for namespace in NAMESPACES {
             bodies.push(Body::RemoveNamespace(RemoveNamespace {
                 request_id: id(),

@@ -44,13 +44,11 @@ pub(super) fn subject_tokens() -> impl Strategy<Value = SubjectToken> {
         option::weighted(0.2, any::<[u8; 18]>()),
         prop_oneof![4 => Just(TokenRole::Primary), 1 => Just(TokenRole::Alternate)],
     )
-        .prop_map(
-            |(identifier_type, generation, bytes, above, role)| SubjectToken {
-                above,
-                role,
-                ..SubjectToken::new(identifier_type, Token { generation, bytes })
-            },
-        )
+        .prop_map(|(identifier_type, generation, bytes, above, role)| SubjectToken {
+            above,
+            role,
+            ..SubjectToken::new(identifier_type, Token { generation, bytes })
+        })
 }
 
 pub(super) fn types() -> impl Strategy<Value = IdentifierType> {
@@ -87,11 +85,7 @@ pub(super) fn purposes() -> impl Strategy<Value = Purpose> {
         "\\PC{0,40}",
         any::<[bool; 2]>(),
         (any::<u32>(), any::<u64>()),
-        (
-            vec(purpose_names(), 0..3),
-            vec((regions(), any::<bool>()), 0..3),
-            "[!-~]{0,64}",
-        ),
+        (vec(purpose_names(), 0..3), vec((regions(), any::<bool>()), 0..3), "[!-~]{0,64}"),
     )
         .prop_map(
             |(
@@ -140,55 +134,37 @@ pub(super) fn creates() -> impl Strategy<Value = Create> {
         0..=FEATURE_LEVEL,
         option::of(members()),
     )
-        .prop_map(
-            |(cluster_id, fingerprint, purposes, namespaces, feature_level, founder)| Create {
+        .prop_map(|(cluster_id, fingerprint, purposes, namespaces, feature_level, founder)| {
+            Create {
                 cluster_id,
                 key_fingerprint: KeyFingerprint(fingerprint),
                 purposes,
                 namespaces,
                 feature_level,
                 founder,
-            },
-        )
+            }
+        })
 }
 
 pub(super) fn sealed() -> impl Strategy<Value = SealedEvidence> {
-    (vec(any::<u8>(), 0..80), any::<[u8; 16]>(), wrapped_keys()).prop_map(|(bytes, digest, key)| {
-        SealedEvidence {
-            bytes: bytes.into(),
-            digest,
-            key,
-        }
-    })
+    (vec(any::<u8>(), 0..80), any::<[u8; 16]>(), wrapped_keys())
+        .prop_map(|(bytes, digest, key)| SealedEvidence { bytes: bytes.into(), digest, key })
 }
 
 pub(super) fn wrapped_keys() -> impl Strategy<Value = WrappedKey> {
     (any::<[u8; 16]>(), any::<[u8; 24]>(), any::<u8>()).prop_map(|(under, nonce, byte)| {
-        WrappedKey {
-            under: WrappingId(under),
-            nonce,
-            wrapped: [byte; 48],
-        }
+        WrappedKey { under: WrappingId(under), nonce, wrapped: [byte; 48] }
     })
 }
 
 pub(super) fn set_preferences() -> impl Strategy<Value = SetPreference> {
     (
-        (
-            request_ids(),
-            namespaces(),
-            vec(subject_tokens(), 0..4),
-            vec(purpose_names(), 0..4),
-        ),
+        (request_ids(), namespaces(), vec(subject_tokens(), 0..4), vec(purpose_names(), 0..4)),
         (
             vec(purpose_names(), 0..3),
             signals(),
             any::<u32>(),
-            (
-                any::<u64>(),
-                option::of(any::<u64>()),
-                option::of(any::<u64>().prop_map(Millis)),
-            ),
+            (any::<u64>(), option::of(any::<u64>()), option::of(any::<u64>().prop_map(Millis))),
             (
                 option::of(sealed()),
                 services(),
@@ -245,14 +221,8 @@ pub(super) fn rows() -> impl Strategy<Value = ImportRow> {
         ),
     )
     .prop_map(|row| {
-        row.map_or(
-            ImportRow::Refused,
-            |(tokens, purposes, expressed_at, children)| ImportRow::OptOut {
-                tokens,
-                purposes,
-                expressed_at,
-                children,
-            },
-        )
+        row.map_or(ImportRow::Refused, |(tokens, purposes, expressed_at, children)| {
+            ImportRow::OptOut { tokens, purposes, expressed_at, children }
+        })
     })
 }

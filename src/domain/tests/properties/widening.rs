@@ -45,11 +45,7 @@ proptest! {
 }
 
 fn ada() -> Target {
-    Target {
-        namespace: "co",
-        people: vec![0],
-        by_value: true,
-    }
+    Target { namespace: "co", people: vec![0], by_value: true }
 }
 
 fn opt_in(purpose: &'static str, valid_for_days: u32) -> Step {
@@ -68,25 +64,15 @@ fn put(
     consent_text: &'static str,
     also_denied_by: Option<&'static str>,
 ) -> Step {
-    Step::Put {
-        purpose,
-        default_deny: false,
-        regions: Vec::new(),
-        consent_text,
-        also_denied_by,
-    }
+    Step::Put { purpose, default_deny: false, regions: Vec::new(), consent_text, also_denied_by }
 }
 
 #[test]
 fn level_9_fixes_widenings_possible_at_level_8() {
     let opt_out = |purpose| Step::OptOut(ada(), purpose, None);
     let sms = "marketing.sms";
-    let new_text = [
-        put(sms, "v1", None),
-        opt_out(sms),
-        opt_in("marketing", 0),
-        put(sms, "v2", None),
-    ];
+    let new_text =
+        [put(sms, "v1", None), opt_out(sms), opt_in("marketing", 0), put(sms, "v2", None)];
     let relation = [
         put(sms, "", Some("sale")),
         opt_out("sale"),

@@ -29,16 +29,8 @@ const STATUS_STEMS: &str = "disposition durum frequency outcome preference resul
 const PROSE: &str = "comment comments description feedback message note notes reason";
 
 /// The ways onto a suppression list other than the person's own request.
-const SOURCES: [&str; 8] = [
-    "admin",
-    "api",
-    "block",
-    "bounce",
-    "compliance",
-    "import",
-    "invalid",
-    "manual",
-];
+const SOURCES: [&str; 8] =
+    ["admin", "api", "block", "bounce", "compliance", "import", "invalid", "manual"];
 
 const ENDED: &[Word] = &[Word::OptOut, Word::Ended, Word::Bounce];
 
@@ -178,10 +170,8 @@ fn is_varying_flag(name: &str, column: &ColumnSurvey) -> bool {
     let is_attribute = has_word(name, ATTRIBUTES) || has_word(name, PROSE);
     if meanings.iter().all(Option::is_some) {
         // A country or language column can consist of `NO`, `SI` or `ja`.
-        let is_code = is_attribute
-            && values
-                .iter()
-                .all(|value| value.0.len() < 3 && is_text(value));
+        let is_code =
+            is_attribute && values.iter().all(|value| value.0.len() < 3 && is_text(value));
         let has_both = meanings.contains(&Some(true)) && meanings.contains(&Some(false));
         return has_both || (!values.is_empty() && column.has(Word::Blank) && !is_code);
     }
@@ -207,18 +197,11 @@ fn is_varying_flag(name: &str, column: &ColumnSurvey) -> bool {
 /// Returns whether a column is named as a status or an outcome, and has a few different values.
 fn is_varying_status(name: &str, column: &ColumnSurvey) -> bool {
     let key = key(name);
-    STATUS_STEMS
-        .split_whitespace()
-        .any(|stem| key.contains(&self::key(stem)))
+    STATUS_STEMS.split_whitespace().any(|stem| key.contains(&self::key(stem)))
         && !has_word(name, ATTRIBUTES)
         && !roles::names_opt_out(name)
         && !column.is_truncated
-        && column
-            .values()
-            .iter()
-            .filter(|value| !value.0.contains(char::is_numeric))
-            .count()
-            > 1
+        && column.values().iter().filter(|value| !value.0.contains(char::is_numeric)).count() > 1
 }
 
 /// Returns whether a column of tags or stages marks only some rows as opt-outs.

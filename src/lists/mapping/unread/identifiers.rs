@@ -27,10 +27,7 @@ pub fn missing_phone(
     let has_country = user.region.is_some() || user.country_column.is_some();
     let (mut likely, mut has_blank_column) = (Vec::new(), false);
     let mut is_answered = names.len() == 1
-        || user
-            .columns
-            .values()
-            .any(|kind| ColumnKind::parse(kind).is_identifier());
+        || user.columns.values().any(|kind| ColumnKind::parse(kind).is_identifier());
     for (index, (name, column)) in names.iter().zip(&survey.columns).enumerate() {
         let has_numbers = column.numbers > 0 && column.numbers * 2 >= column.filled;
         let is_named = is_phone_name(name) && column.has_long_numbers();
@@ -57,11 +54,7 @@ pub fn missing_phone(
         }
     }
     // Plain digits are more often order numbers, so they count only without a better candidate.
-    let rank = if is_answered {
-        Some(0)
-    } else {
-        likely.iter().map(|entry| entry.0).min()
-    };
+    let rank = if is_answered { Some(0) } else { likely.iter().map(|entry| entry.0).min() };
     likely.retain(|entry| Some(entry.0) == rank);
     (!(is_answered || has_blank_column) || !likely.is_empty()).then(|| Question::MissingPhone {
         purpose: purpose.clone(),
@@ -81,17 +74,11 @@ impl Resolved {
             let (name, column) = (&names[*index], &survey.columns[*index]);
             let kind = self.identifier_type(name, column)?;
             let is_foreign = has_word(name, SENDERS)
-                || name_words(name)
-                    .iter()
-                    .any(|word| THIRD_PARTY.contains(&&**word))
+                || name_words(name).iter().any(|word| THIRD_PARTY.contains(&&**word))
                 || (!column.is_varied && column.addresses + column.numbers > 1);
             let is_needed = scope::may_need(kind, &self.mapping.purposes);
-            (is_needed && !is_foreign && !asked.contains(name) && !self.has_chosen(kind)).then(
-                || Question::UnreadIdentifiers {
-                    kind,
-                    column: name.clone(),
-                },
-            )
+            (is_needed && !is_foreign && !asked.contains(name) && !self.has_chosen(kind))
+                .then(|| Question::UnreadIdentifiers { kind, column: name.clone() })
         });
         let unread: Vec<Question> = unread.collect();
         missing.into_iter().chain(unread).collect()
@@ -106,11 +93,7 @@ impl Resolved {
                 && !has_word(&names[*index], SENDERS)
         };
         let is_needed = scope::may_need("email", &self.mapping.purposes);
-        self.unread
-            .iter()
-            .copied()
-            .filter(|index| is_needed && is_stray(index))
-            .collect()
+        self.unread.iter().copied().filter(|index| is_needed && is_stray(index)).collect()
     }
 
     /// Returns the type of the identifiers that fill most of a column.

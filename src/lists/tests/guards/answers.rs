@@ -5,9 +5,7 @@ use super::{super::packed::zip, *};
 /// Checks that a question suggests `flag`, and returns the people that the flag selects.
 #[track_caller]
 fn follow(text: impl AsRef<[u8]>, mut mapping: Mapping, flag: &str) -> String {
-    let dates = open(&text, &mapping)
-        .ok()
-        .and_then(|table| table.date_question());
+    let dates = open(&text, &mapping).ok().and_then(|table| table.date_question());
     let questions = examine(input(&text), &mapping).1.into_iter().chain(dates);
     let advice: Vec<String> = questions.flat_map(|question| question.flags()).collect();
     let advice = advice.join(" ").replace(", ", " ").replace(';', " ") + " ";
@@ -27,48 +25,20 @@ fn follow(text: impl AsRef<[u8]>, mut mapping: Mapping, flag: &str) -> String {
         }
     }
     let identifiers = opted_out(text, &mapping).join(" ");
-    identifiers
-        .split_whitespace()
-        .map(|value| &value[..1])
-        .collect()
+    identifiers.split_whitespace().map(|value| &value[..1]).collect()
 }
 
 #[test]
 fn suggested_flags_select_the_right_people() {
     for (header, rows, flag, expected) in [
-        (
-            "status",
-            "cleaned|paused|subscribed",
-            "--opted-out-if status=cleaned",
-            "a",
-        ),
-        (
-            "GDPR unsub",
-            "2026-03-02|false|",
-            "--opted-out-if 'GDPR unsub=*'",
-            "a",
-        ),
-        (
-            "unsub_time",
-            "1740906842|0",
-            "--opted-out-if 'unsub_time=*'",
-            "a",
-        ),
+        ("status", "cleaned|paused|subscribed", "--opted-out-if status=cleaned", "a"),
+        ("GDPR unsub", "2026-03-02|false|", "--opted-out-if 'GDPR unsub=*'", "a"),
+        ("unsub_time", "1740906842|0", "--opted-out-if 'unsub_time=*'", "a"),
         ("unsub_time", "|", "--opted-out-if 'unsub_time=*'", ""),
         ("unsub_time", "2026-03-02|", "--all-rows", "ab"),
-        (
-            "state",
-            "active|cancelled|bounced",
-            "--opted-out-if 'state=bounced,cancelled'",
-            "bc",
-        ),
+        ("state", "active|cancelled|bounced", "--opted-out-if 'state=bounced,cancelled'", "bc"),
         ("state", "active", "--all-rows", "a"),
-        (
-            "action",
-            "grant|withdraw",
-            "--opted-out-if action=withdraw",
-            "b",
-        ),
+        ("action", "grant|withdraw", "--opted-out-if action=withdraw", "b"),
         ("consented_at", "2026-03-02", "--all-rows", "a"),
         (
             "consented_at,revoked_at",
@@ -82,18 +52,8 @@ fn suggested_flags_select_the_right_people() {
             "--time-column 'Email Consent Timestamp'",
             "a",
         ),
-        (
-            "name,revoked_at",
-            "A,|B,",
-            "--opted-out-if 'revoked_at=*'",
-            "",
-        ),
-        (
-            "revoked_at",
-            "2026-03-02|NaT|<NA>",
-            "--opted-out-if 'revoked_at=*'",
-            "a",
-        ),
+        ("name,revoked_at", "A,|B,", "--opted-out-if 'revoked_at=*'", ""),
+        ("revoked_at", "2026-03-02|NaT|<NA>", "--opted-out-if 'revoked_at=*'", "a"),
         ("Stage", "DNC|new", "--opted-out-if Stage=DNC", "a"),
         ("VIP", "yes|no", "--all-rows", "ab"),
         ("VIP", "yes|no", "--column ignore=VIP", "ab"),
@@ -107,12 +67,7 @@ fn suggested_flags_select_the_right_people() {
         ("Quand", "2026-03-02", "--column ignore=Quand", "a"),
         ("unsub_time", "3/4/2026", "--date-format day-first", "a"),
         ("unsub_time", "week 9", "--column ignore=unsub_time", "a"),
-        (
-            "MEMBER_RATING,LAST_CHANGED,LEID,EUID",
-            "2,,1,e",
-            "--all-rows",
-            "a",
-        ),
+        ("MEMBER_RATING,LAST_CHANGED,LEID,EUID", "2,,1,e", "--all-rows", "a"),
     ] {
         let text = list(header, &rows.split('|').collect::<Vec<_>>());
         assert_eq!(follow(&text, options(&[EMAIL]), flag), expected, "{text}");
@@ -121,41 +76,26 @@ fn suggested_flags_select_the_right_people() {
     assert_eq!(follow(text, options(&[EMAIL]), "--column email=to"), "a");
     let text = list("Line", &["+12025550101"]);
     assert_eq!(follow(text, options(&[SMS]), "--column phone=Line"), "a+");
-    let file = zip(&[
-        ("1.csv", b"email\na@example.com\n"),
-        ("2.csv", b"email\nb@example.com\n"),
-    ]);
+    let file = zip(&[("1.csv", b"email\na@example.com\n"), ("2.csv", b"email\nb@example.com\n")]);
     assert_eq!(follow(file, options(&[EMAIL]), "--member 2.csv"), "b");
 }
 
 #[test]
 fn answer_about_a_new_value_keeps_the_saved_ones() {
-    let first = open(
-        list("status", &["left"]),
-        &with_rules(EMAIL, &["status=left"]),
-    );
+    let first = open(list("status", &["left"]), &with_rules(EMAIL, &["status=left"]));
     let saved = first.unwrap().mapping().clone();
     let text = list("status", &["left", "complained", "member"]);
-    assert_eq!(
-        follow(text, saved, "--opted-out-if 'status=left,complained'"),
-        "ab"
-    );
+    assert_eq!(follow(text, saved, "--opted-out-if 'status=left,complained'"), "ab");
 }
 
 #[test]
 fn flags_that_would_opt_out_subscribers_are_not_suggested() {
     for (text, mapping) in [
         (list("status", &["subscribed", "paused"]), options(&[EMAIL])),
-        (
-            list("unsub_time", &["week 9", ""]),
-            with_rules(EMAIL, &["unsub_time=*"]),
-        ),
+        (list("unsub_time", &["week 9", ""]), with_rules(EMAIL, &["unsub_time=*"])),
     ] {
         let advice = question(text, &mapping);
-        assert!(
-            !advice.contains("--all-rows") && !advice.contains("ignore="),
-            "{advice}"
-        );
+        assert!(!advice.contains("--all-rows") && !advice.contains("ignore="), "{advice}");
     }
 }
 
@@ -189,30 +129,17 @@ fn file_name_outweighs_only_unrelated_columns() {
         ("contacts_cleaned.csv", "Zgoda", 1),
     ] {
         let file = input(list(column, &["yes", "no"])).with_name(name);
-        assert_eq!(
-            examine(file, &options(&[EMAIL])).1.len(),
-            questions,
-            "{name}"
-        );
+        assert_eq!(examine(file, &options(&[EMAIL])).1.len(), questions, "{name}");
     }
 }
 
 #[test]
 fn country_flags_make_national_numbers_checkable() {
-    let (text, advice) = (
-        "phone,Market\n020 7946 0142,GB\n",
-        Question::Country.flags().concat(),
-    );
-    assert!(
-        !scrubbed(text, &options(&[SMS]))
-            .concat()
-            .concat()
-            .contains('+')
-    );
-    for (flag, setting) in [
-        ("--region", "region = 'GB'"),
-        ("--country-column", "country_column = 'Market'"),
-    ] {
+    let (text, advice) = ("phone,Market\n020 7946 0142,GB\n", Question::Country.flags().concat());
+    assert!(!scrubbed(text, &options(&[SMS])).concat().concat().contains('+'));
+    for (flag, setting) in
+        [("--region", "region = 'GB'"), ("--country-column", "country_column = 'Market'")]
+    {
         assert!(advice.contains(flag), "{advice}");
         assert_eq!(scrubbed(text, &mapping(SMS, setting)), [["+442079460142"]]);
     }
@@ -232,10 +159,7 @@ fn list_of_consents_is_held_back() {
 
 #[test]
 fn newsletter_is_a_consent_flag_in_an_export_of_contacts() {
-    let text = list(
-        "Newsletter,Abgemeldet am",
-        &["ja,", "nein,13.01.2026", "nein,"],
-    );
+    let text = list("Newsletter,Abgemeldet am", &["ja,", "nein,13.01.2026", "nein,"]);
     assert_silent(&text, &options(&[EMAIL]), "bc");
 }
 

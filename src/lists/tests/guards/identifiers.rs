@@ -10,26 +10,11 @@ fn list_for_calls_needs_a_phone_number() {
         ("Kontakt", "2025550101"),
         ("Office phone", "202-555-0101 x12"),
     ] {
-        let text = list(
-            &format!("{name},Do Not Call"),
-            &[&format!("{number},yes"), ",no"],
-        );
-        assert_asks(
-            &text,
-            &options(&[PHONE]),
-            "a",
-            &["needs phone numbers", name, "phone="],
-        );
-        let answer = mapping(
-            PHONE,
-            &format!("region = 'US'\ncolumns = {{ '{name}' = 'phone' }}"),
-        );
+        let text = list(&format!("{name},Do Not Call"), &[&format!("{number},yes"), ",no"]);
+        assert_asks(&text, &options(&[PHONE]), "a", &["needs phone numbers", name, "phone="]);
+        let answer = mapping(PHONE, &format!("region = 'US'\ncolumns = {{ '{name}' = 'phone' }}"));
         assert_eq!(opted_out(&text, &answer), ["a@example.com +12025550101"]);
-        assert_silent(
-            &text,
-            &mapping(PHONE, &format!("columns = {{ '{name}' = 'ignore' }}")),
-            "a",
-        );
+        assert_silent(&text, &mapping(PHONE, &format!("columns = {{ '{name}' = 'ignore' }}")), "a");
         assert_silent(&text, &options(&[EMAIL]), "ab");
     }
     let text = list("name", &["Ann"]);
@@ -41,11 +26,7 @@ fn list_for_calls_needs_a_phone_number() {
 #[test]
 fn scrub_for_calls_checks_every_number() {
     let national = list("Direct line", &["(202) 555-0101"]);
-    assert!(
-        scrub_question(&national, &options(&[PHONE]))
-            .unwrap()
-            .contains("`Direct line`")
-    );
+    assert!(scrub_question(&national, &options(&[PHONE])).unwrap().contains("`Direct line`"));
     assert_eq!(scrub_question(&national, &options(&[EMAIL])), None);
     assert_eq!(
         scrubbed(&national, &mapping(PHONE, "region = 'US'")),
@@ -55,17 +36,10 @@ fn scrub_for_calls_checks_every_number() {
     let mixed = list("Direct line", &["+12025550101", "(202) 555-0102"]);
     assert_eq!(scrubbed(mixed, &options(&[PHONE])).len(), 1);
     let blank = list("phone,Kontakt", &[",2025550143"]);
+    assert!(scrub_question(&blank, &options(&[SMS])).unwrap().contains("`Kontakt`"));
     assert!(
-        scrub_question(&blank, &options(&[SMS]))
-            .unwrap()
-            .contains("`Kontakt`")
-    );
-    assert!(
-        scrubbed(
-            r#"{"email": "a@example.com", "Kontakt": "2025550143"}"#,
-            &options(&[SMS])
-        )
-        .is_empty()
+        scrubbed(r#"{"email": "a@example.com", "Kontakt": "2025550143"}"#, &options(&[SMS]))
+            .is_empty()
     );
     let object = r#"{"email": "a@example.com", "desk_phone": "2025550101"}"#;
     assert!(scrubbed(object, &options(&[SMS])).is_empty());
@@ -75,19 +49,9 @@ fn scrub_for_calls_checks_every_number() {
 #[test]
 fn unread_identifiers_raise_a_question() {
     let text = list("Backup", &["x@example.org", "y@example.org"]);
-    assert_asks(
-        &text,
-        &options(&[EMAIL]),
-        "ab",
-        &["--column email=Backup", "ignore=Backup"],
-    );
+    assert_asks(&text, &options(&[EMAIL]), "ab", &["--column email=Backup", "ignore=Backup"]);
     let text = list("Durchwahl", &["030 901820", "030 901821"]);
-    assert_asks(
-        &text,
-        &options(&["marketing"]),
-        "ab",
-        &["--column phone=Durchwahl"],
-    );
+    assert_asks(&text, &options(&["marketing"]), "ab", &["--column phone=Durchwahl"]);
     for (header, rows) in [
         ("Account owner", ["x@example.org", "y@example.org"]),
         ("Sender", ["x@example.org", "y@example.org"]),
@@ -97,11 +61,7 @@ fn unread_identifiers_raise_a_question() {
         ("ZIP", ["12345-6789", "22345-6789"]),
         ("created", ["1740906842", "1740906843"]),
     ] {
-        assert_silent(
-            &list(header, &rows),
-            &mapping("marketing", "region = 'US'"),
-            "ab",
-        );
+        assert_silent(&list(header, &rows), &mapping("marketing", "region = 'US'"), "ab");
     }
 }
 
@@ -116,14 +76,8 @@ fn number_in_a_new_range_is_accepted_with_a_note() {
         "{lines:?}"
     );
     assert_eq!(scrubbed(text, &settings), [["+12875550142"]]);
-    let implied = Mapping {
-        is_region_implied: true,
-        ..settings
-    };
-    assert_eq!(
-        scrubbed("phone\n287-555-0142\n7911123456\n", &implied),
-        [["+12875550142"]]
-    );
+    let implied = Mapping { is_region_implied: true, ..settings };
+    assert_eq!(scrubbed("phone\n287-555-0142\n7911123456\n", &implied), [["+12875550142"]]);
 }
 
 #[test]
@@ -132,10 +86,7 @@ fn unusable_lists_point_to_the_local_filter() {
     for text in [format!("{md5}\n"), format!("md5\n{md5}\n")] {
         assert!(error(text, &options(&[EMAIL])).contains("scrub --suppress"));
     }
-    let lines = read(
-        format!("email\n{md5}\n*@example.com\n").as_bytes(),
-        &[EMAIL],
-    );
+    let lines = read(format!("email\n{md5}\n*@example.com\n").as_bytes(), &[EMAIL]);
     let points = |line: &Line| matches!(line, Line::Rejected(row) if row.message.contains("scrub --suppress"));
     assert!(lines.len() == 2 && lines.iter().all(points), "{lines:?}");
 }
@@ -143,10 +94,7 @@ fn unusable_lists_point_to_the_local_filter() {
 #[test]
 fn dialing_code_column_is_the_country() {
     let text = "phone_code,phone_number\n44,2079460123\n";
-    assert_eq!(
-        opted_out(text, &mapping(PHONE, "region = 'US'")),
-        ["+442079460123"]
-    );
+    assert_eq!(opted_out(text, &mapping(PHONE, "region = 'US'")), ["+442079460123"]);
 }
 
 #[test]
@@ -163,11 +111,7 @@ fn dialer_columns_are_not_mistaken_for_the_person_or_the_choice() {
 
 #[test]
 fn scrub_for_calls_reads_labeled_numbers_in_any_column() {
-    for cell in [
-        "202-555-0102 x12",
-        "(202) 555-0102 (cell)",
-        "202-555-0103 / 202-555-0102",
-    ] {
+    for cell in ["202-555-0102 x12", "(202) 555-0102 (cell)", "202-555-0103 / 202-555-0102"] {
         let text = format!("Phone,Other\n+12025550101,{cell}\n");
         let checked = scrubbed(&text, &mapping(PHONE, "region = 'US'"));
         assert!(checked[0].contains(&"+12025550102".to_owned()), "{cell}");
@@ -177,11 +121,7 @@ fn scrub_for_calls_reads_labeled_numbers_in_any_column() {
     assert_eq!(scrubbed(others, &options(&[PHONE])).len(), 1);
     assert!(scrubbed("Phone,Home\n+12025550101,2025550102\n", &options(&[PHONE])).is_empty());
     assert_eq!(
-        scrubbed(
-            "Phone,Seen\n+12025550101,2026-03-02 09:14\n",
-            &options(&[PHONE])
-        )
-        .len(),
+        scrubbed("Phone,Seen\n+12025550101,2026-03-02 09:14\n", &options(&[PHONE])).len(),
         1
     );
 }
@@ -227,9 +167,7 @@ fn invalid_identifier_of_the_channel_is_missed() {
     ] {
         let mapping = mapping(purpose, "region = 'US'\ncolumns = { id = 'account' }");
         let (lines, _) = examine(input(format!("id,email,phone\n7,{row}\n")), &mapping);
-        let Line::Row(_, _, remarks) = &lines[0] else {
-            panic!("{lines:?}")
-        };
+        let Line::Row(_, _, remarks) = &lines[0] else { panic!("{lines:?}") };
         assert_eq!(
             matches!(remarks[..], [Remark::MissedIdentifier(_)]),
             is_missed,

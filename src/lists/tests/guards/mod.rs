@@ -19,10 +19,7 @@ fn outcome(text: &str, mapping: &Mapping) -> (String, String) {
         _ => None,
     };
     let describe = |question: &Question| format!("{question}\n{}\n", question.flags().join("\n"));
-    (
-        lines.iter().filter_map(initial).collect(),
-        questions.iter().map(describe).collect(),
-    )
+    (lines.iter().filter_map(initial).collect(), questions.iter().map(describe).collect())
 }
 
 #[track_caller]
@@ -36,26 +33,15 @@ fn assert_asks(text: &str, mapping: &Mapping, imported: &str, parts: &[&str]) {
 
 #[track_caller]
 fn assert_silent(text: &str, mapping: &Mapping, imported: &str) {
-    assert_eq!(
-        outcome(text, mapping),
-        (imported.to_owned(), String::new()),
-        "{text}"
-    );
+    assert_eq!(outcome(text, mapping), (imported.to_owned(), String::new()), "{text}");
 }
 
 fn with_rules(purpose: &str, rules: &[&str]) -> Mapping {
     let mut mapping = options(&[purpose]);
-    mapping.set_rules(
-        rules
-            .iter()
-            .map(|rule| Rule::opted_out_if(rule).unwrap())
-            .collect(),
-    );
+    mapping.set_rules(rules.iter().map(|rule| Rule::opted_out_if(rule).unwrap()).collect());
     mapping
 }
 
 fn scrub_question(text: &str, mapping: &Mapping) -> Option<String> {
-    ScrubReader::open(input(text), mapping)
-        .err()
-        .map(|error| error.to_string())
+    ScrubReader::open(input(text), mapping).err().map(|error| error.to_string())
 }

@@ -6,14 +6,8 @@ use super::*;
 fn opt_out_is_skipped_only_for_a_later_opt_in_to_the_same_list() {
     for (other, expected) in [
         ("subscribe,2026-03-03 09:00,news", Some(Remark::Superseded)),
-        (
-            "subscribe,2026-03-03 09:00,offers",
-            Some(Remark::Contradicted),
-        ),
-        (
-            "subscribe,2026-03-02 09:00,news",
-            Some(Remark::Contradicted),
-        ),
+        ("subscribe,2026-03-03 09:00,offers", Some(Remark::Contradicted)),
+        ("subscribe,2026-03-02 09:00,news", Some(Remark::Contradicted)),
         ("subscribe,2026-03-02,news", Some(Remark::Contradicted)),
         ("subscribe,,news", Some(Remark::Contradicted)),
         ("subscribe,2026-03-01 09:00,news", None),
@@ -26,10 +20,7 @@ fn opt_out_is_skipped_only_for_a_later_opt_in_to_the_same_list() {
         assert_eq!(first_remark(&text), expected, "{other}");
     }
     for text in [
-        list(
-            "unsubscribed_at,resubscribed_at",
-            &["2026-03-02,2026-04-02"],
-        ),
+        list("unsubscribed_at,resubscribed_at", &["2026-03-02,2026-04-02"]),
         list("unsubscribed_at,status", &["2026-03-02,subscribed"]),
         list("unsub,created", &["1,2026-03-02", "0,2026-04-02"]).replace("b@", "a@"),
     ] {
@@ -48,10 +39,7 @@ fn first_remark(text: &str) -> Option<Remark> {
 #[test]
 fn footer_is_skipped_unless_it_may_have_a_person() {
     for (footer, is_skipped) in [
-        (
-            "\nContacts\nCopyright 2000-2026 Example\nRun on 2026-03-02 08:15\n",
-            true,
-        ),
+        ("\nContacts\nCopyright 2000-2026 Example\nRun on 2026-03-02 08:15\n", true),
         ("Grand Total,1\n", true),
         ("(1 row)", true),
         (",\nNur für den internen Gebrauch,\n", true),
@@ -75,30 +63,18 @@ fn merged_cell_applies_to_each_of_its_rows() {
     let (sheet, format) = (book.add_worksheet(), rust_xlsxwriter::Format::new());
     sheet.merge_range(0, 0, 0, 1, "Members", &format).unwrap();
     sheet.write_row(1, 0, ["email", "Do Not Email"]).unwrap();
-    sheet
-        .write_column(2, 0, ["a@example.com", "b@example.com", "c@example.com"])
-        .unwrap();
+    sheet.write_column(2, 0, ["a@example.com", "b@example.com", "c@example.com"]).unwrap();
     sheet.merge_range(2, 1, 3, 1, "yes", &format).unwrap();
-    assert_eq!(
-        initials(book.save_to_buffer().unwrap(), &options(&[EMAIL])),
-        "ab"
-    );
+    assert_eq!(initials(book.save_to_buffer().unwrap(), &options(&[EMAIL])), "ab");
 }
 
 #[test]
 fn account_id_is_not_a_footer() {
     let mapping = mapping("sale", "columns = { login = 'account' }");
-    for (last, expected) in [
-        ("\nAda,", "7A"),
-        ("\nAB 12,", "7A"),
-        ("grand,3", "7g"),
-        ("(1 row)", "7"),
-    ] {
-        assert_eq!(
-            initials(format!("login,orders\n7,2\n{last}\n"), &mapping),
-            expected,
-            "{last}"
-        );
+    for (last, expected) in
+        [("\nAda,", "7A"), ("\nAB 12,", "7A"), ("grand,3", "7g"), ("(1 row)", "7")]
+    {
+        assert_eq!(initials(format!("login,orders\n7,2\n{last}\n"), &mapping), expected, "{last}");
     }
 }
 
@@ -113,26 +89,17 @@ fn scrub_counts_footer_lines() {
 #[test]
 fn limit_on_opt_ins_is_reported() {
     for (people, is_reported) in [(999, false), (1_001, true)] {
-        let rows: Vec<_> = (0..people)
-            .map(|n| format!("p{n}@example.com,subscribed"))
-            .collect();
-        let table = open(
-            format!("email,status\n{}", rows.join("\n")),
-            &options(&[EMAIL]),
-        );
-        assert_eq!(
-            table.unwrap().notes().concat().contains("only the opt-ins"),
-            is_reported
-        );
+        let rows: Vec<_> = (0..people).map(|n| format!("p{n}@example.com,subscribed")).collect();
+        let table = open(format!("email,status\n{}", rows.join("\n")), &options(&[EMAIL]));
+        assert_eq!(table.unwrap().notes().concat().contains("only the opt-ins"), is_reported);
     }
 }
 
 #[test]
 fn unconfirmed_signup_does_not_supersede_an_opt_out() {
-    for (column, no, yes) in [
-        ("confirmed", "false", "true"),
-        ("double_opt_in", "pending", "confirmed"),
-    ] {
+    for (column, no, yes) in
+        [("confirmed", "false", "true"), ("double_opt_in", "pending", "confirmed")]
+    {
         for (value, expected) in [(no, "a"), (yes, "")] {
             let text = format!(
                 "email,event,timestamp,{column}\na@example.com,unsubscribe,2026-03-02,\n\

@@ -9,16 +9,8 @@ fn skipped_row_with_a_hint_is_held_back() {
     for (column, value, answer) in [
         ("Stage", "Do Not Contact", "Do Not Contact"),
         ("Tags", "\"vip, unsubscribed\"", "unsubscribed"),
-        (
-            "Labels",
-            "\"[\"\"vip\"\",\"\"do_not_email\"\"]\"",
-            "do_not_email",
-        ),
-        (
-            "Notes",
-            "asked us to remove me; polite",
-            "asked us to remove me",
-        ),
+        ("Labels", "\"[\"\"vip\"\",\"\"do_not_email\"\"]\"", "do_not_email"),
+        ("Notes", "asked us to remove me; polite", "asked us to remove me"),
         ("Last Name", "Smith (DNC)", "Smith (DNC)"),
         ("Phase", "Nicht kontaktieren", "Nicht kontaktieren"),
         ("DND", "true", "true"),
@@ -32,11 +24,7 @@ fn skipped_row_with_a_hint_is_held_back() {
             "c",
             &["suggests an opt-out", &format!("{column}={answer}")],
         );
-        assert_silent(
-            &text,
-            &with_rules(EMAIL, &[&format!("{column}={answer}")]),
-            "ac",
-        );
+        assert_silent(&text, &with_rules(EMAIL, &[&format!("{column}={answer}")]), "ac");
         assert_silent(
             &text,
             &mapping(EMAIL, &format!("columns = {{ '{column}' = 'ignore' }}")),
@@ -54,10 +42,7 @@ fn skipped_row_with_a_hint_is_held_back() {
         ("SMS DND", "true"),
         ("VIP", "true"),
     ] {
-        let text = list(
-            &format!("Unsubscribed,{column}"),
-            &[&format!("false,{value}"), "true,"],
-        );
+        let text = list(&format!("Unsubscribed,{column}"), &[&format!("false,{value}"), "true,"]);
         assert_silent(&text, &options(&[EMAIL]), "b");
     }
 }
@@ -74,26 +59,12 @@ fn varying_flag_holds_back_a_list_of_unknown_contents() {
         &["ndiyo", "hapana", "ndiyo", "ndiyo"],
     ] {
         let text = list("Zgoda", values);
-        assert_asks(
-            &text,
-            &options(&[EMAIL]),
-            "",
-            &["every row", "--opted-out-if", "--all-rows"],
-        );
+        assert_asks(&text, &options(&[EMAIL]), "", &["every row", "--opted-out-if", "--all-rows"]);
         let all = &"abcd"[..values.len()];
         assert_silent(&text, &mapping(EMAIL, "all_rows = true"), all);
-        assert_silent(
-            &format!("Unsubscribed contacts\n{text}"),
-            &options(&[EMAIL]),
-            all,
-        );
+        assert_silent(&format!("Unsubscribed contacts\n{text}"), &options(&[EMAIL]), all);
     }
-    assert_asks(
-        &list("DND", &["no", "no"]),
-        &options(&[EMAIL]),
-        "",
-        &["`DND`"],
-    );
+    assert_asks(&list("DND", &["no", "no"]), &options(&[EMAIL]), "", &["`DND`"]);
     for (header, rows) in [
         ("VIP,reason", &["yes,too many", "no,moved"][..]),
         ("VIP,status", &["yes,unsubscribed", "no,unsubscribed"]),
@@ -104,11 +75,7 @@ fn varying_flag_holds_back_a_list_of_unknown_contents() {
         ("Orders", &["0", "1", "2"]),
         ("Notes", &["asked to unsubscribe", ""]),
     ] {
-        assert_silent(
-            &list(header, rows),
-            &options(&[EMAIL]),
-            &"abcd"[..rows.len()],
-        );
+        assert_silent(&list(header, rows), &options(&[EMAIL]), &"abcd"[..rows.len()]);
     }
 }
 
@@ -122,10 +89,7 @@ fn stream_is_examined_beyond_its_beginning() {
     let (lines, questions) = examine(Input::stream(Cursor::new(text)), &options(&[EMAIL]));
     assert_eq!(questions[0].column(), Some("zork"));
     assert_eq!(lines.last(), Some(&Line::Remark(8_001, Remark::Held)));
-    let text = format!(
-        "email,unsubscribed,stage\n{}a@example.com,no,DNC\n",
-        rows("no,new")
-    );
+    let text = format!("email,unsubscribed,stage\n{}a@example.com,no,DNC\n", rows("no,new"));
     let (_, questions) = examine(Input::stream(Cursor::new(text)), &options(&[EMAIL]));
     assert_eq!(questions[0].column(), Some("stage"));
 }
@@ -147,23 +111,11 @@ fn all_questions_are_asked_at_once_and_certain_rows_are_imported() {
         panic!("{lines:?}");
     };
     // March is the reading that revokes no consent wrongly.
-    assert!(
-        row.expressed_at
-            .unwrap()
-            .to_string()
-            .starts_with("2026-03-05")
-    );
+    assert!(row.expressed_at.unwrap().to_string().starts_with("2026-03-05"));
 
-    let text = list(
-        "active_subscription,email_disabled",
-        &["false,true", "false,false", "true,false"],
-    );
-    assert_asks(
-        &text,
-        &options(&[EMAIL]),
-        "a",
-        &["active_subscription=", "email_disabled=true"],
-    );
+    let text =
+        list("active_subscription,email_disabled", &["false,true", "false,false", "true,false"]);
+    assert_asks(&text, &options(&[EMAIL]), "a", &["active_subscription=", "email_disabled=true"]);
     assert_silent(&text, &with_rules(EMAIL, &["email_disabled=true"]), "a");
 }
 
@@ -174,20 +126,10 @@ fn uncertain_inference_never_overrides_an_explicit_rule() {
         &["46083.4,Do Not Allow", "46084.4,Allow"],
     );
     assert_silent(&text, &options(&[EMAIL]), "a");
-    let text = list(
-        "tier,Opt-out form sent on",
-        &["gone,2026-03-02", "here,2026-03-02"],
-    );
-    assert_asks(
-        &text,
-        &with_rules(EMAIL, &["tier=gone"]),
-        "a",
-        &["`Opt-out form sent on`"],
-    );
-    let text = list(
-        "status,Opt-out form sent on",
-        &["unsubscribed,2026-03-02", "subscribed,2026-03-02"],
-    );
+    let text = list("tier,Opt-out form sent on", &["gone,2026-03-02", "here,2026-03-02"]);
+    assert_asks(&text, &with_rules(EMAIL, &["tier=gone"]), "a", &["`Opt-out form sent on`"]);
+    let text =
+        list("status,Opt-out form sent on", &["unsubscribed,2026-03-02", "subscribed,2026-03-02"]);
     assert_asks(&text, &options(&[EMAIL]), "a", &["`Opt-out form sent on`"]);
 }
 
@@ -199,21 +141,15 @@ fn line_that_is_sent_as_two_rows_counts_once() {
         kept_consent,
         ..Default::default()
     };
-    for (line, changed, kept) in [
-        (2, true, false),
-        (2, true, false),
-        (3, true, true),
-        (4, false, false),
-    ] {
+    for (line, changed, kept) in
+        [(2, true, false), (2, true, false), (3, true, true), (4, false, false)]
+    {
         tally.add(line, &result(changed, kept));
     }
     assert_eq!((tally.new, tally.changed, tally.unchanged), (1, 2, 1));
     assert_eq!(
         tally.remarks(),
-        [
-            "1 unchanged: already opted out",
-            "1 row kept a newer consent (line 3)"
-        ]
+        ["1 unchanged: already opted out", "1 row kept a newer consent (line 3)"]
     );
 }
 
@@ -221,19 +157,9 @@ fn line_that_is_sent_as_two_rows_counts_once() {
 fn answer_about_a_tag_leaves_other_questions_open() {
     let text = list(
         "status,Tags",
-        &[
-            "subscribed,Do Not Contact",
-            "unsubscribed,",
-            "paused,",
-            "subscribed,",
-        ],
+        &["subscribed,Do Not Contact", "unsubscribed,", "paused,", "subscribed,"],
     );
-    assert_asks(
-        &text,
-        &with_rules(EMAIL, &["Tags=Do Not Contact"]),
-        "ab",
-        &["`paused`"],
-    );
+    assert_asks(&text, &with_rules(EMAIL, &["Tags=Do Not Contact"]), "ab", &["`paused`"]);
 }
 
 #[test]
@@ -241,10 +167,7 @@ fn weak_evidence_does_not_make_a_suppression_list() {
     let texts = [
         list("Lupa,Signup reason", &["yes,friend", "no,offer"]),
         list("Lupa,unsubscribe_id", &["yes,k1", "no,k2"]),
-        format!(
-            "Subscribed and unsubscribed contacts\n{}",
-            list("Lupa", &["yes", "no"])
-        ),
+        format!("Subscribed and unsubscribed contacts\n{}", list("Lupa", &["yes", "no"])),
         list("Lupa", &["ndiyo", "", "ndiyo"]),
     ];
     for text in texts {
@@ -268,31 +191,14 @@ fn request_in_a_longer_note_is_found() {
 
 #[test]
 fn name_that_reverses_a_consent_word_is_not_a_consent() {
-    for name in [
-        "Werbewiderspruch",
-        "Werbeverbot",
-        "Newsletterabmeldung",
-        "MARKETINGOPTOUT",
-    ] {
+    for name in ["Werbewiderspruch", "Werbeverbot", "Newsletterabmeldung", "MARKETINGOPTOUT"] {
         assert_silent(&list(name, &["ja", "nein"]), &options(&[EMAIL]), "a");
     }
     for name in ["Not Opted Out", "Werbeblockade", "consentrevoked"] {
-        assert_asks(
-            &list(name, &["ja", "nein"]),
-            &options(&[EMAIL]),
-            "",
-            &[name],
-        );
+        assert_asks(&list(name, &["ja", "nein"]), &options(&[EMAIL]), "", &[name]);
     }
-    for name in [
-        "Ne pas contacter",
-        "Marketing Objection",
-        "Einwilligung widerrufen",
-    ] {
-        let text = list(
-            &format!("status,{name}"),
-            &["subscribed,oui", "unsubscribed,non"],
-        );
+    for name in ["Ne pas contacter", "Marketing Objection", "Einwilligung widerrufen"] {
+        let text = list(&format!("status,{name}"), &["subscribed,oui", "unsubscribed,non"]);
         assert_asks(&text, &options(&[EMAIL]), "b", &[name]);
     }
 }
@@ -300,28 +206,14 @@ fn name_that_reverses_a_consent_word_is_not_a_consent() {
 #[test]
 fn list_of_everyone_is_not_opted_out_by_default() {
     for (text, imported) in [
-        (
-            list(
-                "Email Status,Stage",
-                &["Verified,Do Not Contact", "Verified,Cold"],
-            ),
-            "a",
-        ),
+        (list("Email Status,Stage", &["Verified,Do Not Contact", "Verified,Cold"]), "a"),
         (list("Newsletter", &["×", "○"]), ""),
         (list("Newsletter", &["-", "+"]), ""),
     ] {
         assert_asks(&text, &options(&[EMAIL]), imported, &["every row"]);
     }
-    let text = list(
-        "Purpose Name,Status",
-        &["Email Marketing,ACTIVE", "Analytics,WITHDRAWN"],
-    );
-    assert_asks(
-        &text,
-        &options(&[EMAIL]),
-        "",
-        &["--only-if 'Purpose Name=Email Marketing'"],
-    );
+    let text = list("Purpose Name,Status", &["Email Marketing,ACTIVE", "Analytics,WITHDRAWN"]);
+    assert_asks(&text, &options(&[EMAIL]), "", &["--only-if 'Purpose Name=Email Marketing'"]);
 }
 
 #[test]
@@ -332,27 +224,15 @@ fn flag_in_a_nested_array_is_read_by_its_channel() {
                 {{"channel": "{first}", "subscribed": false}}, {{"channel": "{second}", "subscribed": true}}]}}"#
         )
     };
-    let text = format!(
-        "[{}, {}]",
-        person("a", "email", "sms"),
-        person("b", "sms", "email")
-    );
+    let text = format!("[{}, {}]", person("a", "email", "sms"), person("b", "sms", "email"));
     assert_silent(&text, &options(&[EMAIL]), "a");
 }
 
 #[test]
 fn saved_answer_asks_about_new_opt_out_values() {
     for (rule, first, later) in [
-        (
-            "status=unsubscribed",
-            ["unsubscribed", "cleaned"],
-            ["complained", "cleaned", "paused"],
-        ),
-        (
-            "status=STOP",
-            ["STOP", "Thanks!"],
-            ["QUIT", "Thanks!", "Hello"],
-        ),
+        ("status=unsubscribed", ["unsubscribed", "cleaned"], ["complained", "cleaned", "paused"]),
+        ("status=STOP", ["STOP", "Thanks!"], ["QUIT", "Thanks!", "Hello"]),
         ("status=1,2", ["2", "0"], ["3", "0", ""]),
         ("status=true", ["true", "false"], ["Yes", "false", "0"]),
     ] {
@@ -368,10 +248,7 @@ fn saved_answer_asks_about_new_opt_out_values() {
 #[test]
 fn different_header_in_the_middle_is_rejected() {
     let text = b"email,unsubscribed\na@example.com,true\nemail,subscribed\nb@example.com,false\n";
-    assert_eq!(
-        rejections(&read(text, &[EMAIL])),
-        [(3, "ROW_WITHOUT_IDENTIFIER")]
-    );
+    assert_eq!(rejections(&read(text, &[EMAIL])), [(3, "ROW_WITHOUT_IDENTIFIER")]);
 }
 
 #[test]
@@ -383,47 +260,22 @@ fn hint_is_an_opt_out_under_every_answer_about_a_whole_list() {
 #[test]
 fn status_of_another_kind_raises_a_question() {
     for (text, imported) in [
-        (
-            list("Status", &["Completed", "Active", "Unsubscribed"]),
-            "c",
-        ),
-        (
-            list("Situação", &["Ativo", "Descadastrado", "Pendente"]),
-            "",
-        ),
+        (list("Status", &["Completed", "Active", "Unsubscribed"]), "c"),
+        (list("Situação", &["Ativo", "Descadastrado", "Pendente"]), ""),
         (list("Статус", &["Подписан", "Отписался"]), ""),
     ] {
         assert_asks(&text, &options(&[EMAIL]), imported, &["every row"]);
     }
-    assert_silent(
-        &list("Status", &["Completed", "Processing"]),
-        &options(&[EMAIL]),
-        "ab",
-    );
-    assert_silent(
-        &list("Added By", &["ann", "bob", "ann", "bob"]),
-        &options(&[EMAIL]),
-        "abcd",
-    );
+    assert_silent(&list("Status", &["Completed", "Processing"]), &options(&[EMAIL]), "ab");
+    assert_silent(&list("Added By", &["ann", "bob", "ann", "bob"]), &options(&[EMAIL]), "abcd");
 }
 
 #[test]
 fn complaints_select_rows_however_many_there_are() {
-    let text = list(
-        "status,Complaints",
-        &["subscribed,1", "subscribed,2", "subscribed,0"],
-    );
+    let text = list("status,Complaints", &["subscribed,1", "subscribed,2", "subscribed,0"]);
     assert_silent(&text, &options(&[EMAIL]), "ab");
-    let text = list(
-        "Complained",
-        &["true", "false", "false", "false", "false", "false"],
-    );
-    assert_asks(
-        &text,
-        &options(&[EMAIL]),
-        "a",
-        &["every row", "Complained=true"],
-    );
+    let text = list("Complained", &["true", "false", "false", "false", "false", "false"]);
+    assert_asks(&text, &options(&[EMAIL]), "a", &["every row", "Complained=true"]);
 }
 
 #[test]
@@ -438,34 +290,18 @@ fn status_deep_in_an_array_is_read() {
 
 #[test]
 fn guards_leave_clear_lists_alone() {
-    for name in [
-        "Do Not Process",
-        "Do not contact via email",
-        "Opt Out Checked",
-    ] {
-        let text = list(
-            &format!("status,{name}"),
-            &["subscribed,yes", "subscribed,no"],
-        );
+    for name in ["Do Not Process", "Do not contact via email", "Opt Out Checked"] {
+        let text = list(&format!("status,{name}"), &["subscribed,yes", "subscribed,no"]);
         assert_silent(&text, &options(&[EMAIL]), "a");
     }
-    let text = list(
-        "Membership Status,Gift Aid,Do Not Email",
-        &["Current,no,yes", "Grace,yes,no"],
-    );
+    let text = list("Membership Status,Gift Aid,Do Not Email", &["Current,no,yes", "Grace,yes,no"]);
     assert_silent(&text, &options(&[EMAIL]), "a");
     for name in ["Consentimiento", "Newsletteranmeldung"] {
         assert_silent(&list(name, &["no", "yes"]), &options(&[EMAIL]), "a");
     }
-    let text = list(
-        "Email Status,Weekly Digest",
-        &["unsubscribed,subscribed", ",subscribed"],
-    );
+    let text = list("Email Status,Weekly Digest", &["unsubscribed,subscribed", ",subscribed"]);
     assert_silent(&text, &options(&[EMAIL]), "a");
-    let text = list(
-        "source,company",
-        &["unsubscribe link,Fire Suppression Inc", "phone call,"],
-    );
+    let text = list("source,company", &["unsubscribe link,Fire Suppression Inc", "phone call,"]);
     assert_silent(&text, &options(&[EMAIL]), "ab");
     let text = list("Do Not Sell,channel", &["yes,email", "yes,web form"]);
     assert_silent(&text, &options(&["sale"]), "ab");

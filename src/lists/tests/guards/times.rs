@@ -8,29 +8,14 @@ fn unread_dates_are_offered() {
         let table = open(list(header, &[value]), &mapping(EMAIL, settings)).unwrap();
         table.date_question().is_some()
     };
-    for (header, value) in [
-        ("Date", "1/7/2026"),
-        ("Quand", "1/7/2026"),
-        ("left_at", "1740906842"),
-    ] {
+    for (header, value) in [("Date", "1/7/2026"), ("Quand", "1/7/2026"), ("left_at", "1740906842")]
+    {
         assert!(offered(header, value, ""), "{header}");
-        assert!(!offered(
-            header,
-            value,
-            &format!("time_column = '{header}'")
-        ));
-        assert!(!offered(
-            header,
-            value,
-            &format!("columns = {{ {header} = 'ignore' }}")
-        ));
+        assert!(!offered(header, value, &format!("time_column = '{header}'")));
+        assert!(!offered(header, value, &format!("columns = {{ {header} = 'ignore' }}")));
     }
     assert!(offered("Date", "15 sty 2026", ""));
-    for (header, value) in [
-        ("Birthday", "1990-07-01"),
-        ("ZIP", "45718"),
-        ("Date", "1900-01-01"),
-    ] {
+    for (header, value) in [("Birthday", "1990-07-01"), ("ZIP", "45718"), ("Date", "1900-01-01")] {
         assert!(!offered(header, value, ""), "{header}");
     }
 }
@@ -52,10 +37,7 @@ fn placeholder_dates_are_empty() {
     ] {
         let text = list(
             "status,unsubscribed_at",
-            &[
-                &format!("subscribed,{date}"),
-                &format!("unsubscribed,{date}"),
-            ],
+            &[&format!("subscribed,{date}"), &format!("unsubscribed,{date}")],
         );
         let lines = read(text.as_bytes(), &[EMAIL]);
         assert!(
@@ -78,39 +60,27 @@ fn end_of_time_is_a_date_in_an_expiry_column() {
 #[test]
 fn unsubscribe_time_does_not_date_another_choice() {
     let text = list("Unsubscribed At,Do Not Sell", &["2026-01-01,yes"]);
-    let time_column = |purpose| {
-        open(&text, &options(&[purpose]))
-            .unwrap()
-            .mapping()
-            .time_column
-            .clone()
-    };
+    let time_column =
+        |purpose| open(&text, &options(&[purpose])).unwrap().mapping().time_column.clone();
     assert!(time_column("sale").is_none() && time_column(EMAIL).is_some());
 }
 
 #[test]
 fn latest_opt_out_time_of_a_row_counts() {
-    let text = list(
-        "unsubscribed_at,complained_at",
-        &["2026-01-05,2026-07-01", "2026-07-01,2026-01-05"],
-    );
+    let text =
+        list("unsubscribed_at,complained_at", &["2026-01-05,2026-07-01", "2026-07-01,2026-01-05"]);
     for line in read(text.as_bytes(), &[EMAIL]) {
         let is_july = |row: &refrain_proto::v1::ImportRow| {
             row.expressed_at.unwrap().to_string().starts_with("2026-07")
         };
-        assert!(
-            matches!(&line, Line::Row(_, row, _) if is_july(row)),
-            "{line:?}"
-        );
+        assert!(matches!(&line, Line::Row(_, row, _) if is_july(row)), "{line:?}");
     }
 }
 
 #[test]
 fn general_opt_out_date_belongs_to_the_only_flag() {
-    let table = open(
-        "phone,SMS Opt Out,Opt Out Date\n+12025550101,yes,2024-01-01\n",
-        &options(&[SMS]),
-    );
+    let table =
+        open("phone,SMS Opt Out,Opt Out Date\n+12025550101,yes,2024-01-01\n", &options(&[SMS]));
     assert!(table.unwrap().mapping().time_column.is_some());
 }
 
@@ -132,11 +102,7 @@ fn only_dates_of_the_opt_out_are_read_or_suggested() {
         ("created", "1740906842", Some(0)),
         ("created,updated", "@,@", Some(1)),
         ("event,timestamp", "unsubscribe,@", Some(1)),
-        (
-            "Status,Date Added,Date Status Changed",
-            "unsubscribed,@,@",
-            Some(2),
-        ),
+        ("Status,Date Added,Date Status Changed", "unsubscribed,@,@", Some(2)),
         ("Email Opt Out,SMS Opt Out Date", "yes,@", None),
         ("subscribed,created_at,updated_at", "false,@,@", None),
         ("status,Last Visit,Utworzono", "unsubscribed,@,@", None),
@@ -146,21 +112,14 @@ fn only_dates_of_the_opt_out_are_read_or_suggested() {
         ("plan,created_at", "pro,@", None),
         ("consented_at", "@", None),
         ("Consent,Consent Timestamp", "no,@", None),
-        (
-            "Consent,Consent Timestamp,Suppressed",
-            "unsubscribed,@,yes",
-            None,
-        ),
+        ("Consent,Consent Timestamp,Suppressed", "unsubscribed,@,yes", None),
         ("created_at,last_login", "@,@", None),
     ] {
         let text = list(header, &[&row.replace('@', "2026-03-02")]);
         let table = open(text, &options(&[EMAIL])).unwrap();
         let expected = expected.and_then(|index| header.split(',').nth(index));
         assert_eq!(
-            (
-                table.mapping().time_column.as_deref(),
-                table.date_question()
-            ),
+            (table.mapping().time_column.as_deref(), table.date_question()),
             (expected, None),
             "{header}"
         );

@@ -43,14 +43,8 @@ fn new_node_backfills_missing_bundles() {
     assert_missing(journal.read(1, 10, 100).unwrap_err());
     assert_missing(journal.root_at(300).unwrap_err());
     assert_missing(journal.bundle(3).unwrap_err());
-    assert_eq!(
-        journal.root_at(2 * WIDTH).unwrap(),
-        leader.root_at(2 * WIDTH).unwrap()
-    );
-    assert_eq!(
-        journal.read(5 * WIDTH + 1, size, 1 << 20).unwrap().len(),
-        30
-    );
+    assert_eq!(journal.root_at(2 * WIDTH).unwrap(), leader.root_at(2 * WIDTH).unwrap());
+    assert_eq!(journal.read(5 * WIDTH + 1, size, 1 << 20).unwrap().len(), 30);
 
     // The node continues to apply events during the backfill.
     fill(&journal, size + 300);
@@ -92,10 +86,7 @@ fn backfill_is_durable_after_last_bundle() {
     assert_matches_reference(&open(&disk, &frontier).unwrap(), &disk, 4 * WIDTH + 1);
     // Once the backfill has completed, a missing bundle is reported as damage.
     disk.remove(&path::entries(2)).unwrap();
-    assert!(matches!(
-        open(&disk, &frontier),
-        Err(JournalError::Damaged(_))
-    ));
+    assert!(matches!(open(&disk, &frontier), Err(JournalError::Damaged(_))));
 }
 
 #[test]
@@ -121,10 +112,7 @@ fn tampered_bundles_are_rejected() {
     let (disk, journal) = installed(&leader);
     let before = disk.paths();
     let (entries, evidence) = leader.bundle(0).unwrap();
-    assert!(
-        !evidence.is_empty(),
-        "this test requires a bundle with evidence"
-    );
+    assert!(!evidence.is_empty(), "this test requires a bundle with evidence");
     let (other_entries, other_evidence) = leader.bundle(1).unwrap();
     assert!(other_evidence.is_empty());
     let flipped = |bytes: &Bytes, at: usize| {
@@ -142,11 +130,8 @@ fn tampered_bundles_are_rejected() {
         (entries.clone(), longer(&evidence)),
         (entries.clone(), evidence.slice(1..)),
     ];
-    tampered.extend(
-        (0..entries.len())
-            .step_by(29)
-            .map(|at| (flipped(&entries, at), evidence.clone())),
-    );
+    tampered
+        .extend((0..entries.len()).step_by(29).map(|at| (flipped(&entries, at), evidence.clone())));
     tampered.extend((0..evidence.len()).map(|at| (entries.clone(), flipped(&evidence, at))));
     for (entries, evidence) in tampered {
         let error = journal.backfill(0, entries, evidence).unwrap_err();
@@ -155,12 +140,7 @@ fn tampered_bundles_are_rejected() {
     // Evidence is rejected for a bundle that should have none.
     let (one, _) = leader.bundle(1).unwrap();
     assert!(journal.backfill(1, one, evidence.clone()).is_err());
-    assert!(
-        journal
-            .backfill(2, entries.clone(), evidence.clone())
-            .is_err(),
-        "no such bundle"
-    );
+    assert!(journal.backfill(2, entries.clone(), evidence.clone()).is_err(), "no such bundle");
     assert!(journal.bundle(2).is_err());
     assert_eq!(disk.paths(), before);
     assert_eq!(journal.missing_bundles(10), [1, 0]);
@@ -210,9 +190,7 @@ fn snapshot_that_does_not_extend_journal_is_rejected() {
     assert_diverged(&other, &leader);
     let (_, other) = new_journal(0);
     for revision in 1..=WIDTH {
-        other
-            .append(&leaf(revision), Some(b"other evidence"))
-            .unwrap();
+        other.append(&leaf(revision), Some(b"other evidence")).unwrap();
     }
     assert_diverged(&other, &leader);
     leader.install(&leader.frontier()).unwrap();

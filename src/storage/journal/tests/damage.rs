@@ -50,13 +50,7 @@ fn prepared(frontier: u64, size: u64) -> (MemoryFiles, JournalFrontier) {
 fn files_below(disk: &MemoryFiles, frontier: &JournalFrontier) -> Vec<PathBuf> {
     let bundles = frontier.size() / WIDTH;
     let beyond: Vec<PathBuf> = (bundles..bundles + 10)
-        .flat_map(|bundle| {
-            [
-                path::entries(bundle),
-                path::tile(0, bundle),
-                path::evidence(bundle),
-            ]
-        })
+        .flat_map(|bundle| [path::entries(bundle), path::tile(0, bundle), path::evidence(bundle)])
         .collect();
     let mut paths = disk.paths();
     paths.retain(|path| !beyond.contains(path) && path != Path::new(path::CHECKSUM_FILE));
@@ -128,9 +122,7 @@ fn checksums_of_another_history_do_not_match() {
     let (_, frontier) = prepared(WIDTH, WIDTH);
     let (disk, other) = new_journal(0);
     for revision in 1..=WIDTH {
-        other
-            .append(b"other", evidence(revision).as_deref())
-            .unwrap();
+        other.append(b"other", evidence(revision).as_deref()).unwrap();
     }
     other.sync().unwrap();
     let error = open(&disk, &frontier).err().unwrap();
@@ -198,9 +190,7 @@ fn diverging_bundle_stops_replay() {
     let (disk, frontier) = prepared(WIDTH + 3, WIDTH + 3);
     let journal = open(&disk, &frontier).unwrap();
     for revision in journal.size() + 1..=size {
-        journal
-            .append(&other(revision), evidence(revision).as_deref())
-            .unwrap();
+        journal.append(&other(revision), evidence(revision).as_deref()).unwrap();
     }
     drop(journal);
 
@@ -225,9 +215,7 @@ fn diverging_bundle_stops_replay() {
 fn diverging_evidence_stops_replay() {
     let (disk, journal) = new_journal(0);
     for revision in 1..=WIDTH {
-        journal
-            .append(&leaf(revision), Some(b"other evidence"))
-            .unwrap();
+        journal.append(&leaf(revision), Some(b"other evidence")).unwrap();
     }
     drop(journal);
     let journal = open(&disk, &JournalFrontier::default()).unwrap();
@@ -267,9 +255,7 @@ fn damage_after_open_is_detected_on_read() {
 fn damage_found_by_any_read_is_remembered() {
     type Read = fn(&crate::journal::Journal) -> bool;
     let reads: [(_, Read); 4] = [
-        (path::entries(1), |journal| {
-            journal.read(300, 300, 0).is_ok()
-        }),
+        (path::entries(1), |journal| journal.read(300, 300, 0).is_ok()),
         (path::entries(1), |journal| journal.entries(300).is_ok()),
         (path::entries(1), |journal| journal.bundle(1).is_ok()),
         (path::tile(0, 1), |journal| journal.prove(300, 400).is_ok()),
@@ -293,10 +279,7 @@ fn lost_bundle_is_damage_and_not_refetched() {
     for path in [path::entries(0), path::tile(0, 0), path::evidence(0)] {
         disk.remove(&path).unwrap();
     }
-    assert!(matches!(
-        open(&disk, &frontier),
-        Err(JournalError::Damaged(_))
-    ));
+    assert!(matches!(open(&disk, &frontier), Err(JournalError::Damaged(_))));
     // Delete the completion file too. The lost bundle must still not be mistaken for a bundle that
     // was never fetched.
     disk.remove(Path::new(path::COMPLETION_FILE)).unwrap();

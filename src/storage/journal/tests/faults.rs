@@ -23,10 +23,7 @@ fn failed_write_stops_journal_until_reopened() {
         let error = journal.append(b"x", None).unwrap_err();
         assert!(matches!(error, JournalError::Stopped(_)), "{error}");
         assert!(journal.sync().is_err());
-        assert!(
-            !journal.read(1, 10, 1000).unwrap().is_empty(),
-            "reads must still succeed"
-        );
+        assert!(!journal.read(1, 10, 1000).unwrap().is_empty(), "reads must still succeed");
 
         disk.crash();
         let journal = open(&disk, &frontier).unwrap();
@@ -46,10 +43,7 @@ fn failed_sync_is_never_retried() {
         assert!(matches!(journal.sync(), Err(JournalError::Io(_))));
         disk.heal();
         assert!(matches!(journal.sync(), Err(JournalError::Stopped(_))));
-        assert!(matches!(
-            journal.append(b"x", None),
-            Err(JournalError::Stopped(_))
-        ));
+        assert!(matches!(journal.append(b"x", None), Err(JournalError::Stopped(_))));
 
         disk.crash();
         let journal = open(&disk, &JournalFrontier::default()).unwrap();
@@ -64,10 +58,7 @@ fn unreadable_disk_is_not_treated_as_empty() {
     let frontier = journal.sync().unwrap();
     disk.fail(|operation, _| (operation == Operation::Read).then_some(ErrorKind::Other));
     assert!(matches!(open(&disk, &frontier), Err(JournalError::Io(_))));
-    assert!(matches!(
-        open(&disk, &JournalFrontier::default()),
-        Err(JournalError::Io(_))
-    ));
+    assert!(matches!(open(&disk, &JournalFrontier::default()), Err(JournalError::Io(_))));
     disk.heal();
     open(&disk, &frontier).unwrap();
 }
@@ -78,10 +69,7 @@ fn io_error_conversion_preserves_message_and_kind() {
     let rejected = journal.append(&vec![0; 70_000], None).unwrap_err();
     let text = rejected.to_string();
     let error = std::io::Error::from(rejected);
-    assert_eq!(
-        (error.kind(), error.to_string()),
-        (ErrorKind::InvalidInput, text)
-    );
+    assert_eq!((error.kind(), error.to_string()), (ErrorKind::InvalidInput, text));
     let damaged = JournalError::damaged("journal/x", "the file is missing");
     assert_eq!(std::io::Error::from(damaged).kind(), ErrorKind::InvalidData);
 }

@@ -34,10 +34,7 @@ fn completion_file_matches_golden_bytes() {
         "f4ea9f42",
     );
     assert_eq!(hex::encode(completion::encode(&complete)), golden);
-    assert_eq!(
-        completion::decode(&hex::decode(golden).unwrap()).unwrap(),
-        complete
-    );
+    assert_eq!(completion::decode(&hex::decode(golden).unwrap()).unwrap(), complete);
 }
 
 #[test]
@@ -73,12 +70,7 @@ fn bundle_files_match_golden_bytes() {
     let frontier = journal.sync().unwrap();
     assert_eq!(
         read(&disk, Path::new(COMPLETION_FILE)),
-        concat!(
-            "52464a43",
-            "00000001",
-            "00000000000000000000000000000001",
-            "a409346f"
-        )
+        concat!("52464a43", "00000001", "00000000000000000000000000000001", "a409346f")
     );
     let golden = concat!(
         "52464a45",

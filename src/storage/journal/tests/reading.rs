@@ -20,30 +20,14 @@ fn ranges_are_readable_from_memory_and_disk() {
     let (disk, journal) = new_journal(size);
     let reopened = open(&disk, &journal.sync().unwrap()).unwrap();
     for journal in [&journal, &reopened] {
-        for (from, to) in [
-            (1, 1),
-            (1, 255),
-            (1, 256),
-            (255, 258),
-            (256, 256),
-            (257, size),
-        ] {
+        for (from, to) in [(1, 1), (1, 255), (1, 256), (255, 258), (256, 256), (257, size)] {
             let all: Vec<u64> = (from..=to).collect();
             assert_eq!(revisions(journal, from, to, usize::MAX), all);
         }
         assert_eq!(revisions(journal, 0, 2, usize::MAX), [1, 2]);
-        assert_eq!(
-            revisions(journal, size - 1, u64::MAX, usize::MAX),
-            [size - 1, size]
-        );
-        assert_eq!(
-            revisions(journal, size + 1, u64::MAX, usize::MAX),
-            Vec::<u64>::new()
-        );
-        assert_eq!(
-            revisions(journal, u64::MAX, u64::MAX, usize::MAX),
-            Vec::<u64>::new()
-        );
+        assert_eq!(revisions(journal, size - 1, u64::MAX, usize::MAX), [size - 1, size]);
+        assert_eq!(revisions(journal, size + 1, u64::MAX, usize::MAX), Vec::<u64>::new());
+        assert_eq!(revisions(journal, u64::MAX, u64::MAX, usize::MAX), Vec::<u64>::new());
         assert_eq!(revisions(journal, 5, 4, usize::MAX), Vec::<u64>::new());
     }
 }
@@ -57,10 +41,7 @@ fn page_is_bounded_and_never_empty() {
         let bytes: usize = page.iter().map(|revision| leaf(*revision).len() + 2).sum();
         assert!(bytes <= max_bytes || page.len() == 1, "{bytes} bytes");
         let next = leaf(page.last().unwrap() + 1).len() + 2;
-        assert!(
-            bytes + next > max_bytes,
-            "the next event would have fit in the page"
-        );
+        assert!(bytes + next > max_bytes, "the next event would have fit in the page");
     }
 }
 
@@ -81,13 +62,7 @@ fn leaf_size_limit_is_enforced() {
     let reopened = open(&disk, &journal.sync().unwrap()).unwrap();
     for journal in [journal, reopened] {
         let page = journal.read(WIDTH, WIDTH + 1, usize::MAX).unwrap();
-        assert_eq!(
-            page,
-            [
-                (WIDTH, Bytes::from(long.clone())),
-                (WIDTH + 1, Bytes::new())
-            ]
-        );
+        assert_eq!(page, [(WIDTH, Bytes::from(long.clone())), (WIDTH + 1, Bytes::new())]);
     }
 }
 
@@ -106,10 +81,7 @@ fn frontier_round_trips_at_any_size() {
 fn damaged_frontier_is_rejected() {
     use crate::envelope::Envelope;
 
-    let envelope = Envelope {
-        kind: b"RFJE\0\0",
-        format: 1,
-    };
+    let envelope = Envelope { kind: b"RFJE\0\0", format: 1 };
 
     let (_, journal) = new_journal(260);
     let frontier = journal.frontier();
@@ -127,10 +99,7 @@ fn damaged_frontier_is_rejected() {
         let mut forged = contents.to_vec();
         forged[at] ^= 1;
         let forged = envelope.wrap(&forged);
-        assert!(
-            super::JournalFrontier::decode(&forged).is_err(),
-            "byte {at}"
-        );
+        assert!(super::JournalFrontier::decode(&forged).is_err(), "byte {at}");
     }
     let mut long = contents.to_vec();
     long.push(0);

@@ -11,19 +11,12 @@ const SIZE: Revision = 530;
 
 fn markers(journal: &Journal) -> Vec<Revision> {
     let leaves = (1..).zip(read_all(journal));
-    leaves
-        .filter(|(_, leaf)| is_marker(leaf))
-        .map(|(revision, _)| revision)
-        .collect()
+    leaves.filter(|(_, leaf)| is_marker(leaf)).map(|(revision, _)| revision).collect()
 }
 
 fn stored_markers(disk: &MemoryFiles, bundle: u64) -> usize {
     let entries = disk.read(&path::entries(bundle)).unwrap().unwrap();
-    tiles::entries(&entries, 256)
-        .unwrap()
-        .into_iter()
-        .filter(|leaf| is_marker(leaf))
-        .count()
+    tiles::entries(&entries, 256).unwrap().into_iter().filter(|leaf| is_marker(leaf)).count()
 }
 
 fn redact_all(journal: &Journal) {
@@ -44,26 +37,14 @@ fn redacted() -> (MemoryFiles, Journal, [JournalFrontier; 2]) {
 #[test]
 fn removal_keeps_the_tree_and_survives_a_power_failure() {
     let (disk, journal, [_, after]) = redacted();
-    assert_eq!(
-        (markers(&journal), journal.root()),
-        (REMOVED.to_vec(), naive_root_at(SIZE))
-    );
+    assert_eq!((markers(&journal), journal.root()), (REMOVED.to_vec(), naive_root_at(SIZE)));
     assert_eq!(journal.entries(5).unwrap()[0].evidence, None);
-    assert_eq!(
-        journal.prove(6, SIZE).unwrap(),
-        new_journal(SIZE).1.prove(6, SIZE).unwrap()
-    );
+    assert_eq!(journal.prove(6, SIZE).unwrap(), new_journal(SIZE).1.prove(6, SIZE).unwrap());
     disk.crash_with(|_| CrashOutcome::Torn(9));
     let journal = open(&disk, &after).unwrap();
     fill(&journal, 800);
-    assert_eq!(
-        (markers(&journal), journal.root()),
-        (REMOVED.to_vec(), naive_root_at(800))
-    );
-    assert_eq!(
-        [0, 1, 2].map(|bundle| stored_markers(&disk, bundle)),
-        [1; 3]
-    );
+    assert_eq!((markers(&journal), journal.root()), (REMOVED.to_vec(), naive_root_at(800)));
+    assert_eq!([0, 1, 2].map(|bundle| stored_markers(&disk, bundle)), [1; 3]);
 }
 
 #[test]
@@ -72,20 +53,15 @@ fn files_change_only_after_the_authorization_is_durable() {
     let before = journal.sync().unwrap();
     journal.authorize_removal(&REMOVED);
     redact_all(&journal);
-    assert_eq!(
-        (markers(&journal), stored_markers(&disk, 0)),
-        (REMOVED.to_vec(), 0)
-    );
+    assert_eq!((markers(&journal), stored_markers(&disk, 0)), (REMOVED.to_vec(), 0));
     assert_matches_reference(&open(&disk, &before).unwrap(), &disk, SIZE);
 }
 
 #[test]
 fn unauthorized_marker_is_damage() {
     let (disk, _, [before, _]) = redacted();
-    let error = open(&disk, &before)
-        .err()
-        .expect("an unauthorized marker was accepted")
-        .to_string();
+    let error =
+        open(&disk, &before).err().expect("an unauthorized marker was accepted").to_string();
     assert!(error.contains("removed without authorization"), "{error}");
 }
 

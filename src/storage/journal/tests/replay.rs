@@ -34,9 +34,7 @@ fn step() -> impl Strategy<Value = Step> {
 /// zeroed.
 pub(super) fn random_outcomes(mut seed: u64) -> impl FnMut(&std::path::Path) -> CrashOutcome {
     move |_| {
-        seed = seed
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let length = usize::try_from(seed >> 40).unwrap() % 9000;
         match seed >> 33 & 3 {
             0 => CrashOutcome::Lost,

@@ -13,10 +13,7 @@ use crate::journal::Journal;
 const SIZE: u64 = 3 * 256 + 45;
 
 fn served(journal: &Journal, resource: Resource) -> Option<Vec<u8>> {
-    journal
-        .resource(&resource)
-        .unwrap()
-        .map(|bytes| bytes.to_vec())
+    journal.resource(&resource).unwrap().map(|bytes| bytes.to_vec())
 }
 
 #[test]
@@ -26,22 +23,8 @@ fn resources_are_served_only_at_existing_widths() {
         for width in 1..=256_u16 {
             let first = number * WIDTH;
             let exists = first + u64::from(width) <= SIZE;
-            let entries = served(
-                &journal,
-                Resource {
-                    level: None,
-                    number,
-                    width,
-                },
-            );
-            let hashes = served(
-                &journal,
-                Resource {
-                    level: Some(0),
-                    number,
-                    width,
-                },
-            );
+            let entries = served(&journal, Resource { level: None, number, width });
+            let hashes = served(&journal, Resource { level: Some(0), number, width });
             assert_eq!((entries.is_some(), hashes.is_some()), (exists, exists));
             let (Some(entries), Some(hashes)) = (entries, hashes) else {
                 continue;
@@ -56,29 +39,14 @@ fn resources_are_served_only_at_existing_widths() {
     }
     let above = |width| {
         let level = Some(1);
-        served(
-            &journal,
-            Resource {
-                level,
-                number: 0,
-                width,
-            },
-        )
+        served(&journal, Resource { level, number: 0, width })
     };
     assert!(above(3).is_some() && above(4).is_none());
     for level in 2..8 {
-        let resource = Resource {
-            level: Some(level),
-            number: 0,
-            width: 1,
-        };
+        let resource = Resource { level: Some(level), number: 0, width: 1 };
         assert_eq!(served(&journal, resource), None);
     }
-    let far = Resource {
-        level: Some(0),
-        number: u64::MAX,
-        width: 256,
-    };
+    let far = Resource { level: Some(0), number: u64::MAX, width: 256 };
     assert_eq!(served(&journal, far), None);
 }
 
@@ -108,29 +76,17 @@ fn fetched(journal: &Journal, part: &Part, size: u64) -> Vec<[u8; 32]> {
 #[test]
 fn consistency_proofs_can_be_built_from_tiles() {
     let (_disk, journal) = new_journal(SIZE);
-    for (older, newer) in [
-        (1, 2),
-        (255, 256),
-        (200, 300),
-        (256, 512),
-        (300, SIZE),
-        (5, SIZE),
-    ] {
+    for (older, newer) in [(1, 2), (255, 256), (200, 300), (256, 512), (300, SIZE), (5, SIZE)] {
         let proof: Vec<_> = consistency(older, newer)
             .iter()
             .map(|range| {
                 let parts = parts(range);
-                let hashes: Vec<_> = parts
-                    .iter()
-                    .map(|part| fetched(&journal, part, newer))
-                    .collect();
+                let hashes: Vec<_> =
+                    parts.iter().map(|part| fetched(&journal, part, newer)).collect();
                 range_root(hashes.iter().map(Vec::as_slice))
             })
             .collect();
         let roots = (naive_root_at(older), naive_root_at(newer));
-        assert!(
-            extends((older, &roots.0), (newer, &roots.1), &proof),
-            "{older} {newer}"
-        );
+        assert!(extends((older, &roots.0), (newer, &roots.1), &proof), "{older} {newer}");
     }
 }

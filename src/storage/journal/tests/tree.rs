@@ -17,34 +17,13 @@ use crate::{
 
 /// The Certificate Transparency project's test vectors for RFC 6962.
 const VECTORS: [(&str, &str); 8] = [
-    (
-        "",
-        "6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d",
-    ),
-    (
-        "00",
-        "fac54203e7cc696cf0dfcb42c92a1d9dbaf70ad9e621f4bd8d98662f00e3c125",
-    ),
-    (
-        "10",
-        "aeb6bcfe274b70a14fb067a5e5578264db0fa9b51af5e0ba159158f329e06e77",
-    ),
-    (
-        "2021",
-        "d37ee418976dd95753c1c73862b9398fa2a2cf9b4ff0fdfe8b30cd95209614b7",
-    ),
-    (
-        "3031",
-        "4e3bbb1f7b478dcfe71fb631631519a3bca12c9aefca1612bfce4c13a86264d4",
-    ),
-    (
-        "40414243",
-        "76e67dadbcdf1e10e1b74ddc608abd2f98dfb16fbce75277b5232a127f2087ef",
-    ),
-    (
-        "5051525354555657",
-        "ddb89be403809e325750d3d263cd78929c2942b7942a34b77e122c9594a74c8c",
-    ),
+    ("", "6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d"),
+    ("00", "fac54203e7cc696cf0dfcb42c92a1d9dbaf70ad9e621f4bd8d98662f00e3c125"),
+    ("10", "aeb6bcfe274b70a14fb067a5e5578264db0fa9b51af5e0ba159158f329e06e77"),
+    ("2021", "d37ee418976dd95753c1c73862b9398fa2a2cf9b4ff0fdfe8b30cd95209614b7"),
+    ("3031", "4e3bbb1f7b478dcfe71fb631631519a3bca12c9aefca1612bfce4c13a86264d4"),
+    ("40414243", "76e67dadbcdf1e10e1b74ddc608abd2f98dfb16fbce75277b5232a127f2087ef"),
+    ("5051525354555657", "ddb89be403809e325750d3d263cd78929c2942b7942a34b77e122c9594a74c8c"),
     (
         "606162636465666768696a6b6c6d6e6f",
         "5dc9da79a70659a9ad559cb701ded9a2ab9d823aad2f4960cfe370eff4604328",
@@ -59,9 +38,7 @@ fn peaks_root(hashes: &[Hash]) -> Hash {
 
 /// Generates `count` arbitrary, distinct hashes.
 fn hashes(count: u64) -> Vec<Hash> {
-    (0..count)
-        .map(|number| leaf_hash(&number.to_be_bytes()))
-        .collect()
+    (0..count).map(|number| leaf_hash(&number.to_be_bytes())).collect()
 }
 
 #[test]
@@ -96,10 +73,7 @@ fn root_at_every_revision_matches_naive_tree() {
     let size = 2 * 256 + 20;
     let (_, journal) = new_journal(size);
     for revision in 0..=size {
-        assert_eq!(
-            journal.root_at(revision).unwrap(),
-            Some(naive_root_at(revision))
-        );
+        assert_eq!(journal.root_at(revision).unwrap(), Some(naive_root_at(revision)));
     }
     assert_eq!(journal.root_at(size + 1).unwrap(), None);
     assert_eq!(journal.root_at(u64::MAX).unwrap(), None);
@@ -169,10 +143,7 @@ fn root_can_be_recomputed_from_files() {
         leaves.extend(hashes);
     }
     let bundle_roots: Vec<Hash> = leaves.chunks(256).map(naive_root).collect();
-    assert_eq!(
-        read(Path::new("journal/tile/1/000")),
-        bundle_roots[..256].as_flattened()
-    );
+    assert_eq!(read(Path::new("journal/tile/1/000")), bundle_roots[..256].as_flattened());
     assert!(disk.read(&path::tile(0, 273)).unwrap().is_none());
     assert!(disk.read(&path::tile(1, 1)).unwrap().is_none());
     assert!(disk.read(&path::tile(2, 0)).unwrap().is_none());

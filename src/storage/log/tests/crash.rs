@@ -133,20 +133,12 @@ impl ImageRecorder {
 /// Builds a file in which each block randomly comes from either the durable or the current
 /// contents.
 fn mix_blocks(durable: &[u8], current: &[u8], rng: &mut SplitMix64) -> Vec<u8> {
-    let length = if rng.next_below(2) == 0 {
-        durable.len()
-    } else {
-        current.len()
-    };
+    let length = if rng.next_below(2) == 0 { durable.len() } else { current.len() };
     let keep = rng.next_below(5);
     let mut mixed = vec![0; length];
     for (number, block) in mixed.chunks_mut(BLOCK).enumerate() {
         let at = number * BLOCK;
-        let source = if rng.next_below(4) < keep {
-            durable
-        } else {
-            current
-        };
+        let source = if rng.next_below(4) < keep { durable } else { current };
         let Some(source) = source.get(at..) else {
             continue;
         };
@@ -222,9 +214,7 @@ fn run_workload(seed: u64, steps: usize) -> (Vec<CrashImage>, Arc<Mutex<History>
             count.lock().unwrap().acked += 1;
             notify(result);
         });
-        log.submit(change, done)
-            .map_err(|(error, _)| error)
-            .unwrap();
+        log.submit(change, done).map_err(|(error, _)| error).unwrap();
         waits.push(ack);
         if rng.next_below(3) == 0 {
             for ack in waits.drain(..) {
@@ -299,10 +289,7 @@ fn copy_taken_between_syncs_opens() {
     for copy in copies {
         let log = copy.open();
         let next = log.ends().last.map_or(0, |(_, index)| index + 1);
-        assert!(
-            next > before,
-            "each copy must contain more entries than the previous one"
-        );
+        assert!(next > before, "each copy must contain more entries than the previous one");
         assert_eq!(log.all(), entries(1, 0..next, 2000));
         before = next;
     }

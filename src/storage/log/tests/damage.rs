@@ -35,9 +35,7 @@ fn with_raw_sled(dir: &TestDir, work: impl FnOnce(&sled::Tree)) {
 }
 
 fn open_error(dir: &TestDir) -> OpenError {
-    dir.try_open(&small())
-        .err()
-        .expect("opening the log should fail")
+    dir.try_open(&small()).err().expect("opening the log should fail")
 }
 
 #[track_caller]
@@ -80,10 +78,7 @@ fn log_must_reach_high_water_mark() {
     };
     let mark = fs::read(dir.path().join("log.mark")).unwrap();
     end_before(90);
-    assert_damaged(
-        &dir,
-        "ends at entry 89, but entry 99 was previously synced to disk",
-    );
+    assert_damaged(&dir, "ends at entry 89, but entry 99 was previously synced to disk");
     end_before(0);
     assert_damaged(&dir, "is empty, but entry 99 was previously synced to disk");
     drop(dir);
@@ -205,10 +200,7 @@ fn missing_files_fail_open() {
 
     // An empty directory is reported as damage if the node is known to have had a log.
     let dir = TestDir::new();
-    let options = LogOptions {
-        must_exist: true,
-        ..small()
-    };
+    let options = LogOptions { must_exist: true, ..small() };
     let error = dir.try_open(&options).err().unwrap();
     assert!(error.damage().is_some(), "{error}");
 }
@@ -302,8 +294,5 @@ fn bit_flip_is_harmless_or_detected() {
             }
         }
     }
-    assert!(
-        (10..40).contains(&failures),
-        "{failures} of 40 corrupted logs failed to open"
-    );
+    assert!((10..40).contains(&failures), "{failures} of 40 corrupted logs failed to open");
 }

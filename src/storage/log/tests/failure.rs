@@ -17,10 +17,7 @@ fn open_faulty(dir: &TestDir) -> FaultyLog {
     let steps = StepRecorder::default();
     let fatal: Arc<Mutex<Vec<String>>> = Arc::default();
     let errors = Arc::clone(&fatal);
-    let options = LogOptions {
-        probe: steps.probe(),
-        ..small()
-    };
+    let options = LogOptions { probe: steps.probe(), ..small() };
     let hook: FatalHook = Arc::new(move |error| errors.lock().unwrap().push(error.to_string()));
     let log = SledLog::open(dir.files(), &dir.path(), &options, hook).unwrap();
     FaultyLog { log, steps, fatal }
@@ -28,13 +25,9 @@ fn open_faulty(dir: &TestDir) -> FaultyLog {
 
 #[test]
 fn failed_sync_is_never_acknowledged_or_retried() {
-    for step in [
-        LogStep::Put,
-        LogStep::Flushed,
-        LogStep::Synced,
-        LogStep::MarkBegun,
-        LogStep::MarkSynced,
-    ] {
+    for step in
+        [LogStep::Put, LogStep::Flushed, LogStep::Synced, LogStep::MarkBegun, LogStep::MarkSynced]
+    {
         let dir = TestDir::new();
         let FaultyLog { log, steps, fatal } = open_faulty(&dir);
         log.vote_sync(b"vote");
@@ -43,19 +36,11 @@ fn failed_sync_is_never_acknowledged_or_retried() {
         let (done, ack) = waiter();
         log.append(entries(1, 10..11, 50), done).unwrap();
         let error = wait(&ack).unwrap_err();
-        assert!(
-            error.to_string().contains("injected disk failure"),
-            "{step:?}: {error}"
-        );
+        assert!(error.to_string().contains("injected disk failure"), "{step:?}: {error}");
         steps.take();
 
-        let error = log
-            .append(entries(1, 30..31, 5), Box::new(|_| unreachable!()))
-            .unwrap_err();
-        assert!(
-            error.to_string().contains("after an earlier failure"),
-            "{error}"
-        );
+        let error = log.append(entries(1, 30..31, 5), Box::new(|_| unreachable!())).unwrap_err();
+        assert!(error.to_string().contains("after an earlier failure"), "{error}");
         log.read(0..5, 100).unwrap_err();
         for operation in 0..3 {
             let (done, ack) = waiter();
@@ -72,11 +57,7 @@ fn failed_sync_is_never_acknowledged_or_retried() {
         // step and completed after the failure.
         let mut after = steps.take();
         after.retain(|step| !matches!(step, LogStep::MarkBegun | LogStep::MarkSynced));
-        assert_eq!(
-            after,
-            [],
-            "{step:?}: nothing may be written after a failure"
-        );
+        assert_eq!(after, [], "{step:?}: nothing may be written after a failure");
     }
 }
 
@@ -99,13 +80,8 @@ fn failed_vote_or_truncation_is_fatal() {
         }
         wait(&ack).unwrap_err();
         assert_eq!(fatal.lock().unwrap().len(), 1);
-        assert_eq!(
-            log.vote().unwrap(),
-            "vote",
-            "a vote that is not durable must not be visible"
-        );
-        log.append(entries(1, 40..41, 5), Box::new(|_| unreachable!()))
-            .unwrap_err();
+        assert_eq!(log.vote().unwrap(), "vote", "a vote that is not durable must not be visible");
+        log.append(entries(1, 40..41, 5), Box::new(|_| unreachable!())).unwrap_err();
     }
 }
 
@@ -127,11 +103,7 @@ fn panic_on_storage_thread_is_fatal() {
     let dir = TestDir::new();
     let FaultyLog { log, fatal, .. } = open_faulty(&dir);
     log.vote_sync(b"vote");
-    log.append(
-        entries(1, 0..1, 5),
-        Box::new(|_| panic!("a callback that panics")),
-    )
-    .unwrap();
+    log.append(entries(1, 0..1, 5), Box::new(|_| panic!("a callback that panics"))).unwrap();
     let mut waits = 0;
     while fatal.lock().unwrap().is_empty() {
         std::thread::sleep(Duration::from_millis(5));
@@ -139,6 +111,5 @@ fn panic_on_storage_thread_is_fatal() {
         assert!(waits < 1000);
     }
     assert!(fatal.lock().unwrap()[0].contains("a callback that panics"));
-    log.append(entries(1, 1..2, 5), Box::new(|_| unreachable!()))
-        .unwrap_err();
+    log.append(entries(1, 1..2, 5), Box::new(|_| unreachable!())).unwrap_err();
 }

@@ -47,11 +47,7 @@ fn records_match_golden_bytes() {
     let texts: [(u64, &[u8]); 3] = [(3, b"first"), (3, b""), (5, b"\xff\0third")];
     let mut entries: Vec<_> = (258..)
         .zip(texts)
-        .map(|(index, (term, payload))| LogEntry {
-            term,
-            index,
-            payload: payload.into(),
-        })
+        .map(|(index, (term, payload))| LogEntry { term, index, payload: payload.into() })
         .collect();
     entries.push(LogEntry {
         term: 5,
@@ -71,11 +67,8 @@ fn records_match_golden_bytes() {
 
 #[test]
 fn entry_at_maximum_index_is_rejected() {
-    let entry = |index, payload: &'static [u8]| LogEntry {
-        term: 1,
-        index,
-        payload: payload.into(),
-    };
+    let entry =
+        |index, payload: &'static [u8]| LogEntry { term: 1, index, payload: payload.into() };
     for entries in [
         vec![entry(u64::MAX, b"a run")],
         vec![entry(u64::MAX - 1, b"a longer"), entry(u64::MAX, b"run")],
@@ -88,16 +81,9 @@ fn entry_at_maximum_index_is_rejected() {
 
 #[test]
 fn marks_match_golden_bytes() {
-    let creating = Mark {
-        creating: true,
-        ..Mark::default()
-    };
+    let creating = Mark { creating: true, ..Mark::default() };
     assert_eq!(creating.encode_header(0), golden("slot0"));
-    let mark = Mark {
-        last: Some((5, 260)),
-        committed: Some((5, 259)),
-        ..Mark::default()
-    };
+    let mark = Mark { last: Some((5, 260)), committed: Some((5, 259)), ..Mark::default() };
     assert_eq!(mark.encode_header(9), golden("slot9"));
     assert_eq!(Mark::decode(&golden("slot0")), Ok(Some((0, creating))));
     assert_eq!(Mark::decode(&golden("slot9")), Ok(Some((9, mark))));
@@ -155,27 +141,16 @@ fn corrupted_record_byte_is_detected() {
 
 #[test]
 fn missing_and_duplicate_records_are_detected() {
-    let entries = [
-        entries(1, 0..3, 90),
-        vec![entry(1, 3, 400)],
-        entries(1, 4..6, 90),
-    ]
-    .concat();
+    let entries = [entries(1, 0..3, 90), vec![entry(1, 3, 400)], entries(1, 4..6, 90)].concat();
     let records = pack(&entries, 160);
     assert_eq!(join(&records).unwrap(), entries);
     for index in 1..records.len() - 1 {
         let mut remaining = records.clone();
         remaining.remove(index);
-        assert!(
-            join(&remaining).is_err(),
-            "missing record {index} was not detected"
-        );
+        assert!(join(&remaining).is_err(), "missing record {index} was not detected");
         let mut twice = records.clone();
         twice.insert(index, records[index].clone());
-        assert!(
-            join(&twice).is_err(),
-            "duplicate record {index} was not detected"
-        );
+        assert!(join(&twice).is_err(), "duplicate record {index} was not detected");
     }
 }
 
@@ -195,18 +170,11 @@ fn mark_with_record(index: u64, length: usize) -> Mark {
     let records = pack(&[entry(1, index + 1, length)], 1 << 20);
     let mut tail_copy = TailCopy::default();
     assert!(tail_copy.push(&records, 1 << 20));
-    Mark {
-        last: Some((1, index)),
-        tail_copy,
-        ..Mark::default()
-    }
+    Mark { last: Some((1, index)), tail_copy, ..Mark::default() }
 }
 
 fn without_tail_copy(mark: &Mark) -> Mark {
-    Mark {
-        tail_copy: TailCopy::default(),
-        ..mark.clone()
-    }
+    Mark { tail_copy: TailCopy::default(), ..mark.clone() }
 }
 
 /// Creates a high-water mark file and returns it with its path.
@@ -220,11 +188,7 @@ fn new_mark(dir: &TestDir) -> (MarkFile, std::path::PathBuf) {
 #[test]
 fn newest_valid_slot_is_used() {
     let dir = TestDir::new();
-    assert!(
-        MarkFile::open(&dir.path().join(MARK_FILE))
-            .unwrap()
-            .is_none()
-    );
+    assert!(MarkFile::open(&dir.path().join(MARK_FILE)).unwrap().is_none());
     let (mut file, path) = new_mark(&dir);
     let read = || MarkFile::open(&path).unwrap().unwrap().1;
     // Mix records that fit in the slot's first block with records that need the overflow area.
@@ -279,10 +243,7 @@ fn header_from_older_version_invalidates_tail_copy() {
     file.write(&short, false).unwrap();
     file.write(&short, false).unwrap();
     // Simulate an older version, which writes only the 52-byte header to the other slot.
-    let same = Mark {
-        last: Some((1, 8)),
-        ..without_tail_copy(&short)
-    };
+    let same = Mark { last: Some((1, 8)), ..without_tail_copy(&short) };
     overwrite(&path, 4096, &same.encode_header(3));
     assert_eq!(MarkFile::open(&path).unwrap().unwrap().1, same);
 

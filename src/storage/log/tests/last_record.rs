@@ -151,10 +151,7 @@ fn recovers(state: &AckedState, files: &Files, lengths: &[&[usize]], context: &s
             let lengths = lengths.iter().flat_map(|lengths| lengths.iter().copied());
             let appended = (100..state.entries).zip(lengths);
             let appended = appended.map(|(index, length)| entry(1, index, length));
-            let expected: Vec<_> = entries(1, 0..100, 100)
-                .into_iter()
-                .chain(appended)
-                .collect();
+            let expected: Vec<_> = entries(1, 0..100, 100).into_iter().chain(appended).collect();
             let found = log.all();
             assert!(
                 found == expected,
@@ -177,10 +174,9 @@ fn single_corruption_never_silently_loses_acknowledged_entries() {
     let mut rng = SplitMix64(5);
     let mut random_below = |below: usize| usize::try_from(rng.next_below(below as u64)).unwrap();
     for (number, state) in acked_states(&APPENDS).iter().enumerate() {
-        for (after, files) in [
-            ("kill", &state.after_kill),
-            ("power failure", &state.after_power_loss),
-        ] {
+        for (after, files) in
+            [("kill", &state.after_kill), ("power failure", &state.after_power_loss)]
+        {
             let mut corruptions = Vec::new();
             for _ in 0..6 {
                 let at = state.changed[random_below(state.changed.len())];
@@ -190,9 +186,8 @@ fn single_corruption_never_silently_loses_acknowledged_entries() {
             let first = state.changed[0];
             corruptions.push((DB, Damage::ZeroedFrom(first)));
             corruptions.push((DB, Damage::TruncatedAt(first)));
-            let written: Vec<usize> = (0..files[MARK].len())
-                .filter(|&at| files[MARK][at] != 0)
-                .collect();
+            let written: Vec<usize> =
+                (0..files[MARK].len()).filter(|&at| files[MARK][at] != 0).collect();
             for _ in 0..4 {
                 let at = written[random_below(written.len())];
                 corruptions.push((MARK, Damage::Flipped(at, 3)));

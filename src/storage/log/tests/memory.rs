@@ -15,11 +15,7 @@ fn crash_drops_pending_changes_without_callbacks() {
     log.save_vote(Bytes::from_static(b"second"), Box::new(|_| unreachable!()));
     assert_eq!(log.pending(), 3);
     assert_eq!(log.ends().last, Some((1, 2)));
-    assert_eq!(
-        log.vote().unwrap(),
-        "first",
-        "a vote must not be visible until it is durable"
-    );
+    assert_eq!(log.vote().unwrap(), "first", "a vote must not be visible until it is durable");
 
     let restarted = log.clone();
     log.crash();
@@ -33,10 +29,8 @@ fn crash_drops_pending_changes_without_callbacks() {
 fn crash_may_keep_unacknowledged_changes() {
     let log = MemoryLog::new();
     log.hold();
-    log.append(entries(1, 0..5, 10), Box::new(|_| unreachable!()))
-        .unwrap();
-    log.append(entries(1, 5..9, 10), Box::new(|_| unreachable!()))
-        .unwrap();
+    log.append(entries(1, 0..5, 10), Box::new(|_| unreachable!())).unwrap();
+    log.append(entries(1, 5..9, 10), Box::new(|_| unreachable!())).unwrap();
     log.crash_after(1);
     assert_eq!(log.ends().last, Some((1, 4)));
     assert_eq!(log.pending(), 0);
@@ -63,8 +57,7 @@ fn commit_hint_is_clamped_after_crash() {
     let log = MemoryLog::new();
     log.append_sync(entries(1, 0..5, 10));
     log.hold();
-    log.append(entries(1, 5..9, 10), Box::new(|_| unreachable!()))
-        .unwrap();
+    log.append(entries(1, 5..9, 10), Box::new(|_| unreachable!())).unwrap();
     log.save_committed(Some((1, 8)));
     assert_eq!(log.committed(), Some((1, 8)));
     log.crash();
@@ -80,8 +73,7 @@ fn failed_disk_fails_all_operations_until_restart() {
     log.append(entries(1, 5..6, 10), done).unwrap();
     log.fail();
     wait(&ack).unwrap_err();
-    log.append(entries(1, 6..7, 10), Box::new(|_| unreachable!()))
-        .unwrap_err();
+    log.append(entries(1, 6..7, 10), Box::new(|_| unreachable!())).unwrap_err();
     log.read(0..1, 1).unwrap_err();
     let (done, ack) = waiter();
     log.save_vote(Bytes::new(), done);
@@ -94,10 +86,8 @@ fn failed_disk_fails_all_operations_until_restart() {
 fn crash_may_tear_append() {
     let log = MemoryLog::new();
     log.hold();
-    log.append(entries(1, 0..5, 10), Box::new(|_| unreachable!()))
-        .unwrap();
-    log.append(entries(1, 5..9, 10), Box::new(|_| unreachable!()))
-        .unwrap();
+    log.append(entries(1, 0..5, 10), Box::new(|_| unreachable!())).unwrap();
+    log.append(entries(1, 5..9, 10), Box::new(|_| unreachable!())).unwrap();
     log.crash_within(1, 3);
     assert_eq!(log.ends().last, Some((1, 7)));
     assert_eq!(log.all(), entries(1, 0..8, 10));

@@ -17,10 +17,7 @@ fn run_model(
     restart: impl Fn(Arc<dyn Log>) -> Arc<dyn Log>,
 ) {
     let mut rng = SplitMix64(seed);
-    let mut model = Model {
-        vote: log.vote(),
-        ..Model::default()
-    };
+    let mut model = Model { vote: log.vote(), ..Model::default() };
     let mut pending = Vec::new();
     for step in 0..steps {
         let (done, ack) = waiter();
@@ -30,16 +27,8 @@ fn run_model(
                 let mut term = model.term();
                 let entries = (model.next()..model.next() + rng.next_below(20)).map(|index| {
                     term += u64::from(rng.next_below(20) == 0);
-                    let max_length = if rng.next_below(10) == 0 {
-                        longest
-                    } else {
-                        150
-                    };
-                    entry(
-                        term,
-                        index,
-                        usize::try_from(rng.next_below(max_length)).unwrap(),
-                    )
+                    let max_length = if rng.next_below(10) == 0 { longest } else { 150 };
+                    entry(term, index, usize::try_from(rng.next_below(max_length)).unwrap())
                 });
                 Change::Append(entries.collect())
             }
@@ -51,12 +40,10 @@ fn run_model(
                 let past = rng.next_below(25);
                 let first = model.purged.map_or(0, |(_, index)| index + 1);
                 let index = first + past;
-                Change::Purge(
-                    match model.entries.iter().find(|entry| entry.index == index) {
-                        Some(entry) => entry.position(),
-                        None => (model.term(), index.max(model.next())),
-                    },
-                )
+                Change::Purge(match model.entries.iter().find(|entry| entry.index == index) {
+                    Some(entry) => entry.position(),
+                    None => (model.term(), index.max(model.next())),
+                })
             }
             15 => Change::Vote(Bytes::from(format!("vote {step}"))),
             16 => {
@@ -75,10 +62,8 @@ fn run_model(
                 let end = start + rng.next_below(40);
                 let budget = usize::try_from(rng.next_below(3000)).unwrap();
                 let got = log.read(start..end, budget).unwrap();
-                let in_range = model
-                    .entries
-                    .iter()
-                    .filter(|entry| (start..end).contains(&entry.index));
+                let in_range =
+                    model.entries.iter().filter(|entry| (start..end).contains(&entry.index));
                 let mut sum = 0;
                 let expected: Vec<_> = in_range
                     .enumerate()
@@ -93,9 +78,7 @@ fn run_model(
             }
         };
         model.apply(&change);
-        log.submit(change, done)
-            .map_err(|(error, _)| error)
-            .unwrap();
+        log.submit(change, done).map_err(|(error, _)| error).unwrap();
     }
     for pending in pending {
         wait(&pending).unwrap();
@@ -133,10 +116,7 @@ fn sled_log_matches_model() {
 
 #[test]
 fn sled_log_matches_model_at_production_sizes() {
-    let options = LogOptions {
-        recent_bytes: 100 << 10,
-        ..LogOptions::default()
-    };
+    let options = LogOptions { recent_bytes: 100 << 10, ..LogOptions::default() };
     for seed in 100..102 {
         run_model_on_disk(seed, 150, 300 << 10, &options);
     }
@@ -201,8 +181,5 @@ fn file_size_stays_proportional_to_live_data() {
             _ => {}
         }
     }
-    assert!(
-        late <= early + early / 2,
-        "{late} bytes in the second half, {early} in the first"
-    );
+    assert!(late <= early + early / 2, "{late} bytes in the second half, {early} in the first");
 }

@@ -9,10 +9,7 @@ use super::super::*;
 use super::support::*;
 
 fn options_with_probe(steps: &StepRecorder) -> LogOptions {
-    LogOptions {
-        probe: steps.probe(),
-        ..small()
-    }
+    LogOptions { probe: steps.probe(), ..small() }
 }
 
 /// Appends three entries of the given length, and returns the storage steps taken before and after

@@ -72,10 +72,9 @@ fn older_files_never_lose_committed_entries_silently() {
                 let context = format!("{names:?} of copy {age} in copy {last}");
                 match with_older(current, older, &names).try_open(&small()) {
                     Ok(log) => assert_eq!(log.all().len(), last + 1, "{context}"),
-                    Err(error) => assert!(
-                        error.damage().is_some() && !names.is_empty(),
-                        "{context}: {error}"
-                    ),
+                    Err(error) => {
+                        assert!(error.damage().is_some() && !names.is_empty(), "{context}: {error}")
+                    }
                 }
             }
         }

@@ -12,31 +12,16 @@ use crate::log::{Log, LogEntry, LogOptions, LogStep, Probe, SledLog};
 const SECRET: &[u8] = b"a command of an erased person";
 
 fn files(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    paths
-        .flat_map(|path| {
-            if path.is_dir() {
-                files(&path)
-            } else {
-                vec![path]
-            }
-        })
-        .collect()
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
 fn files_with_secret(dir: &TestDir) -> Vec<String> {
-    let has_secret = |path: &PathBuf| {
-        fs::read(path)
-            .unwrap()
-            .windows(SECRET.len())
-            .any(|bytes| bytes == SECRET)
-    };
+    let has_secret =
+        |path: &PathBuf| fs::read(path).unwrap().windows(SECRET.len()).any(|bytes| bytes == SECRET);
     let found = files(&dir.path()).into_iter().filter(has_secret);
-    let mut names: Vec<_> = found
-        .map(|path| path.file_name().unwrap().to_string_lossy().into_owned())
-        .collect();
+    let mut names: Vec<_> =
+        found.map(|path| path.file_name().unwrap().to_string_lossy().into_owned()).collect();
     names.sort();
     names
 }
@@ -45,10 +30,7 @@ fn files_with_secret(dir: &TestDir) -> Vec<String> {
 fn fill(log: &SledLog) {
     log.vote_sync(b"vote");
     log.enable_ring();
-    let secret = |index| LogEntry {
-        payload: SECRET.repeat(10).into(),
-        ..entry(1, index, 0)
-    };
+    let secret = |index| LogEntry { payload: SECRET.repeat(10).into(), ..entry(1, index, 0) };
     log.append_sync((0..10).map(secret).chain(entries(1, 10..20, 30)).collect());
     log.purge_sync((1, 9));
 }
@@ -64,10 +46,7 @@ fn scrub_deletes_purged_entries_from_every_file() {
     let dir = TestDir::new();
     let log = dir.open();
     fill(&log);
-    let secret = LogEntry {
-        payload: SECRET.repeat(500).into(),
-        ..entry(1, 20, 0)
-    };
+    let secret = LogEntry { payload: SECRET.repeat(500).into(), ..entry(1, 20, 0) };
     log.append_sync(vec![secret, entry(1, 21, 30)]);
     log.purge_sync((1, 20));
     assert_eq!(files_with_secret(&dir), ["db", "log.mark", "log.ring"]);
@@ -98,12 +77,7 @@ fn crash_at_any_step_of_a_scrub_loses_no_entry() {
         }
         Ok(())
     };
-    let log = dir
-        .try_open(&LogOptions {
-            probe: Probe(Some(Arc::new(probe))),
-            ..small()
-        })
-        .unwrap();
+    let log = dir.try_open(&LogOptions { probe: Probe(Some(Arc::new(probe))), ..small() }).unwrap();
     fill(&log);
     // The first scrub ends the background work of the purge.
     scrub(&log);
@@ -113,13 +87,7 @@ fn crash_at_any_step_of_a_scrub_loses_no_entry() {
     *copies.lock().unwrap() = Some(Vec::new());
     scrub(&log);
     let copies = copies.lock().unwrap().take().unwrap();
-    assert_eq!(
-        copies
-            .iter()
-            .filter(|(step, _)| *step == LogStep::Renamed)
-            .count(),
-        2
-    );
+    assert_eq!(copies.iter().filter(|(step, _)| *step == LogStep::Renamed).count(), 2);
     for (step, copy) in copies {
         let log = copy.open_small();
         assert_eq!(Model::of(&log), expected, "after {step:?}");

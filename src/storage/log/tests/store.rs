@@ -43,10 +43,7 @@ fn new_log_is_empty() {
     for_each_log(|log| {
         assert_eq!(log.ends(), LogEnds::default());
         assert_eq!(log.read(0..10, 100).unwrap(), []);
-        assert_eq!(
-            (log.vote(), log.committed(), log.term_at(0)),
-            (None, None, None)
-        );
+        assert_eq!((log.vote(), log.committed(), log.term_at(0)), (None, None, None));
         assert_eq!(log.bytes(), 0);
     });
 }
@@ -56,10 +53,7 @@ fn appended_entries_are_readable_immediately() {
     for_each_log(|log| {
         let (done, ack) = waiter();
         log.append(entries(1, 0..50, 100), done).unwrap();
-        assert_eq!(
-            log.read(0..100, usize::MAX).unwrap(),
-            entries(1, 0..50, 100)
-        );
+        assert_eq!(log.read(0..100, usize::MAX).unwrap(), entries(1, 0..50, 100));
         assert_eq!(log.ends().last, Some((1, 49)));
         wait(&ack).unwrap();
     });
@@ -85,11 +79,9 @@ fn read_respects_byte_limit_after_first_entry() {
 fn non_contiguous_append_is_rejected() {
     for_each_log(|log| {
         put(log, entries(1, 0..3, 10));
-        for wrong in [
-            vec![entry(1, 4, 10)],
-            vec![entry(1, 2, 10)],
-            vec![entry(1, 3, 10), entry(1, 5, 10)],
-        ] {
+        for wrong in
+            [vec![entry(1, 4, 10)], vec![entry(1, 2, 10)], vec![entry(1, 3, 10), entry(1, 5, 10)]]
+        {
             let error = log.append(wrong, Box::new(|_| unreachable!())).unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
         }
@@ -123,18 +115,9 @@ fn purge_removes_entries_and_records_position() {
         put(log, entries(1, 0..30, 100));
         put(log, entries(2, 30..60, 100));
         purge(log, (1, 14));
-        assert_eq!(
-            log.ends(),
-            LogEnds {
-                purged: Some((1, 14)),
-                last: Some((2, 59))
-            }
-        );
+        assert_eq!(log.ends(), LogEnds { purged: Some((1, 14)), last: Some((2, 59)) });
         assert_eq!(indexes(log, 0..18, usize::MAX), [15, 16, 17]);
-        assert_eq!(
-            (log.term_at(13), log.term_at(14), log.term_at(15)),
-            (None, Some(1), Some(1))
-        );
+        assert_eq!((log.term_at(13), log.term_at(14), log.term_at(15)), (None, Some(1), Some(1)));
         // Purging to an earlier index is a no-op. Truncating below the purged index removes all
         // remaining entries.
         purge(log, (1, 3));
@@ -151,13 +134,7 @@ fn purge_past_end_advances_log() {
     for_each_log(|log| {
         put(log, entries(1, 0..10, 100));
         purge(log, (4, 99));
-        assert_eq!(
-            log.ends(),
-            LogEnds {
-                purged: Some((4, 99)),
-                last: Some((4, 99))
-            }
-        );
+        assert_eq!(log.ends(), LogEnds { purged: Some((4, 99)), last: Some((4, 99)) });
         put(log, entries(4, 100..103, 100));
         assert_eq!(indexes(log, 0..999, usize::MAX), [100, 101, 102]);
     });
@@ -183,13 +160,7 @@ fn log_state_survives_restart() {
         }
         for _ in 0..2 {
             let log = dir.try_open(&options).unwrap();
-            assert_eq!(
-                log.ends(),
-                LogEnds {
-                    purged: Some((1, 33)),
-                    last: Some((2, 409))
-                }
-            );
+            assert_eq!(log.ends(), LogEnds { purged: Some((1, 33)), last: Some((2, 409)) });
             assert_eq!(log.all(), expected);
             assert_eq!(log.vote().unwrap(), "vote of term 2");
             assert_eq!(log.committed(), Some((1, 300)));
@@ -201,28 +172,14 @@ fn log_state_survives_restart() {
 #[test]
 fn large_entry_is_split_across_records() {
     let dir = TestDir::new();
-    let sizes = [
-        1,
-        119 << 10,
-        (120 << 10) - 52,
-        (120 << 10) - 51,
-        1 << 20,
-        3 << 20,
-        17,
-    ];
-    let large: Vec<_> = (0..)
-        .zip(sizes)
-        .map(|(index, size)| entry(1, index, size))
-        .collect();
+    let sizes = [1, 119 << 10, (120 << 10) - 52, (120 << 10) - 51, 1 << 20, 3 << 20, 17];
+    let large: Vec<_> = (0..).zip(sizes).map(|(index, size)| entry(1, index, size)).collect();
     {
         let log = dir.open();
         log.vote_sync(b"vote");
         log.append_sync(large.clone());
     }
-    let log = dir.try_open(&LogOptions {
-        recent_bytes: 0,
-        ..LogOptions::default()
-    });
+    let log = dir.try_open(&LogOptions { recent_bytes: 0, ..LogOptions::default() });
     let log = log.unwrap();
     assert_eq!(log.all(), large);
     assert_eq!(log.read(4..6, 10).unwrap(), large[4..5]);
@@ -268,9 +225,8 @@ fn pipelined_appends_are_acknowledged_in_order() {
             vec![entry(1, index, 150)],
             Box::new(move |result| {
                 result.unwrap();
-                let readable = weak_log
-                    .upgrade()
-                    .map(|log| log.read(index..index + 1, 1).unwrap().len());
+                let readable =
+                    weak_log.upgrade().map(|log| log.read(index..index + 1, 1).unwrap().len());
                 tx.send((index, readable)).unwrap();
             }),
         )

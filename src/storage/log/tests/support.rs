@@ -26,9 +26,7 @@ pub struct TestDir {
 
 impl TestDir {
     pub fn new() -> Self {
-        Self {
-            dir: tempfile::tempdir().unwrap(),
-        }
+        Self { dir: tempfile::tempdir().unwrap() }
     }
 
     pub fn path(&self) -> PathBuf {
@@ -78,11 +76,7 @@ impl TestDir {
 
 /// Returns options with [`SMALL`] sizes and a small cache, so that reads go to disk.
 pub fn small() -> LogOptions {
-    LogOptions {
-        sizes: SMALL,
-        recent_bytes: 4 << 10,
-        ..LogOptions::default()
-    }
+    LogOptions { sizes: SMALL, recent_bytes: 4 << 10, ..LogOptions::default() }
 }
 
 pub fn panic_on_fatal() -> FatalHook {
@@ -97,11 +91,7 @@ pub fn entry(term: u64, index: u64, length: usize) -> LogEntry {
         next = next.wrapping_mul(13).wrapping_add(7);
         next
     });
-    LogEntry {
-        term,
-        index,
-        payload: payload.into(),
-    }
+    LogEntry { term, index, payload: payload.into() }
 }
 
 pub fn entries(term: u64, indexes: std::ops::Range<u64>, length: usize) -> Vec<LogEntry> {
@@ -115,8 +105,7 @@ pub fn waiter() -> (Done, Receiver<io::Result<()>>) {
 }
 
 pub fn wait(rx: &Receiver<io::Result<()>>) -> io::Result<()> {
-    rx.recv_timeout(Duration::from_secs(30))
-        .expect("timed out waiting for the callback")
+    rx.recv_timeout(Duration::from_secs(30)).expect("timed out waiting for the callback")
 }
 
 /// Blocking wrappers around the log's methods. Each write waits until it is durable.
@@ -221,11 +210,7 @@ impl StepRecorder {
         Probe(Some(Arc::new(move |step| {
             // Treat the `MarkWritten` step as `MarkSynced`. The log performs one or the other
             // depending on the file system, and the tests must pass in both cases.
-            let step = if step == LogStep::MarkWritten {
-                LogStep::MarkSynced
-            } else {
-                step
-            };
+            let step = if step == LogStep::MarkWritten { LogStep::MarkSynced } else { step };
             inner.seen.lock().unwrap().push(step);
             if *inner.fail.lock().unwrap() == Some(step) {
                 inner.failed.fetch_add(1, Ordering::SeqCst);

@@ -90,11 +90,9 @@ impl Ses {
         api.pages(async move |token| {
             let (contacts, next) = self.list_contacts(api, filter.as_ref(), token).await?;
             count.set(count.get() + contacts.len());
-            self.is_large
-                .set(self.is_large.get() || count.get() > SMALL_LIST);
-            let preferences = contacts
-                .iter()
-                .flat_map(|contact| items(&contact["TopicPreferences"]));
+            self.is_large.set(self.is_large.get() || count.get() > SMALL_LIST);
+            let preferences =
+                contacts.iter().flat_map(|contact| items(&contact["TopicPreferences"]));
             let mut topics = self.topics.borrow_mut();
             topics.extend(preferences.map(|preference| text(&preference["TopicName"])));
             Ok((contacts.iter().flat_map(contact_opt_outs).collect(), next))
@@ -176,9 +174,7 @@ fn subscription_events(subscription: &Value, address: &Value) -> Vec<Event> {
     let changes = left.map(|scope| (kind, scope));
     let changes = changes.chain(rejoined.map(|scope| (Kind::Resubscribe, scope)));
     let time = &subscription["timestamp"];
-    changes
-        .map(|(kind, scope)| Event::new(kind, address, scope.clone(), time))
-        .collect()
+    changes.map(|(kind, scope)| Event::new(kind, address, scope.clone(), time)).collect()
 }
 
 fn events(message: &Value) -> Vec<Event> {
@@ -194,10 +190,7 @@ fn events(message: &Value) -> Vec<Event> {
                 let (address, time) = (&recipient["emailAddress"], &complaint["timestamp"]);
                 Event::new(Kind::OptOut, address, Scope::Complaint, time)
             };
-            items(&complaint["complainedRecipients"])
-                .iter()
-                .map(event)
-                .collect()
+            items(&complaint["complainedRecipients"]).iter().map(event).collect()
         }
         Some("Subscription") => items(&message["mail"]["destination"])
             .iter()
@@ -220,20 +213,14 @@ impl Provider for Ses {
             }
         };
         Profile {
-            auth: Auth::Aws {
-                region: self.aws_region.clone(),
-                source,
-            },
+            auth: Auth::Aws { region: self.aws_region.clone(), source },
             scope: Scope::or_account(self.topic.as_ref()),
             polling: Polling::Full,
             requests_per_second: 1,
             has_contacts: true,
             updates_contacts: true,
             replaces_records: true,
-            account: self
-                .contact_list
-                .as_ref()
-                .map(|list| format!("{} {list}", self.aws_region)),
+            account: self.contact_list.as_ref().map(|list| format!("{} {list}", self.aws_region)),
             files: vec![
                 self.access_key_id_file.clone(),
                 self.session_token_file.clone(),
@@ -249,19 +236,13 @@ impl Provider for Ses {
             !self.aws_region.is_empty() && self.aws_region.bytes().all(is_allowed),
             "`aws_region` must be a region such as `us-east-1`"
         );
-        let sources = [
-            self.aws_role,
-            self.access_key_id.is_some(),
-            self.access_key_id_file.is_some(),
-        ];
+        let sources =
+            [self.aws_role, self.access_key_id.is_some(), self.access_key_id_file.is_some()];
         ensure!(
             sources.into_iter().filter(|is_set| *is_set).count() == 1,
             "set one of `access_key_id`, `access_key_id_file` and `aws_role`"
         );
-        ensure!(
-            !writes || self.contact_list.is_some(),
-            "an audience needs `contact_list`"
-        );
+        ensure!(!writes || self.contact_list.is_some(), "an audience needs `contact_list`");
         self.sns().map(drop)
     }
 
@@ -275,18 +256,12 @@ impl Provider for Ses {
         let message = message.filter(|text| !text.starts_with("Successfully validated SNS topic"));
         let message = message.map(|text| serde_json::from_str(&text)).transpose();
         let count = usize::from(message.is_err());
-        api.status.skip(
-            "unreadable_event",
-            count,
-            "SNS messages were not SES events",
-        );
+        api.status.skip("unreadable_event", count, "SNS messages were not SES events");
         Ok(events(&message.ok().flatten().unwrap_or_default()).into())
     }
 
     fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
-        let tenants = [""]
-            .into_iter()
-            .chain(self.tenants.iter().map(String::as_str));
+        let tenants = [""].into_iter().chain(self.tenants.iter().map(String::as_str));
         let complaints = stream::iter(tenants).flat_map(move |name| complaints(api, name, poll));
         let filters = match &self.contact_list {
             None => Vec::new(),
@@ -303,9 +278,7 @@ impl Provider for Ses {
 
     async fn contacts(&self, api: &Api, token: Option<String>) -> Result<Page<String>> {
         let (contacts, next) = self.list_contacts(api, None, token).await?;
-        let addresses = contacts
-            .iter()
-            .map(|contact| text(&contact["EmailAddress"]));
+        let addresses = contacts.iter().map(|contact| text(&contact["EmailAddress"]));
         Ok((addresses.collect(), next))
     }
 
@@ -330,10 +303,7 @@ impl Provider for Ses {
         // SES would create a missing contact with the first mail, and deliver that mail.
         if contact.is_null() {
             body["EmailAddress"] = address.as_str().into();
-            return Ok(Some(with_json(
-                api.request(Method::POST, &path[..5], &[]),
-                &body,
-            )));
+            return Ok(Some(with_json(api.request(Method::POST, &path[..5], &[]), &body)));
         }
         Ok(Some(with_json(api.request(Method::PUT, &path, &[]), &body)))
     }

@@ -61,9 +61,8 @@ impl Topic<'_> {
         };
         require(is_signed(&key, &message), BAD_SIGNATURE)?;
         if message["Type"] == "SubscriptionConfirmation" {
-            let url = sns_url("SubscribeURL").ok_or(Rejection::Malformed(
-                "`SubscribeURL` is not an SNS URL of this region",
-            ))?;
+            let url = sns_url("SubscribeURL")
+                .ok_or(Rejection::Malformed("`SubscribeURL` is not an SNS URL of this region"))?;
             let response = api.send_external(reqwest::Request::new(Method::GET, url));
             check_status(response.await?.status).context("cannot confirm the subscription")?;
         }
@@ -96,10 +95,7 @@ impl Topic<'_> {
 
 /// Rejects queries and nested paths, with which SNS could be made to return a sender's own text.
 fn is_certificate_url(url: &Url) -> bool {
-    let name = url
-        .path()
-        .strip_prefix('/')
-        .and_then(|name| name.strip_suffix(".pem"));
+    let name = url.path().strip_prefix('/').and_then(|name| name.strip_suffix(".pem"));
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     url.query().is_none() && name.is_some_and(|name| name.bytes().all(is_allowed))
 }
@@ -118,17 +114,13 @@ pub fn is_signed(key: &[u8], message: &Value) -> bool {
         Some("2") => &RSA_PKCS1_2048_8192_SHA256,
         _ => return false,
     };
-    let fields = if message["Type"] == "Notification" {
-        NOTIFICATION_FIELDS
-    } else {
-        CONFIRMATION_FIELDS
-    };
+    let fields =
+        if message["Type"] == "Notification" { NOTIFICATION_FIELDS } else { CONFIRMATION_FIELDS };
     let lines = fields
         .split(' ')
         .filter_map(|name| Some([name, "\n", message[name].as_str()?, "\n"]))
         .flatten();
     let signature = unbase64(&text(&message["Signature"]));
     let key = UnparsedPublicKey::new(algorithm, key);
-    key.verify(lines.collect::<String>().as_bytes(), &signature)
-        .is_ok()
+    key.verify(lines.collect::<String>().as_bytes(), &signature).is_ok()
 }

@@ -83,9 +83,7 @@ fn fold(text: &str) -> String {
     };
     // An acute accent used as an apostrophe would decompose to a space.
     let characters = text.chars().filter(|character| *character != '´').nfkd();
-    let text: String = characters
-        .filter(|character| !is_ignored(character))
-        .collect();
+    let text: String = characters.filter(|character| !is_ignored(character)).collect();
     text.to_lowercase().replace('ß', "ss")
 }
 
@@ -93,9 +91,7 @@ fn fold(text: &str) -> String {
 fn words(text: &str) -> String {
     // The remaining combining marks are vowels or tones in scripts such as Devanagari.
     let words = text.split(|next: char| !next.is_alphanumeric() && !is_combining_mark(next));
-    let words: Vec<_> = words
-        .filter(|word| word.contains(char::is_alphanumeric))
-        .collect();
+    let words: Vec<_> = words.filter(|word| word.contains(char::is_alphanumeric)).collect();
     format!(" {} ", words.join(" ")).replace(" do not ", " dont ")
 }
 

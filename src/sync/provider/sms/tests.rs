@@ -4,9 +4,7 @@ use super::*;
 fn assert_class(expected: Reply, messages: &str) {
     let phrases = ["no, gracias", "genug", "Отписаться", "配信停止", "बंद करो"].map(str::to_owned);
     let harmless = ["C", "cancel my booking", "stop", "?"].map(str::to_owned);
-    let classes = messages
-        .split('|')
-        .map(|text| (text, classify(text, &phrases, &harmless)));
+    let classes = messages.split('|').map(|text| (text, classify(text, &phrases, &harmless)));
     let wrong: Vec<_> = classes.filter(|(_, class)| *class != expected).collect();
     assert!(wrong.is_empty(), "expected {expected:?}: {wrong:?}");
 }
@@ -47,10 +45,7 @@ fn revocations_opt_out() {
 
 #[test]
 fn operator_phrases_opt_out_in_any_script() {
-    assert_class(
-        Reply::OptOut,
-        "No, gracias|jetzt ist genug|ОТПИСАТЬСЯ!|配信停止。|बंद करो",
-    );
+    assert_class(Reply::OptOut, "No, gracias|jetzt ist genug|ОТПИСАТЬСЯ!|配信停止。|बंद करो");
     assert_class(Reply::Doubtful, "nicht genug|Ist das genug?|Liked “genug”");
 }
 

@@ -39,10 +39,7 @@ pub enum Term {
 
 impl Term {
     pub fn is_filler(self) -> bool {
-        matches!(
-            self,
-            Self::Channel | Self::Filler | Self::Conjunction | Self::Polite
-        )
+        matches!(self, Self::Channel | Self::Filler | Self::Conjunction | Self::Polite)
     }
 
     /// Returns whether the term makes a message a likely opt-out.
@@ -199,10 +196,7 @@ pub fn lookup(phrase: &str) -> Option<Term> {
 
 /// Splits a normalized text into terms.
 pub fn terms(text: &str) -> Vec<Term> {
-    TERMS
-        .scan(text)
-        .map(|term| term.unwrap_or(Term::Unknown))
-        .collect()
+    TERMS.scan(text).map(|term| term.unwrap_or(Term::Unknown)).collect()
 }
 
 /// Returns whether a normalized text consists only of pleasantries.
@@ -242,11 +236,7 @@ impl<T: Copy> Lexicon<T> {
                 return None;
             }
             let mut longest = (rest.find(' ').unwrap_or(rest.len()), None);
-            for end in rest
-                .match_indices(' ')
-                .map(|(end, _)| end)
-                .chain([rest.len()])
-            {
+            for end in rest.match_indices(' ').map(|(end, _)| end).chain([rest.len()]) {
                 match self.0.get(&rest[..end]) {
                     Some(None) => {}
                     Some(value) => longest = (end, *value),

@@ -33,9 +33,7 @@ impl AuditFilter {
     pub fn from_fields(visitor: &Visitor, fields: &Fields) -> Result<Self, Failure> {
         // The end date is inclusive.
         let until = parse_day(fields.get("until"))?;
-        let purpose = fields
-            .has("purpose")
-            .then(|| PurposeName::parse(fields.get("purpose")));
+        let purpose = fields.has("purpose").then(|| PurposeName::parse(fields.get("purpose")));
         Ok(Self {
             request: ExportRequest {
                 namespace: fields.get("namespace").to_owned(),
@@ -65,10 +63,7 @@ impl AuditFilter {
             && self.kind.is_none_or(|kind| event.kind() == kind)
             && self.source.is_none_or(has_source)
             && (self.list.is_empty() || super::folding::list_name(event) == self.list)
-            && self
-                .purpose
-                .as_ref()
-                .is_none_or(|purpose| self.concerns(event, purpose))
+            && self.purpose.as_ref().is_none_or(|purpose| self.concerns(event, purpose))
     }
 
     fn concerns(&self, event: &Event, purpose: &PurposeName) -> bool {

@@ -81,21 +81,14 @@ impl Row {
 
     fn cells(&self, visitor: &Visitor, titles: &Titles) -> Vec<Markup> {
         let (first, newest) = (&self.first, self.sample.first().unwrap_or(&self.first));
-        let receipt_of = |event: &Event| {
-            receipt(
-                event.revision,
-                &event.namespace,
-                &event.revision.to_string(),
-            )
-        };
+        let receipt_of =
+            |event: &Event| receipt(event.revision, &event.namespace, &event.revision.to_string());
         let description = if self.count == 1 {
             describe_event(first, titles)
         } else {
             let (list, before) = (list_name(first), (newest.revision + 1).to_string());
-            let all = with_query(
-                NAV_ITEM.path,
-                &[("list", list), ("before", &before), ("fold", "no")],
-            );
+            let all =
+                with_query(NAV_ITEM.path, &[("list", list), ("before", &before), ("fold", "no")]);
             html! {
                 details {
                     summary {
@@ -154,11 +147,8 @@ impl Rows {
     pub fn push(&mut self, event: Event) -> bool {
         let bulk = Bulk::of(&event).filter(|_| self.fold);
         // Probes never stop, so a row that took all of them would have to read the whole log.
-        let candidates = if matches!(bulk, Some(Bulk::Probe | Bulk::Pointers)) {
-            1
-        } else {
-            PAGE_SIZE
-        };
+        let candidates =
+            if matches!(bulk, Some(Bulk::Probe | Bulk::Pointers)) { 1 } else { PAGE_SIZE };
         let mut rows = self.rows.iter_mut().rev().take(candidates);
         if let Some(row) = bulk.and_then(|bulk| rows.find(|row| row.includes(&event, bulk))) {
             row.count += 1;
@@ -184,10 +174,7 @@ impl Rows {
 
     pub fn cells(&self, visitor: &Visitor) -> Vec<Vec<Markup>> {
         let titles = Titles::new(visitor);
-        self.rows
-            .iter()
-            .map(|row| row.cells(visitor, &titles))
-            .collect()
+        self.rows.iter().map(|row| row.cells(visitor, &titles)).collect()
     }
 }
 
@@ -208,22 +195,14 @@ mod tests {
         };
         let linked = |size| Event {
             kind: EventKind::Linked.into(),
-            linked: vec![LinkedIdentifiers {
-                tokens: vec![EventToken::default(); size],
-            }],
+            linked: vec![LinkedIdentifiers { tokens: vec![EventToken::default(); size] }],
             ..Event::default()
         };
         let mut rows = Rows::new(true);
         for (event, label) in [
-            (
-                event(EventKind::OptOut, Some(Derivation::Redated)),
-                "date changed",
-            ),
+            (event(EventKind::OptOut, Some(Derivation::Redated)), "date changed"),
             (event(EventKind::ImportUndone, None), "Import undone"),
-            (
-                event(EventKind::Repeated, Some(Derivation::Inherited)),
-                "outranks",
-            ),
+            (event(EventKind::Repeated, Some(Derivation::Inherited)), "outranks"),
             (event(EventKind::OptOut, None), "Opted out"),
             (linked(1), "registered"),
             (linked(1), "registered"),

@@ -61,9 +61,7 @@ async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
     let (request, before) = (filter.request.clone(), fields.number("before"));
     let mut rows = Rows::new(fields.get("fold") != "no");
     let accept = |event| !filter.matches(&event) || rows.push(event);
-    let search = visitor
-        .web
-        .search(visitor.call(EXPORT)?, request, before, accept);
+    let search = visitor.web.search(visitor.call(EXPORT)?, request, before, accept);
     let before = search.await?;
     let older = before.to_string();
     let criteria = fields.pairs().filter(|field| field.0 != "before");
@@ -96,22 +94,11 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
     let chunks = async {
         let filter = AuditFilter::from_fields(&visitor, &fields)?;
         let call = visitor.call(EXPORT)?;
-        let permit = call
-            .rate_limiter()
-            .map(|limiter| limiter.open(StreamKind::Stream))
-            .transpose()?;
-        let mut outdated = Box::pin(
-            visitor
-                .web
-                .parts()
-                .principals
-                .invalidated(call.caller())
-                .fuse(),
-        );
-        let chunks = visitor
-            .web
-            .export_events(call, filter.request.clone(), true)
-            .await?;
+        let permit =
+            call.rate_limiter().map(|limiter| limiter.open(StreamKind::Stream)).transpose()?;
+        let mut outdated =
+            Box::pin(visitor.web.parts().principals.invalidated(call.caller()).fuse());
+        let chunks = visitor.web.export_events(call, filter.request.clone(), true).await?;
         // Treat the export like any other stream: hold a concurrency permit until it ends, and
         // abort it if the principal's configuration changes.
         let chunks = chunks.map(move |chunk| {
@@ -148,9 +135,5 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
     };
     // An error mid-stream aborts the connection, so that a truncated export cannot be mistaken for
     // a complete one.
-    attachment(
-        name,
-        kind,
-        Body::from_stream(stream::iter(names).chain(lines)),
-    )
+    attachment(name, kind, Body::from_stream(stream::iter(names).chain(lines)))
 }

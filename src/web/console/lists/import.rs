@@ -75,13 +75,7 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
     let summary = upload.blocking(|form| {
         let mapping = form.mapping()?;
         let table = form.open(Table::open, &mapping)?;
-        summarize(
-            table,
-            mapping,
-            &form.types,
-            form.requests_import(),
-            authorize,
-        )
+        summarize(table, mapping, &form.types, form.requests_import(), authorize)
     });
     let summary = summary.await?;
     let is_whole_file = summary.usable > 1 && !summary.has_subscribers;
@@ -95,11 +89,7 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
     let titles = Titles::new(&upload.visitor);
     let page = upload.blocking(move |form| {
         let outcome = if form.requests_import() {
-            question::whole_file(
-                summary.usable,
-                &titles.list(&summary.purposes),
-                &summary.mapping,
-            )
+            question::whole_file(summary.usable, &titles.list(&summary.purposes), &summary.mapping)
         } else {
             preview(&summary, &titles)
         };
@@ -110,11 +100,7 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
 
 fn preview(summary: &ImportSummary, titles: &Titles) -> Markup {
     let rows = summary.preview.iter().map(|(line, row)| {
-        vec![
-            html! { (line) },
-            identifiers_cell(row),
-            titles.list(&row.purposes),
-        ]
+        vec![html! { (line) }, identifiers_cell(row), titles.list(&row.purposes)]
     });
     html! {
         div.notice { p { (pluralize(summary.usable, "row")) " will be opted out when you \
@@ -145,14 +131,10 @@ fn render(outcome: &Markup, summary: &ImportSummary) -> Markup {
 }
 
 fn identifiers_cell(row: &ImportRow) -> Markup {
-    names(
-        row.identifiers
-            .iter()
-            .map(|identifier| match &identifier.form {
-                Some(Form::Value(value)) => value.clone(),
-                _ => format!("hashed {}", identifier.r#type),
-            }),
-    )
+    names(row.identifiers.iter().map(|identifier| match &identifier.form {
+        Some(Form::Value(value)) => value.clone(),
+        _ => format!("hashed {}", identifier.r#type),
+    }))
 }
 
 /// Validates every row, and fails with a form if the list raises questions. `authorize` is called
@@ -170,10 +152,7 @@ fn summarize(
     };
     let added = ["refrain_line", "refrain_reason"].map(str::to_owned);
     // The byte order mark lets spreadsheet applications detect UTF-8.
-    let header = format!(
-        "\u{feff}{}",
-        csv_line(added.into_iter().chain(table.header()))
-    );
+    let header = format!("\u{feff}{}", csv_line(added.into_iter().chain(table.header())));
     let mut summary = ImportSummary {
         mapping,
         columns,
@@ -212,9 +191,7 @@ fn summarize(
                         }
                     }
                 }
-                summary
-                    .warnings
-                    .predict(&row, types, table.mapping().region);
+                summary.warnings.predict(&row, types, table.mapping().region);
                 summary.rows += 1;
                 summary.usable += u64::from(remarks != [Remark::Unlinked]);
                 if summary.preview.len() < PREVIEW_ROWS {
@@ -225,11 +202,7 @@ fn summarize(
         };
         summary.has_subscribers |= remarks.contains(&Remark::NotOptedOut);
         for remark in remarks {
-            summary
-                .remarks
-                .entry(describe(remark))
-                .or_insert((line, 0))
-                .1 += 1;
+            summary.remarks.entry(describe(remark)).or_insert((line, 0)).1 += 1;
         }
     };
     // The dates of a known format are left unread on purpose, so they are only offered.
@@ -304,17 +277,8 @@ impl Batches {
         for (line, cells) in self.lines.drain(..) {
             let is_first = std::mem::replace(&mut self.last_line, line) != line;
             match rejections.next_if(|rejection| rejection.row == self.sent) {
-                Some(ImportRefusal {
-                    reason, message, ..
-                }) if is_first => {
-                    self.summary.reject(
-                        RejectedRow {
-                            line,
-                            reason,
-                            message,
-                        },
-                        &cells,
-                    );
+                Some(ImportRefusal { reason, message, .. }) if is_first => {
+                    self.summary.reject(RejectedRow { line, reason, message }, &cells);
                 }
                 Some(_) => {}
                 None => self.accepted += u64::from(is_first),
@@ -373,10 +337,7 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
     let (mut changed, mut unchanged, mut gates_pending) = (0, 0, false);
     while !batches.rows.is_empty() {
         upload.progress(batches.sent, Some(batches.summary.rows));
-        let rows = ImportRows {
-            first_row: batches.sent,
-            rows: std::mem::take(&mut batches.rows),
-        };
+        let rows = ImportRows { first_row: batches.sent, rows: std::mem::take(&mut batches.rows) };
         let response = web.import_rows(&upload.call, &header, rows).await?;
         changed += response.changed;
         unchanged += response.unchanged;

@@ -58,11 +58,7 @@ pub async fn undo(visitor: Visitor, fields: Fields) -> Response {
     // The visitor was authenticated before the form arrived.
     let revoked = visitor.web.parts().principals.invalidated(visitor.caller());
     if revoked.now_or_never().is_some() {
-        return visitor.page(
-            &NAV_ITEM,
-            &Notice::None,
-            Err(Transport::PrincipalChanged.into()),
-        );
+        return visitor.page(&NAV_ITEM, &Notice::None, Err(Transport::PrincipalChanged.into()));
     }
     let undo = UndoImport {
         namespace: namespaces::selected_name(&fields),
@@ -79,12 +75,8 @@ pub async fn undo(visitor: Visitor, fields: Fields) -> Response {
 async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
     let namespace = namespaces::selected_name(fields);
     let namespace_input = namespaces::selector(visitor, &namespace).await;
-    let response = async {
-        visitor
-            .web
-            .list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {})
-            .await
-    };
+    let response =
+        async { visitor.web.list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {}).await };
     let purposes = if_permitted(response.await)?.unwrap_or_default().purposes;
     let titles = Titles::new(visitor);
     let recent_imports = recent::render(visitor, &namespace, &namespace_input).await?;

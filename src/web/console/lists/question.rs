@@ -75,11 +75,10 @@ pub fn unchecked_columns(columns: &[UncheckedColumn]) -> Markup {
 /// Like [`Question::summary`], but without the purpose's code name.
 fn summary(question: &Question) -> String {
     match question {
-        Question::Purpose { export, .. } => Question::Purpose {
-            export: export.clone(),
-            purpose: "the selected purpose".to_owned(),
+        Question::Purpose { export, .. } => {
+            Question::Purpose { export: export.clone(), purpose: "the selected purpose".to_owned() }
+                .summary()
         }
-        .summary(),
         question => question.summary(),
     }
 }
@@ -90,21 +89,12 @@ fn choice(kind: &str, name: &str, value: &str, label: &Markup) -> Markup {
 
 /// Renders a checkbox that sets the type of a column.
 fn typed(kind: &str, column: &str, label: &Markup) -> Markup {
-    choice(
-        "checkbox",
-        "answer_column",
-        &format!("{kind}={column}"),
-        label,
-    )
+    choice("checkbox", "answer_column", &format!("{kind}={column}"), label)
 }
 
 fn choices(question: &Question) -> Markup {
-    let all_rows = choice(
-        "checkbox",
-        "all_rows",
-        "on",
-        &html! { "Everyone in the file has opted out" },
-    );
+    let all_rows =
+        choice("checkbox", "all_rows", "on", &html! { "Everyone in the file has opted out" });
     let ignore = |column: &str, label: &str| typed("ignore", column, &html! { (label) });
     html! {
         @match question {

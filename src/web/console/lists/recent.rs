@@ -32,20 +32,14 @@ pub async fn render(
     if !visitor.has_permission(LIST.permissions) {
         return Ok(html! {});
     }
-    let request = ListImportsRequest {
-        namespace: namespace.to_owned(),
-    };
+    let request = ListImportsRequest { namespace: namespace.to_owned() };
     let response = visitor.web.list_imports(visitor.call(LIST)?, request).await;
     let response = if_permitted(response)?;
     let is_permitted = response.is_some();
     let imports = response.unwrap_or_default().imports;
     let parsed = convert::namespace(namespace)?;
     let needs = Requirement::over(Permission::Registry, Some(&parsed)).into();
-    let can_undo = visitor
-        .web
-        .authority()
-        .authorize(visitor.caller(), &needs)
-        .is_ok();
+    let can_undo = visitor.web.authority().authorize(visitor.caller(), &needs).is_ok();
     let rows = imports.iter().take(MAX_ROWS).map(|import| {
         let undo = html! {
             @if import.undone { "Undone" } @else if can_undo {
@@ -101,9 +95,8 @@ pub async fn render(
 /// The deadline is estimated from the last import. The actual download time is stored only in the
 /// local directory that `refrain drop` uses, so the cluster cannot read it.
 fn deletion_lists(newest_first: &[ListedImport], now: i64) -> Markup {
-    let drop_imports = newest_first
-        .iter()
-        .filter(|import| import.list.starts_with("drop-") && !import.undone);
+    let drop_imports =
+        newest_first.iter().filter(|import| import.list.starts_with("drop-") && !import.undone);
     let mut lists: Vec<_> = drop_imports.collect();
     let Some(last) = lists.first().and_then(|import| import.began_at) else {
         return html! { p.none { (with_code_spans("No deletion lists have been imported. Data \

@@ -26,13 +26,7 @@ pub struct RejectedRows {
 impl RejectedRows {
     /// Creates an empty report, whose download is called `name` and starts with `header`.
     pub fn new(name: String, header: Vec<u8>) -> Self {
-        Self {
-            count: 0,
-            preview: Vec::new(),
-            name,
-            file: header,
-            omitted: 0,
-        }
+        Self { count: 0, preview: Vec::new(), name, file: header, omitted: 0 }
     }
 
     /// Adds a row. `format` returns its line in the download, given the reason.

@@ -57,9 +57,7 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
         upload.progress(scrub.sorted.counts.rows(), None);
     }
     let titles = Titles::new(&upload.visitor);
-    upload
-        .blocking(move |form| Ok(render(form, scrub, &titles)))
-        .await
+    upload.blocking(move |form| Ok(render(form, scrub, &titles))).await
 }
 
 struct Scrub {
@@ -127,8 +125,7 @@ impl Scrub {
         }
         for (rejected, row) in sorted.rejected.drain(..) {
             let line = rejected.line;
-            self.rejections
-                .add(rejected, |reason| format.rejected(&row, reason, line));
+            self.rejections.add(rejected, |reason| format.rejected(&row, reason, line));
         }
         if sorted.allowed.len() + sorted.denied.len() > 2 * limits::MAX_UPLOAD_BYTES {
             return Err(invalid_file(
@@ -163,15 +160,7 @@ fn file_name(form: &Form, people: &ScrubReader, part: &str) -> String {
 }
 
 fn render(form: &Form, scrub: Scrub, titles: &Titles) -> Markup {
-    let Scrub {
-        people,
-        mapping,
-        template,
-        sorted,
-        rejections,
-        warnings,
-        ..
-    } = scrub;
+    let Scrub { people, mapping, template, sorted, rejections, warnings, .. } = scrub;
     let counts = sorted.counts;
     if counts.without_country > 0 && counts.allowed == 0 {
         return question::render(&[Question::Country], &mapping);
@@ -179,11 +168,8 @@ fn render(form: &Form, scrub: Scrub, titles: &Titles) -> Markup {
     let mut unchecked = people.unchecked_columns().to_vec();
     unchecked.retain(|column| !column.is_in_notes);
     let phone_notes = [counts.new_range_note(), counts.unreadable_phone_note()];
-    let parts = [
-        ("Allowed", counts.allowed),
-        ("Denied", counts.denied),
-        ("Invalid", counts.rejected),
-    ];
+    let parts =
+        [("Allowed", counts.allowed), ("Denied", counts.denied), ("Invalid", counts.rejected)];
     html! {
         (warning_notices(warnings.as_slice()))
         (question::unchecked_columns(&unchecked))
@@ -235,10 +221,7 @@ async fn check_batch(
     let mut results = Vec::new();
     let emit = |result: Result<&CheckResponse, Failure>| {
         results.push(match result {
-            Ok(response) => Ok(Ok((
-                response.decision() == Decision::Allow,
-                response.clone(),
-            ))),
+            Ok(response) => Ok(Ok((response.decision() == Decision::Allow, response.clone()))),
             Err(failure) => match failure.info().reason {
                 reason if is_row_error(reason) => Ok(Err((reason.to_owned(), failure.to_string()))),
                 _ => Err(failure),

@@ -196,12 +196,10 @@ async fn receive(
     let purposes = convert::purposes(&fields.all("purpose"))?;
     let needs = Requirements::for_each(permission, &namespace, &purposes);
     let deadline = call.deadline().long_call_step();
-    let settings = visitor
-        .web
-        .read_with_deadline(call, deadline, needs, |state, _| {
-            let country = state.namespace_settings(&namespace)?.phone_country;
-            Ok((country, state.read_settings(&namespace).types))
-        });
+    let settings = visitor.web.read_with_deadline(call, deadline, needs, |state, _| {
+        let country = state.namespace_settings(&namespace)?.phone_country;
+        Ok((country, state.read_settings(&namespace).types))
+    });
     let (phone_country, types) = settings.await?;
     let form = Form {
         fields,
@@ -265,11 +263,7 @@ impl Form {
     pub fn mapping(&self) -> Result<Mapping, UploadError> {
         let fields = &self.fields;
         // Earlier answers already include the mapping that the user typed.
-        let text = fields.get(if fields.has("answered") {
-            "answered"
-        } else {
-            "mapping"
-        });
+        let text = fields.get(if fields.has("answered") { "answered" } else { "mapping" });
         let mapping = Mapping::parse(text);
         let mut mapping =
             mapping.map_err(|error| invalid_file(format!("invalid mapping: {error}")))?;

@@ -49,12 +49,7 @@ fn receipt_link(revision: u64, receipt: Option<&Receipt>) -> Markup {
 /// Returns the channels that the form offers, each with its form value.
 fn channels() -> impl Iterator<Item = (&'static str, Channel)> {
     let channels = (1..).map_while(|number| Channel::try_from(number).ok());
-    channels.map(|channel| {
-        (
-            labels::short_enum_name(channel.as_str_name(), "CHANNEL_"),
-            channel,
-        )
-    })
+    channels.map(|channel| (labels::short_enum_name(channel.as_str_name(), "CHANNEL_"), channel))
 }
 
 /// Renders the opt-out form, with the values in `entered` if there are any.
@@ -128,9 +123,7 @@ pub fn opt_in_form(
     if denied.is_empty() {
         return html! {};
     }
-    let texts = purposes
-        .iter()
-        .filter(|purpose| !purpose.consent_text.is_empty());
+    let texts = purposes.iter().filter(|purpose| !purpose.consent_text.is_empty());
     let mut texts: Vec<&str> = texts.map(|purpose| purpose.consent_text.as_str()).collect();
     texts.sort_unstable();
     texts.dedup();
@@ -214,11 +207,8 @@ fn idempotency_key(fields: &Fields) -> String {
 
 pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
     let person = PersonQuery::from_fields(&fields);
-    let purposes = if fields.get("what") == "all" {
-        vec!["*".to_owned()]
-    } else {
-        fields.all("purpose")
-    };
+    let purposes =
+        if fields.get("what") == "all" { vec!["*".to_owned()] } else { fields.all("purpose") };
     let response = async {
         let channel = channels().find(|(name, _)| *name == fields.get("channel"));
         let channel = match channel {
@@ -240,10 +230,7 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
             receipt: true,
             ..Default::default()
         };
-        visitor
-            .web
-            .set_opt_out(visitor.call(OPT_OUT)?, request)
-            .await
+        visitor.web.set_opt_out(visitor.call(OPT_OUT)?, request).await
     };
     let notice = Notice::from_result(response.await, |response| {
         html! {
@@ -320,10 +307,7 @@ pub async fn read_evidence(visitor: Visitor, fields: Fields) -> Response {
             revision: fields.number("revision"),
             reason: fields.get("reason").to_owned(),
         };
-        visitor
-            .web
-            .read_evidence(visitor.call(READ)?, request)
-            .await
+        visitor.web.read_evidence(visitor.call(READ)?, request).await
     };
     let notice = Notice::from_result(response.await, |response| {
         html! {
@@ -359,10 +343,7 @@ pub async fn erase_evidence(visitor: Visitor, fields: Fields) -> Response {
                     identifiers: identifiers.clone(),
                     ..Default::default()
                 };
-                let response = visitor
-                    .web
-                    .erase_evidence(visitor.call(ERASE)?, request)
-                    .await?;
+                let response = visitor.web.erase_evidence(visitor.call(ERASE)?, request).await?;
                 erased += response.erased;
                 if response.remaining == 0 || response.erased == 0 {
                     break;

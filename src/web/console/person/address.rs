@@ -74,11 +74,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
         },
         value: fields.get("new").to_owned(),
     };
-    let change = AddressChange {
-        visitor: &visitor,
-        old: &old,
-        new: &new,
-    };
+    let change = AddressChange { visitor: &visitor, old: &old, new: &new };
     let notice = change.handle(&fields).await.unwrap_or_else(Notice::Failed);
     let is_linked = matches!(notice, Notice::Success(_));
     let shown = if is_linked { &new } else { &old };
@@ -122,9 +118,8 @@ impl AddressChange<'_> {
         }
         let (old_preferences, old_choices) = old.preferences(visitor).await?;
         let events = RequestDates::load(visitor, old, &old_preferences).await?;
-        let (erased, old_choices): (Vec<_>, Vec<_>) = old_choices
-            .into_iter()
-            .partition(|choice| events.is_erasure(choice));
+        let (erased, old_choices): (Vec<_>, Vec<_>) =
+            old_choices.into_iter().partition(|choice| events.is_erasure(choice));
         let inferred = infer_kind(&new.value);
         let suggestion = typos::suggestion(&new.value).filter(|_| new.kind == "email");
         Ok(Notice::Preview(html! {

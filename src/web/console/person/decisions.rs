@@ -20,10 +20,8 @@ pub fn render(
     can_opt_out: bool,
     titles: &Titles,
 ) -> Markup {
-    let by_name: HashMap<&str, &Purpose> = purposes
-        .iter()
-        .map(|purpose| (purpose.name.as_str(), purpose))
-        .collect();
+    let by_name: HashMap<&str, &Purpose> =
+        purposes.iter().map(|purpose| (purpose.name.as_str(), purpose)).collect();
     let rows = preferences.decisions.iter().map(|decision| {
         let purpose = by_name.get(decision.purpose.as_str());
         let record = deciding_record(preferences, decision);
@@ -91,8 +89,7 @@ pub struct Choice {
 
 /// Returns whether `name` is a descendant of the purpose `ancestor`.
 pub fn is_below(name: &str, ancestor: &str) -> bool {
-    name.strip_prefix(ancestor)
-        .is_some_and(|rest| rest.starts_with('.'))
+    name.strip_prefix(ancestor).is_some_and(|rest| rest.starts_with('.'))
 }
 
 pub fn has_record(preferences: &GetPreferencesResponse) -> bool {
@@ -136,10 +133,8 @@ pub fn deciding_record<'a>(
     preferences: &'a GetPreferencesResponse,
     decision: &PurposeDecision,
 ) -> Option<&'a Preference> {
-    let candidates = preferences
-        .preferences
-        .iter()
-        .filter(|record| record.event_id == decision.event_id);
+    let candidates =
+        preferences.preferences.iter().filter(|record| record.event_id == decision.event_id);
     candidates.max_by_key(|record| {
         (
             decision.purpose.starts_with(&record.purpose),
@@ -186,9 +181,7 @@ fn records(preferences: &[Preference], titles: &Titles) -> Markup {
 }
 
 fn purpose_label(title: &str, purpose: Option<&&Purpose>) -> Markup {
-    let description = purpose
-        .map(|purpose| purpose.description.as_str())
-        .unwrap_or_default();
+    let description = purpose.map(|purpose| purpose.description.as_str()).unwrap_or_default();
     html! {
         (title)
         @if !description.is_empty() { small.more { (description) } }

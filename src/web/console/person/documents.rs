@@ -279,9 +279,8 @@ impl<'a> Document<'a> {
         let call = self.visitor.call(LOOK_UP)?;
         let namespace = convert::namespace(&person.namespace)?;
         let need = Requirement::over(Check, Some(&namespace));
-        let namespace_count = web
-            .read(&call, need, |state, _| Ok(state.namespaces().count()))
-            .await?;
+        let namespace_count =
+            web.read(&call, need, |state, _| Ok(state.namespaces().count())).await?;
         let is_dossier = self.kind == Kind::Dossier;
         let page = html! {
             (DOCTYPE)
@@ -324,8 +323,7 @@ impl<'a> Document<'a> {
             }
         };
         let deadline = call.deadline().step();
-        web.sign_document(&sanitize::html(page.into_string()), &summary, deadline)
-            .await
+        web.sign_document(&sanitize::html(page.into_string()), &summary, deadline).await
     }
 }
 
@@ -374,27 +372,20 @@ async fn dossier_files(
     visitor.require_all_purposes(Audit, &PersonQuery::from_fields(fields).namespace)?;
     let document = Document::open(visitor, fields, Kind::Dossier).await?;
     let overrides = override_notices(visitor, &document.person).await?;
-    let (web, person, reason) = (
-        &visitor.web,
-        &document.person,
-        fields.get("evidence_reason"),
-    );
+    let (web, person, reason) = (&visitor.web, &document.person, fields.get("evidence_reason"));
     let history = list_events(visitor, person, 0, MAX_DOSSIER_ENTRIES).await?;
     let processing = reports::load(visitor, person, MAX_DOSSIER_ENTRIES).await?;
     let identifiers = Identifiers::load(visitor, person).await?;
-    let report_labels = identifiers
-        .report_labels(visitor, person, &processing, MAX_DOSSIER_ENTRIES)
-        .await?;
+    let report_labels =
+        identifiers.report_labels(visitor, person, &processing, MAX_DOSSIER_ENTRIES).await?;
     let titles = Titles::new(visitor);
     // The dossier counts as one call toward the user's rate limit.
     let call = visitor.call(RECEIPT)?;
     let (mut receipts, mut rows) = (Vec::new(), Vec::new());
     for event in &history.events {
         visitor.ensure_valid()?;
-        let request = GetReceiptRequest {
-            revision: event.revision,
-            namespace: event.namespace.clone(),
-        };
+        let request =
+            GetReceiptRequest { revision: event.revision, namespace: event.namespace.clone() };
         let receipt = web.get_receipt(call.clone(), request).await?.receipt;
         let receipt = receipt.and_then(|receipt| receipt::to_json(&receipt).ok());
         let name = signed_file::receipt_name(event.revision);
@@ -444,18 +435,12 @@ async fn dossier_files(
     };
     let lines = history.events.iter().map(readable_line);
     let mut files = vec![
-        (
-            signed_file::DOSSIER_PAGE.to_owned(),
-            document.sign("Privacy dossier", &content).await?,
-        ),
+        (signed_file::DOSSIER_PAGE.to_owned(), document.sign("Privacy dossier", &content).await?),
         (
             signed_file::DOSSIER_HISTORY.to_owned(),
             [readable_header()].into_iter().chain(lines).collect(),
         ),
-        (
-            signed_file::DOSSIER_KEYS.to_owned(),
-            web.journal_keys_text(call.deadline()).await?,
-        ),
+        (signed_file::DOSSIER_KEYS.to_owned(), web.journal_keys_text(call.deadline()).await?),
     ];
     files.extend(receipts);
     Ok(files)
@@ -474,14 +459,8 @@ async fn evidence(visitor: &Visitor, event: &Event, reason: &str) -> Result<Mark
         revision: event.revision,
         reason: reason.to_owned(),
     };
-    match visitor
-        .web
-        .read_evidence(visitor.call(READ)?, request)
-        .await
-    {
-        Ok(response) => Ok(super::actions::evidence_text(
-            &response.evidence.unwrap_or_default(),
-        )),
+    match visitor.web.read_evidence(visitor.call(READ)?, request).await {
+        Ok(response) => Ok(super::actions::evidence_text(&response.evidence.unwrap_or_default())),
         Err(failure) if failure.info().reason == Rejection::EvidenceUnknown.reason() => {
             Ok(html! { small.more { "The evidence has been erased." } })
         }

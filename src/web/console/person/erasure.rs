@@ -19,14 +19,8 @@ const ERASE: CallPolicy = CallPolicy::of("PreferenceService/ErasePerson");
 /// The names and labels of the checkboxes that widen an erasure.
 const OPTIONS: [(&str, &str); 3] = [
     ("linked", "Include linked identifiers"),
-    (
-        "related",
-        "Include related namespaces (parent, siblings and children)",
-    ),
-    (
-        "accounts",
-        "Include all accounts that share these identifiers",
-    ),
+    ("related", "Include related namespaces (parent, siblings and children)"),
+    ("accounts", "Include all accounts that share these identifiers"),
 ];
 
 pub fn form(person: &PersonQuery) -> Markup {
@@ -98,11 +92,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
     let (person, is_preview) = (PersonQuery::from_fields(&fields), !fields.has("scope"));
     let request = ErasePersonRequest {
         // With the preview's ID, a reload shows the same confirmation.
-        request_id: if is_preview {
-            String::new()
-        } else {
-            fields.get("request").to_owned()
-        },
+        request_id: if is_preview { String::new() } else { fields.get("request").to_owned() },
         namespace: person.namespace.clone(),
         identifiers: person.identifiers(),
         linked: fields.has("linked"),

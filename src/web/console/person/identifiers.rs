@@ -35,11 +35,7 @@ impl Identifiers {
         let (mut linked, own) = read.await?;
         linked.retain(|other| may_see_links && own.iter().all(|own| !own.is_same_as(other)));
         linked.sort_unstable();
-        Ok(Self {
-            entered: person.value.clone(),
-            own,
-            linked,
-        })
+        Ok(Self { entered: person.value.clone(), own, linked })
     }
 
     /// Returns whether both are spellings of one identifier, such as a UUID in either case.
@@ -76,10 +72,7 @@ impl Identifiers {
 
     pub fn linked_label(&self, subject: &SubjectToken) -> String {
         let kind = &subject.identifier_type;
-        let peers = || {
-            self.primaries()
-                .filter(|other| other.identifier_type == *kind)
-        };
+        let peers = || self.primaries().filter(|other| other.identifier_type == *kind);
         let noun = kind_noun(kind.as_str());
         match peers().position(|other| other == subject) {
             Some(index) if peers().count() > 1 => format!("linked {noun} {}", index + 1),
@@ -112,10 +105,7 @@ impl Identifiers {
 
     pub fn event_label(&self, event: &Event) -> String {
         let erased = event.erased_evidence.iter();
-        let tokens = event
-            .tokens
-            .iter()
-            .chain(erased.flat_map(|erased| &erased.tokens));
+        let tokens = event.tokens.iter().chain(erased.flat_map(|erased| &erased.tokens));
         self.label(tokens.map(|subject| (&*subject.r#type, &*subject.token)))
     }
 
@@ -134,10 +124,7 @@ impl Identifiers {
             return Ok(vec![self.entered.clone(); processing.reports.len()]);
         }
         let namespace = convert::namespace(&person.namespace)?;
-        let tokens = self
-            .own
-            .iter()
-            .filter(|own| own.role != TokenRole::PhoneSuffix);
+        let tokens = self.own.iter().filter(|own| own.role != TokenRole::PhoneSuffix);
         let tokens: Vec<_> = tokens.map(|own| own.token).collect();
         let deadline = visitor.call(LOOK_UP)?.deadline().step();
         let (mut own, nodes_missing) = visitor

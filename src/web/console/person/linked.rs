@@ -34,10 +34,7 @@ pub async fn load(
     let mut denied: Vec<_> = allowed.map(|own| own.purpose.clone()).collect();
     denied.retain(|name| linked.iter().any(|(_, names)| names.contains(name)));
     linked.retain(|_| visitor.has_all_purposes(Permission::Audit, namespace));
-    let (known, titles) = (
-        Identifiers::load(visitor, person).await?,
-        Titles::new(visitor),
-    );
+    let (known, titles) = (Identifiers::load(visitor, person).await?, Titles::new(visitor));
     let is_parent = opt_in_skips_children(&visitor.web, &convert::namespace(namespace)?);
     let notice = html! {
         @if is_parent && own.decisions.iter().any(|own| own.reason() == Reason::OptedIn) {
@@ -69,11 +66,7 @@ pub async fn load(
             }
         }
     };
-    Ok(Linked {
-        denied,
-        notice,
-        inputs,
-    })
+    Ok(Linked { denied, notice, inputs })
 }
 
 /// Adds the selected identifiers. Rejects any that is not linked, because the opt-in would link it.

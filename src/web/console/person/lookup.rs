@@ -34,39 +34,21 @@ impl PersonQuery {
             "" => infer_kind(&value),
             kind => kind,
         };
-        Self {
-            namespace: namespaces::selected_name(fields),
-            kind: kind.to_owned(),
-            value,
-        }
+        Self { namespace: namespaces::selected_name(fields), kind: kind.to_owned(), value }
     }
 
     pub fn identifiers(&self) -> Vec<Identifier> {
         let value = self.value.clone();
-        let form = if is_token(&value) {
-            Form::Token(value)
-        } else {
-            Form::Value(value)
-        };
-        vec![Identifier {
-            r#type: self.kind.clone(),
-            form: Some(form),
-        }]
+        let form = if is_token(&value) { Form::Token(value) } else { Form::Value(value) };
+        vec![Identifier { r#type: self.kind.clone(), form: Some(form) }]
     }
 
     /// Returns the subject tokens linked to this person, or an empty list if the visitor is not
     /// permitted to see them.
     pub async fn linked(&self, visitor: &Visitor) -> Result<Vec<Identifier>, Failure> {
-        let request = GetPreferencesRequest {
-            linked: true,
-            ..self.preferences_request(visitor).await?
-        };
-        let response = async {
-            visitor
-                .web
-                .get_preferences(visitor.call(LOOK_UP)?, request)
-                .await
-        };
+        let request =
+            GetPreferencesRequest { linked: true, ..self.preferences_request(visitor).await? };
+        let response = async { visitor.web.get_preferences(visitor.call(LOOK_UP)?, request).await };
         let persons = if_permitted(response.await)?.unwrap_or_default().linked;
         let tokens = persons.into_iter().flat_map(|person| person.tokens);
         Ok(tokens
@@ -82,10 +64,7 @@ impl PersonQuery {
         &self,
         visitor: &Visitor,
     ) -> Result<(GetPreferencesResponse, Vec<Choice>), Failure> {
-        let (call, request) = (
-            visitor.call(LOOK_UP)?,
-            self.preferences_request(visitor).await?,
-        );
+        let (call, request) = (visitor.call(LOOK_UP)?, self.preferences_request(visitor).await?);
         let (preferences, by_descendant) = visitor.web.explain_preferences(call, request).await?;
         let choices = choices(&preferences, &by_descendant);
         Ok((preferences, choices))
@@ -171,11 +150,7 @@ pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
     );
     // If the identifier type is the one that would be inferred from the value, leave the selector
     // on "Automatic". The next search then infers the type from the newly entered value.
-    let chosen = if person.kind == infer_kind(&person.value) {
-        ""
-    } else {
-        &person.kind
-    };
+    let chosen = if person.kind == infer_kind(&person.value) { "" } else { &person.kind };
     if !chosen.is_empty() && !custom.contains(&person.kind) {
         custom.push(person.kind.clone());
     }

@@ -76,39 +76,18 @@ const PURPOSES: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
 pub fn routes() -> Router<WebState> {
     Router::new()
         .route(NAV_ITEM.path, get(erased(show)).post(erased(show)))
-        .route(
-            "/console/person/opt-out",
-            get(erased(show)).post(erased(actions::submit_opt_out)),
-        )
-        .route(
-            "/console/person/opt-in",
-            get(erased(show)).post(erased(actions::submit_opt_in)),
-        )
-        .route(
-            "/console/person/evidence",
-            get(erased(show)).post(erased(actions::read_evidence)),
-        )
-        .route(
-            "/console/person/erase",
-            get(erased(show)).post(erased(actions::erase_evidence)),
-        )
+        .route("/console/person/opt-out", get(erased(show)).post(erased(actions::submit_opt_out)))
+        .route("/console/person/opt-in", get(erased(show)).post(erased(actions::submit_opt_in)))
+        .route("/console/person/evidence", get(erased(show)).post(erased(actions::read_evidence)))
+        .route("/console/person/erase", get(erased(show)).post(erased(actions::erase_evidence)))
         .route(
             documents::CONFIRMATION_PATH,
             get(erased(show)).post(erased(documents::confirmation)),
         )
         .route(unlink::PATH, get(erased(show)).post(erased(unlink::submit)))
-        .route(
-            address::PATH,
-            get(erased(show)).post(erased(address::submit)),
-        )
-        .route(
-            erasure::PATH,
-            get(erased(show)).post(erased(erasure::submit)),
-        )
-        .route(
-            documents::DOSSIER_PATH,
-            get(erased(show)).post(erased(documents::dossier)),
-        )
+        .route(address::PATH, get(erased(show)).post(erased(address::submit)))
+        .route(erasure::PATH, get(erased(show)).post(erased(erasure::submit)))
+        .route(documents::DOSSIER_PATH, get(erased(show)).post(erased(documents::dossier)))
 }
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
@@ -171,9 +150,7 @@ async fn lookup_result(
     keep_input: bool,
 ) -> Result<Markup, Failure> {
     let (preferences, choices) = person.preferences(visitor).await?;
-    let purposes = visitor
-        .web
-        .list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
+    let purposes = visitor.web.list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
     let purposes = purposes.await?.purposes;
     // If one of the following sections fails to load, show the error in its place. The rest of the
     // page, including the opt-out form, remains usable.
@@ -314,21 +291,16 @@ fn summary(
     let opted_out = topmost(choices, Reason::OptedOut);
     let opted_in = topmost(choices, Reason::OptedIn);
     let decisions = preferences.decisions.iter();
-    let optional: Vec<_> = decisions
-        .filter(|entry| entry.reason() != Reason::Essential)
-        .collect();
+    let optional: Vec<_> = decisions.filter(|entry| entry.reason() != Reason::Essential).collect();
     let unconsented = || {
         let denied = optional.iter().filter(|entry| {
             entry.decision() != Decision::Allow && entry.reason() != Reason::OptedOut
         });
         denied.map(|entry| entry.purpose.as_str())
     };
-    let needs_consent: Vec<_> = unconsented()
-        .filter(|name| !unconsented().any(|other| is_below(name, other)))
-        .collect();
-    let refused = choices
-        .iter()
-        .filter(|choice| choice.reason == Reason::OptedOut);
+    let needs_consent: Vec<_> =
+        unconsented().filter(|name| !unconsented().any(|other| is_below(name, other))).collect();
+    let refused = choices.iter().filter(|choice| choice.reason == Reason::OptedOut);
     let is_everything = !optional.is_empty() && refused.count() == optional.len();
     html! {
         h2 #summary {

@@ -104,12 +104,7 @@ pub async fn search(
             let mut heads = state.local_revisions(namespace, &tokens);
             heads.retain(|(_, revision)| *revision > 0);
             if !heads.is_empty() {
-                found.push(Found {
-                    name: namespace.to_string(),
-                    is_child,
-                    is_sibling,
-                    heads,
-                });
+                found.push(Found { name: namespace.to_string(), is_child, is_sibling, heads });
             }
         }
         Ok((found, skipped))

@@ -32,10 +32,7 @@ pub async fn load(
         identifiers: person.identifiers(),
     };
     let call = visitor.call(LIST)?;
-    let mut response = visitor
-        .web
-        .list_latest_processing(call, request, limit)
-        .await?;
+    let mut response = visitor.web.list_latest_processing(call, request, limit).await?;
     let reports = &mut response.reports;
     if reports.len() >= limit {
         let oldest = reports.last().and_then(|oldest| oldest.processed_at);
@@ -55,17 +52,8 @@ pub async fn load(
                 ..Default::default()
             };
             let is_duplicate = |other: &ReportedProcessing| {
-                (
-                    &other.service,
-                    &other.purpose,
-                    other.processed_at,
-                    other.violation,
-                ) == (
-                    &report.service,
-                    &report.purpose,
-                    report.processed_at,
-                    report.violation,
-                )
+                (&other.service, &other.purpose, other.processed_at, other.violation)
+                    == (&report.service, &report.purpose, report.processed_at, report.violation)
             };
             if !reports.iter().any(is_duplicate) {
                 reports.push(report);
@@ -113,10 +101,7 @@ pub fn describe(
 /// Explains why the processing was allowed, as far as this can be inferred from the current
 /// preferences.
 fn explanation(report: &ReportedProcessing, preferences: &GetPreferencesResponse) -> Markup {
-    let decided = preferences
-        .decisions
-        .iter()
-        .find(|decision| decision.purpose == report.purpose);
+    let decided = preferences.decisions.iter().find(|decision| decision.purpose == report.purpose);
     let record = decided.and_then(|decision| deciding_record(preferences, decision));
     let came_later = record.filter(|record| record.revision > report.allowed_revision);
     html! {

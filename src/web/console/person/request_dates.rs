@@ -56,9 +56,8 @@ impl RequestDates {
         };
         own.retain(|event| {
             let origin = dates.origin(event);
-            let is_kept = origin
-                .derivation
-                .map_or(origin.from_parent, |how| how == Derivation::Kept);
+            let is_kept =
+                origin.derivation.map_or(origin.from_parent, |how| how == Derivation::Kept);
             let is_stated = event.list.is_none() && (origin.follows.is_none() || is_kept);
             (is_stated || revisions.contains(&event.revision))
                 && event.signal != Signal::Unconfirmed
@@ -79,11 +78,7 @@ impl RequestDates {
 
     /// Follows a copied opt-out back to its earliest available source in the same namespace.
     fn origin<'a>(&'a self, event: &'a Event) -> &'a Event {
-        let cause = |copy: &&Event| {
-            self.events
-                .get(&copy.follows?)
-                .filter(|_| !copy.from_parent)
-        };
+        let cause = |copy: &&Event| self.events.get(&copy.follows?).filter(|_| !copy.from_parent);
         let causes = successors(Some(event), cause);
         causes.take(self.events.len()).last().unwrap_or(event)
     }
@@ -132,11 +127,7 @@ impl RequestDates {
             let is_local = origin.namespace == self.namespace;
             let is_bound = !is_local || origin.follows.is_some() || origin.signal == Signal::Import;
             let at = origin.expressed_at.filter(|_| is_local);
-            (
-                at.unwrap_or(origin.received_at),
-                is_bound,
-                event.received_at,
-            )
+            (at.unwrap_or(origin.received_at), is_bound, event.received_at)
         });
         let (at, is_bound, recorded) = dates.min()?;
         let mut day = labels::day(&convert::responses::timestamp(at));

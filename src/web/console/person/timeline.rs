@@ -38,10 +38,7 @@ pub async fn list_events(
     limit: usize,
 ) -> Result<ListEventsResponse, Failure> {
     let request = request(visitor, person, before, limit).await?;
-    visitor
-        .web
-        .list_events(visitor.call(EVENTS)?, request)
-        .await
+    visitor.web.list_events(visitor.call(EVENTS)?, request).await
 }
 
 async fn request(
@@ -95,10 +92,8 @@ impl Timeline {
             request,
             history.next_before_revision,
         );
-        let lacks_erasures = erasures
-            .await
-            .map(|erasures| history.events.extend(erasures))
-            .is_err();
+        let lacks_erasures =
+            erasures.await.map(|erasures| history.events.extend(erasures)).is_err();
         history.events.sort_by_key(|event| Reverse(event.revision));
         let mut processing = None;
         if before == 0 {
@@ -112,20 +107,11 @@ impl Timeline {
                 .await
                 .unwrap_or_default();
         }
-        Ok(Self {
-            history,
-            lacks_erasures,
-            processing,
-            identifiers,
-            report_labels,
-        })
+        Ok(Self { history, lacks_erasures, processing, identifiers, report_labels })
     }
 
     pub fn linked(&self) -> Vec<String> {
-        self.identifiers
-            .as_ref()
-            .map(Identifiers::linked_labels)
-            .unwrap_or_default()
+        self.identifiers.as_ref().map(Identifiers::linked_labels).unwrap_or_default()
     }
 
     fn reports(&self) -> impl Iterator<Item = &refrain_proto::v1::ReportedProcessing> {
@@ -138,9 +124,7 @@ impl Timeline {
     }
 
     pub fn violations(&self) -> usize {
-        self.reports()
-            .filter(|report| report.violation.is_some())
-            .count()
+        self.reports().filter(|report| report.violation.is_some()).count()
     }
 
     pub fn render(
@@ -153,15 +137,8 @@ impl Timeline {
         let can_read_evidence = visitor.has_all_purposes(Permission::Evidence, &person.namespace);
         let events = self.history.events.iter().map(|event| Entry {
             at: event.received_at,
-            identifier: self
-                .identifiers
-                .as_ref()
-                .map(|known| known.event_label(event)),
-            class: if event.kind() == EventKind::OptIn {
-                "in"
-            } else {
-                "out"
-            },
+            identifier: self.identifiers.as_ref().map(|known| known.event_label(event)),
+            class: if event.kind() == EventKind::OptIn { "in" } else { "out" },
             body: html! {
                 (describe_event(event, titles))
                 small.more {
@@ -177,11 +154,7 @@ impl Timeline {
         let reports = reports.map(|(index, report)| Entry {
             at: report.processed_at,
             identifier: self.report_labels.get(index).cloned(),
-            class: if report.violation.is_some() {
-                "violation"
-            } else {
-                "use"
-            },
+            class: if report.violation.is_some() { "violation" } else { "use" },
             body: html! {
                 (reports::describe(report, preferences, titles))
                 @if report.principal != report.service {

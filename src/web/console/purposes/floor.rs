@@ -76,15 +76,10 @@ fn form(visitor: &Visitor, fields: &Fields, needs_approval: bool) -> Markup {
 pub async fn submit(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, Failure> {
     let floor = SchemaFloor {
         purpose: fields.get("of").to_owned(),
-        version: fields
-            .optional_number("version")?
-            .ok_or(Input::NumberInvalid)?,
+        version: fields.optional_number("version")?.ok_or(Input::NumberInvalid)?,
     };
     let change = Change::Floor(floor.clone());
-    changes::submit(visitor, fields, change, |dry_run| {
-        set_floor(visitor, floor, dry_run)
-    })
-    .await
+    changes::submit(visitor, fields, change, |dry_run| set_floor(visitor, floor, dry_run)).await
 }
 
 async fn set_floor(
@@ -92,15 +87,8 @@ async fn set_floor(
     floor: SchemaFloor,
     dry_run: bool,
 ) -> Result<Markup, Failure> {
-    let request = SetSchemaFloorRequest {
-        request_id: String::new(),
-        floor: Some(floor),
-        dry_run,
-    };
-    let response = visitor
-        .web
-        .set_schema_floor(visitor.call(FLOOR)?, request)
-        .await?;
+    let request = SetSchemaFloorRequest { request_id: String::new(), floor: Some(floor), dry_run };
+    let response = visitor.web.set_schema_floor(visitor.call(FLOOR)?, request).await?;
     Ok(html! {
         @if !dry_run {
             p {

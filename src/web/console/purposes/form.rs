@@ -39,10 +39,7 @@ fn edited(fields: &Fields, current: &Purpose) -> Purpose {
     let is_given = |field: &str| fields.has(field) || fields.get("editing") == current.name;
     let regions = |field: &str, deny: bool| {
         let codes = fields.split_list(field).into_iter();
-        codes.map(move |code| RegionalDefault {
-            region: code.to_ascii_uppercase(),
-            deny,
-        })
+        codes.map(move |code| RegionalDefault { region: code.to_ascii_uppercase(), deny })
     };
     let mut purpose = Purpose {
         name: fields.get("name").to_owned(),
@@ -64,14 +61,10 @@ fn edited(fields: &Fields, current: &Purpose) -> Purpose {
         description.clone_into(&mut purpose.description);
     }
     if is_given("denied_in") || is_given("allowed_in") {
-        purpose.regions = regions("denied_in", true)
-            .chain(regions("allowed_in", false))
-            .collect();
+        purpose.regions = regions("denied_in", true).chain(regions("allowed_in", false)).collect();
     }
     if is_given("consent_text") {
-        fields
-            .get("consent_text")
-            .clone_into(&mut purpose.consent_text);
+        fields.get("consent_text").clone_into(&mut purpose.consent_text);
     }
     purpose
 }
@@ -191,10 +184,7 @@ fn invalid(why: &'static str) -> Failure {
 fn definition(fields: &Fields, current: &Purpose) -> Result<Purpose, Failure> {
     let mut purpose = edited(fields, current);
     if purpose.essential {
-        let has_new_region = purpose
-            .regions
-            .iter()
-            .any(|entry| !current.regions.contains(entry));
+        let has_new_region = purpose.regions.iter().any(|entry| !current.regions.contains(entry));
         if has_new_region || !["", &*current.consent_text].contains(&&*purpose.consent_text) {
             return Err(invalid(
                 "an essential purpose is always allowed; leave the regional defaults and the \
@@ -225,9 +215,7 @@ pub async fn submit(
     }
     let name = current.map_or("", |purpose| purpose.name.as_str());
     if fields.has("editing") && fields.get("editing") != name {
-        return Err(invalid(
-            "the purpose was renamed or removed; select it in the list again",
-        ));
+        return Err(invalid("the purpose was renamed or removed; select it in the list again"));
     }
     let current = current.cloned().unwrap_or_default();
     if fields.has("fingerprint") && fields.get("fingerprint") != fingerprint(&current) {
@@ -307,11 +295,8 @@ async fn put(
     } else {
         Markup::default()
     };
-    let request = PutPurposeRequest {
-        request_id: String::new(),
-        purpose: Some(purpose.clone()),
-        dry_run,
-    };
+    let request =
+        PutPurposeRequest { request_id: String::new(), purpose: Some(purpose.clone()), dry_run };
     let response = visitor.web.put_purpose(visitor.call(PUT)?, request).await?;
     let titles = Titles::new(visitor);
     if !dry_run {

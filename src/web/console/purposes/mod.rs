@@ -35,19 +35,12 @@ pub const NAV_ITEM: NavItem = NavItem {
 const LIST: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    visitor.page(
-        &NAV_ITEM,
-        &Notice::None,
-        content(&visitor, &fields, false).await,
-    )
+    visitor.page(&NAV_ITEM, &Notice::None, content(&visitor, &fields, false).await)
 }
 
 async fn list(visitor: &Visitor) -> Result<ListPurposesResponse, Failure> {
     let call = visitor.call(LIST)?;
-    visitor
-        .web
-        .list_purposes(call, ListPurposesRequest {})
-        .await
+    visitor.web.list_purposes(call, ListPurposesRequest {}).await
 }
 
 /// Returns the purpose that the form names, by its current or a former name.
@@ -98,11 +91,7 @@ async fn content(
 pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
     let (notice, fields, needs_approval) =
         changes::form_state(handle_form(&visitor, &fields).await, fields);
-    visitor.page(
-        &NAV_ITEM,
-        &notice,
-        content(&visitor, &fields, needs_approval).await,
-    )
+    visitor.page(&NAV_ITEM, &notice, content(&visitor, &fields, needs_approval).await)
 }
 
 async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, Failure> {

@@ -81,10 +81,7 @@ fn listing(title: &str, columns: &[&str], rows: Vec<Vec<Markup>>, none: &str) ->
 impl Report {
     async fn load(visitor: &Visitor, fields: &Fields) -> Result<Self, Failure> {
         let period = Period::from_fields(fields, visitor.now())?;
-        let request = GetStatisticsRequest {
-            checkpoint: true,
-            ..request(fields, period)
-        };
+        let request = GetStatisticsRequest { checkpoint: true, ..request(fields, period) };
         Ok(Self {
             period,
             statistics: statistics(visitor, request.clone()).await?,
@@ -151,10 +148,7 @@ impl Report {
         let statistics = &self.statistics;
         let mut rows = vec![
             request_cells(html! { strong { "Total" } }, statistics.total),
-            request_cells(
-                html! { strong { "Sale or sharing" } },
-                statistics.sale_or_sharing,
-            ),
+            request_cells(html! { strong { "Sale or sharing" } }, statistics.sale_or_sharing),
         ];
         let purposes = statistics.purposes.iter();
         let purposes = purposes.filter(|row| row.counts.is_some_and(|counts| counts.opt_outs > 0));
@@ -220,19 +214,8 @@ impl Report {
                 (entry.checks_allowed).map_or_else(|| html! { span.soft { "Not final" } }, number),
             ]
         });
-        let columns = [
-            "Reason",
-            "In effect",
-            "Proposed by",
-            "Approved by",
-            "Checks allowed",
-        ];
-        listing(
-            "Overrides",
-            &columns,
-            rows.collect(),
-            "No override was in effect.",
-        )
+        let columns = ["Reason", "In effect", "Proposed by", "Approved by", "Checks allowed"];
+        listing("Overrides", &columns, rows.collect(), "No override was in effect.")
     }
 
     fn imports(&self) -> Markup {
@@ -252,11 +235,6 @@ impl Report {
             ]
         });
         let columns = ["List", "Started", "Namespace", "Imported by", "Rows added"];
-        listing(
-            "Imports",
-            &columns,
-            rows.collect(),
-            "No lists were imported.",
-        )
+        listing("Imports", &columns, rows.collect(), "No lists were imported.")
     }
 }

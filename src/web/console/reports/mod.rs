@@ -75,10 +75,7 @@ fn link(path: &str, fields: &Fields, period: Period) -> String {
 async fn show(visitor: Visitor, fields: Fields) -> Response {
     let period = Period::from_fields(&fields, visitor.now());
     let results = async {
-        let request = GetStatisticsRequest {
-            totals: true,
-            ..request(&fields, period?)
-        };
+        let request = GetStatisticsRequest { totals: true, ..request(&fields, period?) };
         let listed = request.signal() == Signal::Import;
         let statistics = statistics(&visitor, request).await?;
         Ok(results(&statistics, listed, &Titles::new(&visitor)))
@@ -101,9 +98,8 @@ async fn show(visitor: Visitor, fields: Fields) -> Response {
 }
 
 fn filter_form(visitor: &Visitor, fields: &Fields, period: Option<Period>) -> Markup {
-    let [since, until] = period.map_or_else(Default::default, |period| {
-        [day(&period.first), day(&period.last)]
-    });
+    let [since, until] =
+        period.map_or_else(Default::default, |period| [day(&period.first), day(&period.last)]);
     html! {
         section {
             p.presets {
@@ -150,12 +146,7 @@ fn truncation_notice(statistics: &GetStatisticsResponse) -> Markup {
 /// Returns the cells for a group's name and counts.
 fn count_cells(name: Markup, counts: Option<RequestCounts>) -> Vec<Markup> {
     let counts = counts.unwrap_or_default();
-    vec![
-        name,
-        number(counts.opt_outs),
-        number(counts.opt_ins),
-        number(counts.listed),
-    ]
+    vec![name, number(counts.opt_outs), number(counts.opt_ins), number(counts.listed)]
 }
 
 fn purpose_name(name: &str, titles: &Titles) -> Markup {
@@ -164,16 +155,9 @@ fn purpose_name(name: &str, titles: &Titles) -> Markup {
 
 fn sources_table(statistics: &GetStatisticsResponse) -> Markup {
     let rows = statistics.sources.iter().map(|row| {
-        count_cells(
-            html! { (labels::source(row.signal(), row.channel())) },
-            row.counts,
-        )
+        count_cells(html! { (labels::source(row.signal(), row.channel())) }, row.counts)
     });
-    table(
-        "By source",
-        &["Source", "Opt-outs", "Opt-ins", "List rows"],
-        rows,
-    )
+    table("By source", &["Source", "Opt-outs", "Opt-ins", "List rows"], rows)
 }
 
 fn results(statistics: &GetStatisticsResponse, listed: bool, titles: &Titles) -> Markup {
@@ -183,10 +167,7 @@ fn results(statistics: &GetStatisticsResponse, listed: bool, titles: &Titles) ->
     let purposes = statistics.purposes.iter().map(|row| {
         let mut cells = count_cells(purpose_name(&row.name, titles), row.counts);
         if let Some(totals) = totals {
-            let people = totals
-                .purposes
-                .iter()
-                .find(|total| total.purpose == row.name);
+            let people = totals.purposes.iter().find(|total| total.purpose == row.name);
             let people = people.map_or([0, 0], |total| [total.opted_out, total.opted_in]);
             cells.extend(people.map(number));
         }
@@ -207,10 +188,7 @@ fn results(statistics: &GetStatisticsResponse, listed: bool, titles: &Titles) ->
         0 => ("–".to_owned(), "no requests".to_owned()),
         _ => (
             labels::delay(total.median_delay_ms),
-            format!(
-                "mean: {}",
-                labels::delay(total.mean_delay_ms).to_lowercase()
-            ),
+            format!("mean: {}", labels::delay(total.mean_delay_ms).to_lowercase()),
         ),
     };
     html! {

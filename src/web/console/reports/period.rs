@@ -48,10 +48,7 @@ impl Period {
         };
         let (january, quarter) = (year * 12, year * 12 + (month - 1) / 3 * 3);
         [
-            (
-                "Last 30 days",
-                until_today(unix_timestamp(today.seconds - 29 * DAY)),
-            ),
+            ("Last 30 days", until_today(unix_timestamp(today.seconds - 29 * DAY))),
             ("This quarter", until_today(start(quarter))),
             ("Last quarter", before(quarter, 3)),
             ("This year", until_today(start(january))),

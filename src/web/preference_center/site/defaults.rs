@@ -20,9 +20,7 @@ pub async fn serve(mut ctx: PageContext, name: Result<Path<String>, PathRejectio
         Ok(json) => {
             let mut response = ctx.response(Ok(json_response(&json)));
             let max_age = HeaderValue::from_static("public, max-age=60");
-            response
-                .headers_mut()
-                .insert(header::CACHE_CONTROL, max_age);
+            response.headers_mut().insert(header::CACHE_CONTROL, max_age);
             response
         }
         Err(failure) => ctx.response(Ok(failure.into_response())),

@@ -32,11 +32,7 @@ impl Rules<'_> {
         };
         let parts = registry.purposes().filter(is_part);
         // A browser must store the signal for backends even if no tag has these purposes.
-        let mut names: BTreeSet<_> = self
-            .gpc
-            .iter()
-            .filter(|name| name.as_str() != "*")
-            .collect();
+        let mut names: BTreeSet<_> = self.gpc.iter().filter(|name| name.as_str() != "*").collect();
         for purpose in self.published.iter().copied().chain(parts) {
             names.insert(&purpose.name);
             names.extend(registry.related(&purpose.name));
@@ -45,9 +41,7 @@ impl Rules<'_> {
             names.contains(&purpose.name) || names.iter().any(|name| name.is_within(&purpose.name))
         };
         let relevant = registry.purposes().filter(is_needed);
-        relevant
-            .map(|purpose| (purpose.name.as_str(), purpose))
-            .collect()
+        relevant.map(|purpose| (purpose.name.as_str(), purpose)).collect()
     }
 
     pub fn to_json(&self) -> Value {

@@ -73,13 +73,8 @@ impl Script {
             BUNDLE
         );
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        let gzip = encoder
-            .write_all(text.as_bytes())
-            .and_then(|()| encoder.finish());
-        Self {
-            text: text.into(),
-            gzip: gzip.ok().map(Bytes::from),
-        }
+        let gzip = encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish());
+        Self { text: text.into(), gzip: gzip.ok().map(Bytes::from) }
     }
 }
 
@@ -87,19 +82,13 @@ pub async fn serve(State(web): State<WebState>, request: HeaderMap) -> Response 
     let script = web.shared.script.get(&web.parts().pages.current());
     let headers = [
         (header::CONTENT_TYPE, "text/javascript; charset=utf-8"),
-        (
-            header::CACHE_CONTROL,
-            "public, max-age=3600, stale-while-revalidate=604800",
-        ),
+        (header::CACHE_CONTROL, "public, max-age=3600, stale-while-revalidate=604800"),
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
         (header::VARY, "accept-encoding"),
     ];
     let encodings = request.get(header::ACCEPT_ENCODING);
     let encodings = encodings.and_then(|value| value.to_str().ok());
-    let accepts_gzip = encodings
-        .unwrap_or_default()
-        .split(',')
-        .any(|name| name.trim() == "gzip");
+    let accepts_gzip = encodings.unwrap_or_default().split(',').any(|name| name.trim() == "gzip");
     match script.gzip.filter(|_| accepts_gzip) {
         Some(gzip) => (headers, [(header::CONTENT_ENCODING, "gzip")], gzip).into_response(),
         None => (headers, script.text).into_response(),

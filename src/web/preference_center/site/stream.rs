@@ -27,11 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub fn follow(ctx: &PageContext, holder: LinkHolder) -> Response {
     let web = ctx.web.clone();
     let permit = Arc::clone(&web.shared.public.followers).try_acquire_owned();
-    let mut follower = Follower {
-        region: region(ctx),
-        holder,
-        sent_rules: None,
-    };
+    let mut follower = Follower { region: region(ctx), holder, sent_rules: None };
     let events = async_stream::stream! {
         loop {
             let last_change = |holder: &LinkHolder| {
@@ -58,10 +54,7 @@ pub fn follow(ctx: &PageContext, holder: LinkHolder) -> Response {
         }
     };
     // Disable nginx response buffering, which would delay events.
-    let headers = [
-        ("content-type", "text/event-stream"),
-        ("x-accel-buffering", "no"),
-    ];
+    let headers = [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];
     (headers, Body::from_stream(events)).into_response()
 }
 
@@ -122,9 +115,7 @@ fn account(preferences: &Preferences, registry: &Registry) -> Value {
         let records = preferences.records.iter().map(|(_, record)| record);
         let records: Vec<_> = records.filter(|one| one.event_id == event_id).collect();
         // The records of a parent namespace are not listed.
-        let time = records
-            .first()
-            .map_or(event_id.timestamp(), |record| record.stated_at);
+        let time = records.first().map_or(event_id.timestamp(), |record| record.stated_at);
         match verdict.reason {
             Reason::OptedIn => consents.push(json!([purpose.as_str(), time.0])),
             Reason::OptedOut => {

@@ -25,9 +25,7 @@ pub async fn signal(ctx: &PageContext, holder: &LinkHolder) -> Result<Response, 
     };
     let reported = ctx.web.report_or_spool_signal(holder.call.clone(), request);
     let status = Box::pin(reported).await?;
-    Ok(status
-        .map_or(StatusCode::ACCEPTED, |_| StatusCode::OK)
-        .into_response())
+    Ok(status.map_or(StatusCode::ACCEPTED, |_| StatusCode::OK).into_response())
 }
 
 /// Records each `opted_out=PURPOSE-TIME` field. The field `now` contains the device's time.
@@ -51,9 +49,7 @@ pub async fn opt_outs(ctx: &PageContext, holder: &LinkHolder) -> Result<Response
         }
     }
     let (tokens, deadline) = (holder.writable_tokens(), ctx.deadline.step());
-    let recorded = ctx
-        .web
-        .record_browser_opt_outs(&holder.namespace, tokens, opt_outs, deadline);
+    let recorded = ctx.web.record_browser_opt_outs(&holder.namespace, tokens, opt_outs, deadline);
     ignored.extend(Box::pin(recorded).await?.iter().map(ToString::to_string));
     Ok(json_response(&json!({ "ignored": ignored })))
 }

@@ -23,17 +23,9 @@ use crate::interfaces::trio::{ADA, BOB, service_check_request};
 pub async fn registry(fixture: &Fixture) {
     let mut near = RegistryServiceClient::new(fixture.trio.channel(fixture.near, ADA));
     let mut far = RegistryServiceClient::new(fixture.trio.channel(fixture.far, ADA));
-    assert!(
-        near.add_namespace(new_namespace("shop"))
-            .await
-            .unwrap()
-            .get_ref()
-            .changed
-    );
-    let settings = NamespaceSettings {
-        gpc_purposes: vec!["*".to_owned()],
-        ..NamespaceSettings::default()
-    };
+    assert!(near.add_namespace(new_namespace("shop")).await.unwrap().get_ref().changed);
+    let settings =
+        NamespaceSettings { gpc_purposes: vec!["*".to_owned()], ..NamespaceSettings::default() };
     let set = ConfigureNamespaceRequest {
         namespace: "shop".to_owned(),
         settings: Some(settings.clone()),
@@ -46,13 +38,8 @@ pub async fn registry(fixture: &Fixture) {
     assert_eq!(all.namespaces, ["default", "shop"]);
     assert_eq!(all.settings[1].gpc_purposes, settings.gpc_purposes);
     let namespace = "shop".to_owned();
-    let country = far
-        .get_phone_country(GetPhoneCountryRequest { namespace })
-        .await;
-    assert_eq!(
-        country.unwrap().get_ref().phone_country,
-        all.settings[1].phone_country
-    );
+    let country = far.get_phone_country(GetPhoneCountryRequest { namespace }).await;
+    assert_eq!(country.unwrap().get_ref().phone_country, all.settings[1].phone_country);
     let unshared = far.count_unshared_links(CountUnsharedLinksRequest {}).await;
     assert!(unshared.unwrap().get_ref().children.is_empty());
 
@@ -61,10 +48,7 @@ pub async fn registry(fixture: &Fixture) {
     let put = near.put_purpose(put).await.unwrap().into_inner();
     let all = far.list_purposes(ListPurposesRequest {}).await.unwrap();
     let all = all.into_inner();
-    let listed = all
-        .purposes
-        .iter()
-        .find(|purpose| purpose.name == post.name);
+    let listed = all.purposes.iter().find(|purpose| purpose.name == post.name);
     assert_eq!(listed, put.purpose.as_ref());
 
     let rename = RenamePurposeRequest {
@@ -81,33 +65,20 @@ pub async fn registry(fixture: &Fixture) {
         ..RemoveNamespaceRequest::default()
     };
     far.remove_namespace(remove).await.unwrap();
-    let mistake = Purpose {
-        name: "marketing.psot".to_owned(),
-        ..post.clone()
-    };
+    let mistake = Purpose { name: "marketing.psot".to_owned(), ..post.clone() };
     let put = purpose_request(mistake.clone());
     near.put_purpose(put).await.unwrap();
-    let remove = RemovePurposeRequest {
-        purpose: mistake.name,
-        ..RemovePurposeRequest::default()
-    };
+    let remove = RemovePurposeRequest { purpose: mistake.name, ..RemovePurposeRequest::default() };
     far.remove_purpose(remove).await.unwrap();
 
     let floor = SetSchemaFloorRequest {
-        floor: Some(SchemaFloor {
-            purpose: post.name.clone(),
-            version: all.schema_version,
-        }),
+        floor: Some(SchemaFloor { purpose: post.name.clone(), version: all.schema_version }),
         ..SetSchemaFloorRequest::default()
     };
     let set = near.set_schema_floor(floor).await.unwrap();
     assert!(set.get_ref().changed);
     let request = service_check_request("catalogue", "grace@example.com", &post.name);
-    let rejected = fixture
-        .trio
-        .check(fixture.far, ADA, request)
-        .await
-        .unwrap_err();
+    let rejected = fixture.trio.check(fixture.far, ADA, request).await.unwrap_err();
     assert!(rejected.message().contains("schema"), "{rejected:?}");
     eventually("the rejected call is counted", || async {
         let mut near = near.clone();
@@ -123,10 +94,7 @@ pub async fn registry(fixture: &Fixture) {
 pub async fn two_person_approval(fixture: &Fixture) {
     let mut ada = RegistryServiceClient::new(fixture.trio.channel(fixture.near, ADA));
     let mut bob = RegistryServiceClient::new(fixture.trio.channel(fixture.far, BOB));
-    let lower = SchemaFloor {
-        purpose: "marketing.post".to_owned(),
-        version: 0,
-    };
+    let lower = SchemaFloor { purpose: "marketing.post".to_owned(), version: 0 };
     let wider = new_purpose("profiling", false);
     let mut ids = Vec::new();
     for change in [Change::Floor(lower), Change::Purpose(wider)] {
@@ -136,41 +104,23 @@ pub async fn two_person_approval(fixture: &Fixture) {
     }
     let waiting = bob.list_pending_changes(ListPendingChangesRequest {});
     let waiting = waiting.await.unwrap().into_inner().changes;
-    let waiting: Vec<_> = waiting
-        .into_iter()
-        .map(|pending| pending.change_id)
-        .collect();
+    let waiting: Vec<_> = waiting.into_iter().map(|pending| pending.change_id).collect();
     assert_eq!(waiting, ids);
     let approve = change_approval(&ids[0]);
     let alone = ada.approve_change(approve.clone()).await;
     let alone = alone.unwrap_err();
-    assert!(
-        alone.message().contains("the proposer cannot approve"),
-        "{alone}"
-    );
+    assert!(alone.message().contains("the proposer cannot approve"), "{alone}");
     bob.approve_change(approve).await.unwrap();
-    let withdraw = WithdrawChangeRequest {
-        change_id: ids[1].clone(),
-        ..WithdrawChangeRequest::default()
-    };
+    let withdraw =
+        WithdrawChangeRequest { change_id: ids[1].clone(), ..WithdrawChangeRequest::default() };
     bob.withdraw_change(withdraw).await.unwrap();
     let left = ada.list_pending_changes(ListPendingChangesRequest {});
     assert!(left.await.unwrap().into_inner().changes.is_empty());
     let all = ada.list_purposes(ListPurposesRequest {}).await.unwrap();
     let all = all.into_inner().purposes;
-    assert!(
-        all.iter().all(|purpose| purpose.schema_floor == 0),
-        "{all:?}"
-    );
-    let profiling = all
-        .iter()
-        .find(|purpose| purpose.name == "profiling")
-        .unwrap();
-    assert_eq!(
-        profiling.default_deny,
-        Some(true),
-        "a withdrawn change was applied"
-    );
+    assert!(all.iter().all(|purpose| purpose.schema_floor == 0), "{all:?}");
+    let profiling = all.iter().find(|purpose| purpose.name == "profiling").unwrap();
+    assert_eq!(profiling.default_deny, Some(true), "a withdrawn change was applied");
 
     override_lifecycle(fixture).await;
 }
@@ -192,10 +142,7 @@ async fn override_lifecycle(fixture: &Fixture) {
     };
     bob.approve_override(approve).await.unwrap();
     trio.assert_reason(&all, &request, Reason::Overridden).await;
-    let revoke = RevokeOverrideRequest {
-        override_id,
-        ..RevokeOverrideRequest::default()
-    };
+    let revoke = RevokeOverrideRequest { override_id, ..RevokeOverrideRequest::default() };
     ada.revoke_override(revoke).await.unwrap();
     trio.assert_reason(&all, &request, Reason::OptedOut).await;
     let listed = bob.list_overrides(ListOverridesRequest {}).await.unwrap();

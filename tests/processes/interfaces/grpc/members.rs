@@ -30,16 +30,11 @@ pub async fn membership_changes(fixture: &Fixture) {
     // A follower's view of the membership can lag briefly.
     eventually("the other follower lists the new voter", || async {
         let response = status(&far).await.members;
-        let mut joined = response
-            .into_iter()
-            .filter(|member| member.node_id == spare.id);
+        let mut joined = response.into_iter().filter(|member| member.node_id == spare.id);
         (joined.next()?.role == "voter").then_some(())
     })
     .await;
-    let remove = RemoveRequest {
-        node_id: spare.id.clone(),
-        force: false,
-    };
+    let remove = RemoveRequest { node_id: spare.id.clone(), force: false };
     let removed = far.clone().remove(remove).await.unwrap().into_inner();
     assert_eq!(removed.node_id, spare.id);
     eventually("the other follower no longer lists the node", || async {
@@ -57,24 +52,16 @@ pub async fn membership_changes(fixture: &Fixture) {
     assert!(!reset.unwrap().into_inner().changed);
     let known = status(&far).await;
     let peer_address = known.members[0].peer_address.clone();
-    let probed = near
-        .clone()
-        .probe_peer(ProbePeerRequest { peer_address })
-        .await;
+    let probed = near.clone().probe_peer(ProbePeerRequest { peer_address }).await;
     assert_eq!(probed.unwrap().into_inner().cluster_id, known.cluster_id);
     // A new cluster starts at the highest feature level, so the upgrade is a no-op.
     let level = near.clone().upgrade(UpgradeRequest {}).await;
     let level = level.unwrap().into_inner().feature_level;
     let response = status(&far).await;
-    assert_eq!(
-        (response.feature_level, response.waits_for_upgrade),
-        (level, vec![])
-    );
+    assert_eq!((response.feature_level, response.waits_for_upgrade), (level, vec![]));
 
     let own = fixture.trio.nodes[fixture.near].id.clone();
-    let hand_over = TransferLeaderRequest {
-        node_id: own.clone(),
-    };
+    let hand_over = TransferLeaderRequest { node_id: own.clone() };
     let done = near.clone().transfer_leader(hand_over).await;
     assert_eq!(done.unwrap().into_inner().leader_id, own);
     eventually("the others see the new leader", || async {

@@ -45,13 +45,9 @@ async fn reflect(fixture: &Fixture, request: MessageRequest) -> MessageResponse 
         message_request: Some(request),
         ..ServerReflectionRequest::default()
     };
-    let responses = client
-        .server_reflection_info(tokio_stream::iter([request]))
-        .await;
+    let responses = client.server_reflection_info(tokio_stream::iter([request])).await;
     let response = responses.unwrap().into_inner().message().await.unwrap();
-    let ServerReflectionResponse {
-        message_response, ..
-    } = response.unwrap();
+    let ServerReflectionResponse { message_response, .. } = response.unwrap();
     message_response.unwrap()
 }
 
@@ -72,10 +68,7 @@ async fn methods(fixture: &Fixture) -> BTreeSet<String> {
         };
         let files = files.file_descriptor_proto.iter();
         for file in files.map(|bytes| FileDescriptorProto::decode(bytes.as_slice()).unwrap()) {
-            let described = file
-                .service
-                .iter()
-                .filter(|descriptor| descriptor.name() == name);
+            let described = file.service.iter().filter(|descriptor| descriptor.name() == name);
             let described = described.flat_map(|descriptor| &descriptor.method);
             methods.extend(described.map(|method| format!("{}/{}", service.name, method.name())));
         }
@@ -107,17 +100,9 @@ impl Fixture {
 async fn every_grpc_method_works_through_followers() {
     let trio = Trio::start(&STEADY).await;
     let [leader, near, far] = trio.roles().await;
-    let fixture = Fixture {
-        trio,
-        leader,
-        near,
-        far,
-    };
+    let fixture = Fixture { trio, leader, near, far };
     let methods = methods(&fixture).await;
-    assert!(
-        methods.len() > 30,
-        "reflection listed too few methods: {methods:?}"
-    );
+    assert!(methods.len() > 30, "reflection listed too few methods: {methods:?}");
     // The first checkpoint request creates a signing key, which adds an event. Trigger that event
     // before reading the baseline revision.
     let checkpoint = call(&fixture, OPEN[1], STRANGER);
@@ -132,11 +117,7 @@ async fn every_grpc_method_works_through_followers() {
             assert_eq!(code, Some(Code::PermissionDenied), "{method}: {rejected:?}");
         }
     }
-    assert_eq!(
-        fixture.revision().await,
-        before,
-        "rejected calls must not change the state"
-    );
+    assert_eq!(fixture.revision().await, before, "rejected calls must not change the state");
 
     // Only calls made from this point on count toward coverage.
     fixture.trio.called.lock().unwrap().clear();

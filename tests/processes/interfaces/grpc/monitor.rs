@@ -40,10 +40,7 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
         ..ListViolationsRequest::default()
     };
     let listed = far.list_violations(request).await.unwrap().into_inner();
-    let counts = listed
-        .events
-        .iter()
-        .map(|event| event.violations.as_ref().unwrap().count);
+    let counts = listed.events.iter().map(|event| event.violations.as_ref().unwrap().count);
     assert_eq!(counts.sum::<u64>(), 2);
     let query = ListProcessingRequest {
         identifiers: email_identifiers("processed@example.com"),
@@ -52,23 +49,15 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
     let processing = far.list_processing(query).await.unwrap().into_inner();
     assert_eq!((processing.reports.len(), processing.nodes_missing), (2, 0));
     assert_eq!(processing.violations, listed.events);
-    let request = GetScoresRequest {
-        service: "grpc-shop".to_owned(),
-        ..GetScoresRequest::default()
-    };
+    let request =
+        GetScoresRequest { service: "grpc-shop".to_owned(), ..GetScoresRequest::default() };
     let scores = far.get_scores(request).await.unwrap().into_inner().scores;
     assert_eq!(scores[0].score, Some(75.0));
 
     let request = near.get_anomaly_settings(GetAnomalySettingsRequest {});
     let current = request.await.unwrap().into_inner().settings.unwrap();
-    let next = AnomalySettings {
-        subject_turns: 2,
-        ..current
-    };
-    let next = ConfigureAnomaliesRequest {
-        request_id: String::new(),
-        settings: Some(next),
-    };
+    let next = AnomalySettings { subject_turns: 2, ..current };
+    let next = ConfigureAnomaliesRequest { request_id: String::new(), settings: Some(next) };
     near.configure_anomalies(next).await.unwrap();
     let mut people = PreferenceServiceClient::new(fixture.trio.channel(fixture.near, ADA));
     for _ in 0..2 {
@@ -93,18 +82,11 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
         ..ListAnomaliesRequest::default()
     };
     let found = far.list_anomalies(request).await.unwrap().into_inner();
-    assert_eq!(
-        found.events.len(),
-        1,
-        "expected exactly one anomaly: {found:?}"
-    );
+    assert_eq!(found.events.len(), 1, "expected exactly one anomaly: {found:?}");
 
     // The audit export contains the same violation events.
     let mut auditor = AuditServiceClient::new(fixture.trio.channel(fixture.far, ADA));
-    let request = ExportRequest {
-        service: "grpc-shop".to_owned(),
-        ..ExportRequest::default()
-    };
+    let request = ExportRequest { service: "grpc-shop".to_owned(), ..ExportRequest::default() };
     let mut pieces = auditor.export(request).await.unwrap().into_inner();
     let (mut exported, mut complete) = (Vec::new(), false);
     while let Some(piece) = pieces.message().await.unwrap() {
@@ -118,9 +100,6 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
     let violations = statistics.await.unwrap().into_inner().violations;
     let found = violations.iter().find(|found| found.service == "grpc-shop");
     assert_eq!(found.map(|found| found.count), Some(2));
-    let was = ConfigureAnomaliesRequest {
-        request_id: String::new(),
-        settings: Some(current),
-    };
+    let was = ConfigureAnomaliesRequest { request_id: String::new(), settings: Some(current) };
     near.configure_anomalies(was).await.unwrap();
 }

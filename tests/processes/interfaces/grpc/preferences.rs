@@ -89,11 +89,7 @@ pub async fn opt_out_and_opt_in(fixture: &Fixture) {
         identifiers: email_identifiers(EVE),
         ..EraseEvidenceRequest::default()
     };
-    let erased = far
-        .erase_evidence(erase.clone())
-        .await
-        .unwrap()
-        .into_inner();
+    let erased = far.erase_evidence(erase.clone()).await.unwrap().into_inner();
     assert_eq!((erased.erased, erased.remaining), (2, 0));
     let again = near.erase_evidence(erase).await.unwrap().into_inner();
     assert_eq!(again, erased);
@@ -104,10 +100,8 @@ pub async fn opt_out_and_opt_in(fixture: &Fixture) {
     };
     let found = far.get_preferences(query).await.unwrap().into_inner();
     assert_eq!(found.last_revision, signaled.revision);
-    let history = ListEventsRequest {
-        identifiers: email_identifiers(EVE),
-        ..ListEventsRequest::default()
-    };
+    let history =
+        ListEventsRequest { identifiers: email_identifiers(EVE), ..ListEventsRequest::default() };
     let events = far.list_events(history).await.unwrap().into_inner().events;
     let kinds: Vec<_> = events.iter().map(Event::kind).collect();
     let [out, r#in] = [EventKind::OptOut, EventKind::OptIn];
@@ -125,24 +119,15 @@ pub async fn opt_out_and_opt_in(fixture: &Fixture) {
             batch_check_item::Result::Error(error) => Err(error.reason),
         })
         .collect();
-    let expected = [
-        Ok(Decision::Deny),
-        Ok(Decision::Allow),
-        Err("PURPOSE_UNKNOWN".to_owned()),
-    ];
+    let expected = [Ok(Decision::Deny), Ok(Decision::Allow), Err("PURPOSE_UNKNOWN".to_owned())];
     assert_eq!(batched, expected);
-    let numbered = (0..)
-        .zip(batch.items)
-        .map(|(n, item): (usize, _)| stream_request(n.to_string(), item));
+    let numbered =
+        (0..).zip(batch.items).map(|(n, item): (usize, _)| stream_request(n.to_string(), item));
     let numbered: Vec<_> = numbered.collect();
     let responses = decisions.check_stream(tokio_stream::iter(numbered)).await;
     let mut responses = responses.unwrap().into_inner();
     let mut streamed = vec![None; expected.len()];
-    while let Some(response) = timeout(TEST_TIMEOUT, responses.message())
-        .await
-        .unwrap()
-        .unwrap()
-    {
+    while let Some(response) = timeout(TEST_TIMEOUT, responses.message()).await.unwrap().unwrap() {
         let index: usize = response.correlation_id.parse().unwrap();
         streamed[index] = Some(match response.result.unwrap() {
             check_stream_response::Result::Ok(response) => Ok(response.decision()),
@@ -155,18 +140,15 @@ pub async fn opt_out_and_opt_in(fixture: &Fixture) {
 pub async fn linked_identifiers(fixture: &Fixture) {
     let trio = &fixture.trio;
     let mut near = PreferenceServiceClient::new(trio.channel(fixture.near, ADA));
-    let account = Identifier {
-        r#type: "account".to_owned(),
-        form: Some(Form::Value("4711".to_owned())),
-    };
+    let account =
+        Identifier { r#type: "account".to_owned(), form: Some(Form::Value("4711".to_owned())) };
     let link = LinkIdentifiersRequest {
         identifiers: [email_identifiers("lea@example.com"), vec![account.clone()]].concat(),
         ..LinkIdentifiersRequest::default()
     };
     let linked = near.link_identifiers(link).await.unwrap();
     assert!(linked.get_ref().changed);
-    trio.opt_out(fixture.far, "lea@example.com", "marketing")
-        .await;
+    trio.opt_out(fixture.far, "lea@example.com", "marketing").await;
     let mut request = check_request("", "marketing.email");
     request.identifiers = vec![account];
     let all = [fixture.far, fixture.near, fixture.leader];
@@ -196,37 +178,22 @@ pub async fn import_and_watch(fixture: &Fixture) {
     let mut stream = watches.watch(follow).await.unwrap().into_inner();
 
     let import_id = request_id();
-    let header = ImportHeader {
-        import_id: import_id.clone(),
-        ..ImportHeader::default()
-    };
+    let header = ImportHeader { import_id: import_id.clone(), ..ImportHeader::default() };
     let rows = (0..3).map(|n| import_row(&format!("{n}@example.com"), "analytics"));
-    let rows = ImportRows {
-        first_row: 0,
-        rows: rows.collect(),
-    };
+    let rows = ImportRows { first_row: 0, rows: rows.collect() };
     let parts = [Part::Header(header), Part::Rows(rows)];
     let parts = parts.map(|part| ImportOptOutsRequest { part: Some(part) });
     let report = near.import_opt_outs(tokio_stream::iter(parts)).await;
     let report = report.unwrap().into_inner();
     assert_eq!((report.changed, report.next_row), (3, 3), "{report:?}");
-    let import = GetImportRequest {
-        import_id,
-        ..GetImportRequest::default()
-    };
+    let import = GetImportRequest { import_id, ..GetImportRequest::default() };
     let progress = far.get_import(import).await.unwrap().into_inner();
     assert_eq!(progress.next_row, 3);
-    let listed = far
-        .list_imports(ListImportsRequest::default())
-        .await
-        .unwrap();
+    let listed = far.list_imports(ListImportsRequest::default()).await.unwrap();
     assert_eq!(listed.get_ref().imports[0].rows, 3);
     let mut seen = Vec::new();
     while seen.len() < 3 {
-        let sent = timeout(TEST_TIMEOUT, stream.message())
-            .await
-            .unwrap()
-            .unwrap();
+        let sent = timeout(TEST_TIMEOUT, stream.message()).await.unwrap().unwrap();
         match sent.unwrap().item.unwrap() {
             Item::Event(event) => seen.push((event.revision, event.signal())),
             Item::Heartbeat(_) => {}
@@ -242,10 +209,7 @@ pub async fn import_and_watch(fixture: &Fixture) {
         ..GetTokensRequest::default()
     };
     let response = far.get_tokens(request.clone()).await.unwrap().into_inner();
-    assert_eq!(
-        near.get_tokens(request).await.unwrap().into_inner(),
-        response
-    );
+    assert_eq!(near.get_tokens(request).await.unwrap().into_inner(), response);
     let mut by_token = check_request("", "analytics");
     by_token.identifiers = response.tokens;
     let all = [fixture.far, fixture.leader];
@@ -273,10 +237,7 @@ pub async fn stamps(fixture: &Fixture) {
     let mut request = check_request("grace@example.com", "analytics");
     request.want_stamp = true;
     let response = eventually("a stamp is issued", || async {
-        let response = trio
-            .check(fixture.near, ADA, request.clone())
-            .await
-            .unwrap();
+        let response = trio.check(fixture.near, ADA, request.clone()).await.unwrap();
         (!response.stamp.is_empty()).then_some(response)
     })
     .await;

@@ -25,10 +25,7 @@ async fn keys(fixture: &Fixture, index: usize) -> VerifierKeys {
 pub async fn receipts_and_checkpoints(fixture: &Fixture) {
     let trio = &fixture.trio;
     let mut near = PreferenceServiceClient::new(trio.channel(fixture.near, ADA));
-    let out = SetOptOutRequest {
-        receipt: true,
-        ..opt_out("proven@example.com", "sale")
-    };
+    let out = SetOptOutRequest { receipt: true, ..opt_out("proven@example.com", "sale") };
     let done = near.set_opt_out(out).await.unwrap().into_inner();
     let given = done.receipt.expect("a receipt");
     let verified = receipt::verify(&given, &keys(fixture, fixture.far).await).unwrap();
@@ -38,33 +35,22 @@ pub async fn receipts_and_checkpoints(fixture: &Fixture) {
     let mut signers = vec![verified.key];
     for index in [fixture.far, fixture.leader] {
         let mut client = JournalServiceClient::new(trio.channel(index, ADA));
-        let request = GetReceiptRequest {
-            namespace: "default".to_owned(),
-            revision: done.revision,
-        };
+        let request =
+            GetReceiptRequest { namespace: "default".to_owned(), revision: done.revision };
         let created = client.get_receipt(request).await.unwrap().into_inner();
         let known = keys(fixture, fixture.near).await;
         let again = receipt::verify(&created.receipt.expect("a receipt"), &known).unwrap();
         assert_eq!(again.event, verified.event);
-        assert!(
-            !signers.contains(&again.key),
-            "each node should have its own key"
-        );
+        assert!(!signers.contains(&again.key), "each node should have its own key");
         signers.push(again.key);
-        let checkpoint = client
-            .get_checkpoint(GetCheckpointRequest {})
-            .await
-            .unwrap();
+        let checkpoint = client.get_checkpoint(GetCheckpointRequest {}).await.unwrap();
         let signed = checkpoint.into_inner().checkpoint;
         let (checkpoint, _) = Checkpoint::verify(&signed, &known).unwrap();
         assert!(checkpoint.size >= done.revision);
         assert_eq!(checkpoint.origin, verified.checkpoint.origin);
     }
     let mut client = JournalServiceClient::new(trio.channel(fixture.near, ADA));
-    let request = GetReceiptRequest {
-        revision: 1,
-        ..GetReceiptRequest::default()
-    };
+    let request = GetReceiptRequest { revision: 1, ..GetReceiptRequest::default() };
     client.get_receipt(request).await.unwrap();
 }
 
@@ -80,10 +66,7 @@ pub async fn backup_export(fixture: &Fixture) {
     }
     let state = StoredState::read(chunks).unwrap();
     let [hash, ..] = state.ids();
-    assert_eq!(
-        (state.0.revision(), hash),
-        (head.revision, hex::encode(head.hash))
-    );
+    assert_eq!((state.0.revision(), hash), (head.revision, hex::encode(head.hash)));
 
     let mut client = BackupServiceClient::new(fixture.trio.channel(fixture.far, ADA));
     let request = GetEventsRequest { from_revision: 3 };
@@ -97,18 +80,11 @@ pub async fn backup_export(fixture: &Fixture) {
     let (checkpoint, _) = Checkpoint::verify(&signed, &known).unwrap();
     assert!(checkpoint.size == last && last >= head.revision);
 
-    let request = ExportEvidenceKeysRequest {
-        from_revision: 1,
-        to_revision: last,
-        recorded_at: 0,
-    };
+    let request = ExportEvidenceKeysRequest { from_revision: 1, to_revision: last, recorded_at: 0 };
     let page = client.export_evidence_keys(request).await.unwrap();
     let page = page.into_inner();
     assert_eq!((page.to_revision, page.unavailable), (last, 0));
 
     let destination = "s3://backups/refrain".to_owned();
-    client
-        .report_backup(ReportBackupRequest { destination })
-        .await
-        .unwrap();
+    client.report_backup(ReportBackupRequest { destination }).await.unwrap();
 }

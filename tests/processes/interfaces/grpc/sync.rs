@@ -10,18 +10,13 @@ pub async fn connector_reports_spread(fixture: &Fixture) {
     let client = |index| SyncServiceClient::new(fixture.trio.channel(index, ADA));
     let until_listed = async |index, count| {
         eventually("the node lists the connectors", || async move {
-            let listed = client(index)
-                .list_connectors(v1::ListConnectorsRequest {})
-                .await;
+            let listed = client(index).list_connectors(v1::ListConnectorsRequest {}).await;
             (listed.unwrap().into_inner().connectors.len() == count).then_some(())
         })
         .await;
     };
     let before = fixture.revision().await;
-    let audience = v1::CheckAudienceRequest {
-        purpose: "sale".to_owned(),
-        ..Default::default()
-    };
+    let audience = v1::CheckAudienceRequest { purpose: "sale".to_owned(), ..Default::default() };
     let checked = client(fixture.far).check_audience(audience).await.unwrap();
     assert!(checked.into_inner().revision >= before);
 

@@ -28,13 +28,7 @@ impl Fixture {
     async fn start() -> Self {
         let trio = Trio::start(&STEADY).await;
         let [leader, near, far] = trio.roles().await;
-        Self {
-            trio,
-            calls: Calls::default(),
-            leader,
-            near,
-            far,
-        }
+        Self { trio, calls: Calls::default(), leader, near, far }
     }
 
     fn address(&self, index: usize) -> &str {
@@ -93,9 +87,7 @@ impl Fixture {
 
     /// Sends a GET request as a principal with all permissions.
     async fn read(&self, index: usize, path: &str) -> Value {
-        self.request(index, ADA, ("GET", path), &json!(null))
-            .await
-            .ok()
+        self.request(index, ADA, ("GET", path), &json!(null)).await.ok()
     }
 
     /// Asserts that the request is rejected with 403 and does not change the state.
@@ -118,11 +110,7 @@ impl Fixture {
     async fn unchanged<T>(&self, done: impl Future<Output = T>) -> T {
         let before = self.revision().await;
         let done = done.await;
-        assert_eq!(
-            self.revision().await,
-            before,
-            "the call must not change the state"
-        );
+        assert_eq!(self.revision().await, before, "the call must not change the state");
         done
     }
 
@@ -159,18 +147,12 @@ async fn every_rest_route_works_across_nodes() {
 
     let succeeded = |_: &Value, status: u16| (200..300).contains(&status);
     let missing = fixture.calls.missing(&document, succeeded);
-    assert!(
-        missing.is_empty(),
-        "routes without a successful call: {missing:?}"
-    );
+    assert!(missing.is_empty(), "routes without a successful call: {missing:?}");
     // Public routes are exempt, because they never return 403.
     let rejected = |operation: &Value, status: u16| {
         let open = operation.get("security") == Some(&json!([{}]));
         open || status == 403
     };
     let missing = fixture.calls.missing(&document, rejected);
-    assert!(
-        missing.is_empty(),
-        "routes without a 403 response: {missing:?}"
-    );
+    assert!(missing.is_empty(), "routes without a 403 response: {missing:?}");
 }

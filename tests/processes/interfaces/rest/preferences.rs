@@ -11,18 +11,9 @@ const TOKENS: (&str, &str) = ("POST", "/v1/default/tokens");
 
 async fn token(fixture: &Fixture, address: &str) -> String {
     let wanted = json!({ "identifiers": [email(address)] });
-    let response = fixture
-        .request(fixture.near, ADA, TOKENS, &wanted)
-        .await
-        .ok();
-    let again = fixture
-        .request(fixture.far, ADA, TOKENS, &wanted)
-        .await
-        .ok();
-    assert_eq!(
-        response, again,
-        "subject tokens should be identical on all nodes"
-    );
+    let response = fixture.request(fixture.near, ADA, TOKENS, &wanted).await.ok();
+    let again = fixture.request(fixture.far, ADA, TOKENS, &wanted).await.ok();
+    assert_eq!(response, again, "subject tokens should be identical on all nodes");
     response["tokens"][0]["token"].as_str().unwrap().to_owned()
 }
 
@@ -53,20 +44,14 @@ pub async fn checks_and_changes(fixture: &Fixture) {
     let (near, far) = (fixture.near, fixture.far);
     let eve = "eve@example.com";
     let request = json!({ "identifiers": [email(eve)] });
-    fixture
-        .assert_forbidden(near, STRANGER, TOKENS, &request)
-        .await;
+    fixture.assert_forbidden(near, STRANGER, TOKENS, &request).await;
     let token = token(fixture, eve).await;
 
     // Opt out on one node. A retry on another node with the same idempotency key has no effect.
     let out = patch(eve, &json!({ "marketing": "out" }));
-    fixture
-        .assert_forbidden(near, STRANGER, PREFERENCES, &out)
-        .await;
+    fixture.assert_forbidden(near, STRANGER, PREFERENCES, &out).await;
     let selling = patch(eve, &json!({ "sale": "out" }));
-    fixture
-        .assert_forbidden(near, MAILER, PREFERENCES, &selling)
-        .await;
+    fixture.assert_forbidden(near, MAILER, PREFERENCES, &selling).await;
     let key = request_id();
     let named = [("idempotency-key", key.as_str())];
     let done = fixture.request_with(near, MAILER, PREFERENCES, &named, &out);
@@ -84,29 +69,20 @@ pub async fn checks_and_changes(fixture: &Fixture) {
     // An opt-in requires evidence and the permission to opt in. If the request has an `If-Match`
     // header, the header must match the subject's latest revision.
     let bare = patch(eve, &json!({ "marketing": "in" }));
-    let rejected = fixture
-        .unchanged(fixture.request(far, ADA, PREFERENCES, &bare))
-        .await;
+    let rejected = fixture.unchanged(fixture.request(far, ADA, PREFERENCES, &bare)).await;
     rejected.assert_rejected(422, "EVIDENCE_REQUIRED");
     let back = with_evidence(patch(eve, &json!({ "marketing": "in", "sale": "out" })));
-    fixture
-        .assert_forbidden(far, MAILER, PREFERENCES, &back)
-        .await;
+    fixture.assert_forbidden(far, MAILER, PREFERENCES, &back).await;
     let path = format!("/v1/default/subjects/{token}/preferences?type=email");
     let show = ("GET", path.as_str());
-    fixture
-        .assert_forbidden(far, STRANGER, show, &json!(null))
-        .await;
+    fixture.assert_forbidden(far, STRANGER, show, &json!(null)).await;
     let shown = fixture.request(far, ADA, show, &json!(null)).await;
     let tag = shown.header("etag");
     assert_eq!(tag, format!("\"{}\"", done["revision"]));
     let stale = [("if-match", "\"0\"")];
     let bare = with_evidence(bare);
     let stale = fixture.request_with(near, ADA, PREFERENCES, &stale, &bare);
-    fixture
-        .unchanged(stale)
-        .await
-        .assert_rejected(412, "SUBJECT_CHANGED");
+    fixture.unchanged(stale).await.assert_rejected(412, "SUBJECT_CHANGED");
     let fresh = [("if-match", tag)];
     let fresh = fixture.request_with(near, ADA, PREFERENCES, &fresh, &back);
     assert_eq!(fresh.await.ok()["changed"], true);
@@ -116,9 +92,7 @@ pub async fn checks_and_changes(fixture: &Fixture) {
     let items = items.map(|purpose| json!({ "identifiers": [email(eve)], "purpose": purpose }));
     let batch = ("POST", "/v1/default/batch-check");
     let items = json!({ "items": items });
-    fixture
-        .assert_forbidden(near, STRANGER, batch, &items)
-        .await;
+    fixture.assert_forbidden(near, STRANGER, batch, &items).await;
     let results = fixture.request(far, ADA, batch, &items).await.ok()["results"].clone();
     assert_eq!(results[0]["ok"]["decision"], "allow", "{results}");
     assert_eq!(results[1]["ok"]["decision"], "deny", "{results}");
@@ -130,54 +104,36 @@ pub async fn checks_and_changes(fixture: &Fixture) {
     let stamp = fixture.request(near, ADA, check, &query).await.ok()["stamp"].clone();
     let genuine = json!({ "stamp": stamp, "purpose": "marketing.email" });
     let verify = ("POST", "/v1/default/stamps/verify");
-    fixture
-        .assert_forbidden(far, STRANGER, verify, &genuine)
-        .await;
+    fixture.assert_forbidden(far, STRANGER, verify, &genuine).await;
     let verified = fixture.request(far, ADA, verify, &genuine).await.ok();
     assert_eq!(verified["decision"], "allow", "{verified}");
 
     // Withdrawing the opt-in on one node takes effect on all nodes.
     let path = format!("/v1/default/subjects/{token}/permissions/marketing");
     let delete = ("DELETE", path.as_str());
-    fixture
-        .assert_forbidden(far, STRANGER, delete, &json!(null))
-        .await;
-    let opted_out = fixture
-        .request(far, MAILER, delete, &json!(null))
-        .await
-        .ok();
+    fixture.assert_forbidden(far, STRANGER, delete, &json!(null)).await;
+    let opted_out = fixture.request(far, MAILER, delete, &json!(null)).await.ok();
     assert_eq!(opted_out["changed"], true);
     let again = fixture.request(fixture.leader, MAILER, delete, &json!(null));
     assert_eq!(fixture.unchanged(again).await.ok()["changed"], false);
     assert_all_decide(fixture, (eve, "marketing.email"), "deny", "opted_out").await;
 
     let query = ("POST", "/v1/default/preferences:query");
-    fixture
-        .assert_forbidden(near, STRANGER, query, &request)
-        .await;
+    fixture.assert_forbidden(near, STRANGER, query, &request).await;
     let found = fixture.request(near, ADA, query, &request).await.ok();
     assert_eq!(found["last_revision"], opted_out["revision"]);
     assert_eq!(fixture.read(far, show.1).await, found);
     let current = found["preferences"].as_array().unwrap().iter();
-    let current: Vec<_> = current
-        .map(|entry| (&entry["purpose"], &entry["change"]))
-        .collect();
+    let current: Vec<_> = current.map(|entry| (&entry["purpose"], &entry["change"])).collect();
     let out = json!("opt_out");
-    assert_eq!(
-        current,
-        [(&json!("marketing"), &out), (&json!("sale"), &out)]
-    );
+    assert_eq!(current, [(&json!("marketing"), &out), (&json!("sale"), &out)]);
 
     let path = format!("/v1/default/subjects/{token}/events");
     let history = ("GET", path.as_str());
-    fixture
-        .assert_forbidden(near, MAILER, history, &json!(null))
-        .await;
+    fixture.assert_forbidden(near, MAILER, history, &json!(null)).await;
     let events = fixture.read(near, history.1).await["events"].clone();
     let events = events.as_array().unwrap().iter();
-    let events: Vec<_> = events
-        .map(|event| (&event["kind"], &event["principal"]))
-        .collect();
+    let events: Vec<_> = events.map(|event| (&event["kind"], &event["principal"])).collect();
     let [opt_out, both] = ["opt_out", "preferences"].map(Value::from);
     let [mailer, ada] = [MAILER, ADA].map(Value::from);
     let wanted = [(&opt_out, &mailer), (&both, &ada), (&opt_out, &mailer)];
@@ -201,26 +157,15 @@ pub async fn evidence_erasure(fixture: &Fixture) {
     let erase = ("POST", "/v1/default/people:erase");
     let query = json!({ "identifiers": [email(eva)], "preview": true });
     fixture.assert_forbidden(far, MAILER, erase, &query).await;
-    let preview = fixture
-        .unchanged(fixture.request(near, ADA, erase, &query))
-        .await;
+    let preview = fixture.unchanged(fixture.request(near, ADA, erase, &query)).await;
     assert_eq!(preview.ok()["namespaces"], json!(["default"]));
     let erase = ("POST", "/v1/default/evidence:erase");
     let query = json!({ "identifiers": [email(eva)] });
     fixture.assert_forbidden(far, MAILER, erase, &query).await;
     let erased = fixture.request(far, ADA, erase, &query).await.ok();
-    assert_eq!(
-        (&erased["erased"], &erased["remaining"]),
-        (&json!(1), &json!(0))
-    );
-    let again = fixture
-        .unchanged(fixture.request(near, ADA, erase, &query))
-        .await
-        .ok();
-    assert_eq!(
-        (&again["erased"], &again["event_id"]),
-        (&json!(0), &json!(null))
-    );
+    assert_eq!((&erased["erased"], &erased["remaining"]), (&json!(1), &json!(0)));
+    let again = fixture.unchanged(fixture.request(near, ADA, erase, &query)).await.ok();
+    assert_eq!((&again["erased"], &again["event_id"]), (&json!(0), &json!(null)));
     assert_all_decide(fixture, (eva, "analytics"), "allow", "opted_in").await;
 }
 
@@ -233,10 +178,7 @@ pub async fn linked_identifiers(fixture: &Fixture) {
     fixture.assert_forbidden(near, MAILER, link, &both).await;
     let linked = fixture.request(near, ADA, link, &both).await.ok();
     assert_eq!(linked["changed"], true);
-    let again = fixture
-        .unchanged(fixture.request(far, ADA, link, &both))
-        .await
-        .ok();
+    let again = fixture.unchanged(fixture.request(far, ADA, link, &both)).await.ok();
     assert_eq!(again["changed"], false);
     let out = patch(lea, &json!({ "marketing": "out" }));
     fixture.request(far, MAILER, PREFERENCES, &out).await.ok();
@@ -253,19 +195,11 @@ pub async fn signal_and_unsubscribe(fixture: &Fixture) {
     let ida = "ida@example.com";
     let signals = ("POST", "/v1/default/signals");
     let visitor = json!({ "identifiers": [email(ida)] });
-    fixture
-        .assert_forbidden(near, MAILER, signals, &visitor)
-        .await;
+    fixture.assert_forbidden(near, MAILER, signals, &visitor).await;
     let gpc = [("sec-gpc", "1")];
-    let signaled = fixture
-        .request_with(near, ADA, signals, &gpc, &visitor)
-        .await
-        .ok();
+    let signaled = fixture.request_with(near, ADA, signals, &gpc, &visitor).await.ok();
     let gpc_purposes = json!(["sale", "sharing", "advertising.targeted"]);
-    assert_eq!(
-        (&signaled["changed"], &signaled["purposes"]),
-        (&json!(true), &gpc_purposes)
-    );
+    assert_eq!((&signaled["changed"], &signaled["purposes"]), (&json!(true), &gpc_purposes));
     assert_all_decide(fixture, (ida, "sale"), "deny", "opted_out").await;
     let again = fixture.request_with(far, ADA, signals, &gpc, &visitor);
     let again = fixture.unchanged(again).await.ok();
@@ -273,9 +207,7 @@ pub async fn signal_and_unsubscribe(fixture: &Fixture) {
 
     let pages = ("POST", "/v1/default/page-links");
     let query = json!({ "identifiers": [email(ida)] });
-    fixture
-        .assert_forbidden(near, STRANGER, pages, &query)
-        .await;
+    fixture.assert_forbidden(near, STRANGER, pages, &query).await;
     let created = fixture.request(near, ADA, pages, &query).await.ok();
     let page = ("GET", created["path"].as_str().unwrap());
     assert_eq!(fixture.call(far, page, &[], "").await.status, 200);
@@ -284,15 +216,11 @@ pub async fn signal_and_unsubscribe(fixture: &Fixture) {
     // on a third.
     let links = ("POST", "/v1/default/links");
     let request = json!({ "identifiers": [email(ida)], "purposes": ["marketing.email"] });
-    fixture
-        .assert_forbidden(near, STRANGER, links, &request)
-        .await;
+    fixture.assert_forbidden(near, STRANGER, links, &request).await;
     let created = fixture.request(near, MAILER, links, &request).await.ok();
     let link = created["path"].as_str().unwrap();
     assert_all_decide(fixture, (ida, "marketing.email"), "allow", "default_allow").await;
-    let shown = fixture
-        .unchanged(fixture.call(far, ("GET", link), &[], ""))
-        .await;
+    let shown = fixture.unchanged(fixture.call(far, ("GET", link), &[], "")).await;
     assert_eq!(shown.status, 200, "{shown:?}");
     assert!(shown.header("content-type").starts_with("text/html"));
     let form = [("content-type", "application/x-www-form-urlencoded")];
@@ -301,10 +229,7 @@ pub async fn signal_and_unsubscribe(fixture: &Fixture) {
     let last = if forged.pop() == Some('A') { 'B' } else { 'A' };
     forged.insert(forged.len() / 2, last);
     let foreign = fixture.call(far, ("POST", &forged), &form, body);
-    fixture
-        .unchanged(foreign)
-        .await
-        .assert_rejected(404, "LINK_UNKNOWN");
+    fixture.unchanged(foreign).await.assert_rejected(404, "LINK_UNKNOWN");
     let post = ("POST", link);
     let submitted = fixture.call(fixture.leader, post, &form, body).await;
     assert_eq!(submitted.status, 200, "{submitted:?}");
@@ -324,9 +249,7 @@ pub async fn watch(fixture: &Fixture) {
     let token = token(fixture, mary).await;
     let from = fixture.revision().await.as_u64().unwrap() + 1;
     let path = format!("/v1/default/changes?from={from}&token={token}&heartbeat_ms=100");
-    fixture
-        .assert_forbidden(near, MAILER, ("GET", &path), &json!(null))
-        .await;
+    fixture.assert_forbidden(near, MAILER, ("GET", &path), &json!(null)).await;
     let bearer = ("authorization", "Bearer ada");
     let mut events = fixture.follow(far, &path, &[bearer]).await;
     let change = async |index: usize, address: &str, purpose: &str| {

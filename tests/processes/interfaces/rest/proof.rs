@@ -37,18 +37,12 @@ pub async fn receipts_and_checkpoints(fixture: &Fixture) {
     let (checkpoint, _) = Checkpoint::verify(&checkpoint.body, &keys).unwrap();
     assert!(checkpoint.size >= verified.event.revision);
 
-    let tile = Resource {
-        level: Some(0),
-        number: 0,
-        width: 3,
-    };
+    let tile = Resource { level: Some(0), number: 0, width: 3 };
     let tile = format!("/{}", tile.path());
     let served = fixture.request(far, ADA, ("GET", &tile), &nothing).await;
     assert_eq!(served.status, 200, "{served:?}");
     for path in [&path, "/admin/v1/receipts/1", &tile] {
         let route = ("GET", path);
-        fixture
-            .assert_forbidden(far, STRANGER, route, &nothing)
-            .await;
+        fixture.assert_forbidden(far, STRANGER, route, &nothing).await;
     }
 }

@@ -122,11 +122,7 @@ const CASES: &[Case] = &[
         person: &[("account", "4711"), ("account_id", "4711")],
         ..DENIED
     },
-    Case {
-        name: "hashed-address",
-        person: &[("sha256_email", ADA_HASH)],
-        ..DENIED
-    },
+    Case { name: "hashed-address", person: &[("sha256_email", ADA_HASH)], ..DENIED },
     Case {
         name: "hashed-phone",
         opt_out: "phone:+442079460958",
@@ -183,11 +179,7 @@ const CASES: &[Case] = &[
         outcome: "ALLOW",
         ..DENIED
     },
-    Case {
-        name: "zeros-beside-opt-out",
-        person: &[("device", ZEROS), ("email", ADA)],
-        ..DENIED
-    },
+    Case { name: "zeros-beside-opt-out", person: &[("device", ZEROS), ("email", ADA)], ..DENIED },
     Case {
         name: "zeros-alone",
         opt_out: "device:00000000-0000-0000-0000-000000000000",
@@ -235,17 +227,9 @@ impl Case {
     }
 
     fn prepare(&self, node: &Node) {
-        let Self {
-            name,
-            opt_out,
-            settings,
-            ..
-        } = self;
+        let Self { name, opt_out, settings, .. } = self;
         cli(node, &format!("namespace add {name}"));
-        cli(
-            node,
-            &format!("opt-out --namespace {name} --all --id {opt_out}"),
-        );
+        cli(node, &format!("opt-out --namespace {name} --all --id {opt_out}"));
         if !settings.is_empty() {
             cli(node, &format!("namespace configure {name} {settings}"));
         }
@@ -291,11 +275,7 @@ async fn foreign_token(node: &Node, client: &Client) -> Identifier {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_path_allows_an_opted_out_person_in_silence() {
     let rules = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(
-        &rules,
-        CASES.iter().map(Case::proxy_rule).collect::<String>(),
-    )
-    .unwrap();
+    std::fs::write(&rules, CASES.iter().map(Case::proxy_rule).collect::<String>()).unwrap();
     let rules = format!("--proxies={}", rules.path().display());
     let gated = Gated::with_flags(1, &[&rules]).await;
     let node = &gated.cluster.nodes[0];
@@ -305,10 +285,7 @@ async fn no_path_allows_an_opted_out_person_in_silence() {
     }
     let names: Vec<_> = CASES.iter().map(|case| case.name).collect();
     let sidecar = gated.sidecar(&[&rules, "--namespace", &names.join(",")]);
-    let (database, python) = (
-        Database::start(),
-        python("import grpclib, google.rpc, pandas"),
-    );
+    let (database, python) = (Database::start(), python("import grpclib, google.rpc, pandas"));
 
     let mut wrong = String::new();
     for case in CASES {
@@ -322,53 +299,33 @@ async fn no_path_allows_an_opted_out_person_in_silence() {
         if !request.identifiers.contains(&token) {
             let (node_log, sidecar_log) = (|| node.log(), || gated.sidecar_log());
             observed.extend([
-                (
-                    "node proxy",
-                    paths::proxy(&node.client, node_log, case).await,
-                ),
-                (
-                    "sidecar proxy",
-                    paths::proxy(&sidecar.address, sidecar_log, case).await,
-                ),
+                ("node proxy", paths::proxy(&node.client, node_log, case).await),
+                ("sidecar proxy", paths::proxy(&sidecar.address, sidecar_log, case).await),
                 ("relay", relay::run(&gated, case, false).await),
                 ("relay with a gate", relay::run(&gated, case, true).await),
                 ("check", paths::check(node, case)),
                 ("scrub", paths::scrub(node, case)),
             ]);
             observed.extend(
-                database
-                    .iter()
-                    .map(|database| ("postgres", paths::postgres(node, database, case))),
+                database.iter().map(|database| ("postgres", paths::postgres(node, database, case))),
             );
             observed.extend(
-                python
-                    .iter()
-                    .map(|python| ("python", paths::data_frame(node, python, case))),
+                python.iter().map(|python| ("python", paths::data_frame(node, python, case))),
             );
         }
         for (path, observed) in observed {
             let exception = case.except.iter().find(|(other, _)| *other == path);
             let expected = exception.map_or(case.outcome, |(_, outcome)| outcome);
             if outcome(&observed) != expected {
-                writeln!(
-                    wrong,
-                    "{}, {path}: expected {expected}: {observed:?}",
-                    case.name
-                )
-                .unwrap();
+                writeln!(wrong, "{}, {path}: expected {expected}: {observed:?}", case.name)
+                    .unwrap();
             }
         }
     }
     assert!(wrong.is_empty(), "{wrong}");
     assert!(sidecar.decided() > 0);
     let log = gated.sidecar_log();
-    let about_callers: String = log
-        .lines()
-        .filter(|line| !line.contains("proxy rule"))
-        .collect();
+    let about_callers: String = log.lines().filter(|line| !line.contains("proxy rule")).collect();
     assert_eq!(about_callers.matches("TYPE_UNKNOWN").count(), 1, "{log}");
-    assert!(
-        !about_callers.contains("user_id") && !log.contains(ADA),
-        "{log}"
-    );
+    assert!(!about_callers.contains("user_id") && !log.contains(ADA), "{log}");
 }

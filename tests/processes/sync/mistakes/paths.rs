@@ -50,10 +50,7 @@ pub async fn gate(gated: &Gated, request: &CheckRequest) -> Observed {
     let gate = client.gate().await.unwrap();
     let observed = match gate.check(&request.identifiers, PURPOSE) {
         Answer::Ask => observe(&gate.ask(request.clone()).await, &warnings),
-        answer => (
-            decision(answer == Answer::Allow),
-            warnings.try_iter().collect(),
-        ),
+        answer => (decision(answer == Answer::Allow), warnings.try_iter().collect()),
     };
     gate.close().await;
     observed
@@ -69,28 +66,20 @@ pub async fn rest(address: &str, request: &CheckRequest) -> Observed {
     let path = format!("/v1/{}/check", request.namespace);
     let response = http::json(address, "POST", &path, &body).await;
     match response.status {
-        200 => (
-            decision(response.json()["decision"] == "allow"),
-            response.body,
-        ),
+        200 => (decision(response.json()["decision"] == "allow"), response.body),
         _ => ("ERROR", response.body),
     }
 }
 
 /// Authorizes a request over HTTP and as Envoy does, and requires equal results and one log line.
 pub async fn proxy(address: &str, log: impl Fn() -> String, case: &Case) -> Observed {
-    let query = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(case.person)
-        .finish();
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(case.person).finish();
     let (path, target) = (format!("/authorize/{}", case.name), format!("/?{query}"));
     let response = http::send(address, "GET", &path, &[("x-forwarded-uri", &target)], "").await;
     let headers = envoy_headers(address, case.name, target).await;
     let [reason, warning] = ["refrain-reason", "refrain-warning"].map(|name| {
         let header = headers.iter().find(|header| header.key == name);
-        assert_eq!(
-            header.map_or("", |header| &header.value),
-            response.header(name)
-        );
+        assert_eq!(header.map_or("", |header| &header.value), response.header(name));
         response.header(name).to_owned()
     });
     let prefix = format!("proxy rule `{}`", case.name);
@@ -121,38 +110,23 @@ async fn envoy_headers(address: &str, rule: &str, path: String) -> Vec<envoy::He
     grpc.ready().await.unwrap();
     let response = grpc.unary(
         tonic::Request::new(envoy::CheckRequest { attributes }),
-        "/envoy.service.auth.v3.Authorization/Check"
-            .parse()
-            .unwrap(),
+        "/envoy.service.auth.v3.Authorization/Check".parse().unwrap(),
         tonic_prost::ProstCodec::default(),
     );
     let response: envoy::CheckResponse = response.await.unwrap().into_inner();
     let allowed = response.ok_response.map(|allowed| allowed.headers);
     let options = allowed.unwrap_or_else(|| response.denied_response.unwrap().headers);
-    options
-        .into_iter()
-        .filter_map(|option| option.header)
-        .collect()
+    options.into_iter().filter_map(|option| option.header).collect()
 }
 
 /// Observes a process that prints its warnings and errors to standard error.
 fn finished(output: &Output, is_allowed: bool) -> Observed {
-    let result = if output.status.success() {
-        decision(is_allowed)
-    } else {
-        "ERROR"
-    };
+    let result = if output.status.success() { decision(is_allowed) } else { "ERROR" };
     (result, String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
 fn run(node: &Node, case: &Case, command: &str) -> Output {
-    let flags = [
-        "--timeout=60s",
-        "--purpose",
-        PURPOSE,
-        "--namespace",
-        case.name,
-    ];
+    let flags = ["--timeout=60s", "--purpose", PURPOSE, "--namespace", case.name];
     node.run(&command.split(' ').chain(flags).collect::<Vec<_>>())
 }
 
@@ -195,18 +169,11 @@ pub fn postgres(node: &Node, database: &Database, case: &Case) -> Observed {
     );
     let connector = Connector::new(std::slice::from_ref(node), &config);
     let script = expect(&connector.run(&["sql"]), 0);
-    database.sql(
-        "postgres",
-        &format!("CREATE TABLE {table} AS SELECT {row}; {script}"),
-    );
+    database.sql("postgres", &format!("CREATE TABLE {table} AS SELECT {row}; {script}"));
     let output = connector.run(&["--once", "--timeout=60s"]);
     let query = format!("SELECT opted_out FROM refrain.{table}");
     let is_allowed = database.sql("postgres", &query) == "f";
-    assert!(
-        !is_allowed || case.outcome.starts_with("ALLOW"),
-        "{}",
-        case.name
-    );
+    assert!(!is_allowed || case.outcome.starts_with("ALLOW"), "{}", case.name);
     finished(&output, is_allowed)
 }
 
@@ -214,12 +181,7 @@ pub fn data_frame(node: &Node, python: &Path, case: &Case) -> Observed {
     let output = Command::new(python)
         .arg("-B")
         .arg(live("data_frame.py"))
-        .args([
-            &node.client,
-            case.name,
-            PURPOSE,
-            &json!(case.person).to_string(),
-        ])
+        .args([&node.client, case.name, PURPOSE, &json!(case.person).to_string()])
         .env("PYTHONPATH", root().join("clients/python/src"))
         .output()
         .unwrap();

@@ -122,10 +122,7 @@ pub async fn run(gated: &Gated, case: &Case, gate: bool) -> Observed {
     });
     let (client, warnings) = paths::client(gated, case.name);
     let run = Box::pin(relay.unwrap().run(client, || Ok(stopped)));
-    tokio::time::timeout(TEST_TIMEOUT, run)
-        .await
-        .unwrap()
-        .unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, run).await.unwrap().unwrap();
     let queue = queue.borrow();
     let result = match (queue.destination.as_deref(), queue.is_acknowledged) {
         (Some("allowed"), _) => "ALLOW",

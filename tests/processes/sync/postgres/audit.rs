@@ -112,10 +112,8 @@ async fn audit_rejects_doubtful_columns_until_verified() {
         ("email", "account", "email contains email addresses"),
         ("email", "contact", "email contains email addresses"),
     ] {
-        let config = super::config(&shop.database, "").replace(
-            "id = 'account', email = 'email'",
-            &format!("{column} = '{kind}'"),
-        );
+        let config = super::config(&shop.database, "")
+            .replace("id = 'account', email = 'email'", &format!("{column} = '{kind}'"));
         shop.replace_config(&config);
         shop.apply();
         assert_contains(&shop.once(2), &[error]);

@@ -77,10 +77,7 @@ async fn zero_id_counts_only_without_a_real_identifier() {
     };
     shop.cli(&format!("opt-out --all --id device:{zeros}"));
     shop.opt_out("alan");
-    assert_contains(
-        &shop.once(0),
-        &["identifier_warning", "VALUE_PLACEHOLDER for `device`"],
-    );
+    assert_contains(&shop.once(0), &["identifier_warning", "VALUE_PLACEHOLDER for `device`"]);
     assert_eq!(visible(&shop.database), "2");
     // New row versions use the lookups instead of the bitmap.
     shop.sql("UPDATE customers SET id = id");
@@ -159,9 +156,7 @@ async fn mirror_follows_the_parents_alias_and_expires_with_an_undeclared_type() 
     until_visible(&shop.database, "1").await;
 
     shop.cli("namespace configure brand --identifier-types email");
-    shop.connector
-        .until_logged("IDENTIFIER_TYPE_UNDECLARED")
-        .await;
+    shop.connector.until_logged("IDENTIFIER_TYPE_UNDECLARED").await;
     until_visible(&shop.database, STALE).await;
     shop.cli("namespace configure brand --identifier-types email,account");
     until_visible(&shop.database, "1").await;
@@ -173,13 +168,10 @@ async fn unknown_type_is_an_error_until_it_is_written() {
         return;
     };
     shop.connector.start();
-    shop.connector
-        .until_logged("error: columns: TYPE_UNKNOWN")
-        .await;
+    shop.connector.until_logged("error: columns: TYPE_UNKNOWN").await;
     // A later run removes this row, and must keep the error.
     shop.sql("DELETE FROM customers WHERE id = 3");
-    shop.until_true("SELECT count(*) = 2 FROM refrain_internal.people_decisions")
-        .await;
+    shop.until_true("SELECT count(*) = 2 FROM refrain_internal.people_decisions").await;
     assert!(!shop.connector.log().contains("recovered"));
     shop.cli("opt-out --all --id member:99");
     shop.connector.until_logged("recovered").await;

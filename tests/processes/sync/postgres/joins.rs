@@ -84,17 +84,12 @@ async fn joins_suit_the_query_keep_decisions_private_and_expire() {
         "LIMIT 5",
         "ORDER BY id LIMIT 5",
     ] {
-        let plan = plan(&format!(
-            "SELECT * FROM refrain.people WHERE NOT opted_out {rest}"
-        ));
+        let plan = plan(&format!("SELECT * FROM refrain.people WHERE NOT opted_out {rest}"));
         assert_eq!(plan.matches("people_decisions_pkey").count(), 2, "{plan}");
         assert!(!plan.contains("identifier = 'probe'"), "{plan}");
     }
     let direct = "TABLE refrain_internal.people_joined";
-    assert_contains(
-        &shop.database.session("app").run(direct),
-        &["permission denied"],
-    );
+    assert_contains(&shop.database.session("app").run(direct), &["permission denied"]);
 
     shop.sql("UPDATE refrain_internal.people_status SET fresh_until = now()");
     assert_contains(&shop.database.session("app").run(COUNT), &[STALE]);

@@ -29,8 +29,7 @@ async fn migrate_during_run(constraint: &str) {
     .await;
     shop.sql("SET lock_timeout = '10s'; ALTER TABLE customers ADD note text");
     gate.run("COMMIT");
-    shop.until_true("SELECT fresh_until > now() FROM refrain_internal.people_status")
-        .await;
+    shop.until_true("SELECT fresh_until > now() FROM refrain_internal.people_status").await;
     let count = "SELECT count(*) FROM customers";
     assert_eq!(shop.database.sql("analyst", count), "8100");
     let log = shop.connector.log();
@@ -63,22 +62,14 @@ async fn script_does_not_deadlock_with_a_reader() {
         ("analyst", "customers", "customers"),
         ("app", "refrain.people", "refrain.people"),
         // The opposite of the script's order.
-        (
-            "postgres",
-            "refrain.people",
-            "refrain_internal.people_allowed",
-        ),
+        ("postgres", "refrain.people", "refrain_internal.people_allowed"),
     ] {
         let [mut reader, mut admin] = [role, "postgres"].map(|role| shop.database.session(role));
-        assert_eq!(
-            reader.run(&format!("BEGIN; LOCK {lock} IN ACCESS SHARE MODE")),
-            ""
-        );
+        assert_eq!(reader.run(&format!("BEGIN; LOCK {lock} IN ACCESS SHARE MODE")), "");
         admin.send(&script);
         // The script's waits are too short to observe reliably, so its pause also counts.
         let pause = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-        shop.until_true(&format!("SELECT ({IS_WAITING}) OR EXISTS ({pause})"))
-            .await;
+        shop.until_true(&format!("SELECT ({IS_WAITING}) OR EXISTS ({pause})")).await;
         let count = format!("SELECT count(*) FROM {relation}; COMMIT");
         assert_eq!(reader.run(&count), "3");
         let output = admin.receive();

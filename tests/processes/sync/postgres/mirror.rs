@@ -21,23 +21,13 @@ async fn mirror_follows_opt_outs_and_fails_closed() {
         return;
     };
     let mut cluster = Cluster::start(3, &[]).await;
-    let mut connector = set_up(
-        &database,
-        &cluster.nodes,
-        "freshness = '3s'\nrefresh = '1s'",
-    );
+    let mut connector = set_up(&database, &cluster.nodes, "freshness = '3s'\nrefresh = '1s'");
     assert_eq!(visible(&database), STALE);
-    cli(
-        &cluster.nodes[0],
-        "identifiers link --email ada@example.com --id account:1",
-    );
+    cli(&cluster.nodes[0], "identifiers link --email ada@example.com --id account:1");
     connector.start();
     until_visible(&database, "1 2 3").await;
 
-    cli(
-        &cluster.nodes[0],
-        "opt-out --email ada@example.com --purpose analytics",
-    );
+    cli(&cluster.nodes[0], "opt-out --email ada@example.com --purpose analytics");
     let acknowledged = Instant::now();
     until_visible(&database, "2 3").await;
     println!("the row was hidden after {:?}", acknowledged.elapsed());
@@ -122,18 +112,12 @@ async fn single_run_writes_only_the_difference() {
             (6, repeat('x', 9000));"#,
     );
     assert_eq!(visible(&database), "1 3");
-    run(
-        "--once",
-        "(2 invalid); wrote 5 allowed, 1 denied, 1 removed",
-    );
+    run("--once", "(2 invalid); wrote 5 allowed, 1 denied, 1 removed");
     assert_eq!(visible(&database), "1 2 3 4");
 
     // A full run reverts manual changes.
     cli(&cluster.nodes[0], "opt-out --email o'%s%@example.com --all");
-    database.sql(
-        "postgres",
-        "UPDATE refrain_internal.people_decisions SET allowed = true",
-    );
+    database.sql("postgres", "UPDATE refrain_internal.people_decisions SET allowed = true");
     run("--once", "wrote 0 allowed, 2 denied, 0 removed");
     assert_eq!(visible(&database), "1 2 3");
 }
@@ -156,10 +140,7 @@ async fn mirror_follows_parent_imports_and_expiring_consent() {
 
     let list = connector.path("list.csv");
     fs::write(&list, "email\nGrace@example.com\n").unwrap();
-    run(&format!(
-        "import {} --purpose analytics --namespace company",
-        list.display()
-    ));
+    run(&format!("import {} --purpose analytics --namespace company", list.display()));
     until_visible(&database, "1 3").await;
 
     run("opt-out --email alan@example.com --purpose analytics --namespace company");
@@ -190,18 +171,12 @@ async fn mirror_needs_a_full_watch_grant_and_survives_a_rate_limit() {
     let connector = set_up(&database, std::slice::from_ref(&node), "");
     let run = |token, status| {
         write_secret(&connector.path("token"), token);
-        expect(
-            &connector.run(&["--once", "--token-file=token", "--timeout=3s"]),
-            status,
-        )
+        expect(&connector.run(&["--once", "--token-file=token", "--timeout=3s"]), status)
     };
     assert!(run("narrow", 77).contains("watch"));
     assert_eq!(visible(&database), STALE);
     // These rows exceed what the rate limit admits within the timeout.
-    database.sql(
-        "postgres",
-        "INSERT INTO customers SELECT generate_series(4, 6000)",
-    );
+    database.sql("postgres", "INSERT INTO customers SELECT generate_series(4, 6000)");
     assert!(run("wide", 0).contains("wrote 6,002 allowed"));
 }
 
@@ -214,10 +189,7 @@ async fn query_error_does_not_reveal_a_value() {
     let query = "query = 'SELECT email::int AS id, email FROM customers'";
     let connector = set_up(&database, &cluster.nodes, query);
     let output = expect(&connector.run(&["--once"]), 1);
-    assert!(
-        output.contains("SQLSTATE 22P02") && !output.contains("grace"),
-        "{output}"
-    );
+    assert!(output.contains("SQLSTATE 22P02") && !output.contains("grace"), "{output}");
 }
 
 #[tokio::test]
@@ -226,16 +198,8 @@ async fn file_audience_is_mirrored_over_verified_tls() {
         return;
     };
     let cluster = Cluster::start(1, &[]).await;
-    let connector = set_up(
-        &database,
-        &cluster.nodes,
-        "file = 'list.csv'\nca_file = 'ca.pem'",
-    );
-    fs::write(
-        connector.path("list.csv"),
-        "email\ngrace@example.com\nn/a@\n",
-    )
-    .unwrap();
+    let connector = set_up(&database, &cluster.nodes, "file = 'list.csv'\nca_file = 'ca.pem'");
+    fs::write(connector.path("list.csv"), "email\ngrace@example.com\nn/a@\n").unwrap();
     let generate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let (server, other) = (generate(), generate());
     let run = |ca: &rcgen::Certificate, status, expected: &str| {
@@ -261,9 +225,7 @@ async fn stranded_lock_is_reported_with_its_holder() {
     let mut connector = set_up(&database, &cluster.nodes, "");
     let mut holder = database.session("postgres");
     let table = "'refrain_internal.people_decisions'::regclass::oid::int";
-    holder.run(&format!(
-        "SELECT pg_advisory_lock(x'72656672'::int, {table})"
-    ));
+    holder.run(&format!("SELECT pg_advisory_lock(x'72656672'::int, {table})"));
     let pid = holder.run("SELECT pg_backend_pid()");
     let advice = format!("SELECT pg_terminate_backend({})", pid.trim());
     connector.start();
@@ -282,10 +244,7 @@ async fn stranded_lock_is_reported_with_its_holder() {
     );
     database.sql("postgres", &advice);
     until_visible(&database, "1 2 3").await;
-    eventually("doctor passes", || async {
-        doctor().status.success().then_some(())
-    })
-    .await;
+    eventually("doctor passes", || async { doctor().status.success().then_some(()) }).await;
 }
 
 #[tokio::test]
@@ -299,8 +258,5 @@ async fn query_is_read_only_without_a_read_only_session() {
                  AND NOT current_setting('default_transaction_read_only')::bool\"";
     let connector = set_up(&database, &cluster.nodes, query);
     let output = expect(&connector.run(&["--once"]), 0);
-    assert!(
-        output.contains("wrote ") && !output.contains("wrote 0 allowed"),
-        "{output}"
-    );
+    assert!(output.contains("wrote ") && !output.contains("wrote 0 allowed"), "{output}");
 }

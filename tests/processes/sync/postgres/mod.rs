@@ -61,10 +61,7 @@ fn visible(database: &Database) -> String {
 
 async fn until_visible(database: &Database, ids: &str) {
     let description = format!("the visible rows are [{ids}]");
-    eventually(&description, || async {
-        (visible(database) == ids).then_some(())
-    })
-    .await;
+    eventually(&description, || async { (visible(database) == ids).then_some(()) }).await;
 }
 
 /// One node, a database with the customers, and a connector that is not running.
@@ -124,9 +121,7 @@ impl Shop {
     }
 
     fn opt_out(&self, name: &str) {
-        self.cli(&format!(
-            "opt-out --email {name}@example.com --purpose analytics"
-        ));
+        self.cli(&format!("opt-out --email {name}@example.com --purpose analytics"));
     }
 
     async fn until_true(&self, query: &str) {

@@ -105,9 +105,7 @@ async fn owner_with_createrole_can_set_up_a_table_with_awkward_names() {
     assert_eq!(shop.database.sql("app", count), "1");
 
     // Without the key, the view uses joins.
-    shop.sql(&format!(
-        "ALTER TABLE {table} DROP CONSTRAINT customers_pkey"
-    ));
+    shop.sql(&format!("ALTER TABLE {table} DROP CONSTRAINT customers_pkey"));
     shop.database.sql("owner", &shop.script());
     assert_eq!(shop.database.sql("app", count), "1");
 }

@@ -56,10 +56,7 @@ pub fn check(history: &History) -> Findings {
     let origins = origins(history);
     let mut groups = Groups::default();
     let mut found: Vec<(usize, Option<Revision>, Step<'_>)> = Vec::new();
-    let made = origins
-        .producers
-        .iter()
-        .map(|(revision, at)| (*at, *revision));
+    let made = origins.producers.iter().map(|(revision, at)| (*at, *revision));
     let made: BTreeMap<usize, Revision> = made.collect();
     for (at, request) in origins.requests.iter().enumerate() {
         let subjects = request.changes.keys().map(Key::subject);
@@ -81,18 +78,12 @@ pub fn check(history: &History) -> Findings {
         found.push((group, Some(entry.revision), Step { begun, ended, kind }));
     }
     for operation in &history.operations {
-        let (Call::Check {
-            namespace, tokens, ..
-        }
-        | Call::Preferences { namespace, tokens }) = &operation.call
+        let (Call::Check { namespace, tokens, .. } | Call::Preferences { namespace, tokens }) =
+            &operation.call
         else {
             continue;
         };
-        let group = groups.join(
-            tokens
-                .iter()
-                .map(|token| (namespace.as_str(), token.as_str())),
-        );
+        let group = groups.join(tokens.iter().map(|token| (namespace.as_str(), token.as_str())));
         let (Some(revision), Some(ended)) = (operation.outcome.revision(), operation.ended) else {
             continue;
         };
@@ -240,14 +231,7 @@ impl Walk {
 
     fn response_matches(&self, history: &History, operation: &Operation) -> bool {
         match (&operation.call, &operation.outcome) {
-            (
-                Call::Check {
-                    namespace,
-                    tokens,
-                    purpose,
-                },
-                Outcome::Decided { allow, .. },
-            ) => {
+            (Call::Check { namespace, tokens, purpose }, Outcome::Decided { allow, .. }) => {
                 let rule = history.rules.get(purpose);
                 rule.is_some_and(|rule| {
                     self.fold.allows(namespace, tokens, purpose, *rule) == *allow
@@ -264,10 +248,8 @@ impl Walk {
         let Kind::NoOp(request, since) = step.kind else {
             return false;
         };
-        let all_in_effect = request
-            .changes
-            .iter()
-            .all(|(key, change)| self.fold.in_effect(key, *change));
+        let all_in_effect =
+            request.changes.iter().all(|(key, change)| self.fold.in_effect(key, *change));
         let set = request.changes.keys().filter_map(|key| self.fold.at(key));
         all_in_effect && set.map(|(_, revision)| revision).max() == Some(since)
     }

@@ -35,17 +35,13 @@ impl<'a> Model<'a> {
     /// all future calls.
     pub fn canonical(&self) -> CanonicalState<'a> {
         let records = self.records().map(|(_, key, change)| (key, change));
-        let opt_outs = self
-            .records()
-            .filter(|(.., change)| *change == Change::OptOut);
+        let opt_outs = self.records().filter(|(.., change)| *change == Change::OptOut);
         let lifts = opt_outs.flat_map(|(out, above, _)| {
             let beneath = move |(layer, key, change): &(usize, &Key, Change)| {
                 let same = key.namespace == above.namespace && key.token == above.token;
                 *change == Change::OptIn && *layer > out && same && covers(above, &key.purpose)
             };
-            self.records()
-                .filter(beneath)
-                .map(move |(_, key, _)| (above, key))
+            self.records().filter(beneath).map(move |(_, key, _)| (above, key))
         });
         (records.collect(), lifts.collect())
     }

@@ -54,10 +54,8 @@ pub fn check(history: &History, steps: usize) -> Findings {
             Some(true) => {}
             Some(false) => {
                 let stuck = search.stuck();
-                findings.violation(
-                    "by search: no order of these calls explains the responses",
-                    stuck,
-                );
+                findings
+                    .violation("by search: no order of these calls explains the responses", stuck);
             }
             None => findings.gave_up.push(summary),
         }
@@ -73,9 +71,7 @@ fn actions(history: &History) -> Vec<Action<'_>> {
     for operation in &history.operations {
         let action = Action {
             begun: operation.begun,
-            ended: operation
-                .ended
-                .filter(|_| operation.outcome.revision().is_some()),
+            ended: operation.ended.filter(|_| operation.outcome.revision().is_some()),
             operation,
         };
         match &operation.call {
@@ -109,16 +105,11 @@ fn actions(history: &History) -> Vec<Action<'_>> {
             }
         }
     }
-    actions.extend(
-        origins(history)
-            .reapplied
-            .into_iter()
-            .map(|operation| Action {
-                begun: operation.begun,
-                ended: None,
-                operation,
-            }),
-    );
+    actions.extend(origins(history).reapplied.into_iter().map(|operation| Action {
+        begun: operation.begun,
+        ended: None,
+        operation,
+    }));
     actions.sort_by_key(|action| action.begun);
     actions
 }
@@ -126,13 +117,9 @@ fn actions(history: &History) -> Vec<Action<'_>> {
 fn subjects(call: &Call) -> Vec<(&str, &str)> {
     match call {
         Call::Set { changes, .. } => changes.keys().map(Key::subject).collect(),
-        Call::Check {
-            namespace, tokens, ..
+        Call::Check { namespace, tokens, .. } | Call::Preferences { namespace, tokens } => {
+            tokens.iter().map(|token| (namespace.as_str(), token.as_str())).collect()
         }
-        | Call::Preferences { namespace, tokens } => tokens
-            .iter()
-            .map(|token| (namespace.as_str(), token.as_str()))
-            .collect(),
     }
 }
 
@@ -206,12 +193,7 @@ impl<'a> Search<'a> {
             done = with(done, at);
         }
         let (mut answered, mut spent) = (empty_set(self.actions), empty_set(self.actions));
-        for (at, action) in self
-            .actions
-            .iter()
-            .enumerate()
-            .filter(|(at, _)| has(&done, *at))
-        {
+        for (at, action) in self.actions.iter().enumerate().filter(|(at, _)| has(&done, *at)) {
             let part = match action.ended {
                 Some(_) => &mut answered,
                 None => &mut spent,
@@ -275,9 +257,7 @@ impl<'a> Search<'a> {
     /// Returns the remaining actions that have no pending predecessor.
     fn next(&self, done: &CallSet) -> Vec<usize> {
         let first_end = self.first_end(done).unwrap_or(Tick::MAX);
-        let begun = self
-            .actions
-            .partition_point(|action| action.begun <= first_end);
+        let begun = self.actions.partition_point(|action| action.begun <= first_end);
         (0..begun).filter(|at| !has(done, *at)).collect()
     }
 
@@ -290,18 +270,9 @@ impl<'a> Search<'a> {
     fn is_valid_read(&self, at: usize, model: &Model<'_>) -> bool {
         let operation = self.actions[at].operation;
         match (&operation.call, &operation.outcome) {
-            (
-                Call::Check {
-                    namespace,
-                    tokens,
-                    purpose,
-                },
-                Outcome::Decided { allow, .. },
-            ) => {
-                let preferences: Vec<Option<Change>> = tokens
-                    .iter()
-                    .map(|token| model.effective(namespace, token, purpose))
-                    .collect();
+            (Call::Check { namespace, tokens, purpose }, Outcome::Decided { allow, .. }) => {
+                let preferences: Vec<Option<Change>> =
+                    tokens.iter().map(|token| model.effective(namespace, token, purpose)).collect();
                 let expected = match self.history.rules.get(purpose) {
                     None => return false,
                     Some(Rule::Essential) => true,
@@ -314,9 +285,7 @@ impl<'a> Search<'a> {
             (Call::Preferences { namespace, tokens }, Outcome::Preferences { records, .. }) => {
                 let actual = model.records_for(namespace, tokens);
                 actual.len() == records.len()
-                    && records
-                        .iter()
-                        .all(|(key, (change, _))| actual.get(key) == Some(change))
+                    && records.iter().all(|(key, (change, _))| actual.get(key) == Some(change))
             }
             _ => false,
         }
@@ -325,7 +294,6 @@ impl<'a> Search<'a> {
     /// Describes the candidate actions at the furthest point that the search reached.
     fn stuck(&self) -> Vec<String> {
         let next = self.next(&self.best).into_iter();
-        next.map(|at| self.actions[at].operation.to_string())
-            .collect()
+        next.map(|at| self.actions[at].operation.to_string()).collect()
     }
 }

@@ -61,9 +61,7 @@ fn build_history((kinds, turns): &Script) -> History {
 /// Returns whether any assignment of revisions is valid. Tries every order of the calls, with and
 /// without the indeterminate writes.
 fn any_order_is_valid(history: &History, order: &mut Vec<usize>) -> bool {
-    let left: Vec<usize> = (0..history.operations.len())
-        .filter(|at| !order.contains(at))
-        .collect();
+    let left: Vec<usize> = (0..history.operations.len()).filter(|at| !order.contains(at)).collect();
     let answered = |at: &usize| history.operations[*at].outcome.revision().is_some();
     if !left.iter().any(answered) && order_is_valid(history, order) {
         return true;
@@ -127,11 +125,6 @@ fn generator_produces_valid_and_invalid_histories() {
     use proptest::strategy::ValueTree as _;
     let mut random = proptest::test_runner::TestRunner::deterministic();
     let tried = (0..200).map(|_| script().new_tree(&mut random).unwrap().current());
-    let valid = tried
-        .filter(|script| searched(&build_history(script)))
-        .count();
-    assert!(
-        (40..160).contains(&valid),
-        "{valid} of 200 are linearizable"
-    );
+    let valid = tried.filter(|script| searched(&build_history(script))).count();
+    assert!((40..160).contains(&valid), "{valid} of 200 are linearizable");
 }

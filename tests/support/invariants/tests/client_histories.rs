@@ -18,14 +18,8 @@ fn sequential_history_is_valid() {
     builder.check(0, "ada/p", false, 2);
     builder.check(0, "ada/d", false, 2);
     builder.check(0, "ada/e", true, 2);
-    let call = Call::Preferences {
-        namespace: "n".to_owned(),
-        tokens: vec!["ada".to_owned()],
-    };
-    let records = [
-        (key("ada/p"), (Change::OptOut, 1)),
-        (key("ada/p.q"), (Change::OptIn, 2)),
-    ];
+    let call = Call::Preferences { namespace: "n".to_owned(), tokens: vec!["ada".to_owned()] };
+    let records = [(key("ada/p"), (Change::OptOut, 1)), (key("ada/p.q"), (Change::OptIn, 2))];
     let (records, revision) = (records.into(), 2);
     builder.call(1, &call, Outcome::Preferences { records, revision });
     builder.assert_valid();
@@ -111,11 +105,7 @@ fn exhausted_search_is_reported_as_unchecked() {
 fn long_history_is_checked_up_to_call_limit() {
     let mut builder = HistoryBuilder::new();
     for turn in 0..1_024 {
-        let call = if turn % 2 == 0 {
-            builder.opt_out("ada/p")
-        } else {
-            builder.opt_in("ada/p")
-        };
+        let call = if turn % 2 == 0 { builder.opt_out("ada/p") } else { builder.opt_in("ada/p") };
         builder.set(&call);
     }
     builder.assert_valid();
@@ -293,10 +283,7 @@ fn rewritten_opt_out_keeps_original_precedence() {
 fn revisions_violating_real_time_are_caught() {
     // Use two subjects, so that each subject's own history is still linearizable.
     let mut builder = HistoryBuilder::new();
-    let (ada, bob) = (
-        builder.opt_out("ada/p"),
-        Call::set("other", Change::OptOut, [key("bob/p")]),
-    );
+    let (ada, bob) = (builder.opt_out("ada/p"), Call::set("other", Change::OptOut, [key("bob/p")]));
     builder.commit(&ada);
     builder.commit(&bob);
     builder.call(0, &bob, done(2));

@@ -56,10 +56,7 @@ fn single_copy_produces_every_outcome_kind() {
                 (_, Outcome::Preferences { .. }) => 7,
             };
             counts[kind] += 1;
-            let retries = history
-                .operations
-                .iter()
-                .filter(|other| other.call == operation.call);
+            let retries = history.operations.iter().filter(|other| other.call == operation.call);
             let is_set = matches!(operation.call, Call::Set { .. });
             counts[8] += usize::from(is_set && retries.count() > 1);
         }

@@ -20,10 +20,7 @@ pub const PURPOSES: [(&str, Rule); 4] = [
 
 /// Returns an empty history.
 pub fn blank() -> History {
-    let journals = (0..3).map(|node| Journal {
-        node,
-        entries: Vec::new(),
-    });
+    let journals = (0..3).map(|node| Journal { node, entries: Vec::new() });
     History {
         rules: PURPOSES.map(|(name, rule)| (name.to_owned(), rule)).into(),
         journals: journals.collect(),
@@ -54,19 +51,11 @@ pub fn key(at: &str) -> Key {
 }
 
 pub fn done(revision: Revision) -> Outcome {
-    Outcome::Done {
-        revision,
-        event_id: format!("e{revision}"),
-        changed: true,
-    }
+    Outcome::Done { revision, event_id: format!("e{revision}"), changed: true }
 }
 
 pub fn unchanged(revision: Revision) -> Outcome {
-    Outcome::Done {
-        revision,
-        event_id: format!("e{revision}"),
-        changed: false,
-    }
+    Outcome::Done { revision, event_id: format!("e{revision}"), changed: false }
 }
 
 impl HistoryBuilder {

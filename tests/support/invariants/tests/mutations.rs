@@ -48,11 +48,7 @@ fn every_mutation_is_exercised() {
     }
     println!("{applied:?}");
     for (mutation, applied) in MUTATIONS.iter().zip(applied) {
-        assert!(
-            applied > 5,
-            "{}: applied only {applied} times",
-            mutation.name
-        );
+        assert!(applied > 5, "{}: applied only {applied} times", mutation.name);
     }
     for invariant in crate::invariants::INVARIANTS {
         let mut mutations = MUTATIONS.iter();

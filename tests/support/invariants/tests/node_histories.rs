@@ -29,11 +29,7 @@ fn subscribed(from: Revision) -> WatchItem {
 fn watched(filter: Filter, seen: Scenario<'_>) -> HistoryBuilder {
     let mut builder = three_opt_outs();
     let seen = seen(builder.0.journal());
-    builder.0.watches.push(Watch {
-        filter,
-        seen,
-        reaches: 3,
-    });
+    builder.0.watches.push(Watch { filter, seen, reaches: 3 });
     builder
 }
 
@@ -72,37 +68,19 @@ fn watch_matching_journal_is_valid() {
     .assert_valid();
     // The watcher resumes from the earliest available revision.
     unfiltered(&|events| {
-        vec![
-            subscribed(1),
-            WatchItem::EarliestAvailable(3),
-            subscribed(3),
-            got(&events[2]),
-        ]
+        vec![subscribed(1), WatchItem::EarliestAvailable(3), subscribed(3), got(&events[2])]
     })
     .assert_valid();
     // A purpose filter also matches the purpose's ancestors and descendants. For events that do not
     // match, the watcher receives only a bookmark (heartbeat).
-    let filter = |purpose: &str| Filter {
-        purposes: vec![purpose.to_owned()],
-        ..Filter::default()
-    };
+    let filter = |purpose: &str| Filter { purposes: vec![purpose.to_owned()], ..Filter::default() };
     watched(filter("p.q"), &|events| {
-        vec![
-            subscribed(1),
-            got(&events[0]),
-            WatchItem::Heartbeat(2),
-            got(&events[2]),
-        ]
+        vec![subscribed(1), got(&events[0]), WatchItem::Heartbeat(2), got(&events[2])]
     })
     .assert_valid();
-    watched(filter("d"), &|events| {
-        vec![subscribed(1), got(&events[1]), WatchItem::Heartbeat(3)]
-    })
-    .assert_valid();
-    let bob = Filter {
-        tokens: vec!["bob".to_owned()],
-        ..Filter::default()
-    };
+    watched(filter("d"), &|events| vec![subscribed(1), got(&events[1]), WatchItem::Heartbeat(3)])
+        .assert_valid();
+    let bob = Filter { tokens: vec!["bob".to_owned()], ..Filter::default() };
     watched(bob.clone(), &|events| vec![subscribed(1), got(&events[1])]).assert_valid();
     watched(bob, &|_| vec![subscribed(1), WatchItem::Heartbeat(3)]).assert_violates(&["I5"]);
 }
@@ -115,23 +93,10 @@ fn watch_deviating_from_journal_is_caught() {
         &|events| vec![subscribed(1), got(&events[0]), got(&events[2])],
         &|events| vec![subscribed(1), got(&events[0]), got(&events[1])],
         &|events| vec![subscribed(1), got(&events[0]), WatchItem::Heartbeat(3)],
-        &|events| {
-            vec![
-                subscribed(1),
-                got(&events[0]),
-                subscribed(3),
-                got(&events[2]),
-            ]
-        },
+        &|events| vec![subscribed(1), got(&events[0]), subscribed(3), got(&events[2])],
         // A duplicate event, a bookmark that moves backward, and a bookmark ahead of the journal.
         &|events| {
-            vec![
-                subscribed(1),
-                got(&events[0]),
-                got(&events[0]),
-                got(&events[1]),
-                got(&events[2]),
-            ]
+            vec![subscribed(1), got(&events[0]), got(&events[0]), got(&events[1]), got(&events[2])]
         },
         &|events| {
             vec![
@@ -145,23 +110,10 @@ fn watch_deviating_from_journal_is_caught() {
         &|events| vec![subscribed(3), got(&events[2]), WatchItem::Heartbeat(4)],
         // An uncommitted event, and an event that differs from the committed one.
         &|events| {
-            vec![
-                subscribed(3),
-                got(&events[2]),
-                got(&Entry {
-                    revision: 4,
-                    ..events[2].clone()
-                }),
-            ]
+            vec![subscribed(3), got(&events[2]), got(&Entry { revision: 4, ..events[2].clone() })]
         },
         &|events| {
-            vec![
-                subscribed(3),
-                got(&Entry {
-                    event_id: "x".to_owned(),
-                    ..events[2].clone()
-                }),
-            ]
+            vec![subscribed(3), got(&Entry { event_id: "x".to_owned(), ..events[2].clone() })]
         },
         // A rejected subscription for a revision that is still available.
         &|_| vec![subscribed(2), WatchItem::EarliestAvailable(2)],
@@ -200,10 +152,7 @@ fn fail_closed_node_may_deny_but_not_allow() {
         let call = Call::check(&key("bob/p"));
         let begun = builder.begin(2, &call);
         builder.0.end_fail_closed(window);
-        let allowed = || Outcome::Decided {
-            allow: true,
-            revision: 1,
-        };
+        let allowed = || Outcome::Decided { allow: true, revision: 1 };
         builder.end(begun, allowed());
         builder.assert_violates(acknowledged);
         builder.0.begin_fail_closed(2, reason);
@@ -215,13 +164,7 @@ fn fail_closed_node_may_deny_but_not_allow() {
 #[test]
 fn late_response_is_caught() {
     for (millis, expected) in [(1_100, &[][..]), (1_101, &["I6"])] {
-        for outcome in [
-            Outcome::Unknown,
-            Outcome::Decided {
-                allow: true,
-                revision: 0,
-            },
-        ] {
+        for outcome in [Outcome::Unknown, Outcome::Decided { allow: true, revision: 0 }] {
             let mut builder = HistoryBuilder::new();
             builder.0.grace = Duration::from_millis(100);
             let begun = builder.begin(0, &Call::check(&key("ada/p")));
@@ -261,22 +204,13 @@ fn unresponsive_fail_closed_node_is_caught() {
 }
 
 fn state(node: usize, revision: Revision, hash: &str, root: &str) -> State {
-    State {
-        node,
-        revision,
-        hash: Some(hash.to_owned()),
-        root: Some(root.to_owned()),
-    }
+    State { node, revision, hash: Some(hash.to_owned()), root: Some(root.to_owned()) }
 }
 
 #[test]
 fn divergent_states_at_same_revision_are_caught() {
     let mut builder = three_opt_outs();
-    builder.0.states = vec![
-        state(0, 1, "a", "b"),
-        state(1, 1, "a", "b"),
-        state(1, 2, "c", "d"),
-    ];
+    builder.0.states = vec![state(0, 1, "a", "b"), state(1, 1, "a", "b"), state(1, 2, "c", "d")];
     builder.assert_valid();
     let mut hashes = three_opt_outs();
     hashes.0.states = vec![state(0, 1, "a", "b"), state(1, 1, "x", "b")];
@@ -296,12 +230,8 @@ fn divergent_states_at_same_revision_are_caught() {
 
 #[test]
 fn vacuous_run_fails_coverage() {
-    let required = RequiredCoverage {
-        faults: vec![("kill", 1, 2)],
-        acknowledged: 3,
-        compared: 1,
-        gave_up: 0,
-    };
+    let required =
+        RequiredCoverage { faults: vec![("kill", 1, 2)], acknowledged: 3, compared: 1, gave_up: 0 };
     let short = |builder: &HistoryBuilder| {
         shortfalls(&builder.0, &check_invariants(&builder.0), &required).len()
     };

@@ -80,11 +80,7 @@ impl SingleCopy {
                 let node = (subject + purpose) % NODES;
                 let begun = self.history.begin(client, node, call.clone());
                 let response = None;
-                self.clients[client] = Some(Sent {
-                    begun,
-                    call,
-                    response,
-                });
+                self.clients[client] = Some(Sent { begun, call, response });
             }
             (Some(sent), 0..=8) => self.deliver(client, sent),
             // The client gives up. If the request has not been delivered yet, it may still arrive
@@ -127,10 +123,8 @@ impl SingleCopy {
         match self.closed[node].take() {
             Some(window) => self.history.end_fail_closed(window),
             None => {
-                self.closed[node] = Some(
-                    self.history
-                        .begin_fail_closed(node, FailClosedReason::NoQuorum),
-                );
+                self.closed[node] =
+                    Some(self.history.begin_fail_closed(node, FailClosedReason::NoQuorum));
             }
         }
     }
@@ -147,18 +141,12 @@ impl SingleCopy {
                 let mut changes = BTreeMap::from([(key, Change::OptOut)]);
                 changes.insert(Key::new("n", token, "p.q"), Change::OptIn);
                 let request_id = id;
-                Call::Set {
-                    request_id,
-                    changes,
-                }
+                Call::Set { request_id, changes }
             }
             6 if !self.given_up.is_empty() => {
                 self.given_up[(subject + purpose) % self.given_up.len()].clone()
             }
-            7 => Call::Preferences {
-                namespace: "n".to_owned(),
-                tokens: vec![token.to_owned()],
-            },
+            7 => Call::Preferences { namespace: "n".to_owned(), tokens: vec![token.to_owned()] },
             8 if subject % 8 == 7 => Call::Check {
                 namespace: "n".to_owned(),
                 tokens: tokens.map(str::to_owned).into(),
@@ -172,10 +160,7 @@ impl SingleCopy {
     fn execute(&mut self, call: &Call) -> Outcome {
         let revision = self.history.journal().len() as Revision;
         match call {
-            Call::Set {
-                request_id,
-                changes,
-            } => {
+            Call::Set { request_id, changes } => {
                 // If an opt-out has been revoked, resending its request applies the opt-out again.
                 let revoked = changes.iter().all(|(key, change)| {
                     *change == Change::OptOut && !self.fold.in_effect(key, *change)
@@ -189,8 +174,7 @@ impl SingleCopy {
                 let now = self.history.tick();
                 let out = changes.iter();
                 let out = out.filter(|(_, change)| **change == Change::OptOut);
-                self.opted_out_at
-                    .extend(out.map(|(key, _)| (key.clone(), now)));
+                self.opted_out_at.extend(out.map(|(key, _)| (key.clone(), now)));
                 let mut each = changes.iter();
                 let response = if each.all(|(key, change)| self.fold.in_effect(key, *change)) {
                     let since = changes.keys().filter_map(|key| self.fold.at(key));
@@ -207,21 +191,16 @@ impl SingleCopy {
                 self.responses.insert(id, response.clone());
                 response
             }
-            Call::Check {
-                namespace,
-                tokens,
-                purpose,
-            } => Outcome::Decided {
+            Call::Check { namespace, tokens, purpose } => Outcome::Decided {
                 allow: {
                     let rule = self.history.rules[purpose];
                     self.fold.allows(namespace, tokens, purpose, rule)
                 },
                 revision,
             },
-            Call::Preferences { namespace, tokens } => Outcome::Preferences {
-                records: self.fold.records_for(namespace, tokens),
-                revision,
-            },
+            Call::Preferences { namespace, tokens } => {
+                Outcome::Preferences { records: self.fold.records_for(namespace, tokens), revision }
+            }
         }
     }
 
@@ -233,15 +212,11 @@ impl SingleCopy {
         let first_sent = operations
             .find(|operation| has_id(&operation.call))
             .map_or(0, |operation| operation.begun);
-        let mut opt_ins = changes
-            .iter()
-            .filter(|(_, change)| **change == Change::OptIn);
+        let mut opt_ins = changes.iter().filter(|(_, change)| **change == Change::OptIn);
         opt_ins.any(|(key, _)| {
             let (namespace, token) = key.subject();
             let denying = self.fold.denying(namespace, token, &key.purpose);
-            denying
-                .iter()
-                .any(|key| self.opted_out_at[key] > first_sent)
+            denying.iter().any(|key| self.opted_out_at[key] > first_sent)
         })
     }
 
@@ -252,10 +227,7 @@ impl SingleCopy {
         let last = journal.len() as Revision;
         let purposes = ["p", "p.q", "d"];
         for (at, purpose) in purposes.into_iter().enumerate() {
-            let filter = Filter {
-                purposes: vec![purpose.to_owned()],
-                ..Filter::default()
-            };
+            let filter = Filter { purposes: vec![purpose.to_owned()], ..Filter::default() };
             let filter = if at == 0 { Filter::default() } else { filter };
             self.history.watches.push(watch(filter, &journal, at));
         }
@@ -296,9 +268,5 @@ fn watch(filter: Filter, journal: &[Entry], at: usize) -> Watch {
             seen.push(WatchItem::Subscribed { node, from });
         }
     }
-    Watch {
-        filter,
-        seen,
-        reaches: journal.len() as Revision,
-    }
+    Watch { filter, seen, reaches: journal.len() as Revision }
 }

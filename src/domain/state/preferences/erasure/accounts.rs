@@ -16,11 +16,7 @@ fn of_type(subjects: &[SubjectToken], name: &str) -> BTreeSet<Token> {
     let matches = |one: &&SubjectToken| {
         one.role == TokenRole::Primary && one.identifier_type.as_str() == name
     };
-    subjects
-        .iter()
-        .filter(matches)
-        .map(|one| one.token)
-        .collect()
+    subjects.iter().filter(matches).map(|one| one.token).collect()
 }
 
 /// The tokens that one piece of evidence names.
@@ -32,11 +28,7 @@ fn is_weak(subject: &SubjectToken) -> bool {
 }
 
 fn weak_tokens(subjects: &[SubjectToken]) -> Named {
-    subjects
-        .iter()
-        .filter(|one| is_weak(one))
-        .map(|one| one.token)
-        .collect()
+    subjects.iter().filter(|one| is_weak(one)).map(|one| one.token).collect()
 }
 
 /// Adds the tokens that evidence connects to `tokens`, without passing through `weak` ones.
@@ -67,13 +59,9 @@ impl State {
             return Ok(kept);
         }
         self.check_children(erase)?;
-        let linked = self.erasure_scope(&ErasePerson {
-            linked: true,
-            ..erase.clone()
-        })?;
-        let requested = [&erase.tokens]
-            .into_iter()
-            .chain(erase.related.iter().map(|(_, tokens)| tokens));
+        let linked = self.erasure_scope(&ErasePerson { linked: true, ..erase.clone() })?;
+        let requested =
+            [&erase.tokens].into_iter().chain(erase.related.iter().map(|(_, tokens)| tokens));
         for (((namespace, covered), requested), (_, linked)) in
             scope.0.iter().zip(requested).zip(&linked.0)
         {
@@ -91,24 +79,15 @@ impl State {
             let (accounts, addresses) = (of_type(&typed, "account"), of_type(&typed, "email"));
             let all: Named = covered.iter().map(|one| one.token).collect();
             let weak = weak_tokens(covered);
-            let mut anchors = if weak == all {
-                all.clone()
-            } else {
-                &all - &weak
-            };
+            let mut anchors = if weak == all { all.clone() } else { &all - &weak };
             anchors.retain(|token| !self.is_forgotten_since(id, *token, Millis(0)));
             let mut own = of_type(covered, "account");
             if own.is_empty() {
-                let anchored = evidence
-                    .iter()
-                    .filter(|(_, tokens)| !tokens.is_disjoint(&anchors));
+                let anchored = evidence.iter().filter(|(_, tokens)| !tokens.is_disjoint(&anchors));
                 own.extend(anchored.flat_map(|(_, tokens)| tokens & &accounts));
                 // The request may come from an account that has no evidence here.
-                let told_apart = if weak == all {
-                    1
-                } else {
-                    of_type(linked, "email").len().max(1)
-                };
+                let told_apart =
+                    if weak == all { 1 } else { of_type(linked, "email").len().max(1) };
                 if !own.is_empty() && of_type(linked, "account").len() > told_apart {
                     return Err(Rejection::SeveralAccounts);
                 }
@@ -148,13 +127,7 @@ impl State {
     /// Fails if an erasure in a parent would opt out another customer in a child.
     fn check_children(&self, erase: &ErasePerson) -> Result<(), Rejection> {
         let id = self.namespaces.id(&erase.namespace)?;
-        let named = self.denied_in_children(
-            id,
-            &ErasePerson {
-                linked: false,
-                ..erase.clone()
-            },
-        );
+        let named = self.denied_in_children(id, &ErasePerson { linked: false, ..erase.clone() });
         for ((child, covered), (_, named)) in self.denied_in_children(id, erase).iter().zip(&named)
         {
             if self.has_second_customer(self.namespaces.id(child)?, named, covered) {
@@ -179,10 +152,8 @@ impl State {
         let (evidence, weak) = (self.evidence_naming(id, covered), weak_tokens(covered));
         let tokens =
             |subjects: &[SubjectToken]| -> Named { subjects.iter().map(|one| one.token).collect() };
-        let (named, linked) = (
-            tokens(requested),
-            tokens(&self.covered_tokens(id, requested, true)),
-        );
+        let (named, linked) =
+            (tokens(requested), tokens(&self.covered_tokens(id, requested, true)));
         addresses.union(&of_type(covered, "account")).any(|token| {
             let customer = connected(&evidence, &Named::from([*token]), &weak);
             evidence.iter().any(|(_, all)| all.contains(token))
@@ -193,22 +164,14 @@ impl State {
     }
 
     fn subjects_in(&self, id: NamespaceId, evidence: &[(Revision, Named)]) -> Vec<SubjectToken> {
-        let tokens: Named = evidence
-            .iter()
-            .flat_map(|(_, tokens)| tokens)
-            .copied()
-            .collect();
-        tokens
-            .into_iter()
-            .filter_map(|token| self.linked_subject(id, token))
-            .collect()
+        let tokens: Named = evidence.iter().flat_map(|(_, tokens)| tokens).copied().collect();
+        tokens.into_iter().filter_map(|token| self.linked_subject(id, token)).collect()
     }
 
     /// Returns a token with the type that its links store.
     fn linked_subject(&self, id: NamespaceId, token: Token) -> Option<SubjectToken> {
         let partition = *self.link_partitions(id, token).first()?;
-        self.namespaces
-            .subject(self.records.linked(Key::new(partition, token))?)
+        self.namespaces.subject(self.records.linked(Key::new(partition, token))?)
     }
 
     /// Returns the revision and tokens of all evidence that names one of the subjects.

@@ -17,10 +17,8 @@ impl State {
         let mut found = Vec::new();
         for (partition, records) in self.records_by_partition(id, token) {
             let key = Key::new(partition, token);
-            for mut record in records
-                .visible()
-                .filter(|record| self.is_inheritable(&key, record))
-                .copied()
+            for mut record in
+                records.visible().filter(|record| self.is_inheritable(&key, record)).copied()
             {
                 // The event needs the original date. The stored record keeps its last repeat.
                 record.set_extra_time(Millis(0));

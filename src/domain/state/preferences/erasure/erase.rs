@@ -31,8 +31,7 @@ impl State {
         let above = tokens
             .iter()
             .filter_map(|subject| Some(Key::new(parent?, subject.in_parent(parent?.0)?.token)));
-        own.chain(above)
-            .any(|key| self.erasures.get(&key).is_some())
+        own.chain(above).any(|key| self.erasures.get(&key).is_some())
     }
 
     /// Returns whether a token was erased and has not opted in since.
@@ -53,9 +52,7 @@ impl State {
         if self.supports(Feature::Erasure) {
             return Ok(());
         }
-        Err(Rejection::FeatureLevelNeeded {
-            needed: Feature::Erasure.level(),
-        })
+        Err(Rejection::FeatureLevelNeeded { needed: Feature::Erasure.level() })
     }
 
     pub fn fold_erasure(&mut self, event: &Event, erasure: &Erasure) -> Result<(), Rejection> {
@@ -71,14 +68,8 @@ impl State {
             if !event.from_parent {
                 self.forget_choices(key, event);
             }
-            self.records.put(
-                key,
-                Record::new(root, RecordKind::Erasure, event.id, revision, at),
-            );
-            self.erasures
-                .get(&key)
-                .filter(|_| event.from_parent)
-                .map_or(0, |before| before.opt_out)
+            self.records.put(key, Record::new(root, RecordKind::Erasure, event.id, revision, at));
+            self.erasures.get(&key).filter(|_| event.from_parent).map_or(0, |before| before.opt_out)
         } else {
             self.replace_with_opt_out(id, token, event)
         };
@@ -87,15 +78,7 @@ impl State {
             (false, _) => (revision, at),
             (true, own) => own.map_or((0, Millis(0)), |own| (own.revision, own.at)),
         };
-        self.erasures.insert(
-            id,
-            token,
-            Erased {
-                revision: erased,
-                at: erased_at,
-                opt_out,
-            },
-        );
+        self.erasures.insert(id, token, Erased { revision: erased, at: erased_at, opt_out });
         let progress = &mut self.erasures.progress;
         if erasure.is_first {
             if progress.pending() == 0 {
@@ -120,9 +103,7 @@ impl State {
         };
         let own = Record::newest(own).filter(|newest| !is_revoked(newest));
         let own = own.map(|own| own.with_kind(RecordKind::Kept).with_event(event));
-        let pointers = records
-            .all()
-            .filter(|record| matches!(record.layer(), Layer::Pointer(_)));
+        let pointers = records.all().filter(|record| matches!(record.layer(), Layer::Pointer(_)));
         let kept: Vec<Record> = pointers.copied().chain(own).collect();
         self.forget(key.namespace(), key.token());
         for record in kept {
@@ -141,9 +122,8 @@ impl State {
         self.adopt_legacy_copies(id, token, &others);
         // A slot that another namespace has reused may still have this namespace's tombstones.
         let own = self.records.of_token(token).filter(|(slot, records)| {
-            let mut owners = records
-                .all()
-                .map(|record| self.namespaces.owner_at(*slot, record.revision()));
+            let mut owners =
+                records.all().map(|record| self.namespaces.owner_at(*slot, record.revision()));
             self.namespaces.owner(*slot) == id || owners.all(|owner| owner == id)
         });
         for partition in own.map(|(slot, _)| slot).chain([id]).collect::<Vec<_>>() {
@@ -178,10 +158,7 @@ impl Apply<'_> {
         let id = self.state.namespaces.id(&erase.namespace)?;
         let (children, before) = if self.state.supports(Feature::Inheritance) {
             let children = self.state.denied_in_children(id, erase);
-            (
-                children,
-                Some(self.begin_removal(Graph::unshared(self.state, id, &[], &scope.0))?),
-            )
+            (children, Some(self.begin_removal(Graph::unshared(self.state, id, &[], &scope.0))?))
         } else {
             (self.state.covered_in_children(id, erase, &scope), None)
         };
@@ -191,11 +168,8 @@ impl Apply<'_> {
                 .try_for_each(|subject| self.destroy_evidence(namespace, subject, tokens, &kept))?;
         }
         let mut first = None;
-        for ((namespace, tokens), from_parent) in scope
-            .0
-            .iter()
-            .map(|own| (own, false))
-            .chain(children.iter().map(|child| (child, true)))
+        for ((namespace, tokens), from_parent) in
+            scope.0.iter().map(|own| (own, false)).chain(children.iter().map(|child| (child, true)))
         {
             for subject in tokens {
                 let is_first = first.is_none();
@@ -207,11 +181,7 @@ impl Apply<'_> {
                 let previous =
                     from_parent.then(|| self.state.last_revision(namespace, &subject.token));
                 let event = Event {
-                    id: if is_first {
-                        self.command.event_id
-                    } else {
-                        self.derived_id()
-                    },
+                    id: if is_first { self.command.event_id } else { self.derived_id() },
                     namespace: Some(namespace.clone()),
                     tokens: vec![EventToken {
                         subject: subject.without_parent(),
@@ -230,9 +200,7 @@ impl Apply<'_> {
         if let Some(before) = before {
             self.finish_removal(before, None)?;
         }
-        first
-            .map(CommandOutcome::Preference)
-            .ok_or(Rejection::IdentifiersRequired)
+        first.map(CommandOutcome::Preference).ok_or(Rejection::IdentifiersRequired)
     }
 
     /// Destroys the evidence keys of one of the `covered` tokens. The events tell backups to drop
@@ -263,17 +231,11 @@ impl Apply<'_> {
             self.state.evidence.stale += 1;
         }
         for revisions in revisions.chunks(limits::MAX_ERASURES_PER_REQUEST) {
-            let erased = ErasedEvidence {
-                tokens: tokens.clone(),
-                revisions: revisions.to_vec(),
-            };
+            let erased = ErasedEvidence { tokens: tokens.clone(), revisions: revisions.to_vec() };
             self.record(Event {
                 id: self.derived_id(),
                 namespace: Some(namespace.clone()),
-                ..self.event(
-                    EventKind::EvidenceErased,
-                    Detail::ErasedEvidence(Box::new(erased)),
-                )
+                ..self.event(EventKind::EvidenceErased, Detail::ErasedEvidence(Box::new(erased)))
             })?;
             for revision in revisions {
                 self.state.evidence.remove(*revision);
@@ -284,10 +246,9 @@ impl Apply<'_> {
     }
 
     pub fn remove_events(&mut self, removal: &Removal) -> Reply {
-        self.record(self.event(
-            EventKind::EventsRemoved,
-            Detail::Removal(Box::new(removal.clone())),
-        ))?;
+        self.record(
+            self.event(EventKind::EventsRemoved, Detail::Removal(Box::new(removal.clone()))),
+        )?;
         self.state.forget_replies(&removal.revisions);
         Ok(self.done())
     }

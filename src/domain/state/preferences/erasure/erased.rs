@@ -87,21 +87,17 @@ impl Erasures {
 
     /// Returns whether a record is the opt-out that an erasure wrote.
     pub fn wrote(&self, key: &Key, record: &Record) -> bool {
-        self.get(key)
-            .is_some_and(|erased| erased.opt_out == record.revision())
+        self.get(key).is_some_and(|erased| erased.opt_out == record.revision())
     }
 
     pub fn sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
-        let rows = self
-            .table
-            .iter()
-            .map(|((namespace, token), erased)| ErasedToken {
-                namespace: namespace.0.into(),
-                token: token.store(),
-                revision: erased.revision,
-                at_ms: erased.at.0,
-                opt_out: erased.opt_out,
-            });
+        let rows = self.table.iter().map(|((namespace, token), erased)| ErasedToken {
+            namespace: namespace.0.into(),
+            token: token.store(),
+            revision: erased.revision,
+            at_ms: erased.at.0,
+            opt_out: erased.opt_out,
+        });
         unhashed_sections(rows, |section| &mut section.erasures)
     }
 
@@ -109,19 +105,9 @@ impl Erasures {
     pub fn restore(&mut self, section: &UsageSection) -> Result<(), DecodeError> {
         for row in &section.erasures {
             let (revision, at) = (row.revision, Millis(row.at_ms));
-            let (namespace, token) = (
-                NamespaceId::stored(row.namespace)?,
-                Stored::load(&row.token)?,
-            );
-            self.insert(
-                namespace,
-                token,
-                Erased {
-                    revision,
-                    at,
-                    opt_out: row.opt_out,
-                },
-            );
+            let (namespace, token) =
+                (NamespaceId::stored(row.namespace)?, Stored::load(&row.token)?);
+            self.insert(namespace, token, Erased { revision, at, opt_out: row.opt_out });
         }
         Ok(())
     }
@@ -158,10 +144,7 @@ impl ErasedSubjects {
 
     /// Returns whether a token was erased after an event in the token's namespace.
     pub fn hides(&self, event: &Event, token: Token) -> bool {
-        let erased = event
-            .namespace
-            .as_ref()
-            .and_then(|namespace| self.get(namespace, token));
+        let erased = event.namespace.as_ref().and_then(|namespace| self.get(namespace, token));
         erased.is_some_and(|erased| erased.revision > event.revision)
     }
 
@@ -184,9 +167,7 @@ impl ErasedSubjects {
         };
         let remaining: Vec<_> = event.subjects().filter(remains).collect();
         let ignores_devices = self.ignores_devices && !event.subjects().all(is_device);
-        let is_removable = remaining
-            .iter()
-            .all(|one| ignores_devices && is_device(one));
+        let is_removable = remaining.iter().all(|one| ignores_devices && is_device(one));
         (event.is_personal() && is_removable).then_some(remaining)
     }
 }
@@ -217,19 +198,14 @@ impl Command {
                 tokens.retain(|subject| {
                     !is_erased(subject) && subject.role != TokenRole::PhoneSuffix
                 });
-                tokens
-                    .iter_mut()
-                    .take(1)
-                    .for_each(|first| first.role = TokenRole::Primary);
+                tokens.iter_mut().take(1).for_each(|first| first.role = TokenRole::Primary);
                 children.clear();
             }
             !tokens.is_empty()
         };
         let keep_rows = |namespace: &Namespace, rows: &mut Vec<ImportRow>| {
             rows.retain_mut(|row| match row {
-                ImportRow::OptOut {
-                    tokens, children, ..
-                } => keep(namespace, tokens, children),
+                ImportRow::OptOut { tokens, children, .. } => keep(namespace, tokens, children),
                 ImportRow::Refused => true,
             });
             !rows.is_empty()

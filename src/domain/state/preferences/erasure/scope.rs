@@ -34,15 +34,9 @@ impl State {
     pub fn erasure_scope(&self, erase: &ErasePerson) -> Result<ErasureScope, Rejection> {
         let related = erase.related.iter().map(|(name, tokens)| (name, tokens));
         let mut scope = Vec::new();
-        for (namespace, named) in [(&erase.namespace, &erase.tokens)]
-            .into_iter()
-            .chain(related)
-        {
+        for (namespace, named) in [(&erase.namespace, &erase.tokens)].into_iter().chain(related) {
             let id = self.namespaces.id(namespace)?;
-            scope.push((
-                namespace.clone(),
-                self.covered_tokens(id, named, erase.linked),
-            ));
+            scope.push((namespace.clone(), self.covered_tokens(id, named, erase.linked)));
         }
         if self.is_in_family(self.namespaces.id(&erase.namespace)?) {
             self.add_family(erase, &mut scope)?;
@@ -65,10 +59,7 @@ impl State {
         }
         let is_statement =
             |record: &Record| !matches!(record.layer(), Layer::Inherited | Layer::Erasure);
-        let mut keys = self
-            .records
-            .keys()
-            .chain(self.records.links().map(|(key, _)| key));
+        let mut keys = self.records.keys().chain(self.records.links().map(|(key, _)| key));
         let mut found = Vec::new();
         while !open.is_empty()
             && let Some(key) = keys.next()
@@ -76,9 +67,7 @@ impl State {
             let (id, token) = (self.namespaces.owner(key.namespace()), key.token());
             // The type does not affect the lookup of the shared token.
             if let Some(&(name, covered)) = open.get(&id)
-                && self
-                    .shared_token(id, &SubjectToken::new(IdentifierType::PHONE, token))
-                    .is_none()
+                && self.shared_token(id, &SubjectToken::new(IdentifierType::PHONE, token)).is_none()
                 && (self.records.link(&key).is_some()
                     || self.records.get(&key).iter().any(is_statement))
                 && !self.is_forgotten_since(id, token, Millis(0))
@@ -185,11 +174,7 @@ impl State {
                 if !is_covered(tokens, subject) {
                     let is_first = !subjects.iter().any(|one| is_covered(tokens, one));
                     tokens.push(SubjectToken {
-                        role: if is_first {
-                            subject.role
-                        } else {
-                            TokenRole::Alternate
-                        },
+                        role: if is_first { subject.role } else { TokenRole::Alternate },
                         ..subject.without_parent()
                     });
                 }
@@ -205,19 +190,13 @@ impl State {
         with_linked: bool,
     ) -> Vec<SubjectToken> {
         // Other people can have the same last digits.
-        let named = named
-            .iter()
-            .filter(|subject| subject.role != TokenRole::PhoneSuffix);
+        let named = named.iter().filter(|subject| subject.role != TokenRole::PhoneSuffix);
         let mut tokens: Vec<SubjectToken> =
             named.clone().map(SubjectToken::without_parent).collect();
         let mut linked: Vec<SubjectToken> = Vec::new();
         let found = named.flat_map(|subject| self.linked_to(id, subject.token));
         for other in found.filter_map(|one| self.namespaces.subject(one)) {
-            if !tokens
-                .iter()
-                .chain(&linked)
-                .any(|subject| subject.token == other.token)
-            {
+            if !tokens.iter().chain(&linked).any(|subject| subject.token == other.token) {
                 linked.push(other);
             }
         }
@@ -227,14 +206,9 @@ impl State {
             let has_type =
                 |subject: &&SubjectToken| subject.identifier_type == alternate.identifier_type;
             tokens.iter().any(|subject| has_type(&subject))
-                && linked
-                    .iter()
-                    .filter(has_type)
-                    .all(|subject| subject.role != TokenRole::Primary)
+                && linked.iter().filter(has_type).all(|subject| subject.role != TokenRole::Primary)
         };
-        let covered = linked
-            .iter()
-            .filter(|subject| with_linked || is_named(subject));
+        let covered = linked.iter().filter(|subject| with_linked || is_named(subject));
         let covered: Vec<SubjectToken> = covered.cloned().collect();
         tokens.extend(covered);
         tokens

@@ -15,20 +15,12 @@ impl State {
     /// Returns the copies in a graph that have a source.
     pub fn legacy_copies(&self, graph: &Graph) -> Vec<LegacyCopy> {
         let copies = graph.members.iter().flat_map(|member| {
-            let records = member
-                .records(self)
-                .into_iter()
-                .filter(|(_, record)| record.kind().is_linked());
+            let records =
+                member.records(self).into_iter().filter(|(_, record)| record.kind().is_linked());
             records.filter_map(|(key, record)| {
                 Some(LegacyCopy {
-                    holder: Identifier {
-                        key,
-                        type_number: member.type_number?,
-                    },
-                    subject: SubjectToken {
-                        token: key.token(),
-                        ..member.subject.clone()
-                    },
+                    holder: Identifier { key, type_number: member.type_number? },
+                    subject: SubjectToken { token: key.token(), ..member.subject.clone() },
                     copy: Source::new(self, key, record),
                 })
             })
@@ -38,10 +30,7 @@ impl State {
 
     fn has_source(&self, LegacyCopy { holder, copy, .. }: &LegacyCopy) -> bool {
         self.person(*holder).iter().any(|other| {
-            let record = self
-                .records
-                .get(&other.key)
-                .selected(copy.record.selector());
+            let record = self.records.get(&other.key).selected(copy.record.selector());
             record.is_some_and(|record| !record.kind().is_linked())
         })
     }
@@ -57,12 +46,7 @@ impl Apply<'_> {
         let mut changes = Derived::default();
         for one in copies.iter().filter(|copy| !self.state.has_source(copy)) {
             let id = self.state.namespaces.owner(one.holder.key.namespace());
-            changes.remove(
-                id,
-                &self.state.extended(id, one.subject.clone()),
-                &one.copy,
-                follows,
-            );
+            changes.remove(id, &self.state.extended(id, one.subject.clone()), &one.copy, follows);
         }
         self.record_derived(changes, None, None)
     }

@@ -31,11 +31,7 @@ impl State {
         let propagates =
             |own: &Record| is_own(own) && !(event.from_parent && is_revoked_by_link(own));
         let own = self.records.get(&key).at(root);
-        let opt_out = if own.is_some_and(propagates) {
-            0
-        } else {
-            revision
-        };
+        let opt_out = if own.is_some_and(propagates) { 0 } else { revision };
         if !event.from_parent {
             self.forget(id, token);
         }
@@ -65,11 +61,7 @@ impl State {
                 };
                 let copies = records.iter().filter(|record| record.kind().is_linked());
                 let key = other.in_partition(partition).key;
-                adopted.extend(
-                    copies
-                        .filter(loses_source)
-                        .map(|copy| (key, copy.into_direct())),
-                );
+                adopted.extend(copies.filter(loses_source).map(|copy| (key, copy.into_direct())));
             }
         }
         for (key, record) in adopted {

@@ -100,9 +100,8 @@ impl State {
     ) -> Linkability {
         let home = one.key.namespace();
         let own = [self.namespaces.owner(home), home];
-        let mut linked = own
-            .iter()
-            .flat_map(|partition| self.records.person(one.in_partition(*partition)));
+        let mut linked =
+            own.iter().flat_map(|partition| self.records.person(one.in_partition(*partition)));
         if linked.any(|identifier| identifier.key.token() == other.key.token()) {
             return Linkability::AlreadyLinked;
         }
@@ -110,9 +109,8 @@ impl State {
         if !person.iter().any(|identifier| identifier.key == other.key) {
             person.extend(persons.get(self, other));
         }
-        let identifiers = person
-            .iter()
-            .filter(|identifier| identifier.role() == TokenRole::Primary);
+        let identifiers =
+            person.iter().filter(|identifier| identifier.role() == TokenRole::Primary);
         if identifiers.count() > limits::MAX_IDENTIFIERS || person.len() > limits::MAX_LINKED_TOKENS
         {
             Linkability::TooMany
@@ -162,11 +160,7 @@ impl State {
                 Linkability::Linkable => new = true,
                 Linkability::TooMany => {
                     let mut size = |identifier: &Identifier| persons.get(self, *identifier).len();
-                    let larger = if size(&one) < size(&other) {
-                        other
-                    } else {
-                        one
-                    };
+                    let larger = if size(&one) < size(&other) { other } else { one };
                     shared = shared.or_else(|| self.namespaces.subject(larger));
                 }
             }
@@ -182,13 +176,10 @@ impl State {
         }
         let id = self.namespaces.id(&link.namespace)?;
         let blocks = |id, tokens: &[SubjectToken]| self.would_link(id, tokens).1.is_some();
-        let in_parent = self
-            .namespaces
-            .parent_with_name(id)
-            .is_some_and(|(parent, _)| {
-                let tokens = link.tokens.iter().filter_map(|own| own.in_parent(parent.0));
-                blocks(parent, &tokens.collect::<Vec<_>>())
-            });
+        let in_parent = self.namespaces.parent_with_name(id).is_some_and(|(parent, _)| {
+            let tokens = link.tokens.iter().filter_map(|own| own.in_parent(parent.0));
+            blocks(parent, &tokens.collect::<Vec<_>>())
+        });
         let in_child = link
             .children
             .iter()
@@ -236,9 +227,7 @@ impl Apply<'_> {
         let Some((parent, name)) = self.state.namespaces.parent_with_name(id) else {
             return Ok(());
         };
-        let parent_tokens = tokens
-            .iter()
-            .filter_map(|subject| subject.in_parent(parent.0));
+        let parent_tokens = tokens.iter().filter_map(|subject| subject.in_parent(parent.0));
         let parent_tokens: Vec<SubjectToken> = parent_tokens.collect();
         if self.state.would_link(parent, &parent_tokens).0 {
             self.record_linked(&name, None, vec![parent_tokens.clone()])?;
@@ -315,7 +304,5 @@ fn pairs(
     let linked = linked.filter_map(|subject| namespaces.identifier(namespace, subject));
     let linked: Vec<Identifier> = linked.collect();
     let earlier = linked.iter().enumerate();
-    earlier
-        .flat_map(|(at, other)| linked[..at].iter().map(|one| (*one, *other)))
-        .collect()
+    earlier.flat_map(|(at, other)| linked[..at].iter().map(|one| (*one, *other))).collect()
 }

@@ -45,14 +45,8 @@ impl Apply<'_> {
             let tokens = row.tokens.iter().map(SubjectToken::without_parent);
             self.record_linked(row.namespace, Some(row.list), vec![tokens.collect()])?;
         }
-        self.state
-            .add_link_import(row.partition, row.tokens, row.list.number);
-        self.propagate(
-            row.partition,
-            row.namespace,
-            row.tokens,
-            &ServiceName::none(),
-        )?;
+        self.state.add_link_import(row.partition, row.tokens, row.list.number);
+        self.propagate(row.partition, row.namespace, row.tokens, &ServiceName::none())?;
         self.link_row_in_parent(row)?;
         if let Some(shared) = shared.filter(|_| !row.namespace.is_probe()) {
             let owner = self.state.namespaces.owner(row.partition);
@@ -81,27 +75,19 @@ impl Apply<'_> {
         if parent_tokens.len() < 2 || row.list.name.is_qualified() {
             return Ok(());
         }
-        let list = ListRef {
-            name: row.list.name.qualified(row.namespace),
-            ..row.list.clone()
-        };
+        let list = ListRef { name: row.list.name.qualified(row.namespace), ..row.list.clone() };
         let partition = namespaces.list(parent, &list.name);
         // If the parent namespace has reached its limit on lists, store the identifier link in that
         // namespace itself instead of in a list. Undoing the import does not remove such a link.
         let has_partition =
             partition.is_some() || self.state.slot_for_list(parent, &list.name).is_ok();
-        if self
-            .state
-            .would_link(partition.unwrap_or(parent), &parent_tokens)
-            .0
-        {
+        if self.state.would_link(partition.unwrap_or(parent), &parent_tokens).0 {
             let list = Some(&list).filter(|_| has_partition);
             self.record_linked(&name, list, vec![parent_tokens.clone()])?;
             self.propagate(parent, &name, &parent_tokens, &ServiceName::none())?;
         }
         if let Some(partition) = self.state.namespaces.list(parent, &list.name) {
-            self.state
-                .add_link_import(partition, &parent_tokens, list.number);
+            self.state.add_link_import(partition, &parent_tokens, list.number);
         }
         Ok(())
     }
@@ -122,11 +108,7 @@ impl Apply<'_> {
         let is_child = |name| {
             !state.supports(Feature::AtomicListChanges) || state.child(parent, name).is_some()
         };
-        let children: Vec<_> = set
-            .children
-            .iter()
-            .filter(|(name, _)| is_child(name))
-            .collect();
+        let children: Vec<_> = set.children.iter().filter(|(name, _)| is_child(name)).collect();
         let child = children
             .into_iter()
             .map(|(child, tokens)| (child, list.qualified(&set.namespace), &tokens[..]));
@@ -143,9 +125,8 @@ impl Apply<'_> {
                 let listed = self.state.records.get(&key).iter();
                 let listed = listed
                     .filter(|record| is_imported_opt_out(record) && record.stated_at() <= seen);
-                let listed = listed
-                    .map(Record::purpose)
-                    .filter(|purpose| purposes.contains(purpose));
+                let listed =
+                    listed.map(Record::purpose).filter(|purpose| purposes.contains(purpose));
                 let listed: Vec<PurposeId> = listed.collect();
                 if listed.is_empty() {
                     continue;
@@ -168,9 +149,7 @@ impl Apply<'_> {
                 event_id = self.derived_id();
             }
         }
-        let first = first.ok_or_else(|| Rejection::NotListed {
-            list: list.to_string(),
-        });
+        let first = first.ok_or_else(|| Rejection::NotListed { list: list.to_string() });
         first.map(CommandOutcome::Preference)
     }
 
@@ -214,18 +193,13 @@ impl Apply<'_> {
                 namespace: Some(namespace.clone()),
                 list: self.state.namespaces.origin(partition),
                 follows: Some(undone_by),
-                ..self.event(
-                    EventKind::Unlinked,
-                    Detail::Unlinked(vec![subject.without_parent()]),
-                )
+                ..self.event(EventKind::Unlinked, Detail::Unlinked(vec![subject.without_parent()]))
             })?);
         }
         let Some(follows) = ended_by else {
             return Ok(());
         };
-        let mut partitions = self
-            .state
-            .record_partitions(partition, persons.iter().flatten());
+        let mut partitions = self.state.record_partitions(partition, persons.iter().flatten());
         partitions.retain(|candidate| must_unlink || *candidate == partition);
         self.release(namespace, &partitions, &persons, follows)
     }

@@ -80,9 +80,8 @@ impl State {
             for record in
                 records.filter(|record| record.opts_out() && !self.erasures.wrote(key, record))
             {
-                let (newest, repeated_at) = existing
-                    .entry(record.selector())
-                    .or_insert((record, Millis(0)));
+                let (newest, repeated_at) =
+                    existing.entry(record.selector()).or_insert((record, Millis(0)));
                 if newest.recency() < record.recency() {
                     *newest = record;
                 }
@@ -122,9 +121,7 @@ impl State {
             for (record, repeated_at) in existing.values().filter(lacks) {
                 let event = (record.revision(), record.is_signal());
                 let (_, stated_at, purposes) =
-                    by_event
-                        .entry(event)
-                        .or_insert((record.event_id(), Millis(0), Vec::new()));
+                    by_event.entry(event).or_insert((record.event_id(), Millis(0), Vec::new()));
                 *stated_at = record.stated_at().max(*repeated_at).max(*stated_at);
                 purposes.push(record.purpose());
             }
@@ -151,11 +148,8 @@ impl State {
         let mut opt_outs = Vec::new();
         for subject in person {
             let key = Key::new(namespace, subject.token);
-            let own = self
-                .records
-                .get(&key)
-                .iter()
-                .filter(|record| !self.erasures.wrote(&key, record));
+            let own =
+                self.records.get(&key).iter().filter(|record| !self.erasures.wrote(&key, record));
             let own = own.filter(|record| record.opts_out() && !record.is_signal());
             opt_outs.extend(own.map(|record| (record.purpose(), last_stated(record), subject)));
         }
@@ -189,10 +183,7 @@ impl Apply<'_> {
             let subjects = |at: usize| self.state.namespaces.subject(person[at]);
             let subjects: Vec<_> = (0..person.len()).map_while(subjects).collect();
             let keys = |partition: &NamespaceId| -> Vec<Key> {
-                person
-                    .iter()
-                    .map(|identifier| identifier.in_partition(*partition).key)
-                    .collect()
+                person.iter().map(|identifier| identifier.in_partition(*partition).key).collect()
             };
             for partition in &partitions {
                 let keys = keys(partition);
@@ -206,10 +197,7 @@ impl Apply<'_> {
                         &missing,
                         &subjects,
                     );
-                    self.record(Event {
-                        service: service.clone(),
-                        ..event
-                    })?;
+                    self.record(Event { service: service.clone(), ..event })?;
                 }
             }
             if !namespace.is_probe() {
@@ -231,33 +219,22 @@ impl Apply<'_> {
         let Some(id) = state.child(parent, child) else {
             return Ok(());
         };
-        let named = change
-            .tokens
-            .iter()
-            .map(|subject| Key::new(parent, subject.token));
+        let named = change.tokens.iter().map(|subject| Key::new(parent, subject.token));
         let linked = state.persons(parent, change.tokens);
         let linked = linked.iter().flatten().map(|identifier| identifier.key);
         let sources: Vec<Key> = named.chain(linked).collect();
         let subjects: Vec<SubjectToken> = tokens.iter().map(SubjectToken::without_parent).collect();
-        let keys: Vec<Key> = subjects
-            .iter()
-            .map(|subject| Key::new(id, subject.token))
-            .collect();
+        let keys: Vec<Key> = subjects.iter().map(|subject| Key::new(id, subject.token)).collect();
         let missing = state.missing(&sources, &keys);
         // If the child namespace already has the opt-out, mark it as repeated now.
         for subject in subjects.iter().filter(|_| change.is_direct_statement()) {
             for purpose in &change.denied {
-                self.state
-                    .repeat(id, subject, *purpose, self.state.log_time);
+                self.state.repeat(id, subject, *purpose, self.state.log_time);
             }
         }
         for missing in missing {
             let event = self.follow_up_event(EventKind::OptOut, (child, id), &missing, &subjects);
-            self.record(Event {
-                service: change.service.clone(),
-                from_parent: true,
-                ..event
-            })?;
+            self.record(Event { service: change.service.clone(), from_parent: true, ..event })?;
         }
         self.propagate(id, child, tokens, change.service)
     }
@@ -294,12 +271,10 @@ impl Apply<'_> {
                     other_record.is_some_and(|source| !source.kind().is_linked())
                 })
             };
-            let ended = own
-                .iter()
-                .filter(|record| record.kind().is_linked() && !has_source(record));
-            let mut ended: Vec<(bool, PurposeId)> = ended
-                .map(|record| (record.is_signal(), record.purpose()))
-                .collect();
+            let ended =
+                own.iter().filter(|record| record.kind().is_linked() && !has_source(record));
+            let mut ended: Vec<(bool, PurposeId)> =
+                ended.map(|record| (record.is_signal(), record.purpose())).collect();
             ended.sort_unstable();
             for ended in ended.chunk_by(|(one, _), (other, _)| one == other) {
                 for batch in ended.chunks(limits::MAX_PURPOSES_PER_REQUEST) {
@@ -334,10 +309,7 @@ impl Apply<'_> {
         propagation: &Propagation,
         subjects: &[SubjectToken],
     ) -> Event {
-        let subjects = propagation
-            .identifiers
-            .iter()
-            .filter_map(|at| subjects.get(*at));
+        let subjects = propagation.identifiers.iter().filter_map(|at| subjects.get(*at));
         let tokens = subjects.map(|subject| EventToken {
             subject: subject.clone(),
             previous: self.state.last_revision_at(id, &subject.token),
@@ -347,11 +319,7 @@ impl Apply<'_> {
             namespace: Some(namespace.clone()),
             tokens: tokens.collect(),
             purposes: self.state.names(&propagation.purposes),
-            signal: if propagation.from_signal {
-                Signal::Gpc
-            } else {
-                Signal::Link
-            },
+            signal: if propagation.from_signal { Signal::Gpc } else { Signal::Link },
             list: self.state.namespaces.origin(id),
             follows: Some(propagation.follows),
             expressed_at: propagation.stated_at,
@@ -392,9 +360,7 @@ impl SubjectRecords<'_> {
         if self.at(purpose).is_some_and(is_revoking) {
             return false;
         }
-        let existing = self
-            .selected(opt_out.selector())
-            .filter(|record| record.opts_out());
+        let existing = self.selected(opt_out.selector()).filter(|record| record.opts_out());
         existing.is_none_or(|existing| {
             let mut consents = self.consents(registry, purpose);
             consents.any(|own| own.revokes(existing) && !is_revoking(own))

@@ -8,9 +8,7 @@ use crate::{Millis, limits, registry::PurposeId};
 
 /// Returns the date of an entry, or `None` if it has no rows.
 pub fn entry_time(rows: &[Contribution]) -> Option<Millis> {
-    let dated = rows
-        .iter()
-        .filter(|row| row.kind == ContributionKind::Dated);
+    let dated = rows.iter().filter(|row| row.kind == ContributionKind::Dated);
     dated.chain(rows.first()).map(|row| row.at).max()
 }
 
@@ -33,19 +31,15 @@ pub fn add_row(rows: &mut Vec<Contribution>, new: Contribution, repeats: impl Fn
     }
     if rows.len() > limits::MAX_CONTRIBUTIONS {
         let second = rows.remove(1);
-        (rows[0].at, rows[0].imports) = (
-            rows[0].at.max(second.at),
-            rows[0].imports.union(second.imports),
-        );
+        (rows[0].at, rows[0].imports) =
+            (rows[0].at.max(second.at), rows[0].imports.union(second.imports));
     }
 }
 
 impl Records {
     pub(crate) fn entry_rows(&self, key: &Key, purpose: PurposeId) -> Vec<Contribution> {
-        let Some(entry) = self
-            .get(key)
-            .at(purpose)
-            .filter(|entry| entry.kind() == RecordKind::OptOut)
+        let Some(entry) =
+            self.get(key).at(purpose).filter(|entry| entry.kind() == RecordKind::OptOut)
         else {
             return Vec::new();
         };
@@ -65,10 +59,7 @@ impl Records {
     pub(crate) fn set_entry_rows(&mut self, key: Key, purpose: PurposeId, rows: &[Contribution]) {
         let several = rows.iter().copied().filter(|_| rows.len() > 1);
         self.replace_contributions(key, |row| !row.is_link() && row.tag == purpose.0, several);
-        if let Some(imports) = rows
-            .iter()
-            .map(|row| row.imports)
-            .reduce(ImportRange::union)
+        if let Some(imports) = rows.iter().map(|row| row.imports).reduce(ImportRange::union)
             && let Some(mut entry) = self.get(&key).at(purpose).copied()
             && entry.import_range() != imports
         {

@@ -51,9 +51,7 @@ impl State {
         if rest.is_empty() {
             Ok(())
         } else {
-            Err(DecodeError::Damaged(
-                "a row of import data for an identifier link is truncated",
-            ))
+            Err(DecodeError::Damaged("a row of import data for an identifier link is truncated"))
         }
     }
 }
@@ -83,8 +81,5 @@ fn from_row(row: &[u8; ROW_BYTES]) -> Option<(Key, ImportRange)> {
     let (token, numbers) = rest.split_first_chunk::<18>()?;
     let namespace = NamespaceId(u16::from_be_bytes(*namespace));
     let numbers = u64::from_be_bytes(numbers.try_into().ok()?);
-    Some((
-        Key::new(namespace, Token::from_bytes(*token)),
-        ImportRange(numbers),
-    ))
+    Some((Key::new(namespace, Token::from_bytes(*token)), ImportRange(numbers)))
 }

@@ -26,10 +26,7 @@ impl LinkRows {
         self.rows.retain_mut(|(keys, imports)| {
             // A combined row has tokens that only some of its imports contain.
             keys.retain(|key| {
-                state
-                    .records
-                    .link_imports(key)
-                    .is_none_or(|own| !own.are_all_undone(undone))
+                state.records.link_imports(key).is_none_or(|own| !own.are_all_undone(undone))
             });
             !imports.are_all_undone(undone)
         });
@@ -38,11 +35,8 @@ impl LinkRows {
 
 impl State {
     fn whole_ring(&self, ring: &[Identifier]) -> LinkRow {
-        let imports = ring.iter().map(|one| {
-            self.records
-                .link_imports(&one.key)
-                .unwrap_or(ImportRange(0))
-        });
+        let imports =
+            ring.iter().map(|one| self.records.link_imports(&one.key).unwrap_or(ImportRange(0)));
         (
             ring.iter().map(|one| one.key).collect(),
             imports.reduce(ImportRange::union).unwrap_or(ImportRange(0)),
@@ -54,16 +48,8 @@ impl State {
         self.namespaces.list_info(ring.first()?.key.namespace())?;
         let mut rows: BTreeMap<u16, LinkRow> = BTreeMap::new();
         for one in ring {
-            for row in self
-                .records
-                .contributions(&one.key)
-                .iter()
-                .filter(|row| row.is_link())
-            {
-                rows.entry(row.tag)
-                    .or_insert((BTreeSet::new(), row.imports))
-                    .0
-                    .insert(one.key);
+            for row in self.records.contributions(&one.key).iter().filter(|row| row.is_link()) {
+                rows.entry(row.tag).or_insert((BTreeSet::new(), row.imports)).0.insert(one.key);
             }
         }
         let rows = if rows.is_empty() {
@@ -71,10 +57,7 @@ impl State {
         } else {
             rows.into_values().collect()
         };
-        Some(LinkRows {
-            ring: ring.iter().map(|one| one.key).collect(),
-            rows,
-        })
+        Some(LinkRows { ring: ring.iter().map(|one| one.key).collect(), rows })
     }
 
     /// Stores the parts of `rows` that lie within a ring.
@@ -96,17 +79,14 @@ impl State {
             own.clear();
         }
         for one in ring {
-            let rows = (0..)
-                .zip(&own)
-                .filter(|(_, (keys, _))| keys.contains(&one.key));
+            let rows = (0..).zip(&own).filter(|(_, (keys, _))| keys.contains(&one.key));
             let rows = rows.map(|(tag, (_, imports))| Contribution {
                 kind: ContributionKind::Link,
                 tag,
                 at: Millis(0),
                 imports: *imports,
             });
-            self.records
-                .replace_contributions(one.key, Contribution::is_link, rows);
+            self.records.replace_contributions(one.key, Contribution::is_link, rows);
         }
     }
 }
@@ -122,16 +102,12 @@ impl Apply<'_> {
             let position = |key: &Key| ring.iter().position(|one| one.key == *key);
             let parts = components(
                 ring.len(),
-                before
-                    .rows
-                    .iter()
-                    .map(|(keys, _)| keys.iter().filter_map(position)),
+                before.rows.iter().map(|(keys, _)| keys.iter().filter_map(position)),
             );
             for part in (1..ring.len()).filter(|at| parts[*at] == *at) {
                 let members = ring.iter().zip(&parts).filter(|(_, of)| **of == part);
-                let tokens: Vec<_> = members
-                    .filter_map(|(one, _)| self.state.namespaces.subject(*one))
-                    .collect();
+                let tokens: Vec<_> =
+                    members.filter_map(|(one, _)| self.state.namespaces.subject(*one)).collect();
                 let derivation = (tokens.len() > 1).then_some(Derivation::Split);
                 self.record_unlinked(ring[0].key.namespace(), tokens, derivation, follows)?;
             }

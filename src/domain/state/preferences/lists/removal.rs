@@ -36,31 +36,16 @@ impl State {
         set: &SetPreference,
         list: &ListName,
         purposes: &[PurposeId],
-    ) -> Vec<(
-        NamespaceId,
-        SubjectToken,
-        Option<Derivation>,
-        Vec<PurposeId>,
-    )> {
+    ) -> Vec<(NamespaceId, SubjectToken, Option<Derivation>, Vec<PurposeId>)> {
         // Remove only the opt-outs that the caller could have seen when making the request.
         let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
         let (orphans, mut entries) = (self.orphans(graph), Vec::new());
-        for &owner in graph
-            .namespaces
-            .iter()
-            .filter(|other| self.is_within(**other, id))
-        {
-            let name = if owner == id {
-                list.clone()
-            } else {
-                list.qualified(&set.namespace)
-            };
+        for &owner in graph.namespaces.iter().filter(|other| self.is_within(**other, id)) {
+            let name = if owner == id { list.clone() } else { list.qualified(&set.namespace) };
             let Some(partition) = self.namespaces.list(owner, &name) else {
                 continue;
             };
-            let named = (0..)
-                .zip(&graph.members)
-                .filter(|(at, _)| graph.named.contains(at));
+            let named = (0..).zip(&graph.members).filter(|(at, _)| graph.named.contains(at));
             for subject in named.flat_map(|(_, member)| member.subjects(self, owner)) {
                 let key = Key::new(partition, subject.token);
                 let records = self.records.get(&key);
@@ -75,10 +60,9 @@ impl State {
                         one.kind()
                     }
                 };
-                for (kind, derivation) in [
-                    (RecordKind::OptOut, None),
-                    (RecordKind::Kept, Some(Derivation::Kept)),
-                ] {
+                for (kind, derivation) in
+                    [(RecordKind::OptOut, None), (RecordKind::Kept, Some(Derivation::Kept))]
+                {
                     let mut listed = purposes.to_vec();
                     listed.retain(|id| {
                         records
@@ -105,11 +89,7 @@ impl State {
         listed
             .filter(|list| number > 0 && !list.undone.contains(&number))
             .ok_or(Rejection::ImportUnknown)?;
-        Ok(ListRef {
-            name,
-            import_id: Some(undo.import_id),
-            number,
-        })
+        Ok(ListRef { name, import_id: Some(undo.import_id), number })
     }
 }
 
@@ -122,8 +102,7 @@ impl Apply<'_> {
         list: &ListName,
         purposes: &[PurposeId],
     ) -> Reply {
-        self.state
-            .check_evidence(set.evidence.as_ref().map(|sealed| &sealed.key))?;
+        self.state.check_evidence(set.evidence.as_ref().map(|sealed| &sealed.key))?;
         if set.opaque_key.is_some() && set.expressed_at.is_none() {
             return Err(Rejection::ExpressedAtRequired);
         }
@@ -132,12 +111,8 @@ impl Apply<'_> {
         }
         let id = self.state.namespaces.id(&set.namespace)?;
         let graph = Graph::unshared(self.state, id, set.recorded_tokens(), &set.children);
-        let not_listed = || Rejection::NotListed {
-            list: list.to_string(),
-        };
-        let entries = self
-            .state
-            .removable_entries(&graph, id, set, list, purposes);
+        let not_listed = || Rejection::NotListed { list: list.to_string() };
+        let entries = self.state.removable_entries(&graph, id, set, list, purposes);
         if entries.is_empty() {
             return Err(not_listed());
         }
@@ -157,11 +132,7 @@ impl Apply<'_> {
                 purposes,
                 evidence: set.evidence.as_ref().filter(|_| first.is_none()),
                 service: &set.service,
-                event_id: if first.is_none() {
-                    self.command.event_id
-                } else {
-                    self.derived_id()
-                },
+                event_id: if first.is_none() { self.command.event_id } else { self.derived_id() },
                 derivation,
                 follows: None,
             })?;
@@ -182,9 +153,7 @@ impl Apply<'_> {
         let Some((partition, listed)) = listed else {
             return Ok(self.done());
         };
-        let Some(undo) = listed
-            .undo_progress
-            .filter(|undo| undo.scanned_to == cleanup.after)
+        let Some(undo) = listed.undo_progress.filter(|undo| undo.scanned_to == cleanup.after)
         else {
             return Ok(self.done());
         };
@@ -212,20 +181,11 @@ impl Apply<'_> {
         subject: &SubjectToken,
     ) -> Result<(), Rejection> {
         let (state, key) = (&*self.state, Key::new(partition, subject.token));
-        let entries = state
-            .records
-            .get(&key)
-            .iter()
-            .filter(|record| record.kind() == RecordKind::OptOut);
-        let rows = state
-            .records
-            .contributions(&key)
-            .iter()
-            .map(|row| row.imports);
-        let mut imports = entries
-            .map(Record::import_range)
-            .chain(rows)
-            .chain(state.records.link_imports(&key));
+        let entries =
+            state.records.get(&key).iter().filter(|record| record.kind() == RecordKind::OptOut);
+        let rows = state.records.contributions(&key).iter().map(|row| row.imports);
+        let mut imports =
+            entries.map(Record::import_range).chain(rows).chain(state.records.link_imports(&key));
         if !imports.any(|imports| imports.are_all_undone(&list.undone)) {
             return Ok(());
         }
@@ -261,11 +221,7 @@ impl Apply<'_> {
         for entry in entries {
             let purpose = entry.purpose();
             let mut rows = self.state.records.entry_rows(&key, purpose);
-            if rows
-                .extract_if(.., |row| row.imports.are_all_undone(&list.undone))
-                .count()
-                == 0
-            {
+            if rows.extract_if(.., |row| row.imports.are_all_undone(&list.undone)).count() == 0 {
                 continue;
             }
             self.state.records.set_entry_rows(key, purpose, &rows);

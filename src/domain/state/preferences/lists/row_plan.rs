@@ -70,10 +70,7 @@ impl Apply<'_> {
                 plans.push(RowPlan {
                     purposes: row.purposes.to_vec(),
                     tokens: row.tokens.to_vec(),
-                    event: Event {
-                        tokens: Vec::new(),
-                        ..event.clone()
-                    },
+                    event: Event { tokens: Vec::new(), ..event.clone() },
                 });
             }
             return Ok(recorded);
@@ -83,12 +80,7 @@ impl Apply<'_> {
         event.revision = self.state.revision + 1;
         event.expressed_at = row.stated_at.map(|at| at.min(self.state.log_time));
         let tokens = row.tokens.iter().cloned();
-        event.tokens = tokens
-            .map(|subject| EventToken {
-                subject,
-                previous: 0,
-            })
-            .collect();
+        event.tokens = tokens.map(|subject| EventToken { subject, previous: 0 }).collect();
         // This also stores the import's number in the new records.
         self.state.fold(&event)?;
         let recorded = Recorded {
@@ -116,10 +108,7 @@ impl Apply<'_> {
         // A linked number inherits the opt-outs of its last ten digits.
         let has_unused_digits = |subject: &SubjectToken| {
             subject.suffix.as_ref().is_none_or(|suffix| {
-                let digits = Token {
-                    bytes: suffix.token,
-                    ..subject.token
-                };
+                let digits = Token { bytes: suffix.token, ..subject.token };
                 row.tokens.iter().all(|one| one.token != digits)
                     && !state.is_stored(&SubjectToken::new(subject.identifier_type.clone(), digits))
             })

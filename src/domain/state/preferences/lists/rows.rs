@@ -72,11 +72,7 @@ impl Apply<'_> {
             let recorded = self.record_entries(row)?;
             return self.link_and_propagate_row(row).map(|()| recorded);
         }
-        let keys = || {
-            row.tokens
-                .iter()
-                .map(|one| Key::new(row.partition, one.token))
-        };
+        let keys = || row.tokens.iter().map(|one| Key::new(row.partition, one.token));
         let entries = keys().flat_map(|key| {
             row.purposes
                 .iter()
@@ -84,22 +80,16 @@ impl Apply<'_> {
         });
         let entries: Vec<_> = entries.filter(|(.., rows)| !rows.is_empty()).collect();
         let rings = state.records.rings(keys()).into_iter();
-        let mut links: Vec<_> = rings
-            .filter_map(|ring| state.link_rows(&ring))
-            .flat_map(|ring| ring.rows)
-            .collect();
+        let mut links: Vec<_> =
+            rings.filter_map(|ring| state.link_rows(&ring)).flat_map(|ring| ring.rows).collect();
         let graph = self.prepare_write(&row.subject(), false)?;
         let first = self.events.len();
         let recorded = self.record_entries(row)?;
         self.add_to_entries(row, entries);
         self.record_links(&row.subject())?;
-        self.state
-            .add_link_import(row.partition, row.tokens, row.list.number);
+        self.state.add_link_import(row.partition, row.tokens, row.list.number);
         if !links.is_empty() {
-            links.push((
-                keys().collect(),
-                ImportRange::including(None, row.list.number),
-            ));
+            links.push((keys().collect(), ImportRange::including(None, row.list.number)));
             for ring in self.state.records.rings(keys()) {
                 self.state.set_link_rows(&ring, &links);
             }
@@ -133,10 +123,7 @@ impl Apply<'_> {
             .purposes
             .iter()
             .flat_map(|purpose| SubjectRecords::of(&opt_ins).consents(&state.registry, *purpose));
-        consents
-            .map(Record::stated_at)
-            .filter(|date| skewed.contains(*date))
-            .fold(at, Millis::max)
+        consents.map(Record::stated_at).filter(|date| skewed.contains(*date)).fold(at, Millis::max)
     }
 
     /// Adds an applied row to the earlier rows of the entries that it repeats.
@@ -152,11 +139,7 @@ impl Apply<'_> {
                 state.records.get(key).at(*purpose).map(Record::stated_at) > entry_time(rows);
             let is_dated = is_later || row.stated_at.is_some() && !row.keeps_time;
             let new = Contribution {
-                kind: if is_dated {
-                    ContributionKind::Dated
-                } else {
-                    ContributionKind::Undated
-                },
+                kind: if is_dated { ContributionKind::Dated } else { ContributionKind::Undated },
                 tag: purpose.0,
                 at: row.stated_at.unwrap_or(state.log_time),
                 imports: ImportRange::including(None, row.list.number),
@@ -254,10 +237,7 @@ impl Apply<'_> {
                     !is_complete && own.iter().next().is_none()
                         || consents.any(|own| own.revokes(listed))
                 };
-                let mut listed = row
-                    .purposes
-                    .iter()
-                    .filter_map(|purpose| listed.at(*purpose));
+                let mut listed = row.purposes.iter().filter_map(|purpose| listed.at(*purpose));
                 listed.any(is_revoked)
             })
         };

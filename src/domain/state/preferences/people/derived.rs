@@ -35,10 +35,7 @@ impl State {
         heir: &SubjectToken,
         source: &Source,
     ) -> bool {
-        let own = self
-            .records
-            .get(&Key::new(id, heir.token))
-            .at(source.topic.purpose);
+        let own = self.records.get(&Key::new(id, heir.token)).at(source.topic.purpose);
         own.is_some_and(|own| own.opts_in() && own.stated_at() > source.time())
     }
 }
@@ -67,15 +64,7 @@ impl Derived {
         copy: &Source,
         follows: EventId,
     ) {
-        self.push(
-            Header {
-                time: None,
-                follows,
-                ..Header::of(id, copy)
-            },
-            heir,
-            copy,
-        );
+        self.push(Header { time: None, follows, ..Header::of(id, copy) }, heir, copy);
     }
 
     fn push(&mut self, header: Header, heir: &SubjectToken, source: &Source) {
@@ -128,9 +117,8 @@ impl Apply<'_> {
                 Some(_) if header.is_revoked => (EventKind::Repeated, 1),
                 Some(_) => (EventKind::OptOut, limits::MAX_LINKED_TOKENS),
             };
-            for batch in heirs
-                .chunk_by(|one, other| one.1 == other.1)
-                .flat_map(|same| same.chunks(size))
+            for batch in
+                heirs.chunk_by(|one, other| one.1 == other.1).flat_map(|same| same.chunks(size))
             {
                 let tokens = batch.iter().map(|(heir, _)| EventToken {
                     subject: heir.clone(),
@@ -141,10 +129,7 @@ impl Apply<'_> {
                     namespace: Some(self.state.namespace_name(id)?),
                     tokens: tokens.collect(),
                     purposes: self.state.names(&batch[0].1),
-                    signal: match (
-                        header.is_signal,
-                        header.from_parent && header.list.is_some(),
-                    ) {
+                    signal: match (header.is_signal, header.from_parent && header.list.is_some()) {
                         (true, _) => Signal::Gpc,
                         (_, true) => Signal::Import,
                         _ => Signal::Link,
@@ -173,10 +158,7 @@ impl Apply<'_> {
         for (event, _) in earlier.filter(|(event, _)| !event.tokens.is_empty()) {
             if event.kind == EventKind::Released
                 || event.derivation == Some(Derivation::Redated)
-                || event
-                    .decisions
-                    .iter()
-                    .any(|(_, decision)| *decision == crate::Decision::Allow)
+                || event.decisions.iter().any(|(_, decision)| *decision == crate::Decision::Allow)
             {
                 let tokens: Vec<_> = event.subjects().cloned().collect();
                 *event = self.state.with_decisions(event.clone(), &tokens);

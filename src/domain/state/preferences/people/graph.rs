@@ -62,15 +62,8 @@ impl Member {
     /// Returns the tokens under which a namespace stores the member's opt-outs. A child uses the
     /// shared token until it knows its own.
     pub fn subjects(&self, state: &State, id: NamespaceId) -> SmallVec<[SubjectToken; 1]> {
-        let subject = |key: &Key| SubjectToken {
-            token: key.token(),
-            ..self.subject.clone()
-        };
-        let own = self
-            .own
-            .iter()
-            .filter(|key| key.namespace() == id)
-            .map(subject);
+        let subject = |key: &Key| SubjectToken { token: key.token(), ..self.subject.clone() };
+        let own = self.own.iter().filter(|key| key.namespace() == id).map(subject);
         let Some(shared) = self.shared else {
             return own.collect();
         };
@@ -78,9 +71,7 @@ impl Member {
         let mut all: SmallVec<_> = own.map(|own| own.with_parent(parent.0, token)).collect();
         // Watchers do not recognize a sibling's token.
         let is_siblings = |own: &SubjectToken| {
-            self.own
-                .iter()
-                .any(|key| key.namespace() != id && key.token() == own.token)
+            self.own.iter().any(|key| key.namespace() != id && key.token() == own.token)
         };
         if all.iter().all(is_siblings)
             || state.last_revision_at(id, &token) > 0
@@ -98,11 +89,7 @@ impl Member {
             let partitions = state.records.of_token(key.token());
             for (id, records) in partitions.filter(|(id, _)| state.is_within(*id, key.namespace()))
             {
-                all.extend(
-                    records
-                        .iter()
-                        .map(|record| (Key::new(id, key.token()), *record)),
-                );
+                all.extend(records.iter().map(|record| (Key::new(id, key.token()), *record)));
             }
         }
         all.sort_unstable_by_key(|(key, record)| (*key, record.selector()));
@@ -132,9 +119,7 @@ impl Graph {
             index: HashMap::with_capacity(USUAL_TOKENS),
             ..Self::default()
         };
-        graph
-            .namespaces
-            .extend(state.namespaces.children(root).map(|(id, _)| id));
+        graph.namespaces.extend(state.namespaces.children(root).map(|(id, _)| id));
         graph.namespaces[1..].sort_unstable();
         let relatives = relatives.iter().filter_map(|(name, tokens)| {
             let id = state.namespaces.id(name).ok()?;
@@ -160,10 +145,8 @@ impl Graph {
         let bare = |tokens: &[SubjectToken]| -> Vec<_> {
             tokens.iter().map(SubjectToken::without_parent).collect()
         };
-        let relatives: Vec<_> = relatives
-            .iter()
-            .map(|(name, tokens)| (name.clone(), bare(tokens)))
-            .collect();
+        let relatives: Vec<_> =
+            relatives.iter().map(|(name, tokens)| (name.clone(), bare(tokens))).collect();
         Self::new(state, id, &bare(tokens), &relatives)
     }
 
@@ -180,10 +163,7 @@ impl Graph {
                 graph.add(
                     state,
                     key.namespace(),
-                    &SubjectToken {
-                        token: key.token(),
-                        ..member.subject.clone()
-                    },
+                    &SubjectToken { token: key.token(), ..member.subject.clone() },
                 );
             }
         }
@@ -196,16 +176,9 @@ impl Graph {
         if let Some(at) = self.index.get(&key) {
             return *at;
         }
-        let shared = if id == root {
-            Some(subject.token)
-        } else {
-            state.shared_token(id, subject)
-        };
+        let shared = if id == root { Some(subject.token) } else { state.shared_token(id, subject) };
         let shared = shared.map(|token| Key::new(root, token));
-        let at = *self
-            .index
-            .entry(shared.unwrap_or(key))
-            .or_insert(self.members.len());
+        let at = *self.index.entry(shared.unwrap_or(key)).or_insert(self.members.len());
         if at == self.members.len() {
             let own = self.namespaces[1..].iter().flat_map(|child| {
                 let tokens = shared
@@ -240,9 +213,8 @@ impl Graph {
                     .records
                     .linked_in(token)
                     .filter(|partition| state.is_within(*partition, id));
-                let mut starts: SmallVec<[Key; 2]> = partitions
-                    .map(|partition| Key::new(partition, token))
-                    .collect();
+                let mut starts: SmallVec<[Key; 2]> =
+                    partitions.map(|partition| Key::new(partition, token)).collect();
                 starts.retain(|start| !walked.contains(start));
                 starts.sort_unstable();
                 for start in starts.iter().filter_map(|key| state.records.linked(*key)) {
@@ -255,14 +227,7 @@ impl Graph {
                     self.add(state, id, &phone(suffix));
                 }
                 for found in state.records.numbers(token) {
-                    let number = self.add(
-                        state,
-                        id,
-                        &phone(Token {
-                            bytes: found.token,
-                            ..token
-                        }),
-                    );
+                    let number = self.add(state, id, &phone(Token { bytes: found.token, ..token }));
                     self.suffixes.push(SuffixEdge {
                         suffix: next,
                         number,
@@ -288,10 +253,7 @@ impl Graph {
             Some(at)
         });
         let members = members.collect();
-        self.rings.push(Ring {
-            identifiers,
-            members,
-        });
+        self.rings.push(Ring { identifiers, members });
     }
 
     /// Returns the member that a namespace knows by a token.

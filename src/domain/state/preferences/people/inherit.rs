@@ -20,21 +20,14 @@ impl State {
     pub(super) fn derive(&mut self, graph: &Graph, removed_by: Option<EventId>) -> Derived {
         let mut changes = Derived::default();
         let removed_by = removed_by.filter(|_| !graph.is_truncated);
-        for Inheritance {
-            namespace: id,
-            heirs,
-            sources,
-        } in graph.inheritances(self)
-        {
+        for Inheritance { namespace: id, heirs, sources } in graph.inheritances(self) {
             let newest = newest(&sources);
             for heir in &heirs {
                 let mut outdated = Vec::new();
                 if let Some(removed_by) = removed_by {
                     outdated = self.copies(id, heir.token);
                     outdated.retain(|copy| {
-                        newest
-                            .get(&copy.topic)
-                            .is_none_or(|source| source.time() < copy.time())
+                        newest.get(&copy.topic).is_none_or(|source| source.time() < copy.time())
                     });
                     for copy in &outdated {
                         let source = newest.get(&copy.topic);
@@ -79,10 +72,7 @@ impl State {
     /// Returns whether an identifier lacks an opt-out. If it lacks only the time of a repeat that
     /// changes no decision, stores that time instead, so that repeats do not fill the journal.
     fn needs_event(&mut self, id: NamespaceId, heir: &SubjectToken, source: &Source) -> bool {
-        let (own, purpose) = (
-            self.records.get(&Key::new(id, heir.token)),
-            source.topic.purpose,
-        );
+        let (own, purpose) = (self.records.get(&Key::new(id, heir.token)), source.topic.purpose);
         // A copy has a later revision, so it would win a tie that its source has lost.
         if own
             .at(purpose)
@@ -107,9 +97,7 @@ impl State {
             }
         }
         repeated.is_none_or(|copy| {
-            !self
-                .records
-                .repeat_selected(&copy.key, copy.record.selector(), source.time())
+            !self.records.repeat_selected(&copy.key, copy.record.selector(), source.time())
         })
     }
 
@@ -149,9 +137,8 @@ impl Apply<'_> {
             .filter_map(|(name, tokens)| Some((self.state.child(id, name)?, &tokens[..])));
         let all: Vec<_> = [(id, subject.tokens)].into_iter().chain(children).collect();
         // The search finds a number's last digits only through a stored pointer.
-        for (id, tokens) in all
-            .iter()
-            .filter(|(_, tokens)| tokens.iter().any(|one| one.suffix.is_some()))
+        for (id, tokens) in
+            all.iter().filter(|(_, tokens)| tokens.iter().any(|one| one.suffix.is_some()))
         {
             self.record_pointers(*id, tokens)?;
         }
@@ -193,12 +180,7 @@ impl Apply<'_> {
             return Ok(());
         }
         let (state, mut changes) = (&*self.state, Derived::default());
-        for Subject {
-            partition: id,
-            tokens,
-            ..
-        } in state.local_subjects(&change.subject())
-        {
+        for Subject { partition: id, tokens, .. } in state.local_subjects(&change.subject()) {
             for heir in tokens {
                 for (purpose, kind) in change.record_kinds().filter(|(_, kind)| !kind.opts_in()) {
                     let record = Record::new(
@@ -259,21 +241,14 @@ impl Apply<'_> {
             );
             remaining.push(sources.map(identity).collect::<HashSet<_>>());
         }
-        for Inheritance {
-            namespace: id,
-            heirs,
-            sources,
-        } in before
-        {
+        for Inheritance { namespace: id, heirs, sources } in before {
             let has_statement = |copy: &Source| {
                 sources.iter().any(|one| {
                     !is_copy(one) && one.topic == copy.topic && one.time() == copy.time()
                 })
             };
-            let sources: Vec<_> = sources
-                .iter()
-                .filter(|one| !is_copy(one) || !has_statement(one))
-                .collect();
+            let sources: Vec<_> =
+                sources.iter().filter(|one| !is_copy(one) || !has_statement(one)).collect();
             for heir in heirs {
                 let person = persons.get(&Key::new(*id, heir.token));
                 let is_lost = |source: &&Source| {

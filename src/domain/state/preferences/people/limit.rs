@@ -29,9 +29,8 @@ impl Graph {
     ) -> Vec<Vec<usize>> {
         let rings = self.rings.iter().map(|ring| &ring.members[..]);
         let spellings = self.named.windows(2).zip(tokens.iter().skip(1));
-        let spellings = spellings
-            .filter(|(_, second)| second.role != TokenRole::Primary)
-            .map(|(pair, _)| pair);
+        let spellings =
+            spellings.filter(|(_, second)| second.role != TokenRole::Primary).map(|(pair, _)| pair);
         let numbers = components(
             self.members.len(),
             rings.chain(spellings).map(|group| group.iter().copied()),
@@ -40,9 +39,7 @@ impl Graph {
         for named in &self.named {
             if !persons.iter().any(|person| person.contains(named)) {
                 persons.push(
-                    (0..numbers.len())
-                        .filter(|at| numbers[*at] == numbers[*named])
-                        .collect(),
+                    (0..numbers.len()).filter(|at| numbers[*at] == numbers[*named]).collect(),
                 );
             }
         }
@@ -60,16 +57,9 @@ impl Graph {
     /// Returns the number of persons that remain without some members.
     fn count_persons_without(&self, removed: &[usize]) -> usize {
         let remains = |at: &usize| !removed.contains(at);
-        let rings = self
-            .rings
-            .iter()
-            .map(|ring| ring.members.iter().copied().filter(remains));
-        let firsts = components(self.members.len(), rings)
-            .into_iter()
-            .enumerate();
-        firsts
-            .filter(|(at, first)| at == first && remains(at))
-            .count()
+        let rings = self.rings.iter().map(|ring| ring.members.iter().copied().filter(remains));
+        let firsts = components(self.members.len(), rings).into_iter().enumerate();
+        firsts.filter(|(at, first)| at == first && remains(at)).count()
     }
 
     fn is_old_device(&self, at: usize) -> bool {
@@ -92,43 +82,30 @@ impl State {
     fn is_in_one_ring(&self, partition: NamespaceId, group: &[Identifier]) -> bool {
         group.split_first().is_none_or(|(first, others)| {
             let ring = self.records.person(first.in_partition(partition));
-            others.iter().all(|one| {
-                ring.iter()
-                    .any(|member| member.key.token() == one.key.token())
-            })
+            others.iter().all(|one| ring.iter().any(|member| member.key.token() == one.key.token()))
         })
     }
 
     /// Divides a request's identifiers into the groups that can be linked, largest person last.
     fn link_groups(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> Vec<Person> {
         let tokens = self.linkable(partition, tokens);
-        let all: Person = tokens
-            .iter()
-            .filter_map(|one| self.namespaces.identifier(partition, one))
-            .collect();
+        let all: Person =
+            tokens.iter().filter_map(|one| self.namespaces.identifier(partition, one)).collect();
         if tokens.len() <= limits::MAX_LINKED_TOKENS && !self.may_have_links(partition, &tokens)
             || self.is_in_one_ring(partition, &all)
         {
             return vec![all];
         }
         let graph = Graph::new(self, self.namespaces.owner(partition), &tokens, &[]);
-        let groups = graph
-            .join_persons(&tokens, |_| true)
-            .into_iter()
-            .map(|person| {
-                let named = all
-                    .iter()
-                    .zip(&graph.named)
-                    .filter(|(_, at)| person.contains(at));
-                named.map(|(one, _)| *one).collect()
-            });
+        let groups = graph.join_persons(&tokens, |_| true).into_iter().map(|person| {
+            let named = all.iter().zip(&graph.named).filter(|(_, at)| person.contains(at));
+            named.map(|(one, _)| *one).collect()
+        });
         groups.collect()
     }
 
     fn is_device(&self, one: Identifier) -> bool {
-        self.namespaces
-            .subject(one)
-            .is_some_and(|one| one.identifier_type.is_device())
+        self.namespaces.subject(one).is_some_and(|one| one.identifier_type.is_device())
     }
 
     /// Rotates a ring to start at its oldest device, or else at a primary token.
@@ -145,17 +122,14 @@ impl State {
     pub fn renews_device(&self, id: NamespaceId, tokens: &[SubjectToken]) -> bool {
         let is_named = |one: &Identifier| tokens.iter().any(|named| named.token == one.key.token());
         let devices = tokens.iter().filter(|one| one.identifier_type.is_device());
-        devices
-            .filter_map(|one| self.namespaces.identifier(id, one))
-            .any(|device| {
-                let ring = self.records.person(device);
-                let end = ring.iter().position(|one| !self.is_device(*one));
-                let (newer, others) = ring.split_at(end.unwrap_or(0));
-                let newer = newer
-                    .iter()
-                    .filter(|one| one.role() == TokenRole::Primary && !is_named(one));
-                newer.count() >= RENEWAL_DISTANCE && others.iter().any(is_named)
-            })
+        devices.filter_map(|one| self.namespaces.identifier(id, one)).any(|device| {
+            let ring = self.records.person(device);
+            let end = ring.iter().position(|one| !self.is_device(*one));
+            let (newer, others) = ring.split_at(end.unwrap_or(0));
+            let newer =
+                newer.iter().filter(|one| one.role() == TokenRole::Primary && !is_named(one));
+            newer.count() >= RENEWAL_DISTANCE && others.iter().any(is_named)
+        })
     }
 
     /// Returns the ring that results from linking a group, unless it is too large or not needed.
@@ -164,10 +138,7 @@ impl State {
         if group.len() < 2 || owner != partition && self.is_in_one_ring(owner, group) {
             return None;
         }
-        let rings = self
-            .records
-            .rings(group.iter().map(|one| one.key))
-            .into_iter();
+        let rings = self.records.rings(group.iter().map(|one| one.key)).into_iter();
         let mut ring: Vec<Identifier> = rings.flat_map(|ring| self.oldest_first(ring)).collect();
         for one in group {
             if ring.iter().all(|member| member.key != one.key) {
@@ -175,8 +146,7 @@ impl State {
             }
         }
         ring.sort_by_key(|one| {
-            self.is_device(*one)
-                .then(|| group.iter().position(|named| named.key == one.key))
+            self.is_device(*one).then(|| group.iter().position(|named| named.key == one.key))
         });
         (ring.len() <= limits::MAX_LINKED_TOKENS).then_some(ring)
     }
@@ -206,9 +176,7 @@ impl State {
         let is_new = |group: &Person| {
             !self.is_in_one_ring(partition, group) && self.joined_ring(partition, group).is_some()
         };
-        let shared = groups[1..]
-            .last()
-            .and_then(|group| self.namespaces.subject(group[0]));
+        let shared = groups[1..].last().and_then(|group| self.namespaces.subject(group[0]));
         (groups.iter().any(is_new), shared)
     }
 
@@ -217,10 +185,7 @@ impl State {
         let tokens = self.linkable(id, tokens);
         let graph = Graph::new(self, id, &tokens, &[]);
         self.supports(Feature::Inheritance)
-            && graph
-                .join_persons(&tokens, |at| !graph.is_old_device(*at))
-                .len()
-                == 1
+            && graph.join_persons(&tokens, |at| !graph.is_old_device(*at)).len() == 1
     }
 }
 
@@ -234,10 +199,7 @@ impl Apply<'_> {
         let tokens = state.linkable(id, tokens);
         let graph = Graph::new(state, id, &tokens, &[]);
         let by_ring = graph.rings.iter().map(|ring| {
-            let keys = state
-                .oldest_first(ring.identifiers.clone())
-                .into_iter()
-                .map(|one| one.key);
+            let keys = state.oldest_first(ring.identifiers.clone()).into_iter().map(|one| one.key);
             let members = keys
                 .filter_map(|key| graph.find(state.namespaces.owner(key.namespace()), key.token()));
             members.filter(|at| graph.is_old_device(*at)).collect()
@@ -253,10 +215,7 @@ impl Apply<'_> {
             // A device that is the only connection between other identifiers gives way last.
             for may_divide in [false, true] {
                 for device in devices.clone().filter(|device| person.contains(&device[0])) {
-                    if fits(
-                        &graph,
-                        person.iter().copied().filter(|at| !old.contains(at)),
-                    ) {
+                    if fits(&graph, person.iter().copied().filter(|at| !old.contains(at))) {
                         break;
                     }
                     let more = [&old, device].concat();

@@ -25,10 +25,7 @@ pub type Person = SmallVec<[Identifier; 2]>;
 /// Returns an event's linkable identifiers, or `None` if there are fewer than two. Used to backfill
 /// links from events that were recorded before linking was enabled.
 pub fn linkable_identifiers(event: &Event) -> Option<(Namespace, Vec<SubjectToken>)> {
-    let namespace = event
-        .namespace
-        .clone()
-        .filter(|namespace| !namespace.is_probe())?;
+    let namespace = event.namespace.clone().filter(|namespace| !namespace.is_probe())?;
     let named = event.tokens.iter().map(|token| &token.subject);
     let linked = named.filter(|subject| LINKED_TYPES.contains(&subject.identifier_type.as_str()));
     let linked: Vec<SubjectToken> = linked.cloned().collect();
@@ -51,11 +48,7 @@ impl Namespaces {
     /// Builds the `Identifier` that represents a subject token in identifier links. Returns `None`
     /// if the namespace does not have linking enabled for the token's identifier type.
     pub fn identifier(&self, namespace: NamespaceId, subject: &SubjectToken) -> Option<Identifier> {
-        let alias = if subject.role == TokenRole::Primary {
-            0
-        } else {
-            ALIAS_FLAG
-        };
+        let alias = if subject.role == TokenRole::Primary { 0 } else { ALIAS_FLAG };
         Some(Identifier {
             key: Key::new(namespace, subject.token),
             type_number: self.linked_type(namespace, &subject.identifier_type)? | alias,
@@ -65,10 +58,7 @@ impl Namespaces {
     pub fn subject(&self, one: Identifier) -> Option<SubjectToken> {
         Some(SubjectToken {
             role: one.role(),
-            ..SubjectToken::new(
-                self.type_of(one.type_number & !ALIAS_FLAG)?,
-                one.key.token(),
-            )
+            ..SubjectToken::new(self.type_of(one.type_number & !ALIAS_FLAG)?, one.key.token())
         })
     }
 }
@@ -77,18 +67,11 @@ impl Identifier {
     /// Returns a copy of this identifier that is keyed to `partition`.
     #[must_use]
     pub fn in_partition(self, partition: NamespaceId) -> Self {
-        Self {
-            key: Key::new(partition, self.key.token()),
-            ..self
-        }
+        Self { key: Key::new(partition, self.key.token()), ..self }
     }
 
     pub fn role(&self) -> TokenRole {
-        if self.type_number & ALIAS_FLAG == 0 {
-            TokenRole::Primary
-        } else {
-            TokenRole::Alternate
-        }
+        if self.type_number & ALIAS_FLAG == 0 { TokenRole::Primary } else { TokenRole::Alternate }
     }
 }
 
@@ -232,10 +215,7 @@ impl State {
         for row in rows {
             let (key, link) = Link::from_row(row);
             let is_valid = self.namespaces.name(key.namespace()).is_some()
-                && self
-                    .namespaces
-                    .type_of(link.type_number & !ALIAS_FLAG)
-                    .is_some()
+                && self.namespaces.type_of(link.type_number & !ALIAS_FLAG).is_some()
                 && self.records.link(&key).is_none();
             if !is_valid {
                 return Err(DecodeError::Damaged(
@@ -260,27 +240,15 @@ mod tests {
     use crate::state::preferences::legacy::links::{Linkability, PersonCache};
 
     fn identifier(n: u8) -> Identifier {
-        let token = Token {
-            generation: 1,
-            bytes: [n; 16],
-        };
-        Identifier {
-            key: Key::new(NamespaceId(0), token),
-            type_number: n % 3,
-        }
+        let token = Token { generation: 1, bytes: [n; 16] };
+        Identifier { key: Key::new(NamespaceId(0), token), type_number: n % 3 }
     }
 
     fn person(records: &Records, n: u8) -> Vec<u8> {
         let person = records.person(identifier(n));
-        assert!(
-            person
-                .iter()
-                .all(|member| member.type_number == member.key.token().bytes[0] % 3)
-        );
-        let mut numbers: Vec<u8> = person
-            .iter()
-            .map(|member| member.key.token().bytes[0])
-            .collect();
+        assert!(person.iter().all(|member| member.type_number == member.key.token().bytes[0] % 3));
+        let mut numbers: Vec<u8> =
+            person.iter().map(|member| member.key.token().bytes[0]).collect();
         numbers.sort_unstable();
         numbers
     }
@@ -302,19 +270,12 @@ mod tests {
             assert_eq!(person(&records, n), [1, 2, 3, 4]);
         }
         records.unlink(identifier(3));
-        assert_eq!(
-            (person(&records, 3), person(&records, 1)),
-            (vec![3], vec![1, 2, 4])
-        );
+        assert_eq!((person(&records, 3), person(&records, 1)), (vec![3], vec![1, 2, 4]));
         records.unlink(identifier(1));
         records.unlink(identifier(2));
         assert_eq!(person(&records, 4), [4]);
         assert_eq!(records.links().count(), 0);
-        assert_eq!(
-            records.sum(),
-            empty_sum,
-            "removing all links must restore the hash"
-        );
+        assert_eq!(records.sum(), empty_sum, "removing all links must restore the hash");
     }
 
     #[test]
@@ -337,22 +298,14 @@ mod tests {
             harness.send(append).unwrap();
         }
         let state = &mut harness.state;
-        let home = state
-            .namespaces
-            .id(&Namespace::default_namespace())
-            .unwrap();
+        let home = state.namespaces.id(&Namespace::default_namespace()).unwrap();
         let [a, b] = lists.map(|list| state.namespaces.list(home, &list).unwrap());
-        let retyped = |n| Identifier {
-            type_number: ALIAS_FLAG,
-            ..identifier(n)
-        };
+        let retyped = |n| Identifier { type_number: ALIAS_FLAG, ..identifier(n) };
         // A chain through both lists, a token with two types, and a chain above the limit.
         let chain = |n: u8| (identifier(n), identifier(n + 1), [a, b][usize::from(n % 2)]);
         let links = (1..5).chain([10]).chain(20..100).map(chain);
         for (one, other, list) in links.chain([(retyped(11), identifier(12), b)]) {
-            state
-                .records
-                .join(one.in_partition(list), other.in_partition(list));
+            state.records.join(one.in_partition(list), other.in_partition(list));
         }
         let mut cache = PersonCache::default();
         for one in (1..100).flat_map(|n| [identifier(n), retyped(n)]) {
@@ -383,10 +336,7 @@ mod tests {
             state.linkability(identifier(1), identifier(17), &mut PersonCache::default()),
             Linkability::TooMany
         );
-        let alias = |n| Identifier {
-            type_number: ALIAS_FLAG,
-            ..identifier(n)
-        };
+        let alias = |n| Identifier { type_number: ALIAS_FLAG, ..identifier(n) };
         // Alternate tokens do not count toward the limit of 16 identifiers.
         for n in 17..=64 {
             assert_eq!(

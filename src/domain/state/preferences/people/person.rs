@@ -27,13 +27,7 @@ pub struct Subject<'a> {
 
 impl<'a> Subject<'a> {
     pub fn new(partition: NamespaceId, tokens: &'a [SubjectToken]) -> Self {
-        Self {
-            partition,
-            list: None,
-            tokens,
-            children: &[],
-            service: None,
-        }
+        Self { partition, list: None, tokens, children: &[], service: None }
     }
 }
 
@@ -120,9 +114,8 @@ impl State {
         let is_visible =
             |token| !self.is_forgotten(id, token) || !self.link_partitions(id, token).is_empty();
         for (subject, &start) in tokens.iter().zip(&graph.named) {
-            let Some(first) = self
-                .identifier(partition, subject)
-                .filter(|_| !seen.contains(&start))
+            let Some(first) =
+                self.identifier(partition, subject).filter(|_| !seen.contains(&start))
             else {
                 continue;
             };
@@ -136,10 +129,7 @@ impl State {
             });
             persons.push([first].into_iter().chain(linked).collect());
             seen.extend(others.into_iter().filter(|at| {
-                graph.members[*at]
-                    .subjects(self, id)
-                    .iter()
-                    .all(|one| is_visible(one.token))
+                graph.members[*at].subjects(self, id).iter().all(|one| is_visible(one.token))
             }));
         }
         persons
@@ -160,10 +150,7 @@ impl State {
             one.role == TokenRole::Primary
                 && subject.tokens.iter().all(|own| Some(own.token) != shared)
         };
-        let local = subject
-            .children
-            .iter()
-            .filter(|(_, tokens)| tokens.iter().any(is_local));
+        let local = subject.children.iter().filter(|(_, tokens)| tokens.iter().any(is_local));
         local
             .filter_map(|(name, tokens)| Some(Subject::new(self.child(parent, name)?, tokens)))
             .collect()
@@ -200,10 +187,7 @@ impl Apply<'_> {
             let digits = number.suffix.as_ref().map(|suffix| {
                 SubjectToken::new(
                     number.identifier_type.clone(),
-                    Token {
-                        bytes: suffix.token,
-                        ..number.token
-                    },
+                    Token { bytes: suffix.token, ..number.token },
                 )
             });
             if let Some(digits) = digits.filter(|digits| self.state.is_stored(digits)) {
@@ -222,10 +206,7 @@ impl Apply<'_> {
     /// Records the links and pointers that a write's own event did not create. It may have had no
     /// event, or one with only some of the tokens.
     pub fn record_links(&mut self, subject: &Subject<'_>) -> Result<(), Rejection> {
-        let (id, tokens) = (
-            self.state.namespaces.owner(subject.partition),
-            subject.tokens,
-        );
+        let (id, tokens) = (self.state.namespaces.owner(subject.partition), subject.tokens);
         if tokens.len() < 2 {
             return Ok(());
         }
@@ -305,10 +286,7 @@ impl Apply<'_> {
         }
         let join = self.state.find_join(id, &link.tokens);
         let event_id = if self.state.supports(Feature::Inheritance) {
-            let subject = Subject {
-                children: &link.children,
-                ..Subject::new(id, &link.tokens)
-            };
+            let subject = Subject { children: &link.children, ..Subject::new(id, &link.tokens) };
             self.prepare_write(&subject, true)?;
             let first = self.events.len();
             self.record_links(&subject)?;

@@ -30,23 +30,14 @@ impl State {
 
     /// Returns the form of a request's token that events store.
     pub fn journaled(&self, subject: &SubjectToken) -> SubjectToken {
-        if self.supports(Feature::Inheritance) {
-            subject.clone()
-        } else {
-            subject.without_parent()
-        }
+        if self.supports(Feature::Inheritance) { subject.clone() } else { subject.without_parent() }
     }
 
     pub(super) fn pointer(&self, id: NamespaceId, from: Token, kind: RecordKind) -> Option<Token> {
-        let within = if kind == RecordKind::SuffixToken {
-            id
-        } else {
-            self.namespaces.parent(id)?
-        };
+        let within =
+            if kind == RecordKind::SuffixToken { id } else { self.namespaces.parent(id)? };
         let mut records = self.records.get(&Key::new(id, from)).all();
-        records
-            .find(|record| record.kind() == kind)?
-            .target(from, within)
+        records.find(|record| record.kind() == kind)?.target(from, within)
     }
 
     /// Returns a child's own tokens for a shared token.
@@ -67,10 +58,7 @@ impl State {
                         .any(|own| self.pointer(id, own, RecordKind::ParentToken) == Some(token))
             };
             self.records.linked_in(token).any(is_parent)
-                || self
-                    .records
-                    .of_token(token)
-                    .any(|(id, _)| is_parent(id) || starts_chain(id))
+                || self.records.of_token(token).any(|(id, _)| is_parent(id) || starts_chain(id))
         };
         self.pointer(child, token, RecordKind::ParentToken)
             .or_else(|| Some(subject.in_parent(parent.0)?.token))
@@ -79,10 +67,7 @@ impl State {
 
     /// Adds the shared token to a token in a child, if it is known.
     pub fn extended(&self, id: NamespaceId, subject: SubjectToken) -> SubjectToken {
-        let parent = self
-            .namespaces
-            .parent(id)
-            .filter(|_| self.supports(Feature::Inheritance));
+        let parent = self.namespaces.parent(id).filter(|_| self.supports(Feature::Inheritance));
         match parent.zip(self.shared_token(id, &subject)) {
             Some((parent, shared)) => subject.with_parent(parent.0, shared),
             None => subject,
@@ -93,13 +78,8 @@ impl State {
     /// identifiers.
     pub fn stored_tokens(&self, id: NamespaceId, tokens: &[SubjectToken]) -> Vec<Token> {
         let mut all: Vec<Token> = tokens.iter().map(|subject| subject.token).collect();
-        let parent = self
-            .namespaces
-            .parent(id)
-            .filter(|_| self.supports(Feature::Inheritance));
-        for shared in tokens
-            .iter()
-            .filter_map(|subject| Some(subject.in_parent(parent?.0)?.token))
+        let parent = self.namespaces.parent(id).filter(|_| self.supports(Feature::Inheritance));
+        for shared in tokens.iter().filter_map(|subject| Some(subject.in_parent(parent?.0)?.token))
         {
             for other in self.child_tokens(id, shared).chain([shared]) {
                 if !all.contains(&other) && self.last_revision_at(id, &other) > 0 {
@@ -115,9 +95,7 @@ impl State {
     fn new_pair(&self, child: NamespaceId, subject: &SubjectToken) -> Option<(NamespaceId, Token)> {
         let parent = self.namespaces.parent(child)?;
         let shared = subject.in_parent(parent.0)?.token;
-        let is_new = self
-            .pointer(child, subject.token, RecordKind::ParentToken)
-            .is_none()
+        let is_new = self.pointer(child, subject.token, RecordKind::ParentToken).is_none()
             && self.child_tokens(child, shared).count() < limits::MAX_CHILD_NAMESPACES;
         is_new.then_some((parent, shared))
     }
@@ -136,16 +114,8 @@ impl State {
             parent.and_then(|id| Some((id, subject.in_parent(id.0)?.token, suffix.above?)));
         let both = iter::once((id, subject.token, suffix.token)).chain(in_parent);
         let new = both.filter_map(|(id, token, bytes)| {
-            let number = Number {
-                token: token.bytes,
-                calling_code: suffix.calling_code,
-            };
-            Some((
-                id,
-                self.records
-                    .key_for_number(Token { bytes, ..token }, number)?,
-                number,
-            ))
+            let number = Number { token: token.bytes, calling_code: suffix.calling_code };
+            Some((id, self.records.key_for_number(Token { bytes, ..token }, number)?, number))
         });
         new.collect()
     }
@@ -164,20 +134,14 @@ impl State {
             {
                 continue;
             }
-            let Some(Ok(id)) = event
-                .namespace
-                .as_ref()
-                .map(|name| self.namespaces.id(name))
-            else {
+            let Some(Ok(id)) = event.namespace.as_ref().map(|name| self.namespaces.id(name)) else {
                 return;
             };
             if let Some((parent, shared)) = self.new_pair(id, subject) {
-                let chain: Vec<Token> = iter::once(shared)
-                    .chain(self.child_tokens(id, shared))
-                    .collect();
+                let chain: Vec<Token> =
+                    iter::once(shared).chain(self.child_tokens(id, shared)).collect();
                 let mut point = |from, kind, to| {
-                    self.records
-                        .put(Key::new(id, from), Record::pointer(kind, to, parent));
+                    self.records.put(Key::new(id, from), Record::pointer(kind, to, parent));
                 };
                 point(subject.token, RecordKind::ParentToken, shared);
                 if let Some(last) = chain.last().filter(|_| !chain.contains(&subject.token)) {
@@ -198,15 +162,8 @@ impl State {
     fn point_to_suffix(&mut self, id: NamespaceId, suffix: Token) {
         if self.records.of_token(suffix).next().is_some() {
             for number in self.records.numbers(suffix).collect::<Vec<_>>() {
-                let key = Key::new(
-                    id,
-                    Token {
-                        bytes: number.token,
-                        ..suffix
-                    },
-                );
-                self.records
-                    .put(key, Record::pointer(RecordKind::SuffixToken, suffix, id));
+                let key = Key::new(id, Token { bytes: number.token, ..suffix });
+                self.records.put(key, Record::pointer(RecordKind::SuffixToken, suffix, id));
             }
         }
     }

@@ -50,11 +50,8 @@ impl State {
                 }
                 let ended = &self.opt_outs_of(member, id, at) - &after.opt_outs_of(member, id, at);
                 effect.truncated = ended.len() > remaining;
-                let purposes: Vec<_> = ended
-                    .into_iter()
-                    .take(remaining)
-                    .map(String::from)
-                    .collect();
+                let purposes: Vec<_> =
+                    ended.into_iter().take(remaining).map(String::from).collect();
                 remaining -= purposes.len();
                 if !purposes.is_empty() {
                     effect.ended.push(EndedOptOuts {
@@ -85,11 +82,7 @@ impl State {
             }),
             settings_digest: None,
         };
-        let mut apply = Apply {
-            state: &mut state,
-            command: &command,
-            events: Vec::new(),
-        };
+        let mut apply = Apply { state: &mut state, command: &command, events: Vec::new() };
         apply.unlink(unlink, apply.unlinked_event(unlink)).ok()?;
         Some(state)
     }
@@ -148,11 +141,7 @@ fn unknown_types(graph: &Graph, unlink: &Unlink) -> Vec<String> {
     let named: Vec<_> = unlink.tokens.iter().zip(&graph.named).collect();
     let identifiers = named.chunk_by(|_, (next, _)| next.role != TokenRole::Primary);
     identifiers
-        .filter(|tokens| {
-            tokens
-                .iter()
-                .all(|(_, at)| graph.members[**at].type_number.is_none())
-        })
+        .filter(|tokens| tokens.iter().all(|(_, at)| graph.members[**at].type_number.is_none()))
         .map(|tokens| tokens[0].0.identifier_type.to_string())
         .collect()
 }
@@ -174,19 +163,12 @@ mod tests {
                 keep_opt_outs,
                 ..Unlink::new(Namespace::default_namespace(), subjects(&[1]))
             };
-            harness
-                .propose("ann", ProposedChange::Unlink(unlink))
-                .unwrap();
+            harness.propose("ann", ProposedChange::Unlink(unlink)).unwrap();
             let (state, at) = (&harness.state, Millis(harness.now));
             let pending = state.pending_changes(at).next().unwrap();
             let effect = state.preview_unlink(pending, at, &|_| is_visible).unwrap();
             assert_eq!((effect.ended.len(), effect.stays_linked), (count, false));
-            assert!(
-                effect
-                    .ended
-                    .iter()
-                    .all(|one| !one.named && one.purposes == ["sale"])
-            );
+            assert!(effect.ended.iter().all(|one| !one.named && one.purposes == ["sale"]));
         }
     }
 }

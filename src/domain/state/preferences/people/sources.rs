@@ -38,25 +38,13 @@ pub struct Inheritance {
 
 impl Source {
     pub fn new(state: &State, key: Key, mut record: Record) -> Self {
-        let list = state
-            .namespaces
-            .list_info(key.namespace())
-            .map(|list| list.name.clone());
+        let list = state.namespaces.list_info(key.namespace()).map(|list| list.name.clone());
         if list.is_some() {
             // In a list, the field holds a range of imports instead of the time of a repeat.
             record.set_extra_time(Millis(0));
         }
-        let topic = Topic {
-            list,
-            is_signal: record.is_signal(),
-            purpose: record.purpose(),
-        };
-        Self {
-            topic,
-            key,
-            record,
-            from_parent: false,
-        }
+        let topic = Topic { list, is_signal: record.is_signal(), purpose: record.purpose() };
+        Self { topic, key, record, from_parent: false }
     }
 
     pub fn time(&self) -> Millis {
@@ -64,15 +52,8 @@ impl Source {
     }
 
     fn in_child(&self, state: &State) -> Self {
-        let mut source = Self {
-            from_parent: true,
-            ..self.clone()
-        };
-        if let Some(list) = source
-            .topic
-            .list
-            .as_mut()
-            .filter(|list| !list.is_qualified())
+        let mut source = Self { from_parent: true, ..self.clone() };
+        if let Some(list) = source.topic.list.as_mut().filter(|list| !list.is_qualified())
             && let Some(parent) = state.namespaces.name(self.key.namespace())
         {
             *list = list.qualified(parent);
@@ -128,9 +109,7 @@ impl State {
                     && self.records.successors(one.token).all(is_named)
                     && self.records.of_token(one.token).all(|(id, records)| {
                         let others = self.records.get(&Key::new(id, next.token));
-                        records
-                            .all()
-                            .all(|record| others.all().any(|other| other == record))
+                        records.all().all(|record| others.all().any(|other| other == record))
                     })
             })
     }
@@ -139,9 +118,8 @@ impl State {
     pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> Vec<Record> {
         let (id, tokens) = (self.namespaces.owner(subject.partition), subject.tokens);
         if !self.may_inherit(id, tokens) {
-            let own = tokens
-                .iter()
-                .flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());
+            let own =
+                tokens.iter().flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());
             return own.copied().filter(Record::opts_in).collect();
         }
         let members = Graph::of(self, subject).members;
@@ -163,16 +141,10 @@ impl State {
         token: Token,
         topic: &Topic,
     ) -> impl Iterator<Item = Source> {
-        let partition = topic
-            .list
-            .as_ref()
-            .map_or(Some(id), |name| self.namespaces.list(id, name));
+        let partition = topic.list.as_ref().map_or(Some(id), |name| self.namespaces.list(id, name));
         partition.into_iter().flat_map(move |partition| {
             let key = Key::new(partition, token);
-            let all = self
-                .records
-                .get(&key)
-                .opt_outs(topic.purpose, topic.is_signal);
+            let all = self.records.get(&key).opt_outs(topic.purpose, topic.is_signal);
             all.filter(move |record| self.is_inheritable(&key, record))
                 .map(move |record| Source::new(self, key, *record))
         })
@@ -182,9 +154,7 @@ impl State {
     pub fn copies(&self, id: NamespaceId, token: Token) -> Vec<Source> {
         let mut copies = Vec::new();
         for (partition, records) in self.records_by_partition(id, token) {
-            let inherited = records
-                .iter()
-                .filter(|record| record.layer() == Layer::Inherited);
+            let inherited = records.iter().filter(|record| record.layer() == Layer::Inherited);
             copies.extend(
                 inherited.map(|record| Source::new(self, Key::new(partition, token), *record)),
             );
@@ -202,9 +172,8 @@ impl Graph {
         for (at, member) in self.members.iter().enumerate() {
             for (key, record) in member.records(state) {
                 if state.is_inheritable(&key, &record) {
-                    let sources = stated
-                        .entry(state.namespaces.owner(key.namespace()))
-                        .or_default();
+                    let sources =
+                        stated.entry(state.namespaces.owner(key.namespace())).or_default();
                     if record.layer() != Layer::Inherited {
                         sources.push((at, Source::new(state, key, record)));
                     }
@@ -220,11 +189,7 @@ impl Graph {
             .filter(|id| stated.contains_key(id) || stated.contains_key(&root))
         {
             let persons = self.persons(state, Some(id));
-            let empty = |_| Inheritance {
-                namespace: id,
-                heirs: Vec::new(),
-                sources: Vec::new(),
-            };
+            let empty = |_| Inheritance { namespace: id, heirs: Vec::new(), sources: Vec::new() };
             let mut found: Vec<Inheritance> = persons.iter().map(empty).collect();
             for (member, person) in self.members.iter().zip(&persons) {
                 found[*person].heirs.extend(member.subjects(state, id));
@@ -233,30 +198,20 @@ impl Graph {
                 found[persons[*at]].sources.push(source.clone());
             }
             for (person, above) in persons.iter().zip(&in_parent).collect::<BTreeSet<_>>() {
-                found[*person].sources.extend(
-                    all[*above]
-                        .sources
-                        .iter()
-                        .map(|source| source.in_child(state)),
-                );
+                found[*person]
+                    .sources
+                    .extend(all[*above].sources.iter().map(|source| source.in_child(state)));
             }
             for edge in &self.suffixes {
-                let code = state
-                    .namespaces
-                    .phone_country(id)
-                    .map_or(Some(1), calling_codes::of_country);
+                let code =
+                    state.namespaces.phone_country(id).map_or(Some(1), calling_codes::of_country);
                 if edge.calling_code == 0 || Some(edge.calling_code) == code {
                     let of_suffix = |id| {
-                        stated_in(id)
-                            .filter(|(at, _)| *at == edge.suffix)
-                            .map(|(_, source)| source)
+                        stated_in(id).filter(|(at, _)| *at == edge.suffix).map(|(_, source)| source)
                     };
-                    let above = of_suffix(root)
-                        .filter(|_| id != root)
-                        .map(|source| source.in_child(state));
-                    found[persons[edge.number]]
-                        .sources
-                        .extend(of_suffix(id).cloned().chain(above));
+                    let above =
+                        of_suffix(root).filter(|_| id != root).map(|source| source.in_child(state));
+                    found[persons[edge.number]].sources.extend(of_suffix(id).cloned().chain(above));
                 }
             }
             if id == root {

@@ -81,8 +81,7 @@ impl State {
 
 /// Divides a ring into the given tokens and the others.
 fn split(ring: Person, tokens: &[SubjectToken]) -> (Vec<Identifier>, Vec<Identifier>) {
-    ring.into_iter()
-        .partition(|one| tokens.iter().any(|named| named.token == one.key.token()))
+    ring.into_iter().partition(|one| tokens.iter().any(|named| named.token == one.key.token()))
 }
 
 impl Apply<'_> {
@@ -102,18 +101,12 @@ impl Apply<'_> {
         let id = self.state.namespaces.id(&unlink.namespace)?;
         let removal = self.begin_removal(Graph::unshared(self.state, id, &unlink.tokens, &[]))?;
         let (event_id, derivation) = (event.id, event.derivation);
-        let reply = self.record_and_reply(Some(Event {
-            revision: self.state.revision + 1,
-            ..event
-        }))?;
+        let reply =
+            self.record_and_reply(Some(Event { revision: self.state.revision + 1, ..event }))?;
         self.unlink_members(&removal.graph, id, &removal.graph.named, derivation)?;
         if unlink.together {
             // They may have been linked only through the others.
-            let tokens: Vec<_> = unlink
-                .tokens
-                .iter()
-                .map(SubjectToken::without_parent)
-                .collect();
+            let tokens: Vec<_> = unlink.tokens.iter().map(SubjectToken::without_parent).collect();
             self.record_links(&Subject::new(id, &tokens))?;
         }
         self.finish_removal(removal, (!unlink.keep_opt_outs).then_some(event_id))?;
@@ -130,16 +123,11 @@ impl Apply<'_> {
     ) -> Result<(), Rejection> {
         for &id in &graph.namespaces {
             let state = &*self.state;
-            let subjects = members
-                .iter()
-                .flat_map(|at| graph.members[*at].subjects(state, id));
+            let subjects = members.iter().flat_map(|at| graph.members[*at].subjects(state, id));
             let mut tokens: Vec<_> = subjects.map(|one| one.without_parent()).collect();
             tokens.retain(|one| !state.link_partitions(id, one.token).is_empty());
             let keys = tokens.iter().flat_map(|one| {
-                state
-                    .link_partitions(id, one.token)
-                    .into_iter()
-                    .map(|id| Key::new(id, one.token))
+                state.link_partitions(id, one.token).into_iter().map(|id| Key::new(id, one.token))
             });
             let changes = |ring| derivation.is_none() || !split(ring, &tokens).1.is_empty();
             if state.is_within(id, within) && state.records.rings(keys).into_iter().any(changes) {

@@ -38,10 +38,7 @@ struct RevisionSet(HashMap<Revision, u64>);
 impl RevisionSet {
     /// Adds a revision and returns whether it is new.
     fn insert(&mut self, revision: Revision) -> bool {
-        let (word, bit) = (
-            self.0.entry(revision / 64).or_default(),
-            1 << (revision % 64),
-        );
+        let (word, bit) = (self.0.entry(revision / 64).or_default(), 1 << (revision % 64));
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new
@@ -91,9 +88,7 @@ impl State {
             }
             group.0 = owner;
             group.1.clear();
-            group
-                .1
-                .extend(records().map(|record| (record.purpose(), record.kind() as u8)));
+            group.1.extend(records().map(|record| (record.purpose(), record.kind() as u8)));
             group.1.sort_unstable();
             group.1.dedup();
             match groups.get_mut(&group) {

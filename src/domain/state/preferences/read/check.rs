@@ -48,11 +48,7 @@ impl CheckPlan<'_> {
         // Returns the revision of the oldest opt-out, ignoring all lists but one.
         let denied_since = |list: Option<NamespaceId>| {
             let owner = |id| {
-                if Some(id) == list {
-                    namespaces.owner(id)
-                } else {
-                    id
-                }
+                if Some(id) == list { namespaces.owner(id) } else { id }
             };
             let merged = state.records.merge(state, self.namespace, owner, tokens);
             let view = merged.view(state.evaluation_time(self.query.at));
@@ -81,22 +77,14 @@ impl CheckPlan<'_> {
 
     /// Returns the smallest token among the identifiers that are linked to `subject`.
     pub fn person(&self, subject: &SubjectToken) -> Token {
-        let linked = self
-            .state
-            .persons(self.namespace, std::slice::from_ref(subject));
+        let linked = self.state.persons(self.namespace, std::slice::from_ref(subject));
         let tokens = linked.iter().flatten().map(|other| other.key.token());
-        tokens
-            .min_by_key(|token| token.bytes)
-            .unwrap_or(subject.token)
+        tokens.min_by_key(|token| token.bytes).unwrap_or(subject.token)
     }
 
     fn verdict(&self, tokens: &[SubjectToken]) -> Verdict {
-        let query = DecisionQuery {
-            tokens,
-            ..self.query
-        };
-        self.state
-            .verdict(&query, self.namespace, self.id, self.purpose, true)
+        let query = DecisionQuery { tokens, ..self.query };
+        self.state.verdict(&query, self.namespace, self.id, self.purpose, true)
     }
 }
 
@@ -128,15 +116,8 @@ impl State {
         }
         self.check_parent_tokens(namespace, query.tokens)?;
         let (id, purpose) = self.purpose(query.purpose)?;
-        self.floors
-            .check(&self.registry, id, query.schema_version)?;
-        Ok(CheckPlan {
-            state: self,
-            query: *query,
-            namespace,
-            id,
-            purpose,
-        })
+        self.floors.check(&self.registry, id, query.schema_version)?;
+        Ok(CheckPlan { state: self, query: *query, namespace, id, purpose })
     }
 
     /// Validates the tokens against the namespace hierarchy. Opt-outs in a parent namespace also
@@ -159,10 +140,7 @@ impl State {
                 })
             };
         };
-        if tokens
-            .iter()
-            .all(|token| token.in_parent(parent.0).is_some())
-        {
+        if tokens.iter().all(|token| token.in_parent(parent.0).is_some()) {
             return Ok(());
         }
         let parent = self.namespaces.name(parent);
@@ -185,8 +163,7 @@ impl State {
         }
         let namespace = self.namespaces.id(namespace)?;
         self.registry.check_schema(schema_version)?;
-        self.floors
-            .check(&self.registry, PurposeId::ROOT, schema_version)?;
+        self.floors.check(&self.registry, PurposeId::ROOT, schema_version)?;
         self.check_reached(min_revision)?;
         Ok(namespace)
     }

@@ -188,9 +188,7 @@ impl Evaluation<'_> {
         let mut strictest: Option<Finding<'_>> = None;
         let mut holds_until = None;
         for (tokens, merged) in subject.identifiers() {
-            let view = self
-                .state
-                .identifier_view(self.namespace, tokens, merged, self.at);
+            let view = self.state.identifier_view(self.namespace, tokens, merged, self.at);
             let finding = self.evaluate_identifier(tokens, view);
             strictest = Some(strictest.map_or(finding, |found| found.combine(finding)));
             holds_until = view.expiries().chain(holds_until).min();
@@ -240,10 +238,9 @@ impl Evaluation<'_> {
         let is_enforced =
             |at, record: &Record| was_erased || self.override_for(&tokens[0], at, record).is_none();
         let mut newest = None;
-        self.state
-            .for_each_denial(view, self.id, &is_enforced, |found| {
-                newest = Some(found.or_newer(newest));
-            });
+        self.state.for_each_denial(view, self.id, &is_enforced, |found| {
+            newest = Some(found.or_newer(newest));
+        });
         newest
     }
 
@@ -251,10 +248,9 @@ impl Evaluation<'_> {
     fn override_in_use(&self, token: &SubjectToken, view: RecordView<'_>) -> Option<EventId> {
         let mut first = None;
         if self.has_overrides {
-            self.state
-                .for_each_denial(view, self.id, &|_, _| true, |found| {
-                    first = first.or(self.override_for(token, found.purpose, found.record));
-                });
+            self.state.for_each_denial(view, self.id, &|_, _| true, |found| {
+                first = first.or(self.override_for(token, found.purpose, found.record));
+            });
         }
         first
     }
@@ -290,9 +286,7 @@ impl Evaluation<'_> {
         let (registry, id) = (&*self.state.registry, self.id);
         let is_covered = || {
             let (since, at) = registry.since(id);
-            let mut between = registry
-                .path(id)
-                .take_while(|step| *step != opt_in.purpose());
+            let mut between = registry.path(id).take_while(|step| *step != opt_in.purpose());
             opt_in.revision() > since
                 && opt_in.stated_at() >= at
                 && between.all(|step| registry.consent_text(step).is_empty())
@@ -323,11 +317,7 @@ impl Evaluation<'_> {
         let allow = |reason, record| self.verdict(Decision::Allow, reason, record);
         match finding {
             Finding::Denied(Denial { record, purpose }) => {
-                let reason = if record.opts_in() {
-                    Reason::ConsentEnded
-                } else {
-                    Reason::OptedOut
-                };
+                let reason = if record.opts_in() { Reason::ConsentEnded } else { Reason::OptedOut };
                 let descendant = self.state.registry.purpose(purpose);
                 let descendant = descendant.filter(|_| purpose != self.id);
                 Verdict {
@@ -337,18 +327,13 @@ impl Evaluation<'_> {
             }
             Finding::Unconfirmed(record) => deny(Reason::Unconfirmed, Some(record)),
             Finding::DefaultDeny => deny(Reason::DefaultDeny, None),
-            Finding::Overridden(id) => Verdict {
-                override_id: Some(id),
-                ..allow(Reason::Overridden, None)
-            },
-            Finding::OptedIn(record) => Verdict {
-                holds_until,
-                ..allow(Reason::OptedIn, Some(record))
-            },
-            Finding::DefaultAllow => Verdict {
-                holds_until,
-                ..allow(Reason::DefaultAllow, None)
-            },
+            Finding::Overridden(id) => {
+                Verdict { override_id: Some(id), ..allow(Reason::Overridden, None) }
+            }
+            Finding::OptedIn(record) => {
+                Verdict { holds_until, ..allow(Reason::OptedIn, Some(record)) }
+            }
+            Finding::DefaultAllow => Verdict { holds_until, ..allow(Reason::DefaultAllow, None) },
         }
     }
 

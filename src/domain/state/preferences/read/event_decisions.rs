@@ -23,10 +23,8 @@ impl State {
     /// the parent namespace requires the person's token in that namespace. If that token is
     /// missing, an ALLOW could be wrong, so only DENY decisions are added.
     pub fn with_decisions(&self, mut event: Event, tokens: &[SubjectToken]) -> Event {
-        let Some(namespace) = event
-            .namespace
-            .as_ref()
-            .filter(|_| self.supports(Feature::EventDecisions))
+        let Some(namespace) =
+            event.namespace.as_ref().filter(|_| self.supports(Feature::EventDecisions))
         else {
             return event;
         };
@@ -45,17 +43,12 @@ impl State {
         };
         // An imported list may store an opt-out under just the last digits of a phone number. The
         // event has no token for those digits, so an ALLOW for a phone number could be wrong.
-        let phone = tokens
-            .iter()
-            .any(|subject| subject.identifier_type.as_str() == "phone");
+        let phone = tokens.iter().any(|subject| subject.identifier_type.as_str() == "phone");
         let is_complete =
             self.check_parent_tokens(id, tokens).is_ok() && !(phone && self.has_lists(id));
         let subject = self.merge_subject(id, tokens);
         let decided = self.affected_purposes(&event).into_iter().filter_map(|at| {
-            let purpose = self
-                .registry
-                .purpose(at)
-                .filter(|purpose| !purpose.essential)?;
+            let purpose = self.registry.purpose(at).filter(|purpose| !purpose.essential)?;
             let verdict = self.merged_verdict(&query, &subject, (at, purpose), false);
             let certain = is_complete || verdict.decision == Decision::Deny;
             certain.then(|| (purpose.name.clone(), verdict.decision))
@@ -76,9 +69,7 @@ impl State {
             names.filter_map(|name| registry.id(name)).collect()
         };
         let changes = event.iter_changes();
-        let permitted = changes
-            .clone()
-            .filter(|(_, change)| *change == Change::OptIn);
+        let permitted = changes.clone().filter(|(_, change)| *change == Change::OptIn);
         let mut permitted = ids(&mut permitted.map(|(name, _)| name));
         let mut named = ids(&mut changes.map(|(name, _)| name));
         // A derived opt-out can be older than an opt-in to a descendant.
@@ -96,11 +87,9 @@ impl State {
         let related = registry
             .relations()
             .filter(|(_, others)| others.iter().any(|other| named.contains(other)));
-        let descendants = registry.ids().filter(|id| {
-            permitted
-                .iter()
-                .any(|ancestor| registry.is_descendant(*id, *ancestor))
-        });
+        let descendants = registry
+            .ids()
+            .filter(|id| permitted.iter().any(|ancestor| registry.is_descendant(*id, *ancestor)));
         let all = named.iter().copied().chain(related.map(|(id, _)| id));
         let all = all.flat_map(|id| registry.path(id)).chain(descendants);
         let mut affected_purposes = SmallVec::new();

@@ -63,10 +63,7 @@ impl Records {
         owner: impl Fn(NamespaceId) -> NamespaceId,
         tokens: &[SubjectToken],
     ) -> MergedRecords {
-        let mut merged = MergedRecords {
-            is_populated: true,
-            ..MergedRecords::default()
-        };
+        let mut merged = MergedRecords { is_populated: true, ..MergedRecords::default() };
         let parent = state.namespaces.parent(namespace);
         for subject in tokens {
             let mut add = |namespace, token, mut stated: Option<&mut Vec<Record>>| {
@@ -97,11 +94,7 @@ impl Records {
             let others = state.child_tokens(namespace, shared).chain([shared]);
             for other in others.filter(|other| *other != subject.token) {
                 // Anyone who can opt out can add a token to the chain, so it must give no consent.
-                add(
-                    namespace,
-                    other,
-                    (other == shared).then_some(&mut merged.own),
-                );
+                add(namespace, other, (other == shared).then_some(&mut merged.own));
             }
         }
         // The order of partitions differs between nodes.
@@ -129,19 +122,12 @@ impl State {
     ) -> MergedSubject<'a> {
         let identifiers = SubjectToken::identifiers(tokens);
         let mut merged = identifiers.map(|tokens| (tokens, self.merge_records(namespace, tokens)));
-        MergedSubject {
-            namespace,
-            first: merged.next(),
-            others: merged.collect(),
-        }
+        MergedSubject { namespace, first: merged.next(), others: merged.collect() }
     }
 
     /// Returns whether a token, or its counterpart in the parent, has any record or link.
     pub fn is_stored(&self, subject: &SubjectToken) -> bool {
-        let in_parent = subject.above.map(|[_, _, bytes @ ..]| Token {
-            bytes,
-            ..subject.token
-        });
+        let in_parent = subject.above.map(|[_, _, bytes @ ..]| Token { bytes, ..subject.token });
         in_parent.into_iter().chain([subject.token]).any(|token| {
             self.records.of_token(token).next().is_some()
                 || self.records.linked_in(token).next().is_some()
@@ -220,10 +206,7 @@ impl MergedRecords {
 
 fn keep_newest<'a>(newest: &mut Vec<Record>, records: impl Iterator<Item = &'a Record>) {
     for record in records {
-        match newest
-            .iter_mut()
-            .find(|kept| kept.selector() == record.selector())
-        {
+        match newest.iter_mut().find(|kept| kept.selector() == record.selector()) {
             Some(found) if rank(found) < rank(record) => *found = *record,
             Some(_) => {}
             None => newest.push(*record),
@@ -235,9 +218,5 @@ fn keep_newest<'a>(newest: &mut Vec<Record>, records: impl Iterator<Item = &'a R
 /// or repeated record ranks highest, and an unconfirmed opt-in always ranks lowest.
 fn rank(record: &Record) -> (bool, Millis, Revision) {
     let stated_at = record.stated_at().max(record.repeated_at());
-    (
-        record.kind() != RecordKind::Unconfirmed,
-        stated_at,
-        record.revision(),
-    )
+    (record.kind() != RecordKind::Unconfirmed, stated_at, record.revision())
 }

@@ -27,11 +27,7 @@ impl Denial<'_> {
     /// records, because snapshots do not preserve that order.
     pub(super) fn or_newer(self, found: Option<Self>) -> Self {
         let rank = |one: &Self| {
-            (
-                one.record.recency(),
-                one.record.purpose() == one.purpose,
-                Reverse(one.purpose),
-            )
+            (one.record.recency(), one.record.purpose() == one.purpose, Reverse(one.purpose))
         };
         let found = found.filter(|found| rank(found) >= rank(&self));
         found.unwrap_or(self)
@@ -76,15 +72,10 @@ impl State {
         let recorded = view.own.iter().chain(view.inherited.iter());
         let recorded = recorded.chain(view.listed.iter());
         let related = registry.relations().map(|(id, _)| id);
-        let descendants = recorded
-            .map(Record::purpose)
-            .chain(related)
-            .filter(|descendant| {
-                registry.is_descendant(*descendant, purpose)
-                    && registry
-                        .purpose(*descendant)
-                        .is_some_and(|descendant| !descendant.essential)
-            });
+        let descendants = recorded.map(Record::purpose).chain(related).filter(|descendant| {
+            registry.is_descendant(*descendant, purpose)
+                && registry.purpose(*descendant).is_some_and(|descendant| !descendant.essential)
+        });
         // An opt-out from a descendant purpose also denies the ancestor, but an expired or outdated
         // opt-in to the descendant does not. At feature level 9 and above, such opt-ins are
         // filtered out before the newest record is chosen. At lower levels, such an opt-in can hide
@@ -95,9 +86,7 @@ impl State {
                 counts(descendant, record) && (record.opts_out() || !opt_outs_only)
             })
         });
-        denial
-            .filter(|found| found.record.opts_out())
-            .for_each(visit);
+        denial.filter(|found| found.record.opts_out()).for_each(visit);
     }
 
     /// Returns the newest record that denies the purpose, either directly or through
@@ -111,10 +100,7 @@ impl State {
     ) -> Option<Denial<'a>> {
         let registry = &*self.registry;
         if let Some(record) = view.denying_record(registry, at, counts) {
-            return Some(Denial {
-                record,
-                purpose: at,
-            });
+            return Some(Denial { record, purpose: at });
         }
         // If purpose A lists purpose B in `also_denied_by`, an opt-out of B is treated as an
         // opt-out of A. A newer opt-in to A therefore takes precedence over that opt-out. When a
@@ -129,18 +115,12 @@ impl State {
                         })
                 })
             };
-            let record = view.denying_record(registry, *other, &|record| {
-                counts(record) && !revoked(record)
-            })?;
-            Some(Denial {
-                record,
-                purpose: at,
-            })
+            let record = view
+                .denying_record(registry, *other, &|record| counts(record) && !revoked(record))?;
+            Some(Denial { record, purpose: at })
         };
         let others = registry.also_denied_by(at).iter();
-        others
-            .filter_map(denial_through)
-            .max_by_key(|found| found.record.recency())
+        others.filter_map(denial_through).max_by_key(|found| found.record.recency())
     }
 }
 
@@ -189,16 +169,12 @@ impl<'a> RecordView<'a> {
         let opted_in = self.for_each_denying_record(registry, purpose, |record| {
             denying_record = Some(newer(denying_record, record));
         });
-        denying_record
-            .or(opted_in)
-            .or_else(|| self.unconfirmed(registry, purpose))
+        denying_record.or(opted_in).or_else(|| self.unconfirmed(registry, purpose))
     }
 
     /// Returns an unconfirmed opt-in to the purpose or to one of its ancestors.
     pub(crate) fn unconfirmed(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
-        let mut own = registry
-            .path(purpose)
-            .flat_map(|step| self.own.of_purpose(step));
+        let mut own = registry.path(purpose).flat_map(|step| self.own.of_purpose(step));
         own.find(|own| own.kind() == RecordKind::Unconfirmed)
     }
 
@@ -294,9 +270,7 @@ impl<'a> SubjectRecords<'a> {
     ) -> Option<&'a Record> {
         let is_own = |record: &&Record| !matches!(record.layer(), Layer::Inherited | Layer::Kept);
         let own: Vec<Record> = self.iter().filter(is_own).copied().collect();
-        let found = SubjectRecords::of(&own)
-            .to_view()
-            .deciding_record(registry, purpose)?;
+        let found = SubjectRecords::of(&own).to_view().deciding_record(registry, purpose)?;
         self.selected(found.selector())
     }
 
@@ -312,7 +286,5 @@ impl<'a> SubjectRecords<'a> {
 
 /// Returns the newer of `found` and `record`, preferring `found` on a tie.
 pub(super) fn newer<'a>(found: Option<&'a Record>, record: &'a Record) -> &'a Record {
-    found
-        .filter(|found| found.recency() >= record.recency())
-        .unwrap_or(record)
+    found.filter(|found| found.recency() >= record.recency()).unwrap_or(record)
 }

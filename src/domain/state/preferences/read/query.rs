@@ -88,19 +88,11 @@ impl State {
         tokens: &[SubjectToken],
         requested: &DecisionQuery<'_>,
     ) -> Result<Preferences, Rejection> {
-        let DecisionQuery {
-            namespace,
-            schema_version,
-            min_revision,
-            ..
-        } = *requested;
+        let DecisionQuery { namespace, schema_version, min_revision, .. } = *requested;
         let namespace_id =
             self.validate_query(namespace, requested.tokens, schema_version, min_revision)?;
         self.check_parent_tokens(namespace_id, requested.tokens)?;
-        let query = &DecisionQuery {
-            tokens,
-            ..*requested
-        };
+        let query = &DecisionQuery { tokens, ..*requested };
         let mut records = Vec::new();
         let all = self.merge_subject(namespace_id, tokens);
         for (tokens, merged) in all.identifiers() {
@@ -143,9 +135,7 @@ impl State {
             let opt_out_times = named.identifiers().filter_map(|(tokens, merged)| {
                 let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
                 let record = self.newest_denial(view, id)?.record;
-                record
-                    .opts_out()
-                    .then(|| record.received_at().max(record.repeated_at()))
+                record.opts_out().then(|| record.received_at().max(record.repeated_at()))
             });
             let last = opt_out_times.max().filter(|_| !purpose.essential)?;
             let at = Millis(last.0.saturating_add(days * 86_400_000)).min(Millis::MAX);
@@ -168,12 +158,7 @@ impl State {
         tokens: &[SubjectToken],
     ) -> Result<Vec<Vec<SubjectToken>>, Rejection> {
         let id = self.namespaces.id(namespace)?;
-        let with_role = |role| {
-            tokens
-                .iter()
-                .filter(move |subject| subject.role == role)
-                .cloned()
-        };
+        let with_role = |role| tokens.iter().filter(move |subject| subject.role == role).cloned();
         let known: Vec<SubjectToken> = with_role(TokenRole::Primary)
             .chain(with_role(TokenRole::Alternate))
             .chain(with_role(TokenRole::Alias))
@@ -189,18 +174,14 @@ impl State {
         });
         let unlinked =
             with_role(TokenRole::Primary).filter(|subject| self.identifier(id, subject).is_none());
-        Ok(persons
-            .chain(unlinked.map(|subject| vec![subject]))
-            .collect())
+        Ok(persons.chain(unlinked.map(|subject| vec![subject])).collect())
     }
 
     /// Returns all active records, in the same order on every node. This is a full scan, so call it
     /// on a clone of the state.
     pub fn active_records(&self) -> impl Iterator<Item = StoredPreference> + '_ {
-        let records = self
-            .records
-            .iter()
-            .filter(|(key, record)| self.records.get(key).is_visible(record));
+        let records =
+            self.records.iter().filter(|(key, record)| self.records.get(key).is_visible(record));
         records.filter_map(|(key, record)| self.resolve_record(&key, &record))
     }
 
@@ -230,16 +211,10 @@ impl State {
             stated_at: record.stated_at(),
             from_signal: record.is_signal(),
             inherited: record.kind().is_linked()
-                || matches!(
-                    record.kind(),
-                    RecordKind::Inherited | RecordKind::InheritedSignal
-                ),
+                || matches!(record.kind(), RecordKind::Inherited | RecordKind::InheritedSignal),
             valid_until: record.valid_until(),
             unconfirmed: record.kind() == RecordKind::Unconfirmed,
-            list: self
-                .namespaces
-                .list_info(key.namespace())
-                .map(|list| list.name.clone()),
+            list: self.namespaces.list_info(key.namespace()).map(|list| list.name.clone()),
         })
     }
 
@@ -267,19 +242,13 @@ impl State {
         };
         let own = |subject| {
             let tokens = self.stored_tokens(id, std::slice::from_ref(subject));
-            tokens
-                .into_iter()
-                .map(|token| (token, self.last_revision_at(id, &token)))
+            tokens.into_iter().map(|token| (token, self.last_revision_at(id, &token)))
         };
         // Below feature level 4, skip tokens derived from the last digits of a phone number,
         // because older nodes do not include those tokens in writes.
         let known = self.supports(Feature::AlternateTokens);
-        let known = tokens
-            .iter()
-            .filter(|subject| known || subject.role != TokenRole::PhoneSuffix);
-        known
-            .flat_map(|subject| own(subject).chain(inherited(subject)))
-            .collect()
+        let known = tokens.iter().filter(|subject| known || subject.role != TokenRole::PhoneSuffix);
+        known.flat_map(|subject| own(subject).chain(inherited(subject))).collect()
     }
 
     /// Like [`Self::last_revisions`], but counts only the events of the namespace itself.

@@ -25,21 +25,12 @@ pub struct Link {
 
 impl Link {
     pub fn to(next: &Key, type_number: u8) -> Self {
-        Self {
-            next: next.token().bytes,
-            type_number,
-        }
+        Self { next: next.token().bytes, type_number }
     }
 
     /// Returns the key that follows `from`, under which this link is stored.
     pub fn next(&self, from: &Key) -> Key {
-        Key::new(
-            from.namespace(),
-            Token {
-                bytes: self.next,
-                ..from.token()
-            },
-        )
+        Key::new(from.namespace(), Token { bytes: self.next, ..from.token() })
     }
 
     /// Encodes the link in big-endian order. The fields and their sizes in bytes are: this
@@ -64,14 +55,8 @@ impl Link {
             bytes.copy_from_slice(&row[at..at + 16]);
             bytes
         };
-        let token = Token {
-            generation: u16::from_be_bytes(two(2)),
-            bytes: sixteen(4),
-        };
-        let link = Self {
-            next: sixteen(23),
-            type_number: row[20],
-        };
+        let token = Token { generation: u16::from_be_bytes(two(2)), bytes: sixteen(4) };
+        let link = Self { next: sixteen(23), type_number: row[20] };
         let namespace = NamespaceId(u16::from_be_bytes(two(0)));
         (Key::new(namespace, token), link)
     }

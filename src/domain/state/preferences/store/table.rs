@@ -105,11 +105,7 @@ impl<V: Clone> CompactMap<V> {
         for (all, index) in buckets {
             let page = all.pages.get(index / Sorted::<V>::PAGE_ENTRIES);
             let entries = page.and_then(|page| page.get(index % Sorted::<V>::PAGE_ENTRIES..));
-            for (key, _) in entries
-                .unwrap_or_default()
-                .iter()
-                .take(ENTRIES_PER_BUCKET + 1)
-            {
+            for (key, _) in entries.unwrap_or_default().iter().take(ENTRIES_PER_BUCKET + 1) {
                 black_box(key.leading_bits());
             }
         }
@@ -254,10 +250,7 @@ impl<V: Clone> Sorted<V> {
     /// Appends `run` to `pages`. `len` is the final entry count, which sizes the last page.
     fn append(pages: &mut Vec<Vec<(Key, V)>>, len: usize, mut run: &[(Key, V)]) {
         while !run.is_empty() {
-            if let Some(page) = pages
-                .last_mut()
-                .filter(|page| page.len() < Self::PAGE_ENTRIES)
-            {
+            if let Some(page) = pages.last_mut().filter(|page| page.len() < Self::PAGE_ENTRIES) {
                 let count = run.len().min(Self::PAGE_ENTRIES - page.len());
                 page.extend_from_slice(&run[..count]);
                 run = &run[count..];
@@ -270,10 +263,7 @@ impl<V: Clone> Sorted<V> {
 
     /// Builds the directory for pages with `len` sorted entries.
     fn new(pages: Vec<Vec<(Key, V)>>, len: usize) -> Self {
-        let mut shards = pages
-            .iter()
-            .flatten()
-            .map(|(key, _)| key.leading_bits() & SHARD_BITS);
+        let mut shards = pages.iter().flatten().map(|(key, _)| key.leading_bits() & SHARD_BITS);
         let first_shard = shards.next();
         let mut sorted = Self {
             directory: vec![0; len / ENTRIES_PER_BUCKET + 2],
@@ -426,10 +416,6 @@ mod tests {
         }
         assert!(table.bytes() < 10_000 * 65, "{}", table.bytes());
         let buckets = table.sorted.as_ref().unwrap().directory.windows(2);
-        assert!(
-            buckets
-                .map(|bucket| bucket[1] - bucket[0])
-                .all(|length| length < 16)
-        );
+        assert!(buckets.map(|bucket| bucket[1] - bucket[0]).all(|length| length < 16));
     }
 }

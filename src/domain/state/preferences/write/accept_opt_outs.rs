@@ -73,11 +73,7 @@ impl Apply<'_> {
             // success.
             CommandOutcome::Preference(recorded)
         } else {
-            CommandOutcome::OptOuts {
-                recorded,
-                purposes,
-                refusal: rejection,
-            }
+            CommandOutcome::OptOuts { recorded, purposes, refusal: rejection }
         })
     }
 

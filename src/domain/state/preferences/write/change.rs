@@ -57,11 +57,7 @@ impl SubjectChange<'_> {
     }
 
     pub fn subject(&self) -> Subject<'_> {
-        let children = if self.awaits_confirmation() {
-            &[]
-        } else {
-            &self.children[..]
-        };
+        let children = if self.awaits_confirmation() { &[] } else { &self.children[..] };
         Subject {
             partition: self.namespace_id,
             list: None,
@@ -94,11 +90,7 @@ impl SubjectChange<'_> {
     /// Returns the expiry time of the change's opt-ins, counted from the time of consent.
     fn valid_until(&self, now: Millis) -> Option<Millis> {
         let stated_at = self.expressed_at.map_or(now, |at| at.min(now));
-        let until = Millis(
-            stated_at
-                .0
-                .saturating_add(u64::from(self.valid_for_days) * DAY_MS),
-        );
+        let until = Millis(stated_at.0.saturating_add(u64::from(self.valid_for_days) * DAY_MS));
         (self.valid_for_days > 0 && !self.opt_in.is_empty()).then(|| until.min(Millis::MAX))
     }
 }
@@ -109,15 +101,9 @@ impl Apply<'_> {
     pub fn apply_change(&mut self, mut change: SubjectChange<'_>) -> Result<Recorded, Rejection> {
         self.state.drop_unusable_details(&mut change);
         let join = self.state.find_join(change.namespace_id, change.tokens);
-        let (inherits, links) = (
-            self.state.supports(Feature::Inheritance),
-            !change.awaits_confirmation(),
-        );
-        let graph = if inherits {
-            self.prepare_write(&change.subject(), links)?
-        } else {
-            None
-        };
+        let (inherits, links) =
+            (self.state.supports(Feature::Inheritance), !change.awaits_confirmation());
+        let graph = if inherits { self.prepare_write(&change.subject(), links)? } else { None };
         let first = self.events.len();
         let mut recorded = match self.state.find_redundant(&change) {
             Some(existing) => self.repeat_change(&change, &existing),
@@ -155,20 +141,16 @@ impl Apply<'_> {
         if change.signal == Signal::Gpc && self.state.supports(Feature::StatedTimes) {
             change.expressed_at = self.state.first_signal_time(change, &affected);
         }
-        let reversed = affected.iter().map(|subject| {
-            (
-                subject.without_parent(),
-                self.state.reverses(change, subject),
-            )
-        });
+        let reversed = affected
+            .iter()
+            .map(|subject| (subject.without_parent(), self.state.reverses(change, subject)));
         let reversed: SmallVec<[_; 1]> = reversed.collect();
 
         let event = self.change_event(change, &affected);
         self.state.fold(&event)?;
         let event = self.state.with_decisions(event, change.tokens);
         if let Some(sealed) = change.evidence {
-            self.state
-                .insert_evidence_key(&event, change.namespace_id, sealed.key);
+            self.state.insert_evidence_key(&event, change.namespace_id, sealed.key);
         }
         let recorded = Recorded::changed_by(&event);
         self.events.push((event, change.evidence.cloned()));
@@ -211,8 +193,7 @@ impl Apply<'_> {
 
 impl State {
     fn records_of(&self, change: &SubjectChange<'_>, subject: &SubjectToken) -> SubjectRecords<'_> {
-        self.records
-            .get(&Key::new(change.namespace_id, subject.token))
+        self.records.get(&Key::new(change.namespace_id, subject.token))
     }
 
     /// Removes a date that the feature level does not support, and a region that would let an
@@ -242,9 +223,7 @@ impl State {
         let changes = |subject: &SubjectToken, purpose: &PurposeId| {
             records(subject).accepts(&self.registry, *purpose, kind, import_time)
         };
-        change
-            .denied
-            .retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
+        change.denied.retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
         let (expressed_at, expires) = (change.expressed_at, change.valid_for_days > 0);
         change.opt_in.retain(|purpose| {
             !tokens
@@ -253,10 +232,7 @@ impl State {
         });
         let affected = tokens.iter().filter(|subject| {
             change.is_direct_statement()
-                || change
-                    .denied
-                    .iter()
-                    .any(|purpose| changes(subject, purpose))
+                || change.denied.iter().any(|purpose| changes(subject, purpose))
         });
         affected.collect()
     }
@@ -292,10 +268,7 @@ impl State {
     /// Returns whether recording `region` would turn a default DENY into an ALLOW for any of the
     /// change's identifiers. An opt-out must never have that effect.
     fn region_would_allow(&self, change: &SubjectChange<'_>, region: Region) -> bool {
-        let mut purposes = self
-            .registry
-            .purposes()
-            .filter(|purpose| !purpose.regions.is_empty());
+        let mut purposes = self.registry.purposes().filter(|purpose| !purpose.regions.is_empty());
         purposes.any(|purpose| {
             let denied = change.tokens.iter().any(|subject| {
                 let key = Key::new(change.namespace_id, subject.token);

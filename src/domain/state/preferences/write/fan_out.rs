@@ -54,10 +54,7 @@ impl State {
         if self.is_in_family(id) {
             // Every namespace of the family can inherit every opt-out of every linked token.
             let graph = Graph::new(self, id, tokens, &[]);
-            let records = graph
-                .members
-                .iter()
-                .map(|member| new + member.records(self).len());
+            let records = graph.members.iter().map(|member| new + member.records(self).len());
             return records.sum::<usize>() * graph.namespaces.len() > limits::INLINE_CHILD_RECORDS;
         }
         if children.is_empty() {
@@ -72,9 +69,7 @@ impl State {
 
 fn row_copies(row: &ImportRow) -> usize {
     match row {
-        ImportRow::OptOut {
-            purposes, children, ..
-        } => child_tokens(children) * purposes.len(),
+        ImportRow::OptOut { purposes, children, .. } => child_tokens(children) * purposes.len(),
         ImportRow::Refused => 0,
     }
 }

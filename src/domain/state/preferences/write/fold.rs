@@ -25,13 +25,7 @@ impl State {
         let owner = self.namespaces.owner(partition);
         let has_layers = self.supports(Feature::Inheritance);
 
-        self.records.fold(
-            &self.registry,
-            (owner, partition),
-            event,
-            tokens,
-            has_layers,
-        )?;
+        self.records.fold(&self.registry, (owner, partition), event, tokens, has_layers)?;
         let opts_out = matches!(event.kind, EventKind::OptOut | EventKind::Preferences);
         if opts_out
             && event.follows.is_none()
@@ -131,9 +125,7 @@ impl<'a> Update<'a> {
             .map(|purpose| (purpose, Change::OptOut))
             .chain(event.iter_changes())
             .map(|(name, change)| {
-                let unknown = || Rejection::PurposeUnknown {
-                    purpose: name.to_string(),
-                };
+                let unknown = || Rejection::PurposeUnknown { purpose: name.to_string() };
                 Ok(Self {
                     event,
                     purpose: registry.id(name).ok_or_else(unknown)?,
@@ -175,9 +167,9 @@ impl<'a> Update<'a> {
         let new = |kind, at| Record::new(purpose, kind, event.id, event.revision, at);
         let rewritten = match derivation {
             Derivation::Redated => own.at(purpose),
-            Derivation::Restated => own
-                .opt_outs(purpose, is_signal)
-                .find(|old| own.is_visible(old)),
+            Derivation::Restated => {
+                own.opt_outs(purpose, is_signal).find(|old| own.is_visible(old))
+            }
             _ => None,
         };
         if let Some(old) = rewritten {
@@ -201,14 +193,8 @@ impl<'a> Update<'a> {
 
     /// Builds the new record, which keeps the later times of the record that it replaces.
     fn record(&self, own: SubjectRecords<'_>, has_layers: bool) -> Record {
-        let is_signal = matches!(
-            self.kind,
-            RecordKind::SignalOptOut | RecordKind::LinkedSignal
-        );
-        let replaced = own.selected(Selector {
-            is_signal,
-            ..Selector::stated(self.purpose)
-        });
+        let is_signal = matches!(self.kind, RecordKind::SignalOptOut | RecordKind::LinkedSignal);
+        let replaced = own.selected(Selector { is_signal, ..Selector::stated(self.purpose) });
         // Unlinking removes propagated records, so one that replaces a direct opt-out must itself
         // count as direct.
         let was_direct = replaced.is_some_and(|old| old.opts_out() && !old.kind().is_linked());
@@ -222,10 +208,8 @@ impl<'a> Update<'a> {
         };
         let kept = replaced.filter(keeps_time).map(Record::stated_at);
         let first_signal = replaced.filter(|_| has_layers && kind == RecordKind::SignalOptOut);
-        let stated_at = first_signal.map_or(
-            self.stated_at.max(kept.unwrap_or_default()),
-            Record::stated_at,
-        );
+        let stated_at =
+            first_signal.map_or(self.stated_at.max(kept.unwrap_or_default()), Record::stated_at);
         let event = self.event;
         let mut record = Record::new(self.purpose, kind, event.id, event.revision, stated_at);
         let extra_time = match (kind, event.valid_until) {

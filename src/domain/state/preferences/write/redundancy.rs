@@ -67,9 +67,8 @@ impl State {
             for (purpose, kind) in change.record_kinds() {
                 let record = *self.matching_record(view, purpose, kind, change.import_time())?;
                 // Unlike the erasure's opt-out, the person's own one propagates.
-                let is_erasure = self
-                    .erasures
-                    .wrote(&Key::new(change.namespace_id, subject.token), &record);
+                let is_erasure =
+                    self.erasures.wrote(&Key::new(change.namespace_id, subject.token), &record);
                 if (kind == RecordKind::OptOut && is_erasure)
                     || (kind == RecordKind::OptIn && self.renews_consent(change, &record))
                 {
@@ -107,9 +106,7 @@ impl State {
     /// Returns whether a repeated opt-in must be recorded with its later time. A list can receive a
     /// backdated opt-out afterward, which would otherwise revoke the opt-in.
     fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
-        let stated_at = change
-            .expressed_at
-            .map_or(self.log_time, |at| at.min(self.log_time));
+        let stated_at = change.expressed_at.map_or(self.log_time, |at| at.min(self.log_time));
         // Any opt-out in between could be inherited through a later link.
         let follows_opt_out = self.supports(Feature::Inheritance)
             && existing.stated_at() < stated_at
@@ -186,9 +183,7 @@ impl State {
             }
             // A repeated opt-out needs a new event if the person has opted in since the
             // previous opt-out, for example to a descendant purpose.
-            _ => !records
-                .consents(registry, purpose)
-                .any(|other| other.revokes(own)),
+            _ => !records.consents(registry, purpose).any(|other| other.revokes(own)),
         })
     }
 }

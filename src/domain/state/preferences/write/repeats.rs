@@ -155,18 +155,12 @@ impl Apply<'_> {
         let repeats = &mut self.state.pending_repeats;
         let mut due = mem::take(&mut repeats.due);
         if let Some(((newest, ..), _)) = repeats.deferred.last_key_value() {
-            let opt_ins = self
-                .events
-                .iter()
-                .filter_map(|(event, _)| event.opted_in_at());
+            let opt_ins = self.events.iter().filter_map(|(event, _)| event.opted_in_at());
             let since = opt_ins.min().filter(|at| at <= newest);
             if since.is_some() || repeats.deferred.len() > limits::DEFERRED_REPEATS {
                 let deferred = Arc::make_mut(&mut repeats.deferred);
                 let is_outranked = |at: Millis| since.is_some_and(|since| at >= since);
-                while deferred
-                    .last_key_value()
-                    .is_some_and(|((at, ..), _)| is_outranked(*at))
-                {
+                while deferred.last_key_value().is_some_and(|((at, ..), _)| is_outranked(*at)) {
                     due.extend(deferred.pop_last());
                 }
                 while deferred.len() > limits::DEFERRED_REPEATS {

@@ -39,18 +39,13 @@ impl Apply<'_> {
         // be built for the purpose's current definition. Opt-outs are accepted from outdated
         // callers too.
         for purpose in &opt_in {
-            state
-                .floors
-                .check_subtree(&state.registry, *purpose, set.schema_version)?;
+            state.floors.check_subtree(&state.registry, *purpose, set.schema_version)?;
         }
         state.check_reached(set.min_revision)?;
         if let Some(expected) = set.if_last_revision {
             let last = state.last_revision_of(&set.namespace, &set.tokens);
             if expected != last {
-                return Err(Rejection::SubjectChanged {
-                    asked: expected,
-                    last,
-                });
+                return Err(Rejection::SubjectChanged { asked: expected, last });
             }
         }
         if let Some(list) = &set.list {
@@ -59,11 +54,7 @@ impl Apply<'_> {
         if !opt_in.is_empty() {
             state.check_parent_tokens(namespace_id, &set.tokens)?;
         }
-        let consents = if set.awaits_confirmation() {
-            &denied
-        } else {
-            &opt_in
-        };
+        let consents = if set.awaits_confirmation() { &denied } else { &opt_in };
         // An unconfirmed opt-in does not revoke any opt-out yet, so it is normally not checked for
         // staleness. If the request has an opaque idempotency key, run the check anyway, so that a
         // stale opt-in fails now rather than at confirmation.
@@ -86,12 +77,7 @@ impl Apply<'_> {
             opt_in,
             signal: set.signal,
             channel: set.channel,
-            expressed_at: set
-                .expressed_at
-                .or(requested_at)
-                .into_iter()
-                .chain(latest)
-                .min(),
+            expressed_at: set.expressed_at.or(requested_at).into_iter().chain(latest).min(),
             evidence: set.evidence.as_ref(),
             service: &set.service,
             region: set.region,

@@ -62,10 +62,7 @@ impl State {
         if person.iter().filter(is_account).any(is_named) {
             return None;
         }
-        Some(Join {
-            accounts: [account, other],
-            shared: self.namespaces.subject(person[0])?,
-        })
+        Some(Join { accounts: [account, other], shared: self.namespaces.subject(person[0])? })
     }
 
     /// Returns the consents that `row` could revoke, including those of linked identifiers and
@@ -152,18 +149,10 @@ impl Apply<'_> {
         };
         let state = &*self.state;
         let is_joined = if state.supports(Feature::Inheritance) {
-            let subjects = accounts
-                .iter()
-                .filter_map(|one| state.namespaces.subject(*one));
-            state
-                .persons(accounts[0].key.namespace(), &subjects.collect::<Vec<_>>())
-                .len()
-                == 1
+            let subjects = accounts.iter().filter_map(|one| state.namespaces.subject(*one));
+            state.persons(accounts[0].key.namespace(), &subjects.collect::<Vec<_>>()).len() == 1
         } else {
-            state
-                .person(accounts[0])
-                .iter()
-                .any(|member| member.key == accounts[1].key)
+            state.person(accounts[0]).iter().any(|member| member.key == accounts[1].key)
         };
         if is_joined {
             let owner = self.state.namespaces.owner(accounts[0].key.namespace());

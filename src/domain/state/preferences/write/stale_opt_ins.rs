@@ -46,14 +46,9 @@ impl State {
         // Use `expressed_at`, if set, instead of the time of the request. An opt-in may be
         // submitted long after the person gave consent. It must not revoke opt-outs made in the
         // meantime, even if the caller has seen those opt-outs.
-        let expressed_at = set
-            .expressed_at
-            .filter(|_| self.supports(Feature::StatedTimes));
+        let expressed_at = set.expressed_at.filter(|_| self.supports(Feature::StatedTimes));
         if expressed_at.is_some_and(|at| {
-            at.0 > self
-                .log_time
-                .0
-                .saturating_add(limits::MAX_REQUEST_ID_AHEAD_MS)
+            at.0 > self.log_time.0.saturating_add(limits::MAX_REQUEST_ID_AHEAD_MS)
         }) {
             return Err(Rejection::ExpressedAtInvalid);
         }
@@ -73,9 +68,7 @@ impl State {
             let view = self.identifier_view(namespace, token, &merged, self.log_time);
             // An opt-in also revokes opt-outs that deny the purpose through `also_denied_by`.
             let others = |id: &PurposeId| self.registry.also_denied_by(*id).to_vec();
-            let revoked = opt_in
-                .iter()
-                .flat_map(|id| iter::once(*id).chain(others(id)));
+            let revoked = opt_in.iter().flat_map(|id| iter::once(*id).chain(others(id)));
             for purpose in revoked {
                 self.check_seen(view, purpose, seen)?;
                 let mut has_opt_out = false;
@@ -100,10 +93,7 @@ impl State {
         let Some(subject) = &terms.subject else {
             return Ok(());
         };
-        let seen = SeenHistory {
-            before: requested_at,
-            all_events: false,
-        };
+        let seen = SeenHistory { before: requested_at, all_events: false };
         let namespace = self.namespaces.id(&terms.namespace)?;
         let token = std::slice::from_ref(subject);
         let merged = self.merge_records(namespace, token);
@@ -114,11 +104,7 @@ impl State {
                 .own
                 .iter()
                 .chain(view.inherited.iter())
-                .chain(
-                    view.listed
-                        .iter()
-                        .filter(|_| self.supports(Feature::Inheritance)),
-                )
+                .chain(view.listed.iter().filter(|_| self.supports(Feature::Inheritance)))
                 .map(Record::purpose);
             let descendants =
                 recorded.filter(|purpose| self.registry.is_descendant(*purpose, covered));
@@ -150,11 +136,7 @@ impl State {
             unseen |= repeated_at >= seen.before;
             unseen |= !seen.all_events && record.stated_at() >= seen.before;
         });
-        if unseen {
-            Err(Rejection::OptedOutSince)
-        } else {
-            Ok(())
-        }
+        if unseen { Err(Rejection::OptedOutSince) } else { Ok(()) }
     }
 
     /// If a change repeats existing opt-outs, updates the time at which they were last repeated.
@@ -166,10 +148,7 @@ impl State {
     /// The only client of that namespace alternates between opt-outs and opt-ins. If the client's
     /// clock were behind, its opt-ins could look stale.
     pub fn track_repeat(&mut self, change: &SubjectChange<'_>) {
-        let stated_at = change
-            .import_time()
-            .unwrap_or(self.log_time)
-            .min(self.log_time);
+        let stated_at = change.import_time().unwrap_or(self.log_time).min(self.log_time);
         let is_stated = change.is_direct_statement() || change.import_time().is_some();
         if !self.supports(Feature::StaleOptInCheck) || !is_stated || change.namespace.is_probe() {
             return;

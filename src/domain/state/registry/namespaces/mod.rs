@@ -47,10 +47,7 @@ impl NamespaceId {
     /// Decodes an ID from a snapshot.
     pub fn stored(slot: u32) -> Result<Self, DecodeError> {
         let slot = u16::try_from(slot);
-        slot.map_or(
-            Err(DecodeError::Damaged("namespace ID is out of range")),
-            |id| Ok(Self(id)),
-        )
+        slot.map_or(Err(DecodeError::Damaged("namespace ID is out of range")), |id| Ok(Self(id)))
     }
 }
 
@@ -79,14 +76,7 @@ pub struct UndoProgress {
 
 impl ListInfo {
     pub fn new(owner: NamespaceId, name: ListName, since: Revision) -> Self {
-        Self {
-            owner,
-            name,
-            imports: 0,
-            undone: BTreeSet::new(),
-            since,
-            undo_progress: None,
-        }
+        Self { owner, name, imports: 0, undone: BTreeSet::new(), since, undo_progress: None }
     }
 }
 
@@ -143,10 +133,7 @@ impl NamespaceRow {
     }
 
     fn type_settings(&self) -> crate::TypeSettings {
-        self.types
-            .as_deref()
-            .map(NamespaceTypes::settings)
-            .unwrap_or_default()
+        self.types.as_deref().map(NamespaceTypes::settings).unwrap_or_default()
     }
 
     fn is_configured(&self) -> bool {
@@ -157,9 +144,7 @@ impl NamespaceRow {
 impl Namespaces {
     pub fn id(&self, name: &Namespace) -> Result<NamespaceId, Rejection> {
         let id = self.by_name.get(name).copied();
-        id.ok_or_else(|| Rejection::NamespaceUnknown {
-            namespace: name.to_string(),
-        })
+        id.ok_or_else(|| Rejection::NamespaceUnknown { namespace: name.to_string() })
     }
 
     /// Returns the name of a namespace. If `id` refers to an imported list, returns the name of the
@@ -260,16 +245,11 @@ impl Namespaces {
         let linked = |name: &IdentifierType| {
             let number = u8::try_from(self.type_index(name)?).ok()?;
             let is_default = usize::from(number) < LINKED_TYPES.len();
-            configured
-                .map_or(is_default, |numbers| numbers.contains(&number))
-                .then_some(number)
+            configured.map_or(is_default, |numbers| numbers.contains(&number)).then_some(number)
         };
         linked(name).or_else(|| {
             let rules = self.type_rules(id, false);
-            rules
-                .other_names(name.as_str())
-                .into_iter()
-                .find_map(linked)
+            rules.other_names(name.as_str()).into_iter().find_map(linked)
         })
     }
 
@@ -286,21 +266,12 @@ impl Namespaces {
     pub fn linked_types(&self, id: NamespaceId) -> Vec<IdentifierType> {
         let configured = self.row(id).and_then(|row| row.linked.clone());
         let numbers = configured.unwrap_or_else(|| vec![0, 1, 2]);
-        numbers
-            .into_iter()
-            .filter_map(|number| self.type_of(number))
-            .collect()
+        numbers.into_iter().filter_map(|number| self.type_of(number)).collect()
     }
 
     pub fn type_index(&self, name: &IdentifierType) -> Option<usize> {
-        let first = LINKED_TYPES
-            .iter()
-            .position(|builtin| *builtin == name.as_str());
-        let extra = || {
-            self.extra_types
-                .iter()
-                .position(|extra_type| extra_type == name)
-        };
+        let first = LINKED_TYPES.iter().position(|builtin| *builtin == name.as_str());
+        let extra = || self.extra_types.iter().position(|extra_type| extra_type == name);
         first.or_else(|| Some(LINKED_TYPES.len() + extra()?))
     }
 
@@ -316,9 +287,7 @@ impl Namespaces {
         }
         self.extra_types.extend(new);
         let numbers = names.iter().filter_map(|name| self.type_index(name));
-        Ok(numbers
-            .filter_map(|index| u8::try_from(index).ok())
-            .collect())
+        Ok(numbers.filter_map(|index| u8::try_from(index).ok()).collect())
     }
 
     pub fn extra_types(&self) -> Vec<String> {
@@ -404,9 +373,7 @@ impl Namespaces {
         let invalid = DecodeError::Damaged("invalid list");
         for (slot, name) in slots() {
             if let Some((owner, name)) = name.split_once('/') {
-                let owner = self
-                    .id(&Stored::load(&owner.to_owned())?)
-                    .or(Err(invalid))?;
+                let owner = self.id(&Stored::load(&owner.to_owned())?).or(Err(invalid))?;
                 let name = Stored::load(&name.to_owned())?;
                 if self.list(owner, &name).is_some() {
                     return Err(invalid);
@@ -447,9 +414,7 @@ impl State {
         let children = ids.flat_map(|id| namespaces.children(id));
         let children = children.map(|(id, name)| (name.clone(), namespaces.phone_country(id)));
         settings.children.extend(children);
-        settings
-            .children
-            .sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        settings.children.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         settings
     }
 

@@ -63,11 +63,7 @@ impl State {
     pub fn signal_purposes(&self, namespace: NamespaceId) -> Vec<PurposeName> {
         let mut ids = self.signal_settings(namespace);
         // Skip purposes that have since become essential and can no longer be opted out of.
-        ids.retain(|id| {
-            self.registry
-                .purpose(*id)
-                .is_none_or(|purpose| !purpose.essential)
-        });
+        ids.retain(|id| self.registry.purpose(*id).is_none_or(|purpose| !purpose.essential));
         self.names(&ids)
     }
 
@@ -86,12 +82,8 @@ impl State {
         if let Some(gpc) = self.namespaces.gpc(namespace) {
             return gpc.to_vec();
         }
-        let defaults = GPC_PURPOSES
-            .iter()
-            .filter_map(|text| PurposeName::parse(text).ok());
-        defaults
-            .filter_map(|name| self.registry.id(&name))
-            .collect()
+        let defaults = GPC_PURPOSES.iter().filter_map(|text| PurposeName::parse(text).ok());
+        defaults.filter_map(|name| self.registry.id(&name)).collect()
     }
 
     /// Validates new settings, and determines whether they are more or less restrictive than the
@@ -118,11 +110,7 @@ impl State {
         let country = (settings.phone_country, namespaces.phone_country(id));
         let other_country = matches!(country, (Some(new), Some(old)) if new != old);
         let current = namespaces.types(id).cloned().unwrap_or_default();
-        let declared = settings
-            .types
-            .declared
-            .as_ref()
-            .unwrap_or(&current.declared);
+        let declared = settings.types.declared.as_ref().unwrap_or(&current.declared);
         let aliases = settings.types.aliases.as_ref().unwrap_or(&current.aliases);
         let fewer_aliases = !current.aliases.iter().all(|alias| aliases.contains(alias));
         let same_types = aliases.len() == current.aliases.len()
@@ -260,20 +248,13 @@ impl State {
             let settings = NamespaceSettings::load(row)?;
             let invalid = |_| DecodeError::Damaged("invalid namespace settings");
             let id = self.namespaces.id(&settings.namespace).map_err(invalid)?;
-            if self
-                .namespaces
-                .row(id)
-                .is_some_and(NamespaceRow::is_configured)
-            {
+            if self.namespaces.row(id).is_some_and(NamespaceRow::is_configured) {
                 return Err(DecodeError::Damaged("duplicate namespace settings"));
             }
             // Do not reject essential purposes here. A purpose may have been marked essential after
             // it was added to `gpc_purposes`, the purposes that the Global Privacy Control signal
             // covers.
-            let gpc = settings
-                .gpc_purposes
-                .iter()
-                .map(|name| self.purpose_id(name));
+            let gpc = settings.gpc_purposes.iter().map(|name| self.purpose_id(name));
             let gpc = gpc.collect::<Result<_, _>>().map_err(invalid)?;
             self.configure(&settings, gpc).map_err(invalid)?;
         }
@@ -312,9 +293,6 @@ impl Apply<'_> {
         } else {
             Detail::Settings(settings.gpc_purposes)
         };
-        Event {
-            namespace: Some(namespace),
-            ..self.event(EventKind::NamespaceSettings, detail)
-        }
+        Event { namespace: Some(namespace), ..self.event(EventKind::NamespaceSettings, detail) }
     }
 }

@@ -29,10 +29,8 @@ use crate::{
     state::{State, fold::inconsistent, snapshot::rule_sections},
 };
 
-const LISTS_FULL: Rejection = Rejection::RegistryFull {
-    what: "lists per namespace",
-    limit: limits::MAX_LISTS_PER_NAMESPACE,
-};
+const LISTS_FULL: Rejection =
+    Rejection::RegistryFull { what: "lists per namespace", limit: limits::MAX_LISTS_PER_NAMESPACE };
 
 const SLOTS_FULL: Rejection = Rejection::RegistryFull {
     what: "slots for namespaces and lists per cluster",
@@ -130,10 +128,8 @@ impl Namespaces {
         let rows = (0..).zip(&self.rows).filter_map(|(slot, row)| {
             let history = row.history.as_deref()?;
             let former = history.former_owners.iter();
-            let former = former.map(|(until, owner)| FormerOwner {
-                owner: owner.0.into(),
-                until: *until,
-            });
+            let former =
+                former.map(|(until, owner)| FormerOwner { owner: owner.0.into(), until: *until });
             Some(persisted::SlotHistory {
                 slot,
                 last_import: history.last_import,
@@ -191,16 +187,9 @@ impl State {
         owner: NamespaceId,
         name: &ListName,
     ) -> Result<NamespaceId, Rejection> {
-        let lists = self
-            .namespaces
-            .row(owner)
-            .into_iter()
-            .flat_map(|row| &row.lists);
+        let lists = self.namespaces.row(owner).into_iter().flat_map(|row| &row.lists);
         let first_vacant = |lists: &mut dyn Iterator<Item = (&ListName, &NamespaceId)>| {
-            lists
-                .map(|(_, slot)| *slot)
-                .filter(|slot| self.is_vacant(*slot))
-                .min()
+            lists.map(|(_, slot)| *slot).filter(|slot| self.is_vacant(*slot)).min()
         };
         let mut counted = lists.clone().filter(|(other, _)| {
             !self.supports(Feature::SlotReuse) || other.is_qualified() == name.is_qualified()
@@ -216,8 +205,7 @@ impl State {
         }
         let slot = self.namespaces.unused_slot();
         let slot = slot.or_else(|| first_vacant(&mut lists.clone()));
-        slot.or_else(|| self.vacant_slots().next())
-            .ok_or(SLOTS_FULL)
+        slot.or_else(|| self.vacant_slots().next()).ok_or(SLOTS_FULL)
     }
 
     /// Checks that there is a slot for `list` in the namespace, and in every child namespace for
@@ -244,26 +232,18 @@ impl State {
         let children: BTreeSet<NamespaceId> = children.collect();
         let qualified = list.qualified(namespace);
         let own = self.namespaces.list(id, list);
-        let lists = self
-            .namespaces
-            .row(id)
-            .into_iter()
-            .flat_map(|row| &row.lists);
+        let lists = self.namespaces.row(id).into_iter().flat_map(|row| &row.lists);
         let in_use = lists.filter(|(name, slot)| !name.is_qualified() && !self.is_vacant(**slot));
         if own.is_none_or(|slot| self.is_vacant(slot))
             && in_use.count() >= limits::MAX_LISTS_PER_NAMESPACE
         {
             return Err(LISTS_FULL);
         }
-        let in_children = children
-            .into_iter()
-            .map(|child| self.namespaces.list(child, &qualified));
+        let in_children = children.into_iter().map(|child| self.namespaces.list(child, &qualified));
         // An existing list that is vacant could lose its slot to one of the others.
         let slots = iter::once(own).chain(in_children);
         let needed = slots.filter(|slot| slot.is_none_or(|slot| self.is_vacant(slot)));
-        let missing = needed
-            .count()
-            .saturating_sub(self.namespaces.unused_slots());
+        let missing = needed.count().saturating_sub(self.namespaces.unused_slots());
         if self.vacant_slots().take(missing).count() < missing {
             return Err(SLOTS_FULL);
         }

@@ -95,10 +95,7 @@ impl State {
         let all = all.map(|history| v1::WrittenTypes {
             namespace: history.namespace.to_string(),
             types: history.written.store(),
-            similar: self
-                .read_settings(&history.namespace)
-                .types
-                .missing_aliases(),
+            similar: self.read_settings(&history.namespace).types.missing_aliases(),
         });
         all.collect()
     }
@@ -120,33 +117,21 @@ impl State {
             return;
         };
         if event.leaves_parent() {
-            Arc::make_mut(&mut self.namespaces)
-                .types_mut(id)
-                .has_left_parent = true;
+            Arc::make_mut(&mut self.namespaces).types_mut(id).has_left_parent = true;
         }
         for name in event.identifier_types() {
             let name = hashed_type(name)
                 .filter(|name| IdentifierType::parse(name).is_ok())
                 .unwrap_or(name);
-            if !self
-                .namespaces
-                .types(id)
-                .is_some_and(|types| types.is_written(name))
-            {
+            if !self.namespaces.types(id).is_some_and(|types| types.is_written(name)) {
                 self.add_written_type(id, TypeLabel::of(name));
             }
         }
     }
 
     fn add_written_type(&mut self, id: NamespaceId, label: TypeLabel) {
-        if self
-            .namespaces
-            .types(id)
-            .is_none_or(|types| types.accepts(&label))
-        {
-            Arc::make_mut(&mut self.namespaces)
-                .types_mut(id)
-                .insert(label);
+        if self.namespaces.types(id).is_none_or(|types| types.accepts(&label)) {
+            Arc::make_mut(&mut self.namespaces).types_mut(id).insert(label);
         }
     }
 
@@ -158,9 +143,7 @@ impl State {
     /// Returns a digest with which a snapshot's reader detects missing or damaged rows.
     pub(crate) fn type_digest(&self) -> Option<[u8; 32]> {
         let rows = self.type_histories();
-        let bytes: Vec<u8> = rows
-            .flat_map(|row| encode::<persisted::TypeHistory>(&row))
-            .collect();
+        let bytes: Vec<u8> = rows.flat_map(|row| encode::<persisted::TypeHistory>(&row)).collect();
         (!bytes.is_empty()).then(|| refrain_sha256::Sha256::digest(&[&bytes]))
     }
 
@@ -170,15 +153,10 @@ impl State {
     ) -> Result<(), DecodeError> {
         let history = TypeHistory::load(row)?;
         let id = self.namespaces.id(&history.namespace);
-        let id = id.or(Err(DecodeError::Damaged(
-            "identifier types of an unknown namespace",
-        )))?;
+        let id = id.or(Err(DecodeError::Damaged("identifier types of an unknown namespace")))?;
         let types = Arc::make_mut(&mut self.namespaces).types_mut(id);
         types.has_left_parent = history.has_left_parent;
-        history
-            .written
-            .into_iter()
-            .for_each(|label| types.insert(label));
+        history.written.into_iter().for_each(|label| types.insert(label));
         Ok(())
     }
 }

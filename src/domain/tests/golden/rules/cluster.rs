@@ -6,11 +6,7 @@ use super::script::Script;
 use crate::{fixtures::*, *};
 
 fn wrapped_key(rotation: u8) -> WrappedKey {
-    WrappedKey {
-        under: WrappingId([rotation + 1; 16]),
-        nonce: [1; 24],
-        wrapped: [2; 48],
-    }
+    WrappedKey { under: WrappingId([rotation + 1; 16]), nonce: [1; 24], wrapped: [2; 48] }
 }
 
 impl Script {
@@ -32,9 +28,7 @@ impl Script {
     }
 
     pub fn raise_feature_level(&mut self) {
-        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel {
-            level: self.level,
-        }));
+        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: self.level }));
     }
 
     fn node(&self) -> u64 {
@@ -42,19 +36,14 @@ impl Script {
     }
 
     pub fn record_membership(&mut self) {
-        let removed = MembershipChange::Removed {
-            forced: self.one_in(2),
-        };
+        let removed = MembershipChange::Removed { forced: self.one_in(2) };
         let change = self.pick(&[MembershipChange::Learner, MembershipChange::Voter, removed]);
         self.send(Body::RecordMembership(membership(self.node(), change)));
     }
 
     fn signing_key(&self) -> ReplaceKey {
         let public_key = self.pick(&[None, Some([1; 32]), Some([2; 32]), Some([3; 32])]);
-        ReplaceKey {
-            node_id: self.node(),
-            public_key,
-        }
+        ReplaceKey { node_id: self.node(), public_key }
     }
 
     pub fn stamp_key(&mut self) {
@@ -155,11 +144,7 @@ impl Script {
     pub fn evidence(&self) -> SealedEvidence {
         SealedEvidence {
             bytes: self.steps.to_be_bytes().to_vec().into(),
-            key: wrapped_key(
-                self.history
-                    .rotations
-                    .saturating_sub(self.one_in(40).into()),
-            ),
+            key: wrapped_key(self.history.rotations.saturating_sub(self.one_in(40).into())),
             digest: [self.pick(&[1, 2]); 16],
         }
     }
@@ -186,11 +171,7 @@ impl Script {
     pub fn erase_evidence(&mut self) {
         let (namespace, tokens, _) = self.event_with_evidence();
         let request_id = self.request_id();
-        self.send_unreliably(Body::EraseEvidence(EraseEvidence {
-            request_id,
-            namespace,
-            tokens,
-        }));
+        self.send_unreliably(Body::EraseEvidence(EraseEvidence { request_id, namespace, tokens }));
     }
 
     pub fn read_evidence(&mut self) {
@@ -214,9 +195,7 @@ impl Script {
     }
 
     pub fn export_evidence_keys(&mut self) {
-        self.send(Body::ExportEvidenceKeys(ExportEvidenceKeys {
-            request_id: self.request_id(),
-        }));
+        self.send(Body::ExportEvidenceKeys(ExportEvidenceKeys { request_id: self.request_id() }));
     }
 
     /// Rewraps a data key with the next wrapping key or the previous one, which may be retired.
@@ -234,10 +213,7 @@ impl Script {
     pub fn rotate_wrapping_key(&mut self) {
         let from = wrapped_key(self.history.rotations).under;
         self.history.rotations += 1;
-        let keys = self
-            .state
-            .evidence_keys(0)
-            .filter(|(_, key)| key.under == from);
+        let keys = self.state.evidence_keys(0).filter(|(_, key)| key.under == from);
         let mut given_up: Vec<_> = keys.map(|(revision, _)| revision).collect();
         if self.one_in(2) {
             let key = wrapped_key(self.history.rotations);

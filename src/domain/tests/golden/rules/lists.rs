@@ -22,11 +22,7 @@ impl Script {
             let named = self.identifiers();
             ImportRow::OptOut {
                 tokens: self.tokens(&named),
-                purposes: if self.one_in(4) {
-                    self.purposes()
-                } else {
-                    purposes.clone()
-                },
+                purposes: if self.one_in(4) { self.purposes() } else { purposes.clone() },
                 expressed_at: self.one_in(2).then(|| self.stated_time()),
                 children: self.children(&named),
             }
@@ -67,11 +63,7 @@ impl Script {
                 self.namespace = earlier.namespace.clone();
                 let next = earlier.first_row + earlier.rows.len() as u64;
                 let first_row = self.pick(&[next - 1, next, next, next, next + 1]);
-                ImportChunk {
-                    first_row,
-                    rows: self.rows(),
-                    ..earlier
-                }
+                ImportChunk { first_row, rows: self.rows(), ..earlier }
             }
             _ => self.new_import(),
         };
@@ -93,12 +85,7 @@ impl Script {
     pub fn list_removal(&self) -> SetPreference {
         let mut set = self.opt_out();
         if let Some(chunk) = self.recent(&self.history.imports, 3)
-            && let ImportRow::OptOut {
-                tokens,
-                purposes,
-                children,
-                ..
-            } = self.pick(&chunk.rows)
+            && let ImportRow::OptOut { tokens, purposes, children, .. } = self.pick(&chunk.rows)
         {
             (set.namespace, set.list) = (chunk.namespace, chunk.list);
             (set.tokens, set.denied, set.children) = (tokens, purposes, children);
@@ -111,15 +98,9 @@ impl Script {
         if self.history.imports.is_empty() || self.one_in(4) {
             self.import_chunk();
         }
-        let ImportChunk {
-            namespace,
-            import_id,
-            ..
-        } = self.recent(&self.history.imports, 3).unwrap();
-        ProposedChange::UndoImport(UndoImport {
-            namespace,
-            import_id,
-        })
+        let ImportChunk { namespace, import_id, .. } =
+            self.recent(&self.history.imports, 3).unwrap();
+        ProposedChange::UndoImport(UndoImport { namespace, import_id })
     }
 
     /// Advances every undo by one batch, as the leader does after scanning the journal.
@@ -133,23 +114,14 @@ impl Script {
         for (namespace, list, after, until) in lists {
             let to = until.saturating_sub(self.pick(&[0, 0, 0, 20])).max(after);
             let events = self.history.events.iter().rev().take(400).filter(|event| {
-                event
-                    .list
-                    .as_ref()
-                    .is_some_and(|origin| origin.name == list)
+                event.list.as_ref().is_some_and(|origin| origin.name == list)
                     && event.namespace.as_ref() == Some(&namespace)
                     && (after + 1..=to).contains(&event.revision)
             });
             let mut tokens: Vec<_> = events.flat_map(Event::named_tokens).cloned().collect();
             tokens.sort_by_key(|subject| subject.token.bytes);
             tokens.dedup_by_key(|subject| subject.token);
-            let cleanup = CleanUpUndone {
-                namespace,
-                list,
-                tokens,
-                after,
-                to,
-            };
+            let cleanup = CleanUpUndone { namespace, list, tokens, after, to };
             self.send_unreliably(Body::CleanUpUndone(cleanup));
         }
     }

@@ -30,11 +30,7 @@ fn opening(level: u32) -> Script {
     script.start_cluster(level);
     script.play(60);
     for kind in KINDS.iter().filter(|kind| kind.level <= level) {
-        assert!(
-            script.had_effect(kind),
-            "{} had no effect at level {level}",
-            kind.name
-        );
+        assert!(script.had_effect(kind), "{} had no effect at level {level}", kind.name);
     }
     script
 }

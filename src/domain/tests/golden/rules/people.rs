@@ -51,13 +51,7 @@ fn token(namespace: &Namespace, (person, form): Identifier) -> SubjectToken {
     };
     let text = format!("{} {kind} {owner} {number}", namespace.as_str());
     let bytes = *Sha256::digest(&[text.as_bytes()]).first_chunk().unwrap();
-    SubjectToken::new(
-        IdentifierType::parse(kind).unwrap(),
-        Token {
-            generation: 1,
-            bytes,
-        },
-    )
+    SubjectToken::new(IdentifierType::parse(kind).unwrap(), Token { generation: 1, bytes })
 }
 
 impl Script {
@@ -84,11 +78,7 @@ impl Script {
         let mut identifiers: Vec<Identifier> = Vec::new();
         while identifiers.len() < count {
             let form = FORMS[self.pick(&[0, 0, 0, 0, 1, 1, 1, 2, 2, 2, 3, 3, 4, 5, 6])];
-            let person = if self.one_in(14) {
-                self.any_person()
-            } else {
-                self.person
-            };
+            let person = if self.one_in(14) { self.any_person() } else { self.person };
             if identifiers.iter().all(|(_, other)| *other != form) {
                 identifiers.push((person, form));
             }
@@ -104,10 +94,7 @@ impl Script {
             subject.role = role;
             subject.above = parent.as_ref().map(|(index, parent)| {
                 let bytes = token(parent, identifier).token.bytes;
-                [&index.to_be_bytes()[..], &bytes]
-                    .concat()
-                    .try_into()
-                    .unwrap()
+                [&index.to_be_bytes()[..], &bytes].concat().try_into().unwrap()
             });
             subject
         };
@@ -192,9 +179,7 @@ impl Script {
         let after = self.state.link_backfill().scanned_to;
         let persons = [2, 3].map(|count| {
             let named = self.distinct_identifiers(count).into_iter();
-            named
-                .map(|identifier| token(&self.namespace, identifier))
-                .collect()
+            named.map(|identifier| token(&self.namespace, identifier)).collect()
         });
         self.send_unreliably(Body::BackfillLinks(BackfillLinks {
             after,
@@ -226,26 +211,17 @@ impl Script {
             related: Vec::new(),
             children: self.children(&named),
             scope_digest: 0,
-            counts: self.one_in(2).then_some(EventCounts {
-                removed: 3,
-                kept: 1,
-            }),
+            counts: self.one_in(2).then_some(EventCounts { removed: 3, kept: 1 }),
             other_identifiers: self.pick(&[0, 2]),
             several_accounts: self.state.supports(Feature::Inheritance) && self.one_in(2),
         };
         if self.one_in(3) {
-            let family = NAMESPACES[..3]
-                .iter()
-                .map(|text| Namespace::parse(text).unwrap());
+            let family = NAMESPACES[..3].iter().map(|text| Namespace::parse(text).unwrap());
             let related: Vec<_> = family.filter(|name| *name != self.namespace).collect();
             (erase.related, erase.children) = (self.tokens_in(&related, &named), Vec::new());
         }
         let previewed = self.state.erasure_scope(&erase).unwrap().digest();
-        erase.scope_digest = if self.one_in(15) {
-            1
-        } else {
-            self.pick(&[0, previewed])
-        };
+        erase.scope_digest = if self.one_in(15) { 1 } else { self.pick(&[0, previewed]) };
         self.send_unreliably(Body::ErasePerson(erase));
     }
 
@@ -259,9 +235,8 @@ impl Script {
 
     pub fn remove_events(&mut self) {
         let events = self.history.events.iter().rev().take(30).rev();
-        let events: Vec<_> = events
-            .filter(|event| event.kind == EventKind::OptOut && self.one_in(3))
-            .collect();
+        let events: Vec<_> =
+            events.filter(|event| event.kind == EventKind::OptOut && self.one_in(3)).collect();
         let tally = |event: &&Event| Tally {
             revision: event.revision,
             namespace: event.namespace.clone().unwrap(),

@@ -36,11 +36,7 @@ impl Script {
                 region: self.one_in(4).then(|| self.region()),
             };
             let verdict = self.state.decide(&query);
-            if let Ok(Verdict {
-                holds_until: Some(end),
-                ..
-            }) = verdict
-            {
+            if let Ok(Verdict { holds_until: Some(end), .. }) = verdict {
                 let decide = |at| self.state.decide(&DecisionQuery { at, ..query });
                 verdicts.extend([Millis(end.0 - 1), end].map(decide));
             }
@@ -51,17 +47,13 @@ impl Script {
 
     /// Returns an idempotency key that a nearby request may also use.
     fn opaque_key(&self) -> Option<OpaqueKey> {
-        self.since(9, 8)
-            .then(|| OpaqueKey(u128::from(self.steps / 4).to_be_bytes()))
+        self.since(9, 8).then(|| OpaqueKey(u128::from(self.steps / 4).to_be_bytes()))
     }
 
     pub fn set_preference(&mut self) {
         let earlier = self.recent(&self.history.preferences, 3);
         let set = match (self.below(12), earlier) {
-            (0 | 1, Some(earlier)) => SetPreference {
-                request_id: self.request_id(),
-                ..earlier
-            },
+            (0 | 1, Some(earlier)) => SetPreference { request_id: self.request_id(), ..earlier },
             (2..5, Some(earlier)) => {
                 let mut set = self.opt_out();
                 (set.namespace, set.tokens) = (earlier.namespace, earlier.tokens);
@@ -103,10 +95,7 @@ impl Script {
             set.valid_for_days = self.pick(&[1, 1, 2, 365]);
         }
         if !self.one_in(15) {
-            let purposes = set
-                .opt_in
-                .iter()
-                .filter_map(|name| self.state.registry().get(name));
+            let purposes = set.opt_in.iter().filter_map(|name| self.state.registry().get(name));
             let texts = purposes.map(|purpose| purpose.consent_text.clone());
             set.consent_text = texts.max().unwrap_or_default();
         }

@@ -41,17 +41,9 @@ impl Script {
     }
 
     fn plain_opt_out(&self, purpose: &str) -> SetPreference {
-        let (id, namespace) = (
-            request_id(self.now + 1, self.below(1 << 32)),
-            self.namespace.clone(),
-        );
-        SetPreference::new_opt_out(
-            id,
-            namespace,
-            self.address(),
-            names(&[purpose]),
-            Signal::User,
-        )
+        let (id, namespace) =
+            (request_id(self.now + 1, self.below(1 << 32)), self.namespace.clone());
+        SetPreference::new_opt_out(id, namespace, self.address(), names(&[purpose]), Signal::User)
     }
 
     fn one_day_opt_in(&self, purpose: &str) -> SetPreference {
@@ -78,10 +70,7 @@ impl Script {
         self.person += 1;
         // Only the second purpose already has an opt-in.
         for text in ["marketing.sms", "marketing.email"] {
-            self.put(Purpose {
-                also_denied_by: names(&["sale"]),
-                ..purpose(text)
-            });
+            self.put(Purpose { also_denied_by: names(&["sale"]), ..purpose(text) });
         }
         self.send(Body::SetPreference(self.plain_opt_out("sale")));
         self.now += 2 * DAY;

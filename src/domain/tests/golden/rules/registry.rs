@@ -4,15 +4,8 @@ use super::people::NAMESPACES;
 use super::script::{MINUTE, Script};
 use crate::{fixtures::*, *};
 
-pub const PURPOSES: [&str; 7] = [
-    "marketing",
-    "marketing.email",
-    "marketing.sms",
-    "sale",
-    "sharing",
-    "profiling",
-    "service",
-];
+pub const PURPOSES: [&str; 7] =
+    ["marketing", "marketing.email", "marketing.sms", "sale", "sharing", "profiling", "service"];
 
 fn unchanged_settings(request_id: RequestId, namespace: Namespace) -> ConfigureNamespace {
     ConfigureNamespace {
@@ -37,11 +30,7 @@ impl Script {
     }
 
     pub fn purposes(&self) -> Vec<PurposeName> {
-        let mut purposes = vec![if self.one_in(9) {
-            name("*")
-        } else {
-            self.purpose()
-        }];
+        let mut purposes = vec![if self.one_in(9) { name("*") } else { self.purpose() }];
         purposes.extend(self.one_in(4).then(|| self.purpose()));
         purposes.dedup();
         purposes
@@ -49,11 +38,7 @@ impl Script {
 
     pub fn schema_version(&self) -> u32 {
         let current = self.state.registry().schema_version();
-        if self.one_in(25) {
-            self.pick(&[0, 1, current - 1, current + 1])
-        } else {
-            current
-        }
+        if self.one_in(25) { self.pick(&[0, 1, current - 1, current + 1]) } else { current }
     }
 
     /// Returns a purpose's definition with one field changed, and sometimes others cleared.
@@ -85,10 +70,7 @@ impl Script {
     }
 
     pub fn put(&mut self, purpose: Purpose) {
-        self.send(Body::PutPurpose(PutPurpose {
-            request_id: self.request_id(),
-            purpose,
-        }));
+        self.send(Body::PutPurpose(PutPurpose { request_id: self.request_id(), purpose }));
     }
 
     pub fn put_purpose(&mut self) {
@@ -97,9 +79,7 @@ impl Script {
 
     pub fn date_purposes(&mut self) {
         let purposes = (0..3).map(|_| (self.purpose(), self.below(self.state.revision() + 2)));
-        self.send(Body::DatePurposes(DatePurposes {
-            purposes: purposes.collect(),
-        }));
+        self.send(Body::DatePurposes(DatePurposes { purposes: purposes.collect() }));
     }
 
     pub fn rename_purpose(&mut self) {
@@ -120,11 +100,7 @@ impl Script {
         self.put(purpose("sale.trial"));
         self.send(Body::RemovePurpose(RemovePurpose {
             request_id: self.request_id(),
-            purpose: if self.one_in(3) {
-                self.purpose()
-            } else {
-                name("sale.trial")
-            },
+            purpose: if self.one_in(3) { self.purpose() } else { name("sale.trial") },
         }));
     }
 
@@ -149,10 +125,7 @@ impl Script {
 
     /// Gives each brand without a parent the parent `default`.
     pub fn attach_brands(&mut self) {
-        for brand in NAMESPACES[1..3]
-            .iter()
-            .map(|text| Namespace::parse(text).unwrap())
-        {
+        for brand in NAMESPACES[1..3].iter().map(|text| Namespace::parse(text).unwrap()) {
             if self.level >= 3 && self.state.parent(&brand).is_none() {
                 self.send(Body::ConfigureNamespace(ConfigureNamespace {
                     parent: Some(Parent(Some(Namespace::default_namespace()))),
@@ -174,9 +147,7 @@ impl Script {
             0..3 if self.level >= 3 => {
                 let types = ["email", "account", "phone", "device"].into_iter();
                 let types = types.take(self.pick(&[2, 3, 3, 4, 4, 4]));
-                new.linked_types = types
-                    .map(|text| IdentifierType::parse(text).unwrap())
-                    .collect();
+                new.linked_types = types.map(|text| IdentifierType::parse(text).unwrap()).collect();
             }
             3 if self.level >= 3 => new.ask_again_after_days = Some(self.pick(&[0, 1, 365])),
             4 if self.level >= 4 => new.phone_country = Some(self.region()),
@@ -198,10 +169,7 @@ impl Script {
     }
 
     fn floor(&self, version: u32) -> SchemaFloor {
-        SchemaFloor {
-            purpose: self.one_in(2).then(|| name("marketing.email")),
-            version,
-        }
+        SchemaFloor { purpose: self.one_in(2).then(|| name("marketing.email")), version }
     }
 
     pub fn set_schema_floor(&mut self) {
@@ -277,11 +245,7 @@ impl Script {
                 max_minutes: self.pick(&[None, Some(30), Some(60)]),
                 credential: Some(Credential([if self.one_in(25) { 1 } else { 2 }; 16])),
             };
-            let principal = if self.one_in(25) {
-                "proposer"
-            } else {
-                "approver"
-            };
+            let principal = if self.one_in(25) { "proposer" } else { "approver" };
             self.send_as(principal, Body::Approve(approve));
         }
     }
@@ -310,11 +274,7 @@ impl Script {
     pub fn withdraw(&mut self) {
         self.propose();
         if let Some((change_id, kind)) = self.proposal(3) {
-            self.send(Body::Withdraw(Withdraw {
-                request_id: self.request_id(),
-                change_id,
-                kind,
-            }));
+            self.send(Body::Withdraw(Withdraw { request_id: self.request_id(), change_id, kind }));
         }
     }
 }

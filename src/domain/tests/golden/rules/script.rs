@@ -58,8 +58,7 @@ impl Script {
     /// Returns a number below `end`, from the high bits of a linear congruential generator.
     pub fn below(&self, end: u64) -> u64 {
         let next = self.random.get().wrapping_mul(6_364_136_223_846_793_005);
-        self.random
-            .set(next.wrapping_add(1_442_695_040_888_963_407));
+        self.random.set(next.wrapping_add(1_442_695_040_888_963_407));
         ((self.random.get() >> 32) * end) >> 32
     }
 
@@ -92,11 +91,7 @@ impl Script {
     }
 
     pub fn request_id(&self) -> RequestId {
-        let at = if self.one_in(10) {
-            self.stated_time().0
-        } else {
-            self.now
-        };
+        let at = if self.one_in(10) { self.stated_time().0 } else { self.now };
         request_id(at, self.random.get())
     }
 
@@ -115,9 +110,7 @@ impl Script {
 
     pub fn play(&mut self, steps: u64) {
         let kinds = KINDS.iter().filter(|kind| kind.level <= self.level);
-        let kinds: Vec<_> = kinds
-            .flat_map(|kind| iter::repeat_n(kind, kind.weight))
-            .collect();
+        let kinds: Vec<_> = kinds.flat_map(|kind| iter::repeat_n(kind, kind.weight)).collect();
         for _ in 0..steps {
             self.step(self.pick(&kinds));
         }
@@ -187,11 +180,7 @@ impl Script {
     /// Builds a command whose time and event ID are not assigned yet.
     fn command(&self, principal: &str, body: Body) -> Command {
         let needed = body.required_feature().map_or(1, Feature::level);
-        assert!(
-            needed <= self.level,
-            "no leader accepts {body:?} at level {}",
-            self.level
-        );
+        assert!(needed <= self.level, "no leader accepts {body:?} at level {}", self.level);
         let namespace = body.subject_namespace().filter(|_| self.level >= 13);
         let digest = namespace.map(|namespace| self.state.token_settings(namespace).digest());
         let principal = Principal::parse(principal).unwrap();
@@ -220,9 +209,7 @@ impl Script {
         self.transcript.decisions(&verdicts);
         self.transcript.command(command, &applied);
         self.history.times.push(at);
-        self.history
-            .events
-            .extend(applied.events.into_iter().map(|(event, _)| event));
+        self.history.events.extend(applied.events.into_iter().map(|(event, _)| event));
         if self.transcript.is_checkpoint_due() {
             self.checkpoint();
         }
@@ -243,15 +230,10 @@ impl Script {
 /// Returns whether a command was accepted and did more than a no-op at the same time would have.
 fn has_effect(mut before: State, command: &Command, applied: &Applied, after: &State) -> bool {
     let body = Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 1 });
-    let no_op = before.apply(&Command {
-        body,
-        ..command.clone()
-    });
+    let no_op = before.apply(&Command { body, ..command.clone() });
     let count = |applied: &Applied| {
         let kinds = applied.events.iter().map(|(event, _)| event.kind);
-        kinds
-            .filter(|kind| !matches!(kind, EventKind::Anomaly | EventKind::Repeated))
-            .count()
+        kinds.filter(|kind| !matches!(kind, EventKind::Anomaly | EventKind::Repeated)).count()
     };
     applied.reply.is_ok()
         && match command.body {

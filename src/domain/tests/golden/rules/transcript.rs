@@ -10,14 +10,7 @@ use refrain_sha256::Sha256;
 
 use crate::*;
 
-const COLUMNS: [&str; 6] = [
-    "commands",
-    "replies",
-    "events",
-    "decisions",
-    "state hash",
-    "snapshot",
-];
+const COLUMNS: [&str; 6] = ["commands", "replies", "events", "decisions", "state hash", "snapshot"];
 const COMMANDS_PER_LINE: usize = 20;
 
 pub struct Transcript {
@@ -83,9 +76,7 @@ impl Transcript {
 
     /// Adds a snapshot, which also covers the tables that the state hash excludes.
     pub fn snapshot(&mut self, state: &State) {
-        state
-            .chunks()
-            .for_each(|chunk| self.add("snapshot", &chunk));
+        state.chunks().for_each(|chunk| self.add("snapshot", &chunk));
     }
 
     pub fn is_checkpoint_due(&self) -> bool {
@@ -123,13 +114,8 @@ impl Transcript {
         let mut fields = golden.split(' ').skip(1);
         let columns = COLUMNS.iter().zip(digests);
         let columns = columns.filter(|(_, digest)| fields.next() != Some(digest.as_str()));
-        let columns = columns
-            .map(|(name, _)| *name)
-            .collect::<Vec<_>>()
-            .join(", ");
-        let mut bytes = hex::decode(fields.next().unwrap_or(""))
-            .unwrap()
-            .into_iter();
+        let columns = columns.map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+        let mut bytes = hex::decode(fields.next().unwrap_or("")).unwrap().into_iter();
         let mut commands = (self.commands + 1..).zip(&self.unchecked);
         match commands.find(|(_, (byte, ..))| bytes.next() != Some(*byte)) {
             Some((number, (_, command, reply))) => {
@@ -142,11 +128,7 @@ impl Transcript {
     /// Asserts that the run reached the end of the golden file, and saves any new lines.
     pub fn finish(self) {
         let path = self.path.display();
-        assert_eq!(
-            self.checkpoints,
-            self.lines.len(),
-            "the script is shorter than {path}"
-        );
+        assert_eq!(self.checkpoints, self.lines.len(), "the script is shorter than {path}");
         if may_append() {
             fs::write(&self.path, self.lines.join("\n") + "\n").unwrap();
         }
@@ -157,10 +139,9 @@ impl Transcript {
 fn reply_bytes(mut reply: Reply) -> bytes::Bytes {
     let rejections = match &mut reply {
         Err(refusal) | Ok(CommandOutcome::OptOuts { refusal, .. }) => vec![refusal],
-        Ok(CommandOutcome::Import { refusals, .. }) => refusals
-            .iter_mut()
-            .map(|(_, rejection)| rejection)
-            .collect(),
+        Ok(CommandOutcome::Import { refusals, .. }) => {
+            refusals.iter_mut().map(|(_, rejection)| rejection).collect()
+        }
         Ok(_) => Vec::new(),
     };
     for rejection in rejections {
@@ -188,11 +169,7 @@ fn verdict_bytes(verdict: &Verdict) -> Vec<u8> {
         &verdict.revision.to_be_bytes(),
         &verdict.evaluated_at.0.to_be_bytes(),
         &verdict.holds_until.map_or(0, |at| at.0).to_be_bytes(),
-        verdict
-            .refused_part
-            .as_ref()
-            .map_or("", PurposeName::as_str)
-            .as_bytes(),
+        verdict.refused_part.as_ref().map_or("", PurposeName::as_str).as_bytes(),
     ];
     parts.concat()
 }

@@ -77,18 +77,10 @@ impl Cluster {
             harness.add_namespace(namespace(space).as_str()).unwrap();
         }
         let regions = vec![(Region::parse("EU").unwrap(), true)];
-        harness
-            .put(Purpose {
-                regions,
-                ..purpose("marketing.sms")
-            })
-            .unwrap();
+        harness.put(Purpose { regions, ..purpose("marketing.sms") }).unwrap();
         harness.now = BEGIN;
-        let mut cluster = Self {
-            harness,
-            imports: Vec::new(),
-            evidence: evidence("ticked the box"),
-        };
+        let mut cluster =
+            Self { harness, imports: Vec::new(), evidence: evidence("ticked the box") };
         for (space, parent) in SPACES.into_iter().zip(["-", "company", "-"]) {
             cluster.set_parent(space, parent).unwrap();
         }
@@ -111,16 +103,12 @@ impl Cluster {
     }
 
     pub fn decide(&self, query: &Query) -> Verdict {
-        self.harness
-            .state
-            .decide(&query.at(self.harness.now))
-            .unwrap()
+        self.harness.state.decide(&query.at(self.harness.now)).unwrap()
     }
 
     pub fn raise_level(&mut self) {
         let level = FEATURE_LEVEL;
-        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }))
-            .unwrap();
+        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level })).unwrap();
     }
 
     fn inherits(&self) -> bool {
@@ -174,16 +162,13 @@ impl Cluster {
     fn tokens(&self, space: Space, ids: &[Id], action: Action) -> Vec<SubjectToken> {
         let may_link = self.inherits() && ids.len() > 1 && !matches!(action, Action::Erase { .. });
         let with_suffix = |id: &Id| SubjectToken {
-            suffix: self
-                .digits(space, &[*id])
-                .filter(|_| may_link)
-                .map(|digits| {
-                    Box::new(crate::token::Suffix {
-                        calling_code: 1,
-                        token: digits.token.bytes,
-                        above: digits.above.map(|[_, _, bytes @ ..]| bytes),
-                    })
-                }),
+            suffix: self.digits(space, &[*id]).filter(|_| may_link).map(|digits| {
+                Box::new(crate::token::Suffix {
+                    calling_code: 1,
+                    token: digits.token.bytes,
+                    above: digits.above.map(|[_, _, bytes @ ..]| bytes),
+                })
+            }),
             ..self.extended(space, *id)
         };
         ids.iter().map(with_suffix).collect()
@@ -202,12 +187,8 @@ impl Cluster {
                 ids.iter().map(|id| token(space, *id)).collect()
             }
         };
-        let spaces = SPACES
-            .into_iter()
-            .filter(|space| is_wanted(&namespace(*space)));
-        spaces
-            .map(|space| (namespace(space), tokens(space)))
-            .collect()
+        let spaces = SPACES.into_iter().filter(|space| is_wanted(&namespace(*space)));
+        spaces.map(|space| (namespace(space), tokens(space))).collect()
     }
 
     fn act(
@@ -251,11 +232,7 @@ impl Cluster {
                 region: terms.region.map(region_code),
                 valid_for_days: terms.valid_for_a_day.into(),
                 expressed_at: time(terms.expressed),
-                tokens: tokens
-                    .iter()
-                    .cloned()
-                    .chain(self.digits(space, ids))
-                    .collect(),
+                tokens: tokens.iter().cloned().chain(self.digits(space, ids)).collect(),
                 ..opt_in(purpose)
             }),
             Action::AskToConfirm(purpose) => Body::SetPreference(SetPreference {
@@ -267,12 +244,9 @@ impl Cluster {
                 list: Some(list_name(list)),
                 ..opt_in(purpose)
             }),
-            Action::Link => Body::LinkIdentifiers(LinkIdentifiers {
-                request_id,
-                namespace,
-                tokens,
-                children,
-            }),
+            Action::Link => {
+                Body::LinkIdentifiers(LinkIdentifiers { request_id, namespace, tokens, children })
+            }
             Action::Signal => Body::ReportSignal(ReportSignal {
                 request_id,
                 namespace,
@@ -283,10 +257,7 @@ impl Cluster {
                 children,
                 opaque_key: None,
             }),
-            Action::Unlink {
-                keep_opt_outs,
-                together,
-            } => {
+            Action::Unlink { keep_opt_outs, together } => {
                 return self.approve(ProposedChange::Unlink(Unlink {
                     namespace,
                     tokens: ids.iter().map(|id| token(space, *id)).collect(),
@@ -295,10 +266,8 @@ impl Cluster {
                 }));
             }
             Action::Import(list, purpose, ago) => {
-                self.imports.push(UndoImport {
-                    namespace: namespace.clone(),
-                    import_id: request_id,
-                });
+                self.imports
+                    .push(UndoImport { namespace: namespace.clone(), import_id: request_id });
                 Body::ImportChunk(ImportChunk {
                     import_id: request_id,
                     namespace,
@@ -317,9 +286,8 @@ impl Cluster {
                 })
             }
             Action::Erase { linked, related } => Body::ErasePerson(ErasePerson {
-                related: self.tokens_in(ids, action, |other| {
-                    related && self.are_related(&namespace, other)
-                }),
+                related: self
+                    .tokens_in(ids, action, |other| related && self.are_related(&namespace, other)),
                 children: if related { Vec::new() } else { children },
                 namespace,
                 tokens,
@@ -333,10 +301,7 @@ impl Cluster {
 
     fn are_related(&self, one: &Namespace, other: &Namespace) -> bool {
         let root = |name: &Namespace| {
-            self.harness
-                .state
-                .parent(name)
-                .map_or(name.clone(), |(_, parent)| parent)
+            self.harness.state.parent(name).map_or(name.clone(), |(_, parent)| parent)
         };
         one != other && root(one) == root(other)
     }
@@ -394,19 +359,10 @@ impl Cluster {
                 event.revision > after
                     && event.follows.is_none()
                     && event.namespace.as_ref() == Some(&namespace)
-                    && event
-                        .list
-                        .as_ref()
-                        .is_some_and(|source| source.name == list)
+                    && event.list.as_ref().is_some_and(|source| source.name == list)
             });
             let tokens = rows.flat_map(Event::named_tokens).cloned().collect();
-            self.send(Body::CleanUpUndone(CleanUpUndone {
-                namespace,
-                list,
-                tokens,
-                after,
-                to,
-            }))?;
+            self.send(Body::CleanUpUndone(CleanUpUndone { namespace, list, tokens, after, to }))?;
         }
         Ok(())
     }

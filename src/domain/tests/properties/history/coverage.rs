@@ -127,8 +127,7 @@ impl Coverage {
     }
 
     pub fn note(&mut self, effect: &Effect) {
-        self.missing_reasons
-            .retain(|reason| *reason != effect.after);
+        self.missing_reasons.retain(|reason| *reason != effect.after);
         if effect.before != effect.after
             && let Some(feature) = effect.feature()
         {

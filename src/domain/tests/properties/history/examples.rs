@@ -11,27 +11,11 @@ use super::steps::Step::{Attach, ByToken, ByValue, Detach, Undo, Wait};
 use super::steps::{Action, Ago, Check, Id, Space, Step, Terms};
 use crate::Reason::{self, DefaultAllow, OptedIn, OptedOut};
 
-const PLAIN: Terms = Terms {
-    expressed: None,
-    valid_for_a_day: false,
-    region: None,
-};
-const ERASE: Action = Erase {
-    linked: false,
-    related: false,
-};
-const UNLINK: Action = Unlink {
-    keep_opt_outs: false,
-    together: false,
-};
-const EXPIRING: Terms = Terms {
-    valid_for_a_day: true,
-    ..PLAIN
-};
-const BACKDATED: Terms = Terms {
-    expressed: Some(Ago(2)),
-    ..PLAIN
-};
+const PLAIN: Terms = Terms { expressed: None, valid_for_a_day: false, region: None };
+const ERASE: Action = Erase { linked: false, related: false };
+const UNLINK: Action = Unlink { keep_opt_outs: false, together: false };
+const EXPIRING: Terms = Terms { valid_for_a_day: true, ..PLAIN };
+const BACKDATED: Terms = Terms { expressed: Some(Ago(2)), ..PLAIN };
 
 /// Returns the expected reason for `Mail` after each history.
 #[rustfmt::skip]
@@ -196,12 +180,7 @@ fn examples_have_expected_reasons() {
         for step in &history {
             cluster.apply(step).unwrap();
         }
-        let query = cluster.query(&Check {
-            space,
-            ids: vec![id],
-            purpose: Mail,
-            region: None,
-        });
+        let query = cluster.query(&Check { space, ids: vec![id], purpose: Mail, region: None });
         assert_eq!(cluster.decide(&query).reason, expected, "{history:?}");
         let compared = super::compare(start.clone(), &history, &mut Coverage::new());
         assert_eq!(compared, Ok(()), "{history:?}");

@@ -35,12 +35,7 @@ fn checks(history: &[Step]) -> Vec<Check> {
     let mut checks = Vec::new();
     for space in SPACES {
         let mut add = |ids: &[_], purpose, region| {
-            checks.push(Check {
-                space,
-                ids: ids.to_vec(),
-                purpose,
-                region,
-            });
+            checks.push(Check { space, ids: ids.to_vec(), purpose, region });
         };
         for one in named.chunks(1) {
             add(one, Purpose::Marketing, None);
@@ -76,9 +71,7 @@ fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> R
     let subjects = checks.chunk_by(|one, next| one.space == next.space && one.ids == next.ids);
     let subjects = subjects.map(|checks| {
         let views = model.views(&checks[0]);
-        let answers = checks
-            .iter()
-            .map(|check| (check, None, model::reasons(&views, check)[0]));
+        let answers = checks.iter().map(|check| (check, None, model::reasons(&views, check)[0]));
         (answers.collect::<Vec<_>>(), views)
     });
     let mut subjects: Vec<_> = subjects.collect();
@@ -90,9 +83,7 @@ fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> R
             coverage.compared_steps += 1;
             let (actual, expected) = (cluster.apply(step), model.apply(step));
             if actual != expected {
-                return Err(format!(
-                    "{step:?} returns {actual:?} instead of {expected:?}"
-                ));
+                return Err(format!("{step:?} returns {actual:?} instead of {expected:?}"));
             }
         }
         for (index, (answers, views)) in subjects.iter_mut().enumerate() {
@@ -115,12 +106,7 @@ fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> R
                     ));
                 }
                 let before = std::mem::replace(answer, after);
-                coverage.note(&Effect {
-                    step,
-                    check,
-                    before,
-                    after,
-                });
+                coverage.note(&Effect { step, check, before, after });
             }
         }
     }
@@ -149,10 +135,7 @@ fn assert_all(seeds: Range<u64>, mut property: impl FnMut(&[Step]) -> Result<(),
             }
         }
         let steps: Vec<_> = history.iter().map(|step| format!("{step:?}")).collect();
-        println!(
-            "history {seed}: {difference}, after:\n{}\n",
-            steps.join("\n")
-        );
+        println!("history {seed}: {difference}, after:\n{}\n", steps.join("\n"));
         failures += 1;
         if failures == 20 {
             break;
@@ -167,13 +150,8 @@ fn decisions_match_model() {
     let (mut coverage, mut next) = (Coverage::new(), seeds.clone());
     // Some seeds need additional histories for a rare feature.
     while !coverage.is_sufficient() {
-        assert!(
-            next.start < seeds.end + 2000,
-            "the histories cover too little: {coverage:?}"
-        );
-        assert_all(next.clone(), |history| {
-            compare(start.clone(), history, &mut coverage)
-        });
+        assert!(next.start < seeds.end + 2000, "the histories cover too little: {coverage:?}");
+        assert_all(next.clone(), |history| compare(start.clone(), history, &mut coverage));
         next = next.end..next.end + 20;
     }
     println!("{} histories: {coverage:?}", next.start - seeds.start);

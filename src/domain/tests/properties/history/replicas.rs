@@ -12,14 +12,10 @@ use crate::{fixtures::*, *};
 fn replicas_agree(mut cluster: Cluster, history: &[Step]) -> Result<(), String> {
     let (mut change_log, mut index) = (ChangeLog::default(), 1);
     let mut follower = gates::register(&mut cluster.harness, &mut change_log);
-    let subscriptions = SPACES.map(|space| Subscription {
-        namespaces: vec![namespace(space)],
-        purposes: names(&["*"]),
-    });
+    let subscriptions = SPACES
+        .map(|space| Subscription { namespaces: vec![namespace(space)], purposes: names(&["*"]) });
     let join = |state: &State, change_log: &ChangeLog| {
-        subscriptions
-            .each_ref()
-            .map(|one| gates::snapshot(state, change_log, one, 10_000))
+        subscriptions.each_ref().map(|one| gates::snapshot(state, change_log, one, 10_000))
     };
     let mut early_gates = join(&follower, &change_log);
     for (number, step) in history.iter().enumerate() {
@@ -42,38 +38,27 @@ fn replicas_agree(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
         }
     }
     let late_gates = join(&follower, &change_log);
-    let StateHarness {
-        state, events, now, ..
-    } = &cluster.harness;
+    let StateHarness { state, events, now, .. } = &cluster.harness;
     let mut backup = State::default();
     for event in events {
         let event =
             Event::decode(&event.encode()).map_err(|error| format!("{error}: {event:?}"))?;
-        backup
-            .fold_from_backup(&event)
-            .map_err(|error| format!("{error}: {event:?}"))?;
+        backup.fold_from_backup(&event).map_err(|error| format!("{error}: {event:?}"))?;
     }
-    let copies = [
-        ("backup", backup),
-        ("snapshot", restored(state)),
-        ("restarted node", follower),
-    ];
+    let copies = [("backup", backup), ("snapshot", restored(state)), ("restarted node", follower)];
     if let Some((name, _)) = copies.iter().find(|(_, copy)| copy.hash() != state.hash()) {
         return Err(format!("the {name} has another hash"));
     }
     for check in checks(history) {
         let query = cluster.query(&check);
         let (expected, query) = (cluster.decide(&query).reason, query.at(*now));
-        let copies = copies
-            .iter()
-            .map(|(name, copy)| (*name, copy.decide(&query).unwrap()));
+        let copies = copies.iter().map(|(name, copy)| (*name, copy.decide(&query).unwrap()));
         // A gate leaves a check to a node if it depends on the time.
         let gates = [("early gate", &early_gates), ("late gate", &late_gates)].into_iter();
         let gates =
             gates.filter_map(|(name, all)| Some((name, all[check.space as usize].decide(&query)?)));
-        if let Some((name, Verdict { reason, .. })) = copies
-            .chain(gates)
-            .find(|(_, verdict)| verdict.reason != expected)
+        if let Some((name, Verdict { reason, .. })) =
+            copies.chain(gates).find(|(_, verdict)| verdict.reason != expected)
         {
             return Err(format!(
                 "the {name} returns {reason:?} instead of {expected:?} for {check:?}"
@@ -98,16 +83,10 @@ fn gates_backups_and_snapshots_match_upgraded_node() {
 #[test]
 fn backup_matches_node_after_erasure_of_repeated_opt_out() {
     let opt_out = Action::OptOut(steps::Purpose::All, None);
-    let erase = Action::Erase {
-        linked: false,
-        related: false,
-    };
+    let erase = Action::Erase { linked: false, related: false };
     let history =
         [opt_out, opt_out, erase].map(|action| Step::ByValue(Space::Shop, vec![Id::Email], action));
-    assert_eq!(
-        replicas_agree(Cluster::at_level(FEATURE_LEVEL), &history),
-        Ok(())
-    );
+    assert_eq!(replicas_agree(Cluster::at_level(FEATURE_LEVEL), &history), Ok(()));
 }
 
 /// The purposes that the watcher tracks. Both are allowed by default.
@@ -119,19 +98,12 @@ struct Watcher(BTreeMap<(Option<Namespace>, Token, steps::Purpose), Option<Decis
 
 impl Watcher {
     fn replay(&mut self, event: &Event) {
-        if !matches!(
-            event.kind,
-            EventKind::OptOut | EventKind::OptIn | EventKind::Released
-        ) {
+        if !matches!(event.kind, EventKind::OptOut | EventKind::OptIn | EventKind::Released) {
             return;
         }
         for purpose in WATCHED {
             let name = purpose_name(purpose);
-            if !event
-                .purposes
-                .iter()
-                .any(|own| name.is_within(own) || own.is_within(&name))
-            {
+            if !event.purposes.iter().any(|own| name.is_within(own) || own.is_within(&name)) {
                 continue;
             }
             let listed = event.decisions.iter().find(|(own, _)| *own == name);
@@ -147,21 +119,15 @@ impl Watcher {
                     })
                 };
             for subject in event.subjects() {
-                self.0
-                    .insert((event.namespace.clone(), subject.token, purpose), decision);
+                self.0.insert((event.namespace.clone(), subject.token, purpose), decision);
             }
         }
     }
 
     /// Looks up the first part of an extended token, and then the second.
     fn decision(&self, space: Space, id: Id, purpose: steps::Purpose) -> Option<Decision> {
-        let get = |part| {
-            self.0
-                .get(&(Some(namespace(space)), token(part, id).token, purpose))
-        };
-        *get(space)
-            .or_else(|| get(Space::Company))
-            .unwrap_or(&Some(Decision::Allow))
+        let get = |part| self.0.get(&(Some(namespace(space)), token(part, id).token, purpose));
+        *get(space).or_else(|| get(Space::Company)).unwrap_or(&Some(Decision::Allow))
     }
 }
 
@@ -199,9 +165,7 @@ fn watcher_agrees(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
             if let Some(decision) = watcher.decision(check.space, check.ids[0], check.purpose)
                 && decision != cluster.decide(&cluster.query(check)).decision
             {
-                return Err(format!(
-                    "only the watcher returns {decision:?} for {check:?}"
-                ));
+                return Err(format!("only the watcher returns {decision:?} for {check:?}"));
             }
         }
     }
@@ -211,7 +175,5 @@ fn watcher_agrees(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
 #[test]
 fn replaying_watcher_matches_node() {
     let start = Cluster::at_level(FEATURE_LEVEL);
-    assert_all(seeds(1280), |history| {
-        watcher_agrees(start.clone(), history)
-    });
+    assert_all(seeds(1280), |history| watcher_agrees(start.clone(), history));
 }

@@ -31,14 +31,7 @@ pub enum Id {
     Digits,
 }
 
-pub const IDS: [Id; 6] = [
-    Id::Email,
-    Id::Account,
-    Id::Phone,
-    Id::WorkEmail,
-    Id::Device,
-    Id::Digits,
-];
+pub const IDS: [Id; 6] = [Id::Email, Id::Account, Id::Phone, Id::WorkEmail, Id::Device, Id::Digits];
 
 impl Id {
     pub fn is_linkable(self) -> bool {
@@ -64,10 +57,7 @@ impl Purpose {
     /// Returns whether `other` is this purpose or one of its descendants.
     pub fn covers(self, other: Self) -> bool {
         self == other
-            || matches!(
-                (self, other),
-                (Self::All, _) | (Self::Marketing, Self::Mail | Self::Sms)
-            )
+            || matches!((self, other), (Self::All, _) | (Self::Marketing, Self::Mail | Self::Sms))
     }
 }
 
@@ -169,10 +159,7 @@ pub fn history(seed: u64) -> Vec<Step> {
         ids,
         rng,
     };
-    let sibling = generator
-        .rng
-        .random_bool(0.3)
-        .then_some(Step::Attach(Space::Shop));
+    let sibling = generator.rng.random_bool(0.3).then_some(Step::Attach(Space::Shop));
     let steps = (0..generator.rng.random_range(8..32)).map(|_| generator.step());
     sibling.into_iter().chain(steps).collect()
 }
@@ -231,27 +218,14 @@ impl Generator {
     fn action(&mut self) -> Action {
         let rng = &mut self.rng;
         let purpose = *self.purposes.choose(rng).unwrap();
-        let region = [Region::Germany, Region::Texas]
-            .get(rng.random_range(0..8))
-            .copied();
-        let ago = [1, 2, 4, 9, 30]
-            .get(rng.random_range(0..16))
-            .copied()
-            .map(Ago);
-        let list = if rng.random_bool(0.75) {
-            List::Crm
-        } else {
-            List::Complaints
-        };
+        let region = [Region::Germany, Region::Texas].get(rng.random_range(0..8)).copied();
+        let ago = [1, 2, 4, 9, 30].get(rng.random_range(0..16)).copied().map(Ago);
+        let list = if rng.random_bool(0.75) { List::Crm } else { List::Complaints };
         match rng.random_range(0..48) {
             0..8 => Action::OptOut(purpose, region),
             8..20 => Action::OptIn(
                 purpose,
-                Terms {
-                    expressed: ago,
-                    valid_for_a_day: rng.random_bool(0.3),
-                    region,
-                },
+                Terms { expressed: ago, valid_for_a_day: rng.random_bool(0.3), region },
             ),
             20..22 => Action::AskToConfirm(purpose),
             22..24 => Action::Signal,
@@ -264,10 +238,7 @@ impl Generator {
             42 => Action::Append(list, purpose, ago),
             43 => Action::AppendIfNew(list, purpose, ago),
             44..46 => Action::LeaveList(list, purpose),
-            _ => Action::Erase {
-                linked: rng.random(),
-                related: rng.random(),
-            },
+            _ => Action::Erase { linked: rng.random(), related: rng.random() },
         }
     }
 }

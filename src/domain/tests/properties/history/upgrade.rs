@@ -11,12 +11,7 @@ fn only_restricts(step: &Step) -> bool {
     };
     !matches!(
         action,
-        Action::OptIn(..)
-            | Action::LeaveList(..)
-            | Action::Unlink {
-                keep_opt_outs: false,
-                ..
-            }
+        Action::OptIn(..) | Action::LeaveList(..) | Action::Unlink { keep_opt_outs: false, .. }
     )
 }
 
@@ -25,9 +20,7 @@ fn keeps_denials(mut cluster: Cluster, earlier: &[Step], later: &[Step]) -> Resu
     for step in earlier {
         let _ = cluster.apply(step);
     }
-    let checks = checks(earlier)
-        .into_iter()
-        .map(|check| (cluster.query(&check), check, false));
+    let checks = checks(earlier).into_iter().map(|check| (cluster.query(&check), check, false));
     let mut checks: Vec<_> = checks.collect();
     let mut verify = |cluster: &Cluster, cause: &str| {
         for (query, check, was_denied) in &mut checks {
@@ -44,13 +37,10 @@ fn keeps_denials(mut cluster: Cluster, earlier: &[Step], later: &[Step]) -> Resu
     verify(&cluster, "nothing")?;
     cluster.raise_level();
     verify(&cluster, "the raise")?;
-    later
-        .iter()
-        .filter(|step| only_restricts(step))
-        .try_for_each(|step| {
-            let _ = cluster.apply(step);
-            verify(&cluster, &format!("{step:?}"))
-        })
+    later.iter().filter(|step| only_restricts(step)).try_for_each(|step| {
+        let _ = cluster.apply(step);
+        verify(&cluster, &format!("{step:?}"))
+    })
 }
 
 #[test]

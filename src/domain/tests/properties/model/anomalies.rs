@@ -30,10 +30,7 @@ struct ImportSize {
 
 impl AnomalyTracker {
     pub(super) fn new() -> Self {
-        Self {
-            settings: DEFAULT_ANOMALY_SETTINGS,
-            ..Self::default()
-        }
+        Self { settings: DEFAULT_ANOMALY_SETTINGS, ..Self::default() }
     }
 }
 
@@ -53,9 +50,7 @@ impl Model {
         let found = recent >= threshold as usize;
         if found {
             self.anomalies.seen.retain(|entry| !same_key(entry));
-            self.anomalies
-                .cooldowns
-                .push((kind, key.to_owned(), now + window));
+            self.anomalies.cooldowns.push((kind, key.to_owned(), now + window));
             self.revision += 1;
         }
         found
@@ -115,12 +110,7 @@ impl Model {
             {
                 flapping = 1;
             }
-            if self.threshold(
-                AnomalyKind::ManyChanges,
-                &key,
-                window,
-                settings.subject_changes,
-            ) {
+            if self.threshold(AnomalyKind::ManyChanges, &key, window, settings.subject_changes) {
                 many = 1;
             }
             // All tokens in a write belong to one subject, so each kind of anomaly produces at most
@@ -129,12 +119,7 @@ impl Model {
         }
         self.revision += flapping + many;
         let (window, reaches_threshold) = (settings.caller_window_s, settings.caller_changes);
-        self.threshold(
-            AnomalyKind::Burst,
-            principal.as_str(),
-            window,
-            reaches_threshold,
-        );
+        self.threshold(AnomalyKind::Burst, principal.as_str(), window, reaches_threshold);
     }
 
     pub(super) fn count_repeat(&mut self, (principal, mut body): (Principal, Body)) {
@@ -145,19 +130,13 @@ impl Model {
             _ => {}
         }
         let key = format!("{principal} {body:?}");
-        let (window, reaches_threshold) = (
-            self.anomalies.settings.repeat_window_s,
-            self.anomalies.settings.repeats,
-        );
+        let (window, reaches_threshold) =
+            (self.anomalies.settings.repeat_window_s, self.anomalies.settings.repeats);
         self.threshold(AnomalyKind::Repeated, &key, window, reaches_threshold);
     }
 
     fn exceeds_import_factor(&self, more: u64, fewer: u64) -> bool {
-        let AnomalySettings {
-            import_factor,
-            import_rows,
-            ..
-        } = self.anomalies.settings;
+        let AnomalySettings { import_factor, import_rows, .. } = self.anomalies.settings;
         import_factor > 0
             && more >= u64::from(import_rows)
             && more >= fewer * u64::from(import_factor)
@@ -179,11 +158,7 @@ impl Model {
                 key,
                 rows,
                 before: last.and_then(|import| {
-                    if import.id == chunk.import_id {
-                        import.before
-                    } else {
-                        Some(import.rows)
-                    }
+                    if import.id == chunk.import_id { import.before } else { Some(import.rows) }
                 }),
                 at: 0,
                 reported: false,
@@ -192,16 +167,12 @@ impl Model {
         size.rows = size.rows.max(rows);
         size.at = self.log_time;
         if !size.reported
-            && size
-                .before
-                .is_some_and(|before| self.exceeds_import_factor(size.rows, before))
+            && size.before.is_some_and(|before| self.exceeds_import_factor(size.rows, before))
         {
             size.reported = true;
             self.revision += 1;
         }
-        self.anomalies
-            .running
-            .retain(|import| import.id != chunk.import_id);
+        self.anomalies.running.retain(|import| import.id != chunk.import_id);
         self.anomalies.running.push(size);
     }
 
@@ -218,9 +189,7 @@ impl Model {
         for size in over {
             self.anomalies.running.retain(|import| import.id != size.id);
             if !size.reported
-                && size
-                    .before
-                    .is_some_and(|before| self.exceeds_import_factor(before, size.rows))
+                && size.before.is_some_and(|before| self.exceeds_import_factor(before, size.rows))
             {
                 self.revision += 1;
             }

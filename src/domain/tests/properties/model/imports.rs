@@ -9,11 +9,7 @@ impl Model {
         if chunk.rows.is_empty() {
             return Err("IMPORT_ROWS_REQUIRED");
         }
-        let known = self
-            .imports
-            .iter()
-            .find(|(id, _)| *id == chunk.import_id)
-            .map(|(_, row)| *row);
+        let known = self.imports.iter().find(|(id, _)| *id == chunk.import_id).map(|(_, row)| *row);
         let smallest = self.imports.iter().map(|(id, _)| *id).min();
         let full = self.imports.len() == IMPORTS;
         let next = match known {
@@ -33,9 +29,7 @@ impl Model {
             let number = chunk.first_row + at as u64;
             match row {
                 ImportRow::Refused => {}
-                ImportRow::OptOut {
-                    tokens, purposes, ..
-                } if number < next => {
+                ImportRow::OptOut { tokens, purposes, .. } if number < next => {
                     let fits = Self::check_lists(tokens, purposes)
                         .and_then(|()| self.check_purposes(purposes));
                     match fits {
@@ -43,9 +37,7 @@ impl Model {
                         Err(reason) => refusals.push((number, reason)),
                     }
                 }
-                ImportRow::OptOut {
-                    tokens, purposes, ..
-                } => {
+                ImportRow::OptOut { tokens, purposes, .. } => {
                     let id = command.event_id.derive(number);
                     let settled = Self::check_lists(tokens, purposes).and_then(|()| {
                         self.check_purposes(purposes)?;

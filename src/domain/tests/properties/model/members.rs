@@ -18,8 +18,6 @@ impl Model {
             self.members.push((done.node_id, status));
             self.revision += 1;
         }
-        CommandOutcome::Done {
-            revision: self.revision,
-        }
+        CommandOutcome::Done { revision: self.revision }
     }
 }

@@ -80,10 +80,8 @@ pub(super) type ModelDecision = (Decision, Reason, Option<EventId>, Option<Event
 
 /// A subject's decision for each purpose, and the latest record for each combination of token,
 /// purpose and source (a signal or an explicit request).
-pub(super) type ModelPreferences = (
-    Vec<(String, Decision, Reason, Option<EventId>)>,
-    Vec<(Token, String, bool, Change, EventId)>,
-);
+pub(super) type ModelPreferences =
+    (Vec<(String, Decision, Reason, Option<EventId>)>, Vec<(Token, String, bool, Change, EventId)>);
 
 /// Returns whether `purpose` is `ancestor` or one of its descendants.
 fn covered(purpose: &str, ancestor: &str) -> bool {
@@ -91,11 +89,7 @@ fn covered(purpose: &str, ancestor: &str) -> bool {
 }
 
 fn depth(purpose: &str) -> usize {
-    if purpose == "*" {
-        0
-    } else {
-        purpose.split('.').count()
-    }
+    if purpose == "*" { 0 } else { purpose.split('.').count() }
 }
 
 impl Model {
@@ -130,9 +124,7 @@ impl Model {
     }
 
     fn purpose(&self, name: &str) -> Option<&Purpose> {
-        self.purposes
-            .iter()
-            .find(|purpose| purpose.name.as_str() == name)
+        self.purposes.iter().find(|purpose| purpose.name.as_str() == name)
     }
 
     fn changes_of<'a>(
@@ -141,9 +133,7 @@ impl Model {
         token: Token,
     ) -> impl DoubleEndedIterator<Item = &'a PastChange> {
         let namespace = namespace.clone();
-        self.changes
-            .iter()
-            .filter(move |c| c.namespace == namespace && c.token == token)
+        self.changes.iter().filter(move |c| c.namespace == namespace && c.token == token)
     }
 
     /// Returns the newest opt-out that denies `purpose`.
@@ -151,8 +141,7 @@ impl Model {
     /// An opt-out applies to its own purpose and all descendants. A later opt-in revokes it if the
     /// opt-in is for a purpose on the path from the opted-out purpose down to `purpose`.
     fn denying(&self, namespace: &Namespace, token: Token, purpose: &str) -> Option<&PastChange> {
-        self.all_denying(namespace, token, purpose)
-            .max_by_key(|out| out.revision)
+        self.all_denying(namespace, token, purpose).max_by_key(|out| out.revision)
     }
 
     fn all_denying(
@@ -229,9 +218,8 @@ impl Model {
         names.sort_unstable();
         let decisions = names.into_iter().filter_map(|purpose| {
             // Preferences show the person's own choices, so overrides are ignored.
-            let (decision, reason, event_id, _) = self
-                .evaluate(&DecisionQuery { purpose, ..*query }, false)
-                .ok()?;
+            let (decision, reason, event_id, _) =
+                self.evaluate(&DecisionQuery { purpose, ..*query }, false).ok()?;
             Some((purpose.to_string(), decision, reason, event_id))
         });
         let mut records = Vec::new();
@@ -265,12 +253,7 @@ impl Model {
         query: &DecisionQuery<'_>,
         apply_overrides: bool,
     ) -> Result<ModelDecision, &'static str> {
-        let DecisionQuery {
-            namespace,
-            tokens,
-            schema_version,
-            ..
-        } = *query;
+        let DecisionQuery { namespace, tokens, schema_version, .. } = *query;
         let purpose = query.purpose.as_str();
         self.validate_query(query)?;
         let registered = self.purpose(purpose).ok_or("PURPOSE_UNKNOWN")?;
@@ -288,20 +271,15 @@ impl Model {
                     && self.denying(namespace, t.token, purpose).is_some()
                     && self.applicable_override(query, t.token, purpose).is_some()
             });
-        let denying = others
-            .iter()
-            .filter_map(|t| self.denying(namespace, t.token, purpose));
+        let denying = others.iter().filter_map(|t| self.denying(namespace, t.token, purpose));
         if let Some(out) = denying.max_by_key(|out| out.revision) {
             return Ok((Decision::Deny, Reason::OptedOut, Some(out.event_id), None));
         }
         // No opt-out applies, so every opt-in for this purpose or its ancestors is in effect.
         let opt_in = |token: Token| {
-            let on_path = self
-                .changes_of(namespace, token)
-                .filter(|c| covered(purpose, &c.purpose));
-            on_path
-                .filter(|c| c.change == Change::OptIn)
-                .max_by_key(|c| c.revision)
+            let on_path =
+                self.changes_of(namespace, token).filter(|c| covered(purpose, &c.purpose));
+            on_path.filter(|c| c.change == Change::OptIn).max_by_key(|c| c.revision)
         };
         let opt_ins: Vec<_> = others.iter().map(|t| opt_in(t.token)).collect();
         let no_preference = !lifted.is_empty() || opt_ins.iter().any(Option::is_none);
@@ -313,12 +291,7 @@ impl Model {
             return Ok((Decision::Allow, Reason::Overridden, None, by));
         }
         match opt_ins.into_iter().flatten().max_by_key(|c| c.revision) {
-            Some(lifted) => Ok((
-                Decision::Allow,
-                Reason::OptedIn,
-                Some(lifted.event_id),
-                None,
-            )),
+            Some(lifted) => Ok((Decision::Allow, Reason::OptedIn, Some(lifted.event_id), None)),
             None => Ok((Decision::Allow, Reason::DefaultAllow, None, None)),
         }
     }

@@ -37,22 +37,13 @@ impl Model {
             None => true,
             Some(parent) => self.purpose(parent).ok_or("PARENT_UNKNOWN")?.essential,
         };
-        let existing = self
-            .purpose(name)
-            .map_or(&[][..], |old| &old.also_denied_by);
-        for other in put
-            .also_denied_by
-            .iter()
-            .filter(|other| !existing.contains(other))
-        {
+        let existing = self.purpose(name).map_or(&[][..], |old| &old.also_denied_by);
+        for other in put.also_denied_by.iter().filter(|other| !existing.contains(other)) {
             self.check_purposes(std::slice::from_ref(other))?;
         }
         let named = self.purposes.iter().map(|p| &p.name);
         let named = named.filter(|other| put.also_denied_by.contains(other));
-        let put = &Purpose {
-            also_denied_by: named.cloned().collect(),
-            ..put.clone()
-        };
+        let put = &Purpose { also_denied_by: named.cloned().collect(), ..put.clone() };
         if put.essential && !parent_essential {
             return Err("ESSENTIAL_MISPLACED");
         }
@@ -90,19 +81,13 @@ impl Model {
         if meaning {
             return Ok(Some((next, widens)));
         }
-        let reworded = Purpose {
-            schema_version: old.schema_version,
-            since: old.since,
-            ..put.clone()
-        };
+        let reworded =
+            Purpose { schema_version: old.schema_version, since: old.since, ..put.clone() };
         Ok((reworded != *old).then_some((reworded, widens)))
     }
 
     pub(super) fn remove_purpose(&mut self, name: &PurposeName) -> Result<(), &'static str> {
-        let purpose = self
-            .purpose(name.as_str())
-            .ok_or("PURPOSE_UNKNOWN")?
-            .clone();
+        let purpose = self.purpose(name.as_str()).ok_or("PURPOSE_UNKNOWN")?.clone();
         let text = name.as_str();
         let others = self
             .purposes
@@ -131,10 +116,7 @@ impl Model {
             || others
             || self.floor(text) > 0
             || signalled
-            || self
-                .overrides
-                .iter()
-                .any(|approved| approved.terms.purposes.contains(name))
+            || self.overrides.iter().any(|approved| approved.terms.purposes.contains(name))
             || proposed
         {
             return Err("STILL_IN_USE");

@@ -54,11 +54,7 @@ impl Model {
 
     fn signal_settings(&self) -> Vec<PurposeName> {
         let defaults = ["sale", "sharing", "advertising.targeted"];
-        let defaults = || {
-            defaults
-                .iter()
-                .map(|text| PurposeName::parse(text).unwrap())
-        };
+        let defaults = || defaults.iter().map(|text| PurposeName::parse(text).unwrap());
         self.gpc.clone().unwrap_or_else(|| defaults().collect())
     }
 
@@ -66,10 +62,8 @@ impl Model {
     /// whether the new list omits a purpose that the signal currently covers.
     pub(super) fn check_settings(&self, gpc: &[PurposeName]) -> Result<bool, &'static str> {
         self.check_purposes(gpc)?;
-        let covers = |old: &PurposeName| {
-            gpc.iter()
-                .any(|purpose| covered(old.as_str(), purpose.as_str()))
-        };
+        let covers =
+            |old: &PurposeName| gpc.iter().any(|purpose| covered(old.as_str(), purpose.as_str()));
         Ok(!self.signal_settings().iter().all(covers))
     }
 
@@ -88,9 +82,7 @@ impl Model {
         let mut candidates = past().filter(|c| !c.signalled && covered(&c.purpose, purpose));
         candidates.any(|c| {
             let mut here = past().filter(|other| !other.signalled && other.purpose == c.purpose);
-            let last = here
-                .next_back()
-                .is_some_and(|last| last.revision == c.revision);
+            let last = here.next_back().is_some_and(|last| last.revision == c.revision);
             last && c.change == Change::OptIn && c.revision > signal.revision
         })
     }
@@ -171,22 +163,10 @@ impl Model {
                 && self.log_time <= query.at.0 + 10_000
                 && approved.terms.namespace == *query.namespace
                 && approved.terms.services.contains(query.service)
-                && approved
-                    .terms
-                    .purposes
-                    .iter()
-                    .any(|p| covered(purpose, p.as_str()))
-                && approved
-                    .terms
-                    .subject
-                    .as_ref()
-                    .is_none_or(|s| s.token == token)
+                && approved.terms.purposes.iter().any(|p| covered(purpose, p.as_str()))
+                && approved.terms.subject.as_ref().is_none_or(|s| s.token == token)
         };
-        self.overrides
-            .iter()
-            .filter(fits)
-            .map(|approved| approved.id)
-            .min()
+        self.overrides.iter().filter(fits).map(|approved| approved.id).min()
     }
 
     /// Emits the final event for each override that ended at least 150 seconds ago, whether it
@@ -195,10 +175,7 @@ impl Model {
         let before = self.overrides.len();
         let now = self.log_time;
         self.overrides.retain(|approved| {
-            let over = approved
-                .revoked_at
-                .unwrap_or(u64::MAX)
-                .min(approved.terms.expires_at.0);
+            let over = approved.revoked_at.unwrap_or(u64::MAX).min(approved.terms.expires_at.0);
             over + 150_000 > now
         });
         self.revision += (before - self.overrides.len()) as u64;
@@ -271,11 +248,7 @@ impl Model {
             let purpose = registered.name.as_str();
             self.denied_since(&terms.namespace, subject.token, purpose, cutoff)
         });
-        if since {
-            Err("OPTED_OUT_SINCE")
-        } else {
-            Ok(())
-        }
+        if since { Err("OPTED_OUT_SINCE") } else { Ok(()) }
     }
 
     pub(super) fn check_terms(change: &ProposedChange) -> Result<(), &'static str> {
@@ -338,16 +311,8 @@ impl Model {
     }
 
     pub(super) fn approve(&mut self, command: &Command, approve: &Approve) -> ModelReply {
-        let at = self
-            .find_pending(approve.change_id, approve.kind)
-            .ok_or("CHANGE_UNKNOWN")?;
-        let PendingProposal {
-            id,
-            propose,
-            by,
-            baseline,
-            since,
-        } = self.pending[at].clone();
+        let at = self.find_pending(approve.change_id, approve.kind).ok_or("CHANGE_UNKNOWN")?;
+        let PendingProposal { id, propose, by, baseline, since } = self.pending[at].clone();
         let same_token = propose.credential.is_some() && propose.credential == approve.credential;
         if by == command.principal || same_token {
             return Err("SECOND_PRINCIPAL_REQUIRED");
@@ -398,9 +363,7 @@ impl Model {
             }
             return Ok(self.registered(active.then_some(command.event_id), None));
         }
-        let at = self
-            .find_pending(id, withdraw.kind)
-            .ok_or("CHANGE_UNKNOWN")?;
+        let at = self.find_pending(id, withdraw.kind).ok_or("CHANGE_UNKNOWN")?;
         self.pending.remove(at);
         self.revision += 1;
         Ok(self.registered(Some(command.event_id), None))

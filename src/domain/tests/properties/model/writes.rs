@@ -78,10 +78,8 @@ impl Model {
                         &set.denied,
                         &set.opt_in,
                     );
-                    if matches!(
-                        outcome,
-                        CommandOutcome::Preference(Recorded { changed: true, .. })
-                    ) {
+                    if matches!(outcome, CommandOutcome::Preference(Recorded { changed: true, .. }))
+                    {
                         model.record_evidence(set);
                         model.count_change(&command.principal, &set.namespace, &turned);
                     }
@@ -106,10 +104,7 @@ impl Model {
                 if known
                     || matches!(
                         outcome,
-                        CommandOutcome::Signal {
-                            recorded: Recorded { changed: false, .. },
-                            ..
-                        }
+                        CommandOutcome::Signal { recorded: Recorded { changed: false, .. }, .. }
                     )
                 {
                     self.count_repeat(content(command));
@@ -139,9 +134,8 @@ impl Model {
                     model.propose(command, propose)
                 })
             }
-            Body::Approve(approve) => self.apply_once(approve.request_id, command, |model| {
-                model.approve(command, approve)
-            }),
+            Body::Approve(approve) => self
+                .apply_once(approve.request_id, command, |model| model.approve(command, approve)),
             Body::Withdraw(withdraw) => self.apply_once(withdraw.request_id, command, |model| {
                 model.withdraw(command, withdraw)
             }),
@@ -155,17 +149,13 @@ impl Model {
             }
             Body::EraseEvidence(erase) => {
                 Self::check_tokens(&erase.tokens)?;
-                self.apply_once(erase.request_id, command, |model| {
-                    model.erase(command, erase)
-                })
+                self.apply_once(erase.request_id, command, |model| model.erase(command, erase))
             }
             Body::ReadEvidence(read) => {
                 Self::check_tokens(&read.tokens)?;
                 self.apply_once(read.request_id, command, |model| model.read(command, read))
             }
-            Body::ReportUsage(_) => Ok(CommandOutcome::Done {
-                revision: self.revision,
-            }),
+            Body::ReportUsage(_) => Ok(CommandOutcome::Done { revision: self.revision }),
             Body::ImportChunk(chunk) => self.import(command, chunk),
             Body::PutPurpose(put) => {
                 Self::check_put(&put.purpose)?;
@@ -281,11 +271,7 @@ impl Model {
         let known = self.requests.iter().find(|(known, ..)| *known == id);
         if let Some((_, original, outcome)) = known {
             let same = *original == content(command);
-            return if same {
-                Ok(outcome.clone())
-            } else {
-                Err("REQUEST_ID_REUSED")
-            };
+            return if same { Ok(outcome.clone()) } else { Err("REQUEST_ID_REUSED") };
         }
         let smallest = self.requests.iter().map(|(id, ..)| *id).min();
         let full = self.requests.len() == REQUEST_CAPACITY;
@@ -341,9 +327,7 @@ impl Model {
         opt_in: &[PurposeName],
     ) -> CommandOutcome {
         let out = opt_out.iter().map(|p| (p, Change::OptOut));
-        let wanted: Vec<_> = out
-            .chain(opt_in.iter().map(|p| (p, Change::OptIn)))
-            .collect();
+        let wanted: Vec<_> = out.chain(opt_in.iter().map(|p| (p, Change::OptIn))).collect();
         let pairs = || {
             let of = |t: &SubjectToken| {
                 let token = t.token;
@@ -363,10 +347,8 @@ impl Model {
                 changed: false,
                 received_at: Millis(newest.received_at),
             });
-            let repeated: Vec<_> = existing
-                .iter()
-                .map(|c| (c.revision, c.token, c.purpose.clone()))
-                .collect();
+            let repeated: Vec<_> =
+                existing.iter().map(|c| (c.revision, c.token, c.purpose.clone())).collect();
             for c in &mut self.changes {
                 if repeated.contains(&(c.revision, c.token, c.purpose.clone())) {
                     c.repeated_at = self.log_time;
@@ -409,8 +391,7 @@ impl Model {
         change: Change,
     ) -> Option<&PastChange> {
         let last_at = |name: &str| {
-            self.changes_of(namespace, token)
-                .rfind(|c| !c.signalled && c.purpose == name)
+            self.changes_of(namespace, token).rfind(|c| !c.signalled && c.purpose == name)
         };
         let last = last_at(purpose)?;
         if last.change != change || last.received_at + fixtures::DAY <= self.log_time {

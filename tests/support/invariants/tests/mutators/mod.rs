@@ -28,11 +28,7 @@ const fn mutation(
     caught_by: &'static str,
     apply: fn(&mut History, usize) -> bool,
 ) -> Mutation {
-    Mutation {
-        name,
-        caught_by,
-        apply,
-    }
+    Mutation { name, caught_by, apply }
 }
 
 #[rustfmt::skip]

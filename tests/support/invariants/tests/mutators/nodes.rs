@@ -78,10 +78,7 @@ pub fn swapped(history: &mut History, pick: usize) -> bool {
     }
     renumber(history);
     for operation in &mut history.operations {
-        if let Outcome::Done {
-            revision, event_id, ..
-        } = &mut operation.outcome
-        {
+        if let Outcome::Done { revision, event_id, .. } = &mut operation.outcome {
             if *event_id == ids[1] {
                 *revision = second - 1;
             } else if *event_id == ids[0] {

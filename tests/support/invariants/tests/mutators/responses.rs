@@ -13,19 +13,12 @@ use crate::invariants::history::{
 fn known(history: &History, before: &Operation) -> Revision {
     let operations = history.operations.iter();
     let over = operations.filter(|operation| operation.ended_before(before.begun));
-    over.filter_map(|operation| operation.outcome.revision())
-        .max()
-        .unwrap_or(0)
+    over.filter_map(|operation| operation.outcome.revision()).max().unwrap_or(0)
 }
 
 /// Returns the correct decision for a check at `revision`, or `None` if `call` is not a check.
 fn expected_decision(history: &History, call: &Call, revision: Revision) -> Option<bool> {
-    let Call::Check {
-        namespace,
-        tokens,
-        purpose,
-    } = call
-    else {
+    let Call::Check { namespace, tokens, purpose } = call else {
         return None;
     };
     let mut fold = Fold::default();
@@ -69,14 +62,8 @@ fn make_stale(history: &mut History, pick: usize, marked: fn(Revision) -> Revisi
 pub fn allow_after_opt_out(history: &mut History, pick: usize) -> bool {
     let sets = |operation: &Operation, key: &Key, to: Change| matches!(&operation.call, Call::Set { changes, .. } if changes.get(key) == Some(&to));
     let candidates = operations(history, |operation| {
-        let (
-            Call::Check {
-                namespace,
-                tokens,
-                purpose,
-            },
-            Outcome::Decided { allow: false, .. },
-        ) = (&operation.call, &operation.outcome)
+        let (Call::Check { namespace, tokens, purpose }, Outcome::Decided { allow: false, .. }) =
+            (&operation.call, &operation.outcome)
         else {
             return false;
         };
@@ -94,9 +81,8 @@ pub fn allow_after_opt_out(history: &mut History, pick: usize) -> bool {
 }
 
 pub fn inverted_decision(history: &mut History, pick: usize) -> bool {
-    let candidates = operations(history, |operation| {
-        matches!(operation.outcome, Outcome::Decided { .. })
-    });
+    let candidates =
+        operations(history, |operation| matches!(operation.outcome, Outcome::Decided { .. }));
     choose(&candidates, pick).is_some_and(|index| invert(&mut history.operations[index]))
 }
 
@@ -113,10 +99,7 @@ fn invert(operation: &mut Operation) -> bool {
 /// the I7 checker (exactly-once semantics) would catch the mutation instead.
 pub fn no_op_with_wrong_revision(history: &mut History, pick: usize) -> bool {
     let candidates = operations(history, |operation| {
-        let all = history
-            .operations
-            .iter()
-            .filter(|other| other.call == operation.call);
+        let all = history.operations.iter().filter(|other| other.call == operation.call);
         let answered = all.filter(|other| other.outcome.revision().is_some());
         matches!(operation.outcome, Outcome::Done { changed: false, .. }) && answered.count() == 1
     });

@@ -47,10 +47,7 @@ impl ImportRange {
 
     fn numbers(self) -> (u32, u32) {
         let number = |bits: u64| u32::try_from(bits & u64::from(limits::MAX_IMPORTS_PER_LIST));
-        (
-            number(self.0 >> 20).unwrap_or_default(),
-            number(self.0).unwrap_or_default(),
-        )
+        (number(self.0 >> 20).unwrap_or_default(), number(self.0).unwrap_or_default())
     }
 
     pub fn are_all_undone(self, undone: &BTreeSet<u32>) -> bool {
@@ -186,11 +183,7 @@ pub struct Selector {
 
 impl Selector {
     pub(crate) fn stated(purpose: PurposeId) -> Self {
-        Self {
-            purpose,
-            is_signal: false,
-            layer: Layer::Stated,
-        }
+        Self { purpose, is_signal: false, layer: Layer::Stated }
     }
 }
 
@@ -234,11 +227,7 @@ impl U48 {
 
 impl Key {
     pub fn new(namespace: NamespaceId, token: Token) -> Self {
-        Self {
-            token: token.bytes,
-            generation: token.generation,
-            namespace: namespace.0,
-        }
+        Self { token: token.bytes, generation: token.generation, namespace: namespace.0 }
     }
 
     pub fn namespace(&self) -> NamespaceId {
@@ -246,10 +235,7 @@ impl Key {
     }
 
     pub fn token(&self) -> Token {
-        Token {
-            generation: self.generation,
-            bytes: self.token,
-        }
+        Token { generation: self.generation, bytes: self.token }
     }
 
     /// Encodes the big-endian namespace ID, followed by the token.
@@ -261,10 +247,7 @@ impl Key {
     }
 
     pub fn from_bytes([high, low, token @ ..]: [u8; 20]) -> Self {
-        Self::new(
-            NamespaceId(u16::from_be_bytes([high, low])),
-            Token::from_bytes(token),
-        )
+        Self::new(NamespaceId(u16::from_be_bytes([high, low])), Token::from_bytes(token))
     }
 
     /// Returns the first 16 bits of the token. Prefixes sort in the same order as keys. They are
@@ -282,13 +265,7 @@ impl Key {
 impl Ord for Key {
     /// Compares the fields in order. The token is compared as an integer, which avoids `memcmp`.
     fn cmp(&self, other: &Self) -> Ordering {
-        let fields = |key: &Self| {
-            (
-                u128::from_be_bytes(key.token),
-                key.generation,
-                key.namespace,
-            )
-        };
+        let fields = |key: &Self| (u128::from_be_bytes(key.token), key.generation, key.namespace);
         fields(self).cmp(&fields(other))
     }
 }
@@ -326,11 +303,7 @@ impl Record {
     /// Turns a copy from a linked identifier into an opt-out of this identifier.
     #[must_use]
     pub fn into_direct(self) -> Self {
-        let kind = if self.is_signal() {
-            RecordKind::SignalOptOut
-        } else {
-            RecordKind::OptOut
-        };
+        let kind = if self.is_signal() { RecordKind::SignalOptOut } else { RecordKind::OptOut };
         Self { kind, ..self }
     }
 
@@ -341,11 +314,7 @@ impl Record {
 
     #[must_use]
     pub fn with_event(self, event: &Event) -> Self {
-        Self {
-            event_id: event.id.0.into_bytes(),
-            revision: U48::new(event.revision),
-            ..self
-        }
+        Self { event_id: event.id.0.into_bytes(), revision: U48::new(event.revision), ..self }
     }
 
     /// Replaces a date that may be wrong with the earliest possible one for an opt-in, and with
@@ -385,10 +354,8 @@ impl Record {
 
     /// Returns the target of a pointer that is stored under `from`, if it is valid `within`.
     pub fn target(&self, from: Token, within: NamespaceId) -> Option<Token> {
-        (self.stated_at.get() == u64::from(within.0)).then_some(Token {
-            bytes: self.event_id,
-            ..from
-        })
+        (self.stated_at.get() == u64::from(within.0))
+            .then_some(Token { bytes: self.event_id, ..from })
     }
 
     pub fn layer(&self) -> Layer {
@@ -413,11 +380,7 @@ impl Record {
     pub fn change(&self) -> Change {
         // Tombstones are filtered out before a decision is made. If one does reach this point,
         // treat it as an opt-out, so that the check fails closed.
-        if self.kind.opts_in() {
-            Change::OptIn
-        } else {
-            Change::OptOut
-        }
+        if self.kind.opts_in() { Change::OptIn } else { Change::OptOut }
     }
 
     pub fn opts_in(&self) -> bool {
@@ -482,11 +445,7 @@ impl Record {
     }
 
     pub(crate) fn selector(&self) -> Selector {
-        Selector {
-            purpose: self.purpose(),
-            is_signal: self.is_signal(),
-            layer: self.layer(),
-        }
+        Selector { purpose: self.purpose(), is_signal: self.is_signal(), layer: self.layer() }
     }
 
     pub fn event_id(&self) -> EventId {
@@ -511,11 +470,7 @@ impl Record {
 
     /// Returns the time at which the opt-out was last repeated, or 0 if it was never repeated.
     pub fn repeated_at(&self) -> Millis {
-        if self.opts_in() {
-            Millis(0)
-        } else {
-            self.extra_time()
-        }
+        if self.opts_in() { Millis(0) } else { self.extra_time() }
     }
 
     /// Returns the expiry time of an opt-in, if it has one.

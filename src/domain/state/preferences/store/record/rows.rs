@@ -48,11 +48,7 @@ pub fn from_row(row: &[u8; ROW_BYTES]) -> Option<(Key, Record)> {
     if revision >> 48 != 0 || stated_at > Millis::MAX {
         return None;
     }
-    let key = Key {
-        token,
-        generation: two(5),
-        namespace: two(1),
-    };
+    let key = Key { token, generation: two(5), namespace: two(1) };
     let record = Record::new(
         PurposeId(two(3)),
         kind,
@@ -87,23 +83,14 @@ mod tests {
 
     #[test]
     fn row_round_trips_and_invalid_rows_are_rejected() {
-        let key = Key::new(
-            NamespaceId(0x0102),
-            Token {
-                generation: 0x0304,
-                bytes: [5; 16],
-            },
-        );
+        let key = Key::new(NamespaceId(0x0102), Token { generation: 0x0304, bytes: [5; 16] });
         let id = EventId::new(Millis(6), [7; 10]);
         let record = Record::new(PurposeId(0x0809), RecordKind::OptIn, id, 10, Millis(11));
         let mut bytes = row(&key, &record);
         assert_eq!(from_row(&bytes), Some((key, record)));
         assert_eq!(record.event_id(), id);
         assert_eq!(record.revision(), 10);
-        assert_eq!(
-            (record.stated_at(), record.received_at()),
-            (Millis(11), Millis(11))
-        );
+        assert_eq!((record.stated_at(), record.received_at()), (Millis(11), Millis(11)));
         assert_eq!(record.purpose(), PurposeId(0x0809));
         bytes[0] = 3;
         let (_, signal_record) = from_row(&bytes).unwrap();

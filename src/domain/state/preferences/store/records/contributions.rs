@@ -77,17 +77,11 @@ impl Records {
     }
 
     pub fn contribution_count(&self) -> u64 {
-        self.shards
-            .iter()
-            .map(|shard| shard.contribution_count)
-            .sum()
+        self.shards.iter().map(|shard| shard.contribution_count).sum()
     }
 
     pub fn contribution_sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
-        let subjects = self
-            .shards
-            .iter()
-            .flat_map(|shard| shard.contributions.iter());
+        let subjects = self.shards.iter().flat_map(|shard| shard.contributions.iter());
         let rows = subjects.flat_map(|(key, rows)| {
             rows.iter().map(move |row| {
                 let numbers = [row.at.0, row.imports.0].map(u64::to_be_bytes);

@@ -56,10 +56,7 @@ pub type Counts = [u64; 5];
 
 impl Default for Records {
     fn default() -> Self {
-        Self {
-            sum: Some(Sum::default()),
-            ..Self::with_shards(SHARDS)
-        }
+        Self { sum: Some(Sum::default()), ..Self::with_shards(SHARDS) }
     }
 }
 
@@ -113,9 +110,7 @@ impl Records {
             .into_iter()
             .flatten()
             .map(|(key, pair)| (key.namespace(), SubjectRecords::of(pair)));
-        entries
-            .map(|(key, first)| (key.namespace(), shard.records(key, first)))
-            .chain(pairs)
+        entries.map(|(key, first)| (key.namespace(), shard.records(key, first))).chain(pairs)
     }
 
     /// Returns the partitions in which a token is linked, in arbitrary order.
@@ -133,9 +128,7 @@ impl Records {
     /// Loads the memory that writes to `tokens` will read into the CPU's cache.
     pub fn prefetch(&self, tokens: &[Token]) {
         let shards = || {
-            tokens
-                .iter()
-                .map(|token| (self.token_shard(*token), Key::new(NamespaceId(0), *token)))
+            tokens.iter().map(|token| (self.token_shard(*token), Key::new(NamespaceId(0), *token)))
         };
         CompactMap::prefetch(shards().map(|(shard, key)| (&shard.first, key)));
         CompactMap::prefetch(shards().map(|(shard, key)| (&shard.links, key)));
@@ -168,10 +161,8 @@ impl Records {
         shard.extra_count -= records.iter().filter(|record| has_extra(record)).count() as u64;
         let region = shard.regions.remove(&key);
         for record in &records {
-            let (counts, count_key) = (
-                Arc::make_mut(&mut self.counts),
-                (key.namespace(), record.purpose()),
-            );
+            let (counts, count_key) =
+                (Arc::make_mut(&mut self.counts), (key.namespace(), record.purpose()));
             let count = counts.entry(count_key).or_default();
             count[count_index(record)] -= 1;
             // A snapshot restores no empty counts.
@@ -179,17 +170,11 @@ impl Records {
                 counts.remove(&count_key);
             }
             self.update_occupancy(key.namespace(), record.is_active(), false);
-            self.sum
-                .iter_mut()
-                .for_each(|sum| sum.sub(hash(&key, record)));
+            self.sum.iter_mut().for_each(|sum| sum.sub(hash(&key, record)));
         }
         if let Some(region) = region {
-            *Arc::make_mut(&mut self.region_counts)
-                .entry(key.namespace())
-                .or_default() -= 1;
-            self.sum
-                .iter_mut()
-                .for_each(|sum| sum.sub(region_hash(&key, region)));
+            *Arc::make_mut(&mut self.region_counts).entry(key.namespace()).or_default() -= 1;
+            self.sum.iter_mut().for_each(|sum| sum.sub(region_hash(&key, region)));
         }
         if self.touched.is_some() {
             self.removed.push(key);
@@ -199,9 +184,7 @@ impl Records {
     /// Updates the counts and the hash sum after `record` has replaced `before`.
     fn update_totals(&mut self, key: Key, record: Record, before: Option<Record>) {
         let count_key = (key.namespace(), record.purpose());
-        let counts = Arc::make_mut(&mut self.counts)
-            .entry(count_key)
-            .or_default();
+        let counts = Arc::make_mut(&mut self.counts).entry(count_key).or_default();
         counts[count_index(&record)] += 1;
         if let Some(before) = &before {
             counts[count_index(before)] -= 1;
@@ -281,10 +264,7 @@ impl Records {
                 }
             }
             for (key, rows) in before.contributions.iter() {
-                let rows = rows.iter().map(|row| Contribution {
-                    at: row.at.min(now),
-                    ..*row
-                });
+                let rows = rows.iter().map(|row| Contribution { at: row.at.min(now), ..*row });
                 self.replace_contributions(*key, |_| true, rows);
             }
         }
@@ -332,10 +312,7 @@ impl Records {
 
     /// Returns the number of subjects that have a record.
     pub fn subjects(&self) -> usize {
-        self.shards
-            .iter()
-            .map(|shard| shard.first.len() + shard.pairs.len())
-            .sum()
+        self.shards.iter().map(|shard| shard.first.len() + shard.pairs.len()).sum()
     }
 
     pub fn len(&self) -> u64 {
@@ -395,9 +372,7 @@ impl Records {
 
     /// Returns the import ranges of all links, ordered by shard and key.
     pub fn all_link_imports(&self) -> impl Iterator<Item = (Key, ImportRange)> + '_ {
-        self.shards
-            .iter()
-            .flat_map(|shard| copied(&shard.link_imports))
+        self.shards.iter().flat_map(|shard| copied(&shard.link_imports))
     }
 
     /// Returns whether the namespace has any linked identifiers.
@@ -435,10 +410,7 @@ impl Records {
     }
 
     pub fn regions_in(&self, namespace: NamespaceId) -> u64 {
-        self.region_counts
-            .get(&namespace)
-            .copied()
-            .unwrap_or_default()
+        self.region_counts.get(&namespace).copied().unwrap_or_default()
     }
 
     /// Returns all regions, ordered by shard and key.
@@ -499,22 +471,13 @@ mod tests {
     };
 
     fn key(n: u8) -> Key {
-        let token = Token {
-            generation: 1,
-            bytes: [n; 16],
-        };
+        let token = Token { generation: 1, bytes: [n; 16] };
         Key::new(NamespaceId(0), token)
     }
 
     fn record(purpose: u16, revision: Revision) -> Record {
         let id = EventId::new(Millis(0), [0; 10]);
-        Record::new(
-            PurposeId(purpose),
-            RecordKind::OptOut,
-            id,
-            revision,
-            Millis(0),
-        )
+        Record::new(PurposeId(purpose), RecordKind::OptOut, id, revision, Millis(0))
     }
 
     #[test]
@@ -546,10 +509,7 @@ mod tests {
             for batch in all.chunks(batch_size) {
                 restored.extend(batch);
             }
-            assert!(
-                restored.iter().eq(all.iter().copied()),
-                "batch size {batch_size}"
-            );
+            assert!(restored.iter().eq(all.iter().copied()), "batch size {batch_size}");
             assert_eq!((restored.subjects(), restored.len()), (4, 7));
             assert!(restored.counts().eq(records.counts()));
         }

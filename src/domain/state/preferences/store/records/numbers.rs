@@ -21,12 +21,7 @@ pub struct Number {
 }
 
 fn row(key: Key, number: Number) -> Vec<u8> {
-    [
-        &key.to_bytes()[..],
-        &number.token,
-        &number.calling_code.to_be_bytes(),
-    ]
-    .concat()
+    [&key.to_bytes()[..], &number.token, &number.calling_code.to_be_bytes()].concat()
 }
 
 impl Records {
@@ -39,15 +34,10 @@ impl Records {
     /// Returns the key under which to store a number, unless it is known or there are too many.
     pub fn key_for_number(&self, suffix: Token, number: Number) -> Option<Key> {
         let numbers = &self.token_shard(suffix).numbers;
-        let is_usable = |key: &Key| {
-            numbers
-                .get(key)
-                .is_none_or(|known| known.token == number.token)
-        };
+        let is_usable =
+            |key: &Key| numbers.get(key).is_none_or(|known| known.token == number.token);
         let adds_code = |known: &Number| known.calling_code == 0 && number.calling_code > 0;
-        positions(suffix)
-            .find(is_usable)
-            .filter(|key| numbers.get(key).is_none_or(adds_code))
+        positions(suffix).find(is_usable).filter(|key| numbers.get(key).is_none_or(adds_code))
     }
 
     pub fn set_number(&mut self, key: Key, number: Number) {
@@ -63,10 +53,8 @@ impl Records {
     pub fn number_sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
         let numbers = self.shards.iter().flat_map(|shard| copied(&shard.numbers));
         let rows = numbers.map(|(key, number)| row(key, number));
-        batches(rows, Vec::len).map(|rows| UsageSection {
-            numbers: rows.concat().into(),
-            ..UsageSection::default()
-        })
+        batches(rows, Vec::len)
+            .map(|rows| UsageSection { numbers: rows.concat().into(), ..UsageSection::default() })
     }
 
     /// Restores rows from a snapshot. Missing rows are detected later by the state hash.
@@ -75,13 +63,7 @@ impl Records {
             let (key, rest) = row.split_first_chunk()?;
             let (&token, code) = rest.split_first_chunk()?;
             let calling_code = u16::from_be_bytes(code.try_into().ok()?);
-            self.set_number(
-                Key::from_bytes(*key),
-                Number {
-                    token,
-                    calling_code,
-                },
-            );
+            self.set_number(Key::from_bytes(*key), Number { token, calling_code });
             Some(())
         });
         restored.ok_or(DecodeError::Damaged("a phone number row is truncated"))

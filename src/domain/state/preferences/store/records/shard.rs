@@ -47,22 +47,13 @@ impl Shard {
     }
 
     pub fn subjects(&self) -> impl Iterator<Item = (&Key, SubjectRecords<'_>)> {
-        let pairs = self
-            .pairs
-            .iter()
-            .map(|(key, pair)| (key, SubjectRecords::of(pair)));
-        self.first
-            .iter()
-            .map(|(key, first)| (key, self.records(key, first)))
-            .chain(pairs)
+        let pairs = self.pairs.iter().map(|(key, pair)| (key, SubjectRecords::of(pair)));
+        self.first.iter().map(|(key, first)| (key, self.records(key, first))).chain(pairs)
     }
 
     pub fn records<'a>(&'a self, key: &Key, first: &'a FirstRecord) -> SubjectRecords<'a> {
         let more = first.more.then(|| self.more.get(key)).flatten();
-        SubjectRecords {
-            first: Some(&first.record),
-            more: more.map_or(&[], Vec::as_slice),
-        }
+        SubjectRecords { first: Some(&first.record), more: more.map_or(&[], Vec::as_slice) }
     }
 
     pub fn find_mut(&mut self, key: &Key, selector: Selector) -> Option<&mut Record> {
@@ -91,13 +82,7 @@ impl Shard {
         } else if let Some(first) = self.first.remove(&key) {
             self.pairs.insert(key, [first.record, record]);
         } else if let Some([first, second]) = self.pairs.remove(&key) {
-            self.first.insert(
-                key,
-                FirstRecord {
-                    record: first,
-                    more: true,
-                },
-            );
+            self.first.insert(key, FirstRecord { record: first, more: true });
             self.more.insert(key, vec![second, record]);
         } else {
             let more = false;

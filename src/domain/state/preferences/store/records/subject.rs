@@ -12,10 +12,7 @@ pub struct SubjectRecords<'a> {
 
 impl<'a> SubjectRecords<'a> {
     pub fn of(records: &'a [Record]) -> Self {
-        Self {
-            first: None,
-            more: records,
-        }
+        Self { first: None, more: records }
     }
 
     /// Returns the active records in arbitrary order.
@@ -42,19 +39,13 @@ impl<'a> SubjectRecords<'a> {
 
     /// Returns the person's last opt-out or unconfirmed opt-in, even if an opt-in has revoked it.
     pub(crate) fn repeatable(self, purpose: PurposeId) -> Option<&'a Record> {
-        let separate = Selector {
-            layer: Layer::Separate,
-            ..Selector::stated(purpose)
-        };
-        self.at(purpose)
-            .filter(|record| !record.opts_in())
-            .or_else(|| self.selected(separate))
+        let separate = Selector { layer: Layer::Separate, ..Selector::stated(purpose) };
+        self.at(purpose).filter(|record| !record.opts_in()).or_else(|| self.selected(separate))
     }
 
     /// Returns the active records of exactly this purpose, in all layers.
     pub(crate) fn of_purpose(self, purpose: PurposeId) -> impl Iterator<Item = &'a Record> {
-        self.all()
-            .filter(move |record| record.purpose() == purpose && record.is_active())
+        self.all().filter(move |record| record.purpose() == purpose && record.is_active())
     }
 
     /// Returns the opt-outs or signals of exactly this purpose, in all layers.
@@ -69,13 +60,8 @@ impl<'a> SubjectRecords<'a> {
 
     /// Returns whether a record takes precedence over those in the other layers.
     pub fn is_visible(self, record: &Record) -> bool {
-        let rank = |one: &Record| {
-            (
-                one.kind() != RecordKind::Unconfirmed,
-                one.recency(),
-                one.layer(),
-            )
-        };
+        let rank =
+            |one: &Record| (one.kind() != RecordKind::Unconfirmed, one.recency(), one.layer());
         let hides =
             |other: &Record| other.is_signal() == record.is_signal() && rank(other) > rank(record);
         record.is_active() && !self.of_purpose(record.purpose()).any(hides)
@@ -88,10 +74,7 @@ impl<'a> SubjectRecords<'a> {
 
     /// Returns the signal record for exactly this purpose.
     pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Record> {
-        self.selected(Selector {
-            is_signal: true,
-            ..Selector::stated(purpose)
-        })
+        self.selected(Selector { is_signal: true, ..Selector::stated(purpose) })
     }
 
     /// Returns the selected record, unless it is a tombstone.

@@ -35,9 +35,7 @@ fn path(purpose: Purpose) -> &'static [Purpose] {
 }
 
 fn newest(dates: &Dates, purpose: Purpose) -> u64 {
-    path(purpose)
-        .iter()
-        .fold(0, |at, step| at.max(dates[*step as usize]))
+    path(purpose).iter().fold(0, |at, step| at.max(dates[*step as usize]))
 }
 
 /// Returns the correct reasons. There are two if both an opt-out and an ended consent deny.
@@ -45,14 +43,7 @@ pub fn reasons(views: &[View], check: &Check) -> Vec<Reason> {
     if check.purpose == Purpose::Service {
         return vec![Essential];
     }
-    let order = [
-        OptedOut,
-        Unconfirmed,
-        DefaultDeny,
-        Overridden,
-        OptedIn,
-        DefaultAllow,
-    ];
+    let order = [OptedOut, Unconfirmed, DefaultDeny, Overridden, OptedIn, DefaultAllow];
     let found = views.iter().map(|view| view.reason(check));
     let strictest = found.min_by_key(|reason| order.iter().position(|one| one == reason));
     let has_ended =
@@ -66,11 +57,7 @@ pub fn reasons(views: &[View], check: &Check) -> Vec<Reason> {
 
 impl Model {
     pub fn views(&self, check: &Check) -> Vec<View> {
-        check
-            .ids
-            .iter()
-            .map(|id| self.view(check.space, *id))
-            .collect()
+        check.ids.iter().map(|id| self.view(check.space, *id)).collect()
     }
 
     pub(super) fn view(&self, space: Space, id: Id) -> View {
@@ -120,17 +107,11 @@ impl View {
     }
 
     /// Returns the reason, without regard to ended consents.
-    fn reason(
-        &self,
-        &Check {
-            purpose, region, ..
-        }: &Check,
-    ) -> Reason {
+    fn reason(&self, &Check { purpose, region, .. }: &Check) -> Reason {
         // A check also covers the opt-outs of the purpose's descendants.
         let parts = [purpose, Purpose::Mail, Purpose::Sms];
-        let opted_out = parts
-            .iter()
-            .any(|part| purpose.covers(*part) && self.opted_out_at(*part) > 0);
+        let opted_out =
+            parts.iter().any(|part| purpose.covers(*part) && self.opted_out_at(*part) > 0);
         // "Regional defaults": the stricter region applies, or the strictest if none is known.
         let is_strict = matches!(
             (region, self.region),

@@ -12,18 +12,10 @@ impl Model {
         } else {
             request.space
         };
-        let named = self.named(&Request {
-            space: top,
-            ..*request
-        });
-        for space in SPACES
-            .into_iter()
-            .filter(|space| before.is_within(*space, top))
-        {
+        let named = self.named(&Request { space: top, ..*request });
+        for space in SPACES.into_iter().filter(|space| before.is_within(*space, top)) {
             let deletes = related || space == request.space;
-            let named = named
-                .iter()
-                .filter(|one| related || !deletes || one.space == space);
+            let named = named.iter().filter(|one| related || !deletes || one.space == space);
             let named = named.fold(0, |all, one| all | before.extended(one.space, one.id));
             let covered = if linked { before.linked(named) } else { named };
             for holder in before.holders() {
@@ -44,12 +36,9 @@ impl Model {
         let choices = deleted.filter(|one| {
             one.purpose == Purpose::All && (one.opts_in() || one.kind == Kind::OptOut)
         });
-        let last = choices
-            .max_by_key(|one| one.at)
-            .filter(|one| !one.opts_in());
+        let last = choices.max_by_key(|one| one.at).filter(|one| !one.opts_in());
         let kept_at = Some(self.now);
-        self.statements
-            .extend(last.map(|last| Statement { kept_at, ..last }));
+        self.statements.extend(last.map(|last| Statement { kept_at, ..last }));
         self.rows.retain(|row| row.entry.holder != holder);
         for link in &mut self.links {
             link.holders.retain(|one| *one != holder);
@@ -66,9 +55,6 @@ impl Model {
 
     /// A forgotten holder keeps no opt-out from before the deletion of its data.
     pub(super) fn has_forgotten(&self, holder: Holder, at: u64) -> bool {
-        self.erased_at
-            .get(&holder)
-            .is_some_and(|erased| *erased >= at)
-            && self.is_forgotten(holder)
+        self.erased_at.get(&holder).is_some_and(|erased| *erased >= at) && self.is_forgotten(holder)
     }
 }

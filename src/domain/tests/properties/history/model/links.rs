@@ -41,9 +41,7 @@ impl Model {
         let spaces = SPACES.into_iter().filter(|space| {
             *space == request.space || request.by_value && self.is_within(*space, request.space)
         });
-        spaces
-            .flat_map(|space| request.ids.iter().map(move |id| own(space, *id)))
-            .collect()
+        spaces.flat_map(|space| request.ids.iter().map(move |id| own(space, *id))).collect()
     }
 
     pub(super) fn find_persons(&mut self) {
@@ -94,11 +92,7 @@ impl Model {
         for holder in self.holders() {
             for old in before.sources(holder.space, before.member(holder)) {
                 let mut remaining = self.sources(holder.space, self.member(holder));
-                let new = Statement {
-                    holder,
-                    kept_at: Some(self.now),
-                    ..*old
-                };
+                let new = Statement { holder, kept_at: Some(self.now), ..*old };
                 if !remaining.any(|one| one == old)
                     && !self.has_forgotten(holder, old.at)
                     && !kept.contains(&new)
@@ -114,10 +108,8 @@ impl Model {
     pub(super) fn detach(&mut self, space: Space) {
         let before = self.clone();
         self.is_child[space as usize] = false;
-        self.statements
-            .retain(|one| !(one.holder.space == space && one.holder.is_borrowed));
-        self.erased_at
-            .retain(|holder, _| !(holder.space == space && holder.is_borrowed));
+        self.statements.retain(|one| !(one.holder.space == space && one.holder.is_borrowed));
+        self.erased_at.retain(|holder, _| !(holder.space == space && holder.is_borrowed));
         self.keep(&before);
     }
 
@@ -177,11 +169,7 @@ impl Model {
             before.member(*one) & named != 0 && before.is_within(one.space, request.space)
         };
         let person = self.linked(self.members(request.holders().take(1)));
-        if !self
-            .links
-            .iter()
-            .flat_map(|link| &link.holders)
-            .any(is_named)
+        if !self.links.iter().flat_map(|link| &link.holders).any(is_named)
             || together && named & !person != 0
         {
             return Err("LINK_INVALID");

@@ -48,33 +48,15 @@ impl Model {
         self.find_persons();
         let opted_in_at = self.last_opt_in_of_heirs(request, purpose);
         for holder in request.holders() {
-            let entry = Statement {
-                at,
-                holder,
-                purpose,
-                kind,
-                kept_at: None,
-            };
+            let entry = Statement { at, holder, purpose, kind, kept_at: None };
             // A row without a date repeats the first row or an undated one, and takes its position.
-            let earlier = self
-                .rows
-                .iter()
-                .enumerate()
-                .filter(|(_, row)| row.is_for(&entry));
+            let earlier = self.rows.iter().enumerate().filter(|(_, row)| row.is_for(&entry));
             let repeated = earlier.enumerate().find(|(nth, (_, row))| {
                 ago.is_none() && (*nth == 0 || !row.is_dated) && row.entry.at > opted_in_at
             });
-            let (index, entry) = repeated.map_or((self.rows.len(), entry), |(_, (index, row))| {
-                (index + 1, row.entry)
-            });
-            self.rows.insert(
-                index,
-                Row {
-                    entry,
-                    is_dated,
-                    import,
-                },
-            );
+            let (index, entry) = repeated
+                .map_or((self.rows.len(), entry), |(_, (index, row))| (index + 1, row.entry));
+            self.rows.insert(index, Row { entry, is_dated, import });
         }
         self.with_lists.insert(request.space);
         self.date_entries();
@@ -95,8 +77,7 @@ impl Model {
 
     /// An entry has the date of its first row, or the latest date that a later row gives.
     fn date_entries(&mut self) {
-        self.statements
-            .retain(|one| one.kept_at.is_some() || !matches!(one.kind, Kind::Entry(..)));
+        self.statements.retain(|one| one.kept_at.is_some() || !matches!(one.kind, Kind::Entry(..)));
         for row in &self.rows {
             match self.statements.iter_mut().find(|entry| row.is_for(entry)) {
                 None => self.statements.push(row.entry),
@@ -120,17 +101,13 @@ impl Model {
                 && self.member(one.holder) & named != 0
         });
         self.statements.retain(|one| !entries.contains(one));
-        self.rows
-            .retain(|row| !entries.iter().any(|entry| row.is_for(entry)));
+        self.rows.retain(|row| !entries.iter().any(|entry| row.is_for(entry)));
         entries.first().map(|_| ()).ok_or("NOT_LISTED")
     }
 
     /// A row creates no link for an erased identifier, but it can repeat one that its list has.
     pub(super) fn repeats_erased_link(&self, space: Space, ids: &[Id]) -> bool {
-        let rows = self
-            .links
-            .iter()
-            .filter(|link| link.source != Source::Requests);
+        let rows = self.links.iter().filter(|link| link.source != Source::Requests);
         let is_named = |holder| ids.iter().any(|id| own(space, *id) == holder);
         ids.len() > 1
             && rows
@@ -139,18 +116,14 @@ impl Model {
     }
 
     fn remaining_import(&self, back: usize) -> Option<usize> {
-        (0..self.imports.len())
-            .rev()
-            .filter(|index| !self.imports[*index].is_undone)
-            .nth(back)
+        (0..self.imports.len()).rev().filter(|index| !self.imports[*index].is_undone).nth(back)
     }
 
     pub(super) fn undo(&mut self, back: usize) {
         if let Some(index) = self.remaining_import(back) {
             self.imports[index].is_undone = true;
             self.rows.retain(|row| row.import != Some(index));
-            self.links
-                .retain(|link| link.source != Source::Row(Some(index)));
+            self.links.retain(|link| link.source != Source::Row(Some(index)));
             self.date_entries();
         }
     }
@@ -164,10 +137,7 @@ impl Model {
         let Import { list, ids, .. } = &self.imports[index];
         let rows = self.rows.iter().filter(|row| row.entry.kind == *list);
         let is_crowded = |id: &Id| {
-            rows.clone()
-                .filter(|row| row.entry.holder.id == *id)
-                .count()
-                > MAX_CONTRIBUTIONS
+            rows.clone().filter(|row| row.entry.holder.id == *id).count() > MAX_CONTRIBUTIONS
         };
         ids.iter().any(is_crowded)
             || self.imports.iter().enumerate().any(|(at, other)| {

@@ -27,11 +27,7 @@ struct Holder {
 }
 
 fn own(space: Space, id: Id) -> Holder {
-    Holder {
-        space,
-        id,
-        is_borrowed: false,
-    }
+    Holder { space, id, is_borrowed: false }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,11 +106,7 @@ pub struct Model {
 
 impl Model {
     pub fn new() -> Self {
-        Self {
-            now: BEGIN,
-            is_child: SPACES.map(|space| space == Space::Brand),
-            ..Self::default()
-        }
+        Self { now: BEGIN, is_child: SPACES.map(|space| space == Space::Brand), ..Self::default() }
     }
 
     /// "Exceptions": returns the reason if the model cannot predict a step's effect.
@@ -155,14 +147,7 @@ impl Model {
         match *step {
             Step::ByValue(space, ref ids, action) | Step::ByToken(space, ref ids, action) => {
                 let by_value = matches!(step, Step::ByValue(..));
-                self.act(
-                    &Request {
-                        space,
-                        ids,
-                        by_value,
-                    },
-                    action,
-                )?;
+                self.act(&Request { space, ids, by_value }, action)?;
             }
             Step::Undo(back) => self.undo(back),
             Step::Attach(space) => self.is_child[space as usize] = true,
@@ -187,10 +172,9 @@ impl Model {
                 self.share_and_link(request);
             }
             Action::Link => return Err("LINK_INVALID"),
-            Action::Unlink {
-                keep_opt_outs,
-                together,
-            } => self.unlink(request, keep_opt_outs, together)?,
+            Action::Unlink { keep_opt_outs, together } => {
+                self.unlink(request, keep_opt_outs, together)?
+            }
             Action::Import(list, purpose, ago)
             | Action::Append(list, purpose, ago)
             | Action::AppendIfNew(list, purpose, ago) => {
@@ -211,11 +195,7 @@ impl Model {
         let mut holders = Vec::new();
         for space in SPACES {
             for id in IDS {
-                let borrowed = Holder {
-                    space,
-                    id,
-                    is_borrowed: true,
-                };
+                let borrowed = Holder { space, id, is_borrowed: true };
                 let is_used = self.is_child[space as usize]
                     && (!self.is_shared[space as usize][id as usize]
                         || self.of(borrowed).next().is_some());
@@ -227,21 +207,12 @@ impl Model {
     }
 
     fn of(&self, holder: Holder) -> impl Iterator<Item = &Statement> {
-        self.statements
-            .iter()
-            .filter(move |one| one.holder == holder)
+        self.statements.iter().filter(move |one| one.holder == holder)
     }
 
     /// Adds a statement, which replaces the holder's earlier one of the same kind.
     fn state(&mut self, holder: Holder, purpose: Purpose, kind: Kind, at: u64) {
-        self.statements
-            .retain(|old| !(old.is_stated(holder, purpose) && old.kind == kind));
-        self.statements.push(Statement {
-            at,
-            holder,
-            purpose,
-            kind,
-            kept_at: None,
-        });
+        self.statements.retain(|old| !(old.is_stated(holder, purpose) && old.kind == kind));
+        self.statements.push(Statement { at, holder, purpose, kind, kept_at: None });
     }
 }

@@ -23,10 +23,7 @@ impl Model {
     /// Only an identifier's first signal counts.
     pub(super) fn signal(&mut self, request: &Request) {
         for holder in request.holders() {
-            if !self
-                .of(holder)
-                .any(|old| old.kind == Kind::Signal && old.kept_at.is_none())
-            {
+            if !self.of(holder).any(|old| old.kind == Kind::Signal && old.kept_at.is_none()) {
                 self.state(holder, Purpose::Marketing, Kind::Signal, self.now);
             }
         }
@@ -47,9 +44,7 @@ impl Model {
         {
             return Err("OPTED_OUT_SINCE");
         }
-        let kind = Kind::OptIn {
-            until: terms.valid_for_a_day.then_some(at + DAY),
-        };
+        let kind = Kind::OptIn { until: terms.valid_for_a_day.then_some(at + DAY) };
         for holder in request.holders() {
             let newer = self.consent(holder, purpose).filter(|old| old.at > at);
             if newer.is_none() {
@@ -76,10 +71,7 @@ impl Model {
         };
         // An erasure under the parent's token also makes the request redundant.
         let is_redundant = request.holders().all(|holder| {
-            let borrowed = Holder {
-                is_borrowed: self.is_child[holder.space as usize],
-                ..holder
-            };
+            let borrowed = Holder { is_borrowed: self.is_child[holder.space as usize], ..holder };
             self.of(holder).chain(self.of(borrowed)).any(is_preference)
         });
         for holder in request.holders() {
@@ -87,16 +79,11 @@ impl Model {
                 self.state(holder, purpose, Kind::Unconfirmed, self.now);
             }
         }
-        self.share(&Request {
-            by_value: false,
-            ..*request
-        });
+        self.share(&Request { by_value: false, ..*request });
     }
 
     fn consent(&self, holder: Holder, purpose: Purpose) -> Option<Statement> {
-        self.of(holder)
-            .find(|one| one.purpose == purpose && one.opts_in())
-            .copied()
+        self.of(holder).find(|one| one.purpose == purpose && one.opts_in()).copied()
     }
 
     fn set_region(&mut self, request: &Request, region: Option<Region>) {
@@ -109,10 +96,7 @@ impl Model {
     pub(super) fn may_keep_date(&self, holder: Holder, purpose: Purpose, terms: Terms) -> bool {
         let is_repeated = |old: Statement| old.kind == LASTING_OPT_IN && old.at > self.last_opt_out;
         !terms.valid_for_a_day
-            && !self
-                .with_lists
-                .iter()
-                .any(|outer| self.is_within(holder.space, *outer))
+            && !self.with_lists.iter().any(|outer| self.is_within(holder.space, *outer))
             && self.consent(holder, purpose).is_some_and(is_repeated)
     }
 }
