@@ -192,8 +192,7 @@ fn with_parents<'a>(
     current: Option<&'a Namespace>,
 ) -> Requirements<'a> {
     let new = new.map_or(current, |Parent(parent)| parent.as_ref());
-    let affected = [new, current].into_iter().flatten();
-    let affected = affected.filter(|_| new != current);
+    let affected = [new, current].into_iter().flatten().filter(|_| new != current);
     Requirements::from(configure(namespace)).and(affected.map(configure))
 }
 

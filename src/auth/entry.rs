@@ -108,8 +108,7 @@ impl PrincipalEntry {
             rest = format!("{rest} {:?}", self.allowance);
         }
         let tokens = self.tokens.iter().map(|token| token.to_hex());
-        let names = self.certificate.iter();
-        let names = names.map(|name| format!("certificate={name}"));
+        let names = self.certificate.iter().map(|name| format!("certificate={name}"));
         let oidc = self.oidc.as_ref().map(OidcIdentity::canonical);
         tokens
             .chain(names)

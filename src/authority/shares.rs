@@ -62,8 +62,7 @@ impl Authority {
         }
         let semaphore = self.additions.semaphore(caller.principal(), table);
         let permit = timeout_at(deadline, semaphore.acquire_owned()).await;
-        let permit = permit.ok().and_then(Result::ok);
-        let permit = permit.ok_or(Unavailable::Deadline)?;
+        let permit = permit.ok().and_then(Result::ok).ok_or(Unavailable::Deadline)?;
         let may_configure = |namespace: &Namespace| is_granted(refrain_auth::configure(namespace));
         self.read_without_authorization(deadline, |state, at| {
             state.check_share(body, caller.principal(), may_configure, at)

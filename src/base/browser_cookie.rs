@@ -108,8 +108,7 @@ impl Choices {
     /// Returns the opt-outs of the purpose and its ancestors that no opt-in revokes. The script
     /// removes opt-ins that a newer opt-out includes, so times need no comparison.
     pub fn opt_outs<'a>(&'a self, purpose: &'a str) -> impl Iterator<Item = &'a Entry> {
-        let on_path = self.0.iter();
-        let on_path = on_path.filter(|entry| is_within(purpose, &entry.purpose));
+        let on_path = self.0.iter().filter(|entry| is_within(purpose, &entry.purpose));
         let depth = |entry: &Entry| entry.purpose.trim_start_matches('*').len();
         let opt_ins = on_path.clone().filter(|entry| entry.is_opt_in);
         let deepest_opt_in = opt_ins.map(depth).max();

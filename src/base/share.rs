@@ -17,8 +17,7 @@ mod tests {
     fn each_principal_leaves_a_quarter_of_the_rest() {
         let mut used = 0;
         let shares = [(); 5].map(|()| {
-            let held = (0..64).take_while(|held| has_share(*held, used + held, 64));
-            let held = held.count();
+            let held = (0..64).take_while(|held| has_share(*held, used + held, 64)).count();
             used += held;
             held
         });

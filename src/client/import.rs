@@ -280,8 +280,7 @@ impl Client {
             batch.tags.get(offset).copied()
         };
         let results = response.results.iter();
-        let results = results.filter_map(|result| Some((tag(result.row)?, *result)));
-        let results = results.collect();
+        let results = results.filter_map(|result| Some((tag(result.row)?, *result))).collect();
         let tag_rejection = |rejection: ImportRefusal| {
             Some(ImportRefused {
                 tag: tag(rejection.row)?,

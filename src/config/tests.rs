@@ -300,8 +300,7 @@ fn checksum_detects_corrupt_key_file() {
 fn multi_key_file_accepts_optional_checksums() {
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("peer.key");
-    let generated = SecretSource::Generated(file.clone()).resolve(&SystemEntropy);
-    let generated = generated.expect("made");
+    let generated = SecretSource::Generated(file.clone()).resolve(&SystemEntropy).expect("made");
     let text = std::fs::read_to_string(&file).expect("text");
     let new = "77".repeat(32);
     std::fs::write(&file, format!("{new}\n{text}")).expect("written");

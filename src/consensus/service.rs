@@ -189,8 +189,7 @@ impl PeerService {
 
     async fn handle_read_index(&self, request: ReadIndexRequest) -> Result<ReadIndexReply, Status> {
         let from = self.check_member(request.envelope).await?;
-        let point = self.0.read_point_for(from, request.term).await;
-        let point = point.map_err(rejected)?;
+        let point = self.0.read_point_for(from, request.term).await.map_err(rejected)?;
         // The follower is about to wait until it has applied this index.
         self.0.peers.commit_request(from).notify_one();
         Ok(ReadIndexReply { index: point.index, leader_clock_ms: point.leader_clock.0 })

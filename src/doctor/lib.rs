@@ -54,8 +54,7 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
     findings.extend(unready(status).into_iter().map(fix));
     let nodes: Vec<&Member> = status.members.iter().filter(|member| member.reachable).collect();
     let reported: Vec<(u64, Vec<Setting>)> = nodes.iter().map(|node| settings(node)).collect();
-    let all = reported.iter();
-    let all = all.map(|(node, settings)| NodeSettings { node: *node, settings });
+    let all = reported.iter().map(|(node, settings)| NodeSettings { node: *node, settings });
     let drifts = drift(&all.collect::<Vec<_>>());
     findings.extend(drifts.iter().map(|drift| fix(drift.alarm())));
     if let Some(template) = template {

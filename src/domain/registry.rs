@@ -414,8 +414,7 @@ impl Registry {
             self.parent_of(&purpose.name)?
         };
         // Removed purposes stay in the vector, so IDs are never reused.
-        let id = u16::try_from(self.purposes.len() + 1).ok();
-        let id = id.filter(|_| !self.is_full());
+        let id = u16::try_from(self.purposes.len() + 1).ok().filter(|_| !self.is_full());
         let id =
             PurposeId(id.ok_or(Rejection::RegistryFull {
                 what: "purposes",

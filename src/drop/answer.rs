@@ -86,8 +86,7 @@ impl AnswerOptions {
         }
         let lists: Vec<List> =
             answers.iter().filter_map(|answer_file| answer_file.file.name.list).collect();
-        let known = dir.history.lists().filter_map(|file| file.name.list);
-        let known: HashSet<List> = known.collect();
+        let known: HashSet<List> = dir.history.lists().filter_map(|file| file.name.list).collect();
         self.tables.check_columns(&read_options, &lists, &known, progress)?;
         let (canceled_errors, list_errors) = (RowErrors::default(), RowErrors::default());
         let canceled_ids = removed::canceled_ids(&dir, &canceled_errors)?;

@@ -167,8 +167,7 @@ fn unpack(dir: &WorkDir, path: &Path) -> Result<StoredBatch, Failure> {
     };
     let damaged = |error: &dyn Display| quarantine(&dir.path, path, error);
     let file = File::open(path).map_err(Failure::file("read", path))?;
-    let archive = ZipArchive::new(io::BufReader::new(file));
-    let mut archive = archive.map_err(|error| damaged(&error))?;
+    let mut archive = ZipArchive::new(io::BufReader::new(file)).map_err(|error| damaged(&error))?;
     if archive.len() > FILES_MAX {
         return Err(unexpected(format!("the archive contains more than {FILES_MAX} files")));
     }

@@ -96,8 +96,7 @@ pub fn match_statuses(
              `exempted`, and pass --status-column NAME",
         ));
     }
-    let matched = found.into_iter();
-    let matched = matched.filter_map(|(key, state)| Some((key, state?.status?)));
+    let matched = found.into_iter().filter_map(|(key, state)| Some((key, state?.status?)));
     Ok(matched.collect())
 }
 

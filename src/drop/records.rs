@@ -112,8 +112,7 @@ impl<'a> ConsumerReader<'a> {
     /// Reads the next row. Invalid cells are reported in `errors`, because silently skipping one
     /// could miss a listed consumer.
     pub fn next(&mut self, errors: &RowErrors) -> Result<Option<Consumer>, Failure> {
-        let record = self.records.next();
-        let record = record.map_err(Failure::file("read", &self.path))?;
+        let record = self.records.next().map_err(Failure::file("read", &self.path))?;
         Ok(record.map(|record| {
             let report_error =
                 |message: &str| errors.add_at(self.path.display(), record.line, message);

@@ -86,8 +86,7 @@ fn parse_row(list: Option<List>, line: u64, fields: &[String]) -> Result<ListEnt
         _ => return Err("the row has a different number of fields than the header"),
     };
     let id = parse_id(id).ok_or("ID must be 12 alphanumeric characters")?;
-    let hash = BASE64_STANDARD.decode(hash).ok();
-    let hash = hash.and_then(|bytes| bytes.try_into().ok());
+    let hash = BASE64_STANDARD.decode(hash).ok().and_then(|bytes| bytes.try_into().ok());
     let hash = hash.ok_or("Hash must be 32 bytes encoded as Base64")?;
     Ok(ListEntry { line, id, list, hash })
 }

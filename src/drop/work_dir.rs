@@ -75,8 +75,7 @@ impl WorkDir {
         let entry = JournalEntry::new(at, event);
         let mut line = serde_json::to_vec(&entry).map_err(io::Error::from)?;
         line.push(b'\n');
-        let written = self.journal.write_all(&line);
-        let written = written.and_then(|()| self.journal.sync_data());
+        let written = self.journal.write_all(&line).and_then(|()| self.journal.sync_data());
         written.map_err(Failure::file("write to the journal in", &self.path))?;
         self.history.0.push(entry);
         Ok(())

@@ -21,8 +21,7 @@ const COLUMNS: [Column; 14] = [
     ("service", services),
     ("signal", |event| event::signal(event).to_owned()),
     ("tokens", |event| {
-        let tokens = event.tokens.iter();
-        let tokens = tokens.map(|token| format!("{}={}", token.r#type, token.token));
+        let tokens = event.tokens.iter().map(|token| format!("{}={}", token.r#type, token.token));
         tokens.collect::<Vec<_>>().join(" ")
     }),
     ("purposes", |event| event.purposes.join(" ")),

@@ -247,8 +247,7 @@ impl SuppressionList {
 /// Replaces `entries` with those of one line. Returns `false` if the line has a malformed entry.
 fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>) -> bool {
     entries.clear();
-    let cells = record.fields.iter();
-    let cells = cells.flat_map(|field| field.split([';', '\t', '|', '\r', '\n']));
+    let cells = record.fields.iter().flat_map(|field| field.split([';', '\t', '|', '\r', '\n']));
     let (mut bare_domains, mut numbers) = (Vec::new(), Vec::new());
     // The US National Do Not Call Registry separates the area code with a comma.
     if let [area, rest] = &record.fields[..]

@@ -189,8 +189,7 @@ mod tests {
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let url = format!("http://{}/secret", socket.local_addr().unwrap());
         let request = plaintext().unwrap().build().unwrap().get(url);
-        let error = block_on(async { request.send().await });
-        let error = error.unwrap().unwrap_err();
+        let error = block_on(async { request.send().await }).unwrap().unwrap_err();
         assert!(error.is_connect());
         let text = cause(error);
         assert!(text.contains("refused") && !text.contains("secret"), "{text}");

@@ -43,8 +43,7 @@ fn parse_node_comment(line: &str) -> Option<Result<Option<u64>, NoteInvalid>> {
     let (node, _) = rest.split_once(',')?;
     let id = node.len() == 16 && node.bytes().all(|byte| byte.is_ascii_hexdigit());
     id.then(|| {
-        let fields = rest[node.len()..].strip_prefix(ADDED);
-        let fields = fields.ok_or(NoteInvalid::RemarkMalformed)?;
+        let fields = rest[node.len()..].strip_prefix(ADDED).ok_or(NoteInvalid::RemarkMalformed)?;
         let (added, retired) = match fields.split_once(RETIRED) {
             Some((added, retired)) => (added, Some(retired)),
             None => (fields, None),

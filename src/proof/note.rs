@@ -119,8 +119,7 @@ impl FromStr for VerifierKey {
         // Split only twice, because the base64 part can contain `+`.
         let key = text.splitn(3, '+').nth(2).unwrap_or_default();
         let key = BASE64_STANDARD.decode(key).unwrap_or_default();
-        let public = key.strip_prefix(&[ED25519]);
-        let public = public.and_then(|bytes| bytes.try_into().ok());
+        let public = key.strip_prefix(&[ED25519]).and_then(|bytes| bytes.try_into().ok());
         let parsed = public.and_then(|public| Self::of(verifier.name(), public));
         // Accept only the canonical encoding, so that comparing the text is equivalent to comparing
         // the keys.

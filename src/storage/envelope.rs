@@ -49,8 +49,7 @@ impl Envelope {
         if crc32c::crc32c(content).to_be_bytes() != *crc {
             return Err(EnvelopeError::Checksum);
         }
-        let rest = content.strip_prefix(self.kind);
-        let rest = rest.ok_or(EnvelopeError::WrongKind)?;
+        let rest = content.strip_prefix(self.kind).ok_or(EnvelopeError::WrongKind)?;
         let (format, body) = rest.split_first_chunk().ok_or(EnvelopeError::TooShort)?;
         match u16::from_be_bytes(*format) {
             format if format == self.format => Ok(body),

@@ -49,8 +49,7 @@ impl SecretsFile {
         &self,
         files: &dyn Files,
     ) -> Result<Vec<Zeroizing<[u8; N]>>, OpenError> {
-        let body = self.envelope.load(files, self.name)?.map(Zeroizing::new);
-        let body = body.unwrap_or_default();
+        let body = self.envelope.load(files, self.name)?.map(Zeroizing::new).unwrap_or_default();
         let (secrets, rest) = body.as_chunks::<N>();
         if !rest.is_empty() {
             return Err(OpenError::damaged(

@@ -37,8 +37,7 @@ impl Api {
     ) -> Result<impl Stream<Item = Result<ExportResponse, Failure>> + Send + use<>, Failure> {
         let from = request.from_revision;
         let (selection, newest) = self.resolve_selection(&call, request, for_person).await?;
-        let slot = self.0.exports.try_acquire(Some(&call.caller));
-        let slot = slot.ok_or(Unavailable::Overloaded)?;
+        let slot = self.0.exports.try_acquire(Some(&call.caller)).ok_or(Unavailable::Overloaded)?;
         let person_tokens =
             Some(selection.tokens.clone()).filter(|tokens| for_person && !tokens.is_empty());
         let feed = &self.parts().feed;
@@ -106,8 +105,7 @@ impl Api {
         if !identifiers.is_empty() {
             namespace.get_or_insert_with(Namespace::default_namespace);
         }
-        let since = request.since.as_ref().map(convert::time).transpose()?;
-        let since = since.unwrap_or_default();
+        let since = request.since.as_ref().map(convert::time).transpose()?.unwrap_or_default();
         let until = request.until.as_ref().map(convert::time).transpose()?;
         if until.is_some_and(|until| until <= since) {
             return Err(Input::SpanEmpty.into());

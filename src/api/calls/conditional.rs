@@ -113,8 +113,7 @@ impl Api {
         );
         let last = read.await?;
         let newest = last.iter().map(|(_, revision)| *revision).max();
-        let heads = last.into_iter();
-        let heads = heads.map(|(token, revision)| Head { token, revision });
+        let heads = last.into_iter().map(|(token, revision)| Head { token, revision });
         let visible = self.last_visible_revision(view, namespace, heads.collect(), deadline);
         let visible = visible.await.map_err(|end| match end {
             // The events are only temporarily missing. This node installed a snapshot and is still

@@ -103,8 +103,7 @@ impl Api {
         let page = PageQuery::parse(&request.namespace, since, before, request.limit)?;
         let kind = anomaly_kind(request.kind)?;
         let found = self.event_page(&call, &page, |state| {
-            let listed = state.anomalies();
-            let listed = listed.filter_map(|anomaly| anomaly.namespace.as_ref());
+            let listed = state.anomalies().filter_map(|anomaly| anomaly.namespace.as_ref());
             page.check_namespace(state, listed)?;
             let found = state.anomalies().filter(|anomaly| {
                 page.contains(anomaly.revision, anomaly.received_at)

@@ -99,8 +99,7 @@ impl Api {
                 // The raw rows are still available, so convert them again.
                 Err(Failure::Rejected(rejection)) if rejection.reason() == "SETTINGS_CHANGED" => {
                     (import.rows, import.rejected) = Default::default();
-                    let caught_up = self.authority().catch_up(call.deadline.long_call_step());
-                    let caught_up = caught_up.await;
+                    let caught_up = self.authority().catch_up(call.deadline.long_call_step()).await;
                     caught_up.map_err(|cause| partial(cause.into(), &import.report))?;
                 }
                 Err(failure) => return Err(partial(failure, &import.report)),
@@ -291,8 +290,7 @@ struct PendingWrite {
 impl<'a> Import<'a> {
     async fn begin(api: &'a Api, call: &'a Call, header: &ImportHeader) -> Result<Self, Failure> {
         let namespace = convert::namespace(&header.namespace)?;
-        let list = convert::optional_list(&header.list)?;
-        let list = list.unwrap_or_else(ListName::unnamed);
+        let list = convert::optional_list(&header.list)?.unwrap_or_else(ListName::unnamed);
         let id = RequestId::parse(&header.import_id)?;
         // Catch up first, because streamed rows are not kept for a second conversion.
         let deadline = call.deadline.long_call_step();

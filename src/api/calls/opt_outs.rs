@@ -32,8 +32,7 @@ impl Api {
         let deadline = call.deadline.step();
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let (tokens, positions) = converter.valid_tokens(subject.identifiers)?;
-            let set = self.valid_opt_outs(request, tokens, subject.identifiers, &converter);
-            let set = set.await?;
+            let set = self.valid_opt_outs(request, tokens, subject.identifiers, &converter).await?;
             let requested = set.denied.clone();
             let written =
                 self.write_converted(call, &converter, Body::SetPreference(set), deadline);

@@ -103,8 +103,7 @@ impl Api {
         self.record_usage(&service, request.schema_version, &found);
         let (heads, persons, revision) = found?;
         let feed = &self.parts().feed;
-        let page = feed.history(heads, request.before_revision, limit, deadline);
-        let page = page.await?;
+        let page = feed.history(heads, request.before_revision, limit, deadline).await?;
         let settings = self.authority().token_settings(&namespace);
         Ok(ListEventsResponse {
             warnings: self.review(&settings, &service).of_lookup(&identifiers),

@@ -112,8 +112,7 @@ impl Api {
         if verdict.override_id.is_some() {
             return String::new();
         }
-        let tokens = check.tokens.iter();
-        let tokens: Vec<String> = tokens.map(SubjectToken::format).collect();
+        let tokens: Vec<String> = check.tokens.iter().map(SubjectToken::format).collect();
         let issued_at = seconds(verdict.evaluated_at);
         let claims = Claims {
             cluster_id: hex::encode(signer.cluster_id),
@@ -146,8 +145,7 @@ impl Api {
 }
 
 fn key_set(found: &StampKeys) -> KeySet {
-    let keys = found.keys.iter();
-    let keys = keys.filter_map(|key| PublicKey::from_bytes(&key.public_key));
+    let keys = found.keys.iter().filter_map(|key| PublicKey::from_bytes(&key.public_key));
     KeySet::new(&found.cluster_id, keys)
 }
 
@@ -168,8 +166,7 @@ fn key_to_proto(key: &StampKey) -> Option<v1::StampKey> {
 /// Tokens derived from the last digits of a phone number do not count. An entry in `stamped` may
 /// end with a dot and the subject's token in the parent namespace. That suffix is ignored.
 pub fn covers_identifiers(stamped: &[String], tokens: &[SubjectToken]) -> bool {
-    let stamped = stamped.iter().filter_map(|text| text.split('.').next());
-    let stamped: Vec<&str> = stamped.collect();
+    let stamped: Vec<&str> = stamped.iter().filter_map(|text| text.split('.').next()).collect();
     let is_stamped = |subject: &SubjectToken| {
         subject.role != TokenRole::PhoneSuffix
             && stamped.contains(&subject.token.to_string().as_str())

@@ -85,8 +85,7 @@ impl Api {
             [] => Vec::new(),
             names => convert::purposes(names)?,
         };
-        let signal = (request.signal != 0).then(|| convert::signal(request.signal));
-        let signal = signal.transpose()?;
+        let signal = (request.signal != 0).then(|| convert::signal(request.signal)).transpose()?;
         let deadline = call.deadline.step();
         let need = Requirement::over(Permission::Audit, namespace.as_ref());
         let read = self.read_with_deadline(&call, deadline, need, |state, at| {

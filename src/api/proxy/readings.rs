@@ -174,8 +174,7 @@ fn canonical_forms(value: &str) -> Vec<String> {
     // example, `4711-ada` becomes `4711`.
     let mut digits = number.split(|next: char| !next.is_ascii_digit());
     let decimal = digits.next().and_then(|digits| digits.parse::<u128>().ok());
-    let hex = number.strip_prefix("0x");
-    let hex = hex.and_then(|digits| u128::from_str_radix(digits, 16).ok());
+    let hex = number.strip_prefix("0x").and_then(|digits| u128::from_str_radix(digits, 16).ok());
     let float = number.parse::<f64>().ok().filter(|_| number.contains('e'));
     let integer = hex.or(decimal).map(|integer| integer.to_string());
     let float = float.map(|float| float.to_string());

@@ -17,8 +17,7 @@ pub fn is_sent(headers: &HeaderMap) -> bool {
 /// the cookie shows that the browser sent the signal earlier.
 pub fn denies(covered: &str, cookies: &[Choices], purpose: &str, registry: &Registry) -> bool {
     let is_covered = |name: &str| {
-        let registered = PurposeName::parse(name).ok();
-        let registered = registered.and_then(|name| registry.get(&name));
+        let registered = PurposeName::parse(name).ok().and_then(|name| registry.get(&name));
         registered.map_or(name, |found| found.name.as_str()) == covered
     };
     let entries = || cookies.iter().flat_map(|choices| &choices.0);

@@ -58,8 +58,7 @@ pub(super) async fn retry_as_event_stream(request: Request, next: Next) -> Respo
     if !is_event_source || !is_temporary {
         return response;
     }
-    let problem = to_bytes(response.into_body(), MAX_PROBLEM_BYTES).await;
-    let problem = problem.unwrap_or_default();
+    let problem = to_bytes(response.into_body(), MAX_PROBLEM_BYTES).await.unwrap_or_default();
     let last = sse::Event::default()
         .retry(EVENT_SOURCE_RETRY)
         .event("problem")

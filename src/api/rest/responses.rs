@@ -187,8 +187,7 @@ pub(super) async fn list_floors(
         .purposes
         .into_iter()
         .map(|purpose| v1::SchemaFloor { purpose: purpose.name, version: purpose.schema_floor });
-    let floors = std::iter::once(cluster).chain(purposes);
-    let floors = floors.filter(|floor| floor.version > 0);
+    let floors = std::iter::once(cluster).chain(purposes).filter(|floor| floor.version > 0);
     let floors: Vec<Value> = floors.map(|floor| json::value(&floor, JsonStyle::Rest)).collect();
     Ok(Json(json!({
         "floors": floors,

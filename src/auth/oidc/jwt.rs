@@ -171,8 +171,7 @@ impl<'a> UnverifiedJwt<'a> {
             }
         }
         let subject = claims.get("sub").and_then(Value::as_str);
-        let subject = subject.filter(|subject| !subject.is_empty());
-        let subject = subject.ok_or(JwtError::Subject)?;
+        let subject = subject.filter(|subject| !subject.is_empty()).ok_or(JwtError::Subject)?;
         Ok(VerifiedJwt {
             credential: credential(&issuer.url, subject),
             expires: Millis(expires.saturating_mul(1_000)),

@@ -136,8 +136,7 @@ impl Issuer {
         let Some(scopes) = &self.scopes else {
             return "openid email profile".to_owned();
         };
-        let others = scopes.iter().map(String::as_str);
-        let others = others.filter(|scope| *scope != "openid");
+        let others = scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
         ["openid"].into_iter().chain(others).collect::<Vec<_>>().join(" ")
     }
 }

@@ -147,8 +147,7 @@ impl CallReport {
 
     /// Renders the latency histogram, one line per bucket.
     fn render_histogram(&self, paint: Paint) -> String {
-        let longest = self.latencies.iter().map(|bucket| bucket.calls).max();
-        let longest = longest.unwrap_or(1);
+        let longest = self.latencies.iter().map(|bucket| bucket.calls).max().unwrap_or(1);
         let title = format!("{} latency distribution", self.call);
         let mut lines = vec![paint.text(Dim, title)];
         lines.extend(self.latencies.iter().map(|bucket| {

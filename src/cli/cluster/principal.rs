@@ -97,8 +97,7 @@ impl PrincipalCommand {
 fn append(path: &Path, lines: &str) -> Result<(), Failure> {
     let unwritable = Failure::file("write", path);
     let mut options = OpenOptions::new();
-    let file = options.read(true).append(true).create(true).open(path);
-    let mut file = file.map_err(&unwritable)?;
+    let mut file = options.read(true).append(true).create(true).open(path).map_err(&unwritable)?;
     if !file.metadata().map_err(&unwritable)?.is_file() {
         return file.write_all(lines.as_bytes()).map_err(unwritable);
     }

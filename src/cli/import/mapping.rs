@@ -107,8 +107,7 @@ impl MappingArgs {
     /// Describes the settings in `mapping` for the resume file. An import can be resumed only if
     /// the description is unchanged, so the entries that earlier versions wrote keep their form.
     pub fn fingerprint(&self, mapping: &Mapping) -> Vec<String> {
-        let columns = self.table.column.iter();
-        let columns = columns.map(|(kind, name)| format!("{kind}={name}"));
+        let columns = self.table.column.iter().map(|(kind, name)| format!("{kind}={name}"));
         let time = self.time_column.iter().map(|name| format!("time={name}"));
         let all = self.all_rows.then(|| "all rows".to_owned());
         let region = self.table.region.map(|region| format!("numbers of {region}"));

@@ -280,8 +280,7 @@ impl ImportArgs {
             return list.cluster_list_name();
         }
         let file = self.file().canonicalize().unwrap_or_default();
-        let dir = file.parent().and_then(Path::file_name);
-        let dir = dir.unwrap_or_default().to_string_lossy();
+        let dir = file.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
         // Compressing a list does not make it a different list.
         let unpacked = file.with_extension("");
         let file = if file.extension().is_some_and(|extension| extension == "gz") {

@@ -34,8 +34,7 @@ impl LineWarnings {
     }
 
     fn lines(&self) -> impl Iterator<Item = String> + '_ {
-        let samples = self.samples.iter();
-        let samples = samples.map(|(line, reason)| format!("  line {line}: {reason}"));
+        let samples = self.samples.iter().map(|(line, reason)| format!("  line {line}: {reason}"));
         let more = self.count - self.samples.len() as u64;
         samples.chain((more > 0).then(|| format!("  and {more} more")))
     }

@@ -86,8 +86,7 @@ impl ConsentsArgs {
             is_dry_run: self.dry_run,
         });
         let load = |consent, checked| Arc::clone(&loader).load(consent, checked);
-        let findings = args.process(input, columns, &loader.lookup, session, load);
-        let mut findings = findings.await?;
+        let mut findings = args.process(input, columns, &loader.lookup, session, load).await?;
         let title = if self.dry_run {
             "dry run, nothing was changed; expected results for"
         } else {

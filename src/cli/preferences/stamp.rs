@@ -116,8 +116,7 @@ fn show(
     purpose: &str,
     session: &Session,
 ) -> CommandResult {
-    let claims = Claims::unverified(stamp);
-    let claims = claims.map_err(|error| Failure::other(error.to_string()))?;
+    let claims = Claims::unverified(stamp).map_err(|error| Failure::other(error.to_string()))?;
     let paint = session.output.paint;
     let revision = group_digits(claims.revision);
     let summary = format!("{} as of revision {revision}", decision_label(&claims));

@@ -175,8 +175,7 @@ async fn list(session: &Session) -> CommandResult {
         let message = "No overrides.";
         return session.output.show(message, json);
     }
-    let entries = response.overrides.iter();
-    let entries = entries.map(|entry| as_text(entry, session.output.paint));
+    let entries = response.overrides.iter().map(|entry| as_text(entry, session.output.paint));
     session.output.show(entries.collect::<Vec<String>>().join("\n\n"), json)
 }
 

@@ -151,8 +151,7 @@ pub fn one_of<T: Clone + Default + Send + Sync + 'static>(
     known: &'static [(&'static str, &'static str)],
     from_wire: fn(&str) -> Option<T>,
 ) -> impl TypedValueParser<Value = T> {
-    let names = known.iter();
-    let names = names.map(|(name, help)| PossibleValue::new(name).help(help));
+    let names = known.iter().map(|(name, help)| PossibleValue::new(name).help(help));
     PossibleValuesParser::new(names).map(move |name| {
         let name = name.to_uppercase().replace('-', "_");
         from_wire(&format!("{prefix}{name}")).unwrap_or_default()

@@ -12,8 +12,7 @@ pub struct PhoneCountry(pub Result<Option<Region>, Error>);
 impl PhoneCountry {
     /// Reads the country through `client`.
     pub async fn read(client: &Client, session: &Session) -> Self {
-        let namespace = session.flags.namespace.as_deref();
-        let namespace = namespace.filter(|name| !name.is_empty());
+        let namespace = session.flags.namespace.as_deref().filter(|name| !name.is_empty());
         let namespace = namespace.unwrap_or("default");
         let country = match client.phone_country(namespace).await {
             // Older servers reveal the country only to callers that may list all namespaces.

@@ -159,8 +159,8 @@ impl Shared {
     ) -> Result<GoAhead, NoGoAhead> {
         let (keys, time) = {
             let view = self.view();
-            let keys = view.keys.as_ref();
-            let keys = keys.map_err(|reason| NoGoAhead::KeysUnread(reason.clone()))?;
+            let keys =
+                view.keys.as_ref().map_err(|reason| NoGoAhead::KeysUnread(reason.clone()))?;
             (Arc::clone(keys), view.ledger.time(self.now()))
         };
         // Verify the signature outside the lock, because verification is slow.

@@ -171,8 +171,8 @@ impl Pages {
 
     /// Returns the public URL of the page that verifies a namespace's signed documents.
     pub fn verify_url(&self, namespace: &str) -> Option<String> {
-        let base = self.brand(namespace).public_url.as_ref();
-        let base = base.or(self.company.public_url.as_ref())?;
+        let base =
+            self.brand(namespace).public_url.as_ref().or(self.company.public_url.as_ref())?;
         Some(format!("{}/u/verify", base.trim_end_matches('/')))
     }
 }

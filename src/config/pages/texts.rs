@@ -126,8 +126,7 @@ impl Pages {
                 ));
             }
         }
-        let named = self.purposes.keys().chain(self.titles.keys());
-        let mut named = named.chain(&self.language);
+        let mut named = self.purposes.keys().chain(self.titles.keys()).chain(&self.language);
         match named.find(|language| !self.languages().contains(language.as_str())) {
             Some(language) => {
                 Err(format!("no translations for language `{language}`: add [texts.{language}]"))

@@ -51,8 +51,7 @@ impl Core {
                 let request = OpenEvidenceRequest { envelope: self.peers.envelope(id), read_at };
                 let until = deadline.min(Instant::now() + DESCRIBE_TIMEOUT);
                 if let Ok(Ok(reply)) = timeout_at(until, client.open_evidence(request)).await {
-                    let opened = reply.into_inner().evidence;
-                    let opened = opened.map(|bytes| Evidence::decode(&bytes));
+                    let opened = reply.into_inner().evidence.map(|bytes| Evidence::decode(&bytes));
                     return opened.transpose().map_err(|_| Unavailable::EvidenceKeyUnavailable);
                 }
             }

@@ -103,8 +103,7 @@ pub fn missing(core: &Core) -> Vec<RecordMembership> {
         let removed = state.members().filter(|member| !is_member(member.node_id));
         let removed = removed.map(|member| (member, MembershipChange::Removed { forced: false }));
         let differs = |member: &&Member| state.member(member.node_id) != Some(*member);
-        let changed = members.iter().filter(differs);
-        let changed = changed.map(|member| (member, role_of(member.voter)));
+        let changed = members.iter().filter(differs).map(|member| (member, role_of(member.voter)));
         let record = |(member, became): (&Member, MembershipChange)| RecordMembership {
             node_id: member.node_id,
             peer_address: member.peer_address.clone(),

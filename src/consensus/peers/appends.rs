@@ -63,8 +63,7 @@ impl PeerLink {
     /// Sends one request and waits for its response.
     pub(super) async fn append(&mut self, request: &Request) -> Result<Response, RPCError<Types>> {
         let (sent, acknowledged) = (Sent::new(request), self.acknowledged(request));
-        let response = self.call(RaftKind::Append, request, APPEND_TIMEOUT, acknowledged);
-        let response = response.await;
+        let response = self.call(RaftKind::Append, request, APPEND_TIMEOUT, acknowledged).await;
         self.record_response(&sent, &response);
         response
     }

@@ -425,8 +425,7 @@ impl LossDetector {
     /// Returns the term of this node's stored vote, or 0 if there is none. Votes are persisted
     /// before they are sent, so no peer can have seen a later term from this node.
     fn term(&self) -> u64 {
-        let vote = self.0.log.vote();
-        let vote = vote.and_then(|bytes| wire::from_json::<Vote>(&bytes).ok());
+        let vote = self.0.log.vote().and_then(|bytes| wire::from_json::<Vote>(&bytes).ok());
         vote.map_or(0, |vote| vote.leader_id.term)
     }
 

@@ -143,8 +143,7 @@ impl RaftNetworkV2<Types> for PeerLink {
         };
         let (progress, deadline) = watch::channel(Instant::now() + SNAPSHOT_STALL_TIMEOUT);
         let chunks = std::iter::once(header).chain(snapshot_chunks(pieces, progress));
-        let client = self.bulk.client(&self.peers, self.pipe.address());
-        let mut client = client.map_err(network)?;
+        let mut client = self.bulk.client(&self.peers, self.pipe.address()).map_err(network)?;
         let call = client.install_snapshot(stream::iter(chunks));
         let (holds, target) = (self.peers.log_holds(), self.target);
         let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);

@@ -17,8 +17,7 @@ pub fn check(log: &dyn Log, snapshot: &SnapshotMeta, node_id: u64) -> Result<(),
     let last = log.ends().last;
     let covered = snapshot.last_log_id.as_ref().map(term_and_index);
     // A node saves its vote before it accepts an entry or a snapshot of that term.
-    let vote = log.vote().map(|vote| wire::from_json::<Vote>(&vote));
-    let vote = vote.transpose();
+    let vote = log.vote().map(|vote| wire::from_json::<Vote>(&vote)).transpose();
     let vote = vote.map_err(|error| OpenError::damaged(VOTE_FILE, error.to_string()))?;
     let voted_in = vote.map_or(0, |vote| vote.leader_id.term);
     if let Some((term, _)) = last.max(covered)

@@ -77,8 +77,7 @@ impl Spool {
     pub fn open(files: Arc<dyn Files>) -> Result<Self, OpenError> {
         let read = files.read(Path::new(SPOOL_FILE));
         let bytes = read.map_err(|error| OpenError::io(SPOOL_FILE, error))?;
-        let parsed = bytes.as_deref().map(read_all).transpose()?;
-        let parsed = parsed.unwrap_or_default();
+        let parsed = bytes.as_deref().map(read_all).transpose()?.unwrap_or_default();
         let mut content =
             Content { needs_rewrite: bytes.is_none() || parsed.damaged, ..Content::default() };
         // Do not use the loaded records for deduplication. A loaded opt-out may have been committed

@@ -57,8 +57,7 @@ pub async fn recover(core: Arc<Core>) {
 }
 
 async fn catch_up(core: &Core) {
-    let members = core.members().into_iter();
-    let members = members.map(|(id, peer, _)| (id, peer.peer_address));
+    let members = core.members().into_iter().map(|(id, peer, _)| (id, peer.peer_address));
     let mut others: Vec<_> = members.chain(core.loss_detector.last_caller()).collect();
     others.retain(|(id, _)| *id != core.node_id());
     if others.is_empty() {

@@ -23,8 +23,7 @@ pub async fn run(core: Arc<Core>) {
         let (current_leader, ages) = {
             let metrics = metrics.borrow_watched();
             // Only the leader has heartbeat times for its peers.
-            let ages = metrics.heartbeat.iter().flatten();
-            let ages = ages.filter(|(id, _)| **id != core.node_id());
+            let ages = metrics.heartbeat.iter().flatten().filter(|(id, _)| **id != core.node_id());
             let ages = ages.map(|(id, at)| (*id, at.as_ref().map(|at| at.elapsed())));
             (metrics.current_leader, ages.collect::<BTreeMap<_, _>>())
         };

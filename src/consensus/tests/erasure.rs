@@ -180,8 +180,7 @@ async fn replicated_data_contains_no_key_that_decrypts_evidence() {
     let nodes = cluster(3).await;
     let (sealed, _) = opt_in(&nodes[0], 1).await;
     let keys = nodes[0].consensus.held_keys();
-    let wrapping = keys.iter().find(|key| key.id() == sealed.key.under);
-    let wrapping = wrapping.unwrap();
+    let wrapping = keys.iter().find(|key| key.id() == sealed.key.under).unwrap();
     let data_key = wrapping.unwrap_key(&sealed.key).unwrap();
     let own_secret = secrets(&nodes[0]).remove(0);
     for node in &nodes {

@@ -157,8 +157,7 @@ async fn transfer_avoids_a_stopped_voter() {
     let term = || leader.raft.metrics().borrow_watched().current_term;
     let before = term();
 
-    let named = leader.transfer_leader(Some(stopped_id), default_deadline());
-    let named = named.await;
+    let named = leader.transfer_leader(Some(stopped_id), default_deadline()).await;
     assert!(matches!(named, Err(AdminError::Unreachable { .. })), "{named:?}");
     assert_eq!(term(), before);
 

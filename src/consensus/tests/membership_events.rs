@@ -45,8 +45,7 @@ async fn membership_change_is_recorded_once_with_principal() {
     let olga = |at, became| ("olga".to_owned(), id(at), became);
     // Adding an existing member again, through a follower, records no new event.
     let leader = nodes[0].consensus.leader().unwrap().0;
-    let follower = nodes.iter().position(|node| node.consensus.node_id() != leader);
-    let follower = follower.unwrap();
+    let follower = nodes.iter().position(|node| node.consensus.node_id() != leader).unwrap();
     add(&nodes[follower], &nodes[2]).await.unwrap();
     let before = [
         olga(1, MembershipChange::Learner),
@@ -67,8 +66,7 @@ async fn membership_change_is_recorded_once_with_principal() {
     // A different principal asks the leader to remove the leader's own node from the cluster. The
     // next leader carries out the removal.
     let leader = nodes[0].consensus.leader().unwrap().0;
-    let gone = nodes.iter().position(|node| node.consensus.node_id() == leader);
-    let gone = gone.unwrap();
+    let gone = nodes.iter().position(|node| node.consensus.node_id() == leader).unwrap();
     let eve = Principal::parse("eve").unwrap();
     let request = nodes[gone].consensus.remove(id(gone), false, &eve, default_deadline());
     request.await.unwrap();

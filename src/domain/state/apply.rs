@@ -149,8 +149,7 @@ impl Apply<'_> {
     pub fn record(&mut self, event: Event) -> Result<EventId, Rejection> {
         self.state.fold(&event)?;
         let id = event.id;
-        let tokens = event.tokens.iter().map(|token| token.subject.clone());
-        let tokens: Vec<_> = tokens.collect();
+        let tokens: Vec<_> = event.tokens.iter().map(|token| token.subject.clone()).collect();
         let event =
             if tokens.is_empty() { event } else { self.state.with_decisions(event, &tokens) };
         self.events.push((event, None));

@@ -227,8 +227,7 @@ impl State {
 
     /// Decodes one chunk into the state.
     fn restore(&mut self, chunk: &[u8], cursor: &mut RestoreCursor) -> Result<(), DecodeError> {
-        let section = StateChunk::decode(chunk)?.section;
-        let section = section.ok_or(DecodeError::UnknownCommand)?;
+        let section = StateChunk::decode(chunk)?.section.ok_or(DecodeError::UnknownCommand)?;
         let position = match &section {
             Section::Header(_) => 1,
             Section::Purposes(_) => 2,

@@ -31,8 +31,7 @@ pub fn event(event: Event) -> v1::Event {
         decision: i32::from(*decision),
         ..v1::PurposeDecision::default()
     });
-    let tokens = event.tokens.iter();
-    let tokens = tokens.map(|entry| token(&entry.subject, entry.previous));
+    let tokens = event.tokens.iter().map(|entry| token(&entry.subject, entry.previous));
     let mut message = v1::Event {
         id: event.id.to_string(),
         revision: event.revision,

@@ -208,8 +208,7 @@ impl Resolved {
     /// Returns the columns other than the time column that select rows by having a date, such as
     /// `Complaint Date`, in ascending order.
     pub fn dated_rules(&self, names: &[String], survey: &Survey) -> Vec<usize> {
-        let rules = self.mapping.rules.iter();
-        let rules = rules.filter(|rule| rule.words != Some(Words::Marker));
+        let rules = self.mapping.rules.iter().filter(|rule| rule.words != Some(Words::Marker));
         let indexes = rules.filter_map(|rule| position(names, &rule.column));
         let indexes = indexes.filter(|index| {
             self.time_column != Some(*index) && has_times(&names[*index], &survey.columns[*index])

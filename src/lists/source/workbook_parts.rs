@@ -51,8 +51,7 @@ impl Parts {
         for index in 0..zip.len() {
             let member = zip.by_index(index).map_err(unreadable)?;
             budget.check(member.size())?;
-            let offset = member.data_start();
-            let offset = offset.ok_or_else(|| unreadable("a part has no data"))?;
+            let offset = member.data_start().ok_or_else(|| unreadable("a part has no data"))?;
             let mut member = budget.part().meter(member);
             let (mut part, mut meter) = (Part::default(), TextMeter::default());
             while let count @ 1.. = member.read(&mut buffer)? {

@@ -173,8 +173,7 @@ impl Tab {
         let deadline = Instant::now() + BROWSER_TIMEOUT;
         let id = self.connection.send(command).await?;
         while self.targets.worlds.contains(world) {
-            let message = self.next(deadline).await?;
-            let message = message.context("the page stopped responding")?;
+            let message = self.next(deadline).await?.context("the page stopped responding")?;
             if message.id == Some(id) {
                 return Ok(message.error.is_none().then_some(message.result));
             }

@@ -114,8 +114,7 @@ impl<'a> Classifier<'a, '_> {
 
     /// A cookie without an entry of its own has the purposes of its domain.
     fn cookie(&self, cookie: &'a Cookie) -> Sighting<'a> {
-        let own = self.inventory.cookie(&cookie.name);
-        let own = own.filter(|entry| !entry.purposes.is_empty());
+        let own = self.inventory.cookie(&cookie.name).filter(|entry| !entry.purposes.is_empty());
         let entry = own.or_else(|| self.inventory.host(&cookie.domain, "/"));
         let purposes = entry.map_or(&[][..], |entry| &entry.purposes);
         let is_third_party = !self.plan.site.contains(&cookie.domain);

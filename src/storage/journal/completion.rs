@@ -12,8 +12,7 @@ const ENVELOPE: Envelope = Envelope { kind: b"RFJC\0\0", format: 1 };
 /// Encodes each range as its inclusive start and exclusive end (big-endian u64), wrapped in an
 /// envelope.
 pub(super) fn encode(complete: &RangeSet) -> Vec<u8> {
-    let ranges = complete.iter();
-    let ranges = ranges.flat_map(|(start, end)| [start.to_be_bytes(), end.to_be_bytes()]);
+    let ranges = complete.iter().flat_map(|(start, end)| [start.to_be_bytes(), end.to_be_bytes()]);
     ENVELOPE.wrap(ranges.collect::<Vec<_>>().as_flattened())
 }
 

@@ -30,8 +30,7 @@ impl Journal {
     /// evidence (empty if there is none) in their on-disk form. A bundle is typically about 50 kB
     /// and at most 16 MB, excluding evidence.
     pub fn bundle(&self, number: u64) -> Result<(Bytes, Bytes), JournalError> {
-        let expected = self.view().on_disk(number)?;
-        let expected = expected.ok_or_else(|| no_bundle(number))?;
+        let expected = self.view().on_disk(number)?.ok_or_else(|| no_bundle(number))?;
         let bundle = self.note_damage(expected.read(&*self.files, number))?;
         Ok((bundle.entries, bundle.evidence))
     }

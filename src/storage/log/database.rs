@@ -116,8 +116,7 @@ impl Database {
         let Some(bytes) = self.db.get(RING_HEAD_KEY)? else {
             return Ok(None);
         };
-        let head = RING_HEAD.unwrap(&bytes).ok();
-        let head = head.and_then(|body| body.try_into().ok());
+        let head = RING_HEAD.unwrap(&bytes).ok().and_then(|body| body.try_into().ok());
         let head = head.ok_or_else(|| damaged("the ring position is malformed"))?;
         Ok(Some(u64::from_be_bytes(head)))
     }

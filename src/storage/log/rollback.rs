@@ -39,8 +39,7 @@ pub(super) fn check_ring_and_database(
     replayed_to: Option<u64>,
     database: &Database,
 ) -> Result<(), OpenError> {
-    let head = database.ring_head();
-    let head = head.map_err(|error| OpenError::io(LOG_DIR, error))?;
+    let head = database.ring_head().map_err(|error| OpenError::io(LOG_DIR, error))?;
     let outdated = replayed_to.map_or(MARK_FILE, |_| RING_FILE);
     ensure(replayed_to >= head, outdated, LOG_DIR)
 }

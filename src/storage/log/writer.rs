@@ -285,8 +285,7 @@ impl Writer {
         let durable = self.unsaved.last().map(LogEntry::position).or(self.synced);
         self.shared.committed.set_durable(durable);
         let synced = durable.map(|(_, index)| index);
-        let ready = self.pending.iter().take_while(|ack| ack.upto <= synced);
-        let ready = ready.count();
+        let ready = self.pending.iter().take_while(|ack| ack.upto <= synced).count();
         let ready: Vec<PendingAck> = self.pending.drain(..ready).collect();
         {
             let mut state = self.shared.lock();

@@ -257,8 +257,7 @@ impl<'a> PolicyService<'a> {
                 identifiers: vec![identifier::sha256("account", [0; 32])],
                 ..self.request(purpose)
             };
-            let result = self.client.check(check).await;
-            let result = result.map_err(|denied| denied.cause);
+            let result = self.client.check(check).await.map_err(|denied| denied.cause);
             let is_down = matches!(&result, Err(Cause::Unanswered(error)) if is_outage(error));
             self.outage.send_replace(is_down);
             let reason = match result {

@@ -175,10 +175,8 @@ impl Poller {
             self.history.pop_front();
         }
         let after = self.history.front().and_then(|(_, value)| value.clone());
-        let query = self.connection.client.prepare(&self.query).await;
-        let query = query.map_err(redact)?;
-        let rows = self.connection.query_read_only(&query, &[&after]).await;
-        let rows = rows.map_err(redact)?;
+        let query = self.connection.client.prepare(&self.query).await.map_err(redact)?;
+        let rows = self.connection.query_read_only(&query, &[&after]).await.map_err(redact)?;
         let greatest = rows.first().map(|row| row.get(row.len() - 1));
         self.history.push_back((Instant::now(), greatest.or(after)));
         Ok(rows)

@@ -235,8 +235,8 @@ async fn receive(response: reqwest::Response, max_bytes: u64) -> Result<Response
 
 /// Reads a secret anew, so that it can be rotated.
 pub fn read_secret(path: &Path) -> Result<String> {
-    let text = fs::read_to_string(path);
-    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    let text =
+        fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     ensure!(!text.trim().is_empty(), "{} is empty", path.display());
     Ok(text.trim().to_owned())
 }

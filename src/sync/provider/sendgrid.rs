@@ -151,8 +151,7 @@ impl Provider for SendGrid {
         let signature = request.header("x-twilio-email-event-webhook-signature");
         require(is_signed(key, timestamp, &request.body, signature), BAD_SIGNATURE)?;
         let body = request.json()?;
-        let items = body.as_array();
-        let items = items.ok_or(Rejection::Malformed("the body must be a JSON array"))?;
+        let items = body.as_array().ok_or(Rejection::Malformed("the body must be a JSON array"))?;
         Ok(items.iter().filter_map(event).collect::<Vec<_>>().into())
     }
 

@@ -150,8 +150,7 @@ impl Trend {
 /// Returns the smallest round, even number that is at least `largest`.
 fn axis_maximum(largest: u64) -> u64 {
     let magnitude = 10_u64.pow(largest.max(1).ilog10());
-    let candidates = [1, 2, 3, 4, 6, 8].map(|factor| factor * magnitude);
-    let mut candidates = candidates.into_iter();
+    let mut candidates = [1, 2, 3, 4, 6, 8].map(|factor| factor * magnitude).into_iter();
     let found = candidates.find(|top| *top >= largest && top % 2 == 0);
     found.unwrap_or(10 * magnitude)
 }

@@ -60,8 +60,7 @@ pub fn sign_in_page(web: &WebState, message: Option<&str>, next: &str) -> Respon
 /// Returns the issuers that are configured for console SSO.
 pub fn issuers(web: &WebState) -> Vec<Arc<Issuer>> {
     let principals = web.parts().principals.current();
-    let issuers = principals.issuers().iter();
-    let issuers = issuers.filter(|issuer| issuer.redirect_url.is_some());
+    let issuers = principals.issuers().iter().filter(|issuer| issuer.redirect_url.is_some());
     issuers.cloned().collect()
 }
 

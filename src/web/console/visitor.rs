@@ -205,8 +205,7 @@ fn is_local_host(headers: &HeaderMap, uri: &Uri) -> bool {
 /// Returns the request's host and port from the `Host` header, or from the URI authority for
 /// HTTP/2.
 fn host<'a>(headers: &'a HeaderMap, uri: &'a Uri) -> Option<&'a str> {
-    let host_header = headers.get(header::HOST);
-    let host_header = host_header.and_then(|value| value.to_str().ok());
+    let host_header = headers.get(header::HOST).and_then(|value| value.to_str().ok());
     host_header.or_else(|| uri.authority().map(Authority::as_str))
 }
 

@@ -265,8 +265,7 @@ fn clamp_times(events: &mut [Event], resets: &[Event]) {
 /// Returns the verdict for each report, and the time that the evaluation took.
 fn evaluate(state: &State, at: Millis, chunk: &[PendingReport]) -> (Vec<Outcome>, Duration) {
     let started_at = Instant::now();
-    let latest = state.evaluation_time(at).0;
-    let latest = latest.saturating_add(limits::MAX_PROCESSED_AHEAD_MS);
+    let latest = state.evaluation_time(at).0.saturating_add(limits::MAX_PROCESSED_AHEAD_MS);
     let verdicts = chunk.iter().map(|(_, report, history)| {
         if report.at.0 > latest {
             return Err(Rejection::ProcessedAhead);

@@ -96,8 +96,7 @@ impl Api {
             _ => return Err(Input::BatchTooLarge.into()),
         }
         let namespace = convert::namespace(&batch.namespace)?;
-        let service = convert::optional_service(&batch.service)?;
-        let service = service.ok_or(Input::ServiceRequired)?;
+        let service = convert::optional_service(&batch.service)?.ok_or(Input::ServiceRequired)?;
         let mut slot = EvaluationSlot::acquire(&self.0.report_evaluation, deadline).await?;
         let purposes = purposes(&batch.reports);
         let needs = || Requirements::for_each(Permission::Report, &namespace, &purposes);

@@ -35,8 +35,7 @@ pub async fn verify(
     output: &Output,
 ) -> CommandResult {
     let log = TileClient::new(url, client)?;
-    let since = args.since.as_deref();
-    let since = since.map(|path| read_checkpoint(path, keys)).transpose()?;
+    let since = args.since.as_deref().map(|path| read_checkpoint(path, keys)).transpose()?;
     let (signed, newer, key) = fetch_checkpoint(&log, keys).await?;
     if let Some(older) = &since {
         verify_consistency(&log, older, &newer).await?;

@@ -279,8 +279,7 @@ impl Planner<'_> {
 
     /// Returns the parent that a namespace will have after the file is applied.
     fn parent(&self, name: &str) -> Option<&str> {
-        let listed = self.file.namespace.get(name);
-        let listed = listed.and_then(|entry| entry.parent.as_deref());
+        let listed = self.file.namespace.get(name).and_then(|entry| entry.parent.as_deref());
         let parent = listed.or_else(|| Some(self.registry.namespaces.get(name)?.parent.as_str()));
         parent.filter(|parent| !["", "-"].contains(parent))
     }

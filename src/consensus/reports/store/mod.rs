@@ -393,8 +393,7 @@ fn stored_report(report: &ProcessingReport, verdict: ReportVerdict) -> Option<St
         ReportVerdict::Violation { kind, .. } => kind.into(),
         ReportVerdict::NeedsHistory | ReportVerdict::UnknownKey => return None,
     };
-    let named = report.tokens.iter();
-    let named = named.filter(|subject| subject.role == TokenRole::Primary);
+    let named = report.tokens.iter().filter(|subject| subject.role == TokenRole::Primary);
     Some(StoredReport {
         tokens: named.flat_map(|subject| subject.token.bytes).collect(),
         at_ms: report.at.0,

@@ -168,8 +168,7 @@ fn size_limit_drops_the_oldest_reports_and_is_remembered() {
     let store = open(&files, retention, 0);
     for day in 1..=9 {
         write(&store, day * DAY_MS).unwrap();
-        let segments = files.paths().into_iter();
-        let segments = segments.filter(|path| path != Path::new(SINCE_FILE));
+        let segments = files.paths().into_iter().filter(|path| path != Path::new(SINCE_FILE));
         let sizes = segments.map(|path| files.size(&path).unwrap().unwrap());
         assert!(sizes.sum::<u64>() <= 400);
     }

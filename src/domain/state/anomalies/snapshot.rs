@@ -32,14 +32,10 @@ impl Anomalies {
             digest: digest.store(),
             ..store_counts(AnomalyKind::Repeated, entry)
         });
-        let shared = self.shared.iter();
-        let shared = shared.map(subject_row(AnomalyKind::SharedIdentifier));
-        let counts = flips.chain(changes).chain(callers).chain(repeats);
-        let counts = counts.chain(shared);
-        let running = self.imports.running.iter();
-        let running = running.map(|(id, size)| store_import(*id, size));
-        let last = self.imports.last.values();
-        let last = last.map(|(id, size)| store_import(*id, size));
+        let shared = self.shared.iter().map(subject_row(AnomalyKind::SharedIdentifier));
+        let counts = flips.chain(changes).chain(callers).chain(repeats).chain(shared);
+        let running = self.imports.running.iter().map(|(id, size)| store_import(*id, size));
+        let last = self.imports.last.values().map(|(id, size)| store_import(*id, size));
         let found = self.found.iter().map(|found| persisted::FoundAnomaly {
             revision: found.revision,
             namespace: found.namespace.store(),

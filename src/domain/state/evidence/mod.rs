@@ -127,8 +127,7 @@ impl State {
     }
 
     pub fn insert_evidence_key(&mut self, event: &Event, namespace: NamespaceId, key: WrappedKey) {
-        let tokens = event.tokens.iter().map(|token| token.subject.token);
-        let tokens = tokens.collect();
+        let tokens = event.tokens.iter().map(|token| token.subject.token).collect();
         let entry = EvidenceKeyEntry { namespace, tokens, key };
         self.evidence.push(event.revision, entry);
     }
@@ -255,8 +254,7 @@ impl Apply<'_> {
 
     pub fn rotate_wrapping_key(&mut self, rotate: &RotateWrappingKey) -> CommandOutcome {
         let evidence = &mut self.state.evidence;
-        let remaining = rotate.retired.iter().map(|id| evidence.count_wrapped_by(*id));
-        let remaining: u64 = remaining.sum();
+        let remaining: u64 = rotate.retired.iter().map(|id| evidence.count_wrapped_by(*id)).sum();
         let given_up = rotate.given_up.iter().filter(|revision| {
             let entry = evidence.get(**revision);
             entry.is_some_and(|entry| rotate.retired.contains(&entry.key.under))

@@ -77,8 +77,7 @@ fn flapping_is_reported_once_per_window() {
     let counts = harness.state.anomaly_counts();
     assert_eq!(counts, [2, 0, 0, 0, 0, 0]);
     let listed = harness.state.anomalies().map(|anomaly| anomaly.revision);
-    let emitted = harness.events.iter().rev();
-    let emitted = emitted.filter(|event| event.kind == EventKind::Anomaly);
+    let emitted = harness.events.iter().rev().filter(|event| event.kind == EventKind::Anomaly);
     assert!(listed.eq(emitted.map(|event| event.revision)));
 }
 

@@ -34,8 +34,7 @@ fn level_9_encodings_match_golden() {
         ("leaf-repeated", EventKind::Repeated),
         ("leaf-keys-exported", EventKind::EvidenceKeysExported),
     ] {
-        let event = driven.events.iter().find(|event| event.kind == kind);
-        let event = event.unwrap();
+        let event = driven.events.iter().find(|event| event.kind == kind).unwrap();
         assert_round_trip(name, event, &event.encode(), Event::decode);
     }
     // Repeat an opt-out. The event for the repeat is deferred, so only the snapshot records the

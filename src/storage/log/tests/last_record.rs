@@ -109,8 +109,7 @@ fn acked_states(appends: &[&[usize]]) -> Vec<AckedState> {
     let (mut next, mut before) = (100, read(&dir.path()).remove(DB).unwrap());
     let mut acked_states = Vec::new();
     for lengths in appends {
-        let appended = (next..).zip(*lengths);
-        let appended = appended.map(|(index, length)| entry(1, index, *length));
+        let appended = (next..).zip(*lengths).map(|(index, length)| entry(1, index, *length));
         let (tx, rx) = std::sync::mpsc::channel();
         let (root, synced) = (dir.path(), Arc::clone(&synced));
         let done: Done = Box::new(move |result| {

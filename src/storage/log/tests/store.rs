@@ -179,8 +179,7 @@ fn large_entry_is_split_across_records() {
         log.vote_sync(b"vote");
         log.append_sync(large.clone());
     }
-    let log = dir.try_open(&LogOptions { recent_bytes: 0, ..LogOptions::default() });
-    let log = log.unwrap();
+    let log = dir.try_open(&LogOptions { recent_bytes: 0, ..LogOptions::default() }).unwrap();
     assert_eq!(log.all(), large);
     assert_eq!(log.read(4..6, 10).unwrap(), large[4..5]);
     log.truncate_sync(Some(4));

@@ -349,8 +349,7 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
     }
     let accepted = batches.accepted;
     let tally = std::mem::take(&mut batches.tally).completed(changed, unchanged, accepted);
-    let dates = batches.summary.date_question.as_ref();
-    let dates = dates.filter(|_| tally.has_met_consent());
+    let dates = batches.summary.date_question.as_ref().filter(|_| tally.has_met_consent());
     let outcome = html! {
         div.notice.good[accepted > 0 && dates.is_none()] {
             p { "Imported " (pluralize(accepted, "row")) ": " (group_digits(tally.new)) " new." }

@@ -186,8 +186,7 @@ async fn receive(
     permission: Permission,
     request: Request,
 ) -> Result<(Namespace, Arc<Form>), Failure> {
-    let slot = visitor.web.shared.uploads.acquire(visitor.name());
-    let slot = slot.ok_or(Unavailable::Overloaded)?;
+    let slot = visitor.web.shared.uploads.acquire(visitor.name()).ok_or(Unavailable::Overloaded)?;
     let (head, body) = request.into_parts();
     let sizes = (limits::MAX_UPLOAD_BYTES, FIELD_BYTES_MAX);
     let deadline = Instant::now() + limits::UPLOAD_TIMEOUT;

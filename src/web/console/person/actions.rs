@@ -60,8 +60,7 @@ pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fi
     visitor.web.parts().entropy.fill(&mut random);
     // A failed attempt may have been recorded, so its retry keeps the nonce.
     let nonce = entered.map(|fields| fields.get("nonce").to_owned());
-    let nonce = nonce.filter(|nonce| !nonce.is_empty());
-    let nonce = nonce.unwrap_or_else(|| hex::encode(random));
+    let nonce = nonce.filter(|nonce| !nonce.is_empty()).unwrap_or_else(|| hex::encode(random));
     html! {
         section aria-labelledby="record" {
             h2 #record { "Record an opt-out" }

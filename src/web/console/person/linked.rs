@@ -29,8 +29,7 @@ pub async fn load(
 ) -> Result<Linked, Failure> {
     let (call, namespace) = (visitor.call(LOOK_UP)?, &person.namespace);
     let mut linked = denials(&visitor.web, &call, namespace, &person.identifiers()).await?;
-    let allowed = own.decisions.iter();
-    let allowed = allowed.filter(|own| own.decision() == Decision::Allow);
+    let allowed = own.decisions.iter().filter(|own| own.decision() == Decision::Allow);
     let mut denied: Vec<_> = allowed.map(|own| own.purpose.clone()).collect();
     denied.retain(|name| linked.iter().any(|(_, names)| names.contains(name)));
     linked.retain(|_| visitor.has_all_purposes(Permission::Audit, namespace));

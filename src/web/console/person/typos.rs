@@ -24,8 +24,7 @@ const ENDINGS: [(&str, &str); 6] = [
 pub fn suggestion(address: &str) -> Option<String> {
     let (user, domain) = address.rsplit_once('@')?;
     let domain = domain.to_lowercase();
-    let distances = DOMAINS.split(' ');
-    let distances = distances.map(|known| (strsim::osa_distance(&domain, known), known));
+    let distances = DOMAINS.split(' ').map(|known| (strsim::osa_distance(&domain, known), known));
     let (distance, nearest) = distances.min_by_key(|(distance, _)| *distance)?;
     // Short domains differ from many real ones by a single letter.
     let tolerance = match nearest.len() {

@@ -71,8 +71,7 @@ fn edited(fields: &Fields, current: &Purpose) -> Purpose {
 
 /// Returns a hash of the settings that the form overwrites, to detect a stale form.
 fn fingerprint(purpose: &Purpose) -> String {
-    let regions = purpose.regions.iter();
-    let regions: Vec<_> = regions.map(|entry| (&entry.region, entry.deny)).collect();
+    let regions: Vec<_> = purpose.regions.iter().map(|entry| (&entry.region, entry.deny)).collect();
     let settings = serde_json::json!([
         purpose.description,
         purpose.default_deny,

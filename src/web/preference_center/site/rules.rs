@@ -71,8 +71,7 @@ impl Rules<'_> {
             *name == "*" || rule.is_some_and(|purpose| !purpose.essential)
         };
         let gpc = self.gpc.iter().map(PurposeName::as_str);
-        let revisions = relevant.values();
-        let revisions = revisions.map(|purpose| purpose.since.max(purpose.consent_since));
+        let revisions = relevant.values().map(|purpose| purpose.since.max(purpose.consent_since));
         json!({
             "purposes": purposes,
             "namespace": self.namespace,

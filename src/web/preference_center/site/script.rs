@@ -86,8 +86,7 @@ pub async fn serve(State(web): State<WebState>, request: HeaderMap) -> Response 
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
         (header::VARY, "accept-encoding"),
     ];
-    let encodings = request.get(header::ACCEPT_ENCODING);
-    let encodings = encodings.and_then(|value| value.to_str().ok());
+    let encodings = request.get(header::ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
     let accepts_gzip = encodings.unwrap_or_default().split(',').any(|name| name.trim() == "gzip");
     match script.gzip.filter(|_| accepts_gzip) {
         Some(gzip) => (headers, [(header::CONTENT_ENCODING, "gzip")], gzip).into_response(),

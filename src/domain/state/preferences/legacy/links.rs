@@ -300,8 +300,7 @@ fn pairs(
     if tokens.len() < 2 {
         return Vec::new();
     }
-    let linked = tokens.iter();
-    let linked = linked.filter_map(|subject| namespaces.identifier(namespace, subject));
+    let linked = tokens.iter().filter_map(|subject| namespaces.identifier(namespace, subject));
     let linked: Vec<Identifier> = linked.collect();
     let earlier = linked.iter().enumerate();
     earlier.flat_map(|(at, other)| linked[..at].iter().map(|one| (*one, *other))).collect()

@@ -69,8 +69,7 @@ impl State {
         if !self.supports(Feature::DescendantOptOuts) {
             return;
         }
-        let recorded = view.own.iter().chain(view.inherited.iter());
-        let recorded = recorded.chain(view.listed.iter());
+        let recorded = view.own.iter().chain(view.inherited.iter()).chain(view.listed.iter());
         let related = registry.relations().map(|(id, _)| id);
         let descendants = recorded.map(Record::purpose).chain(related).filter(|descendant| {
             registry.is_descendant(*descendant, purpose)

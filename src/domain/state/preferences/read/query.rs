@@ -99,8 +99,7 @@ impl State {
             let subject = &tokens[0];
             let key = Key::new(namespace_id, subject.token);
             let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
-            let active = view.own.visible();
-            let active = active.filter_map(|record| self.resolve_record(&key, record));
+            let active = view.own.visible().filter_map(|record| self.resolve_record(&key, record));
             let mut active: Vec<StoredPreference> = active.collect();
             // A list stores the same records under every token of an identifier, so it is enough to
             // read the first token that has records.

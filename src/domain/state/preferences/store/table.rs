@@ -325,8 +325,7 @@ impl<V: Clone> Sorted<V> {
 
     /// Returns the entries of a token. They are adjacent, because keys sort by token first.
     fn of_token(&self, token: Token) -> impl Iterator<Item = &(Key, V)> {
-        let entries = self.starting_at(&Key::new(NamespaceId(0), token));
-        let entries = entries.map(|(_, entry)| entry);
+        let entries = self.starting_at(&Key::new(NamespaceId(0), token)).map(|(_, entry)| entry);
         entries.take_while(move |(key, _)| key.token() == token)
     }
 }

@@ -105,8 +105,7 @@ impl State {
         recorded: &Recorded,
         consents: &[Consent],
     ) -> ImportRowResult {
-        let kept = consents.iter().filter(|consent| self.is_in_effect(consent));
-        let kept = kept.count();
+        let kept = consents.iter().filter(|consent| self.is_in_effect(consent)).count();
         ImportRowResult {
             row,
             changed: recorded.changed,

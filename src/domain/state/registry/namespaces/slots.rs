@@ -165,8 +165,7 @@ impl State {
     /// Adds a namespace. The state is unchanged on error.
     pub fn add_namespace(&mut self, name: Namespace) -> Result<(), Rejection> {
         self.namespaces.check_new_namespace(&name)?;
-        let slot = self.namespaces.unused_slot();
-        let slot = slot.or_else(|| self.vacant_slots().next());
+        let slot = self.namespaces.unused_slot().or_else(|| self.vacant_slots().next());
         let slot = slot.ok_or(SLOTS_FULL)?;
         self.evict_list(slot, slot);
         Arc::make_mut(&mut self.namespaces).put_namespace(slot, name);
@@ -203,8 +202,7 @@ impl State {
                 None => return Err(LISTS_FULL),
             }
         }
-        let slot = self.namespaces.unused_slot();
-        let slot = slot.or_else(|| first_vacant(&mut lists.clone()));
+        let slot = self.namespaces.unused_slot().or_else(|| first_vacant(&mut lists.clone()));
         slot.or_else(|| self.vacant_slots().next()).ok_or(SLOTS_FULL)
     }
 

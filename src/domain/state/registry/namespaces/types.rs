@@ -30,8 +30,7 @@ impl Event {
             Detail::Linked(persons) => &persons[..],
             _ => &[],
         };
-        let tokens = self.tokens.iter().map(|token| &token.subject);
-        let tokens = tokens.chain(linked.iter().flatten());
+        let tokens = self.tokens.iter().map(|token| &token.subject).chain(linked.iter().flatten());
         // Other tokens can have the name of an alias that no caller uses.
         let tokens = tokens.filter(|subject| subject.role == TokenRole::Primary);
         let names = tokens.map(|subject| subject.identifier_type.as_str());
