@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_proto::v1::BackupPart;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -32,16 +32,16 @@ pub struct Index {
 
 impl Index {
     /// Reads the index. Returns an empty index if the file is missing or damaged.
-    pub async fn read(location: &BackupLocation) -> Result<Self, Failure> {
+    pub async fn read(location: &BackupLocation) -> Result<Self, CommandError> {
         let bytes = location.get(INDEX).await?.unwrap_or_default();
         Ok(serde_json::from_slice(&bytes).unwrap_or_default())
     }
 
     /// Returns an empty index for a first backup, unless it would overwrite an unrelated file.
-    pub async fn create(location: &BackupLocation) -> Result<Self, Failure> {
+    pub async fn create(location: &BackupLocation) -> Result<Self, CommandError> {
         let bytes = location.get(INDEX).await?;
         if bytes.is_some_and(|bytes| serde_json::from_slice::<Self>(&bytes).is_err()) {
-            return Err(Failure::usage(format!(
+            return Err(CommandError::usage(format!(
                 "{INDEX} at the destination is not part of a backup; move it, or choose a new \
                  destination"
             )));
@@ -71,7 +71,7 @@ impl Archive {
     pub async fn check(
         &mut self,
         verify_hashes: bool,
-    ) -> Result<Vec<(String, ObjectInfo)>, Failure> {
+    ) -> Result<Vec<(String, ObjectInfo)>, CommandError> {
         let mut sizes = BTreeMap::new();
         for prefix in [JOURNAL, KEYS, STATES] {
             sizes.extend(self.location.list(prefix).await?);
@@ -110,7 +110,7 @@ impl Archive {
         name: String,
         part: &BackupPart,
         object: ObjectInfo,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let ciphertext = self.recipients.encrypt(&Zeroizing::new(part.encode_to_vec()))?;
         // Remove the old index entry first, because a write that reports failure may still have
         // replaced the object. Keep the entry if its `erased` flag is set. That flag marks an
@@ -154,7 +154,11 @@ impl Archive {
     }
 
     /// Deletes all objects under `prefix` that are not in `keep`.
-    pub async fn sweep(&mut self, prefix: &str, keep: &BTreeSet<String>) -> Result<(), Failure> {
+    pub async fn sweep(
+        &mut self,
+        prefix: &str,
+        keep: &BTreeSet<String>,
+    ) -> Result<(), CommandError> {
         for name in self.names(prefix) {
             if !keep.contains(&name) {
                 self.location.remove(&name).await?;
@@ -165,10 +169,10 @@ impl Archive {
         Ok(())
     }
 
-    pub async fn save_index(&mut self, revision: u64) -> Result<(), Failure> {
+    pub async fn save_index(&mut self, revision: u64) -> Result<(), CommandError> {
         self.index.revision = revision;
-        let text =
-            serde_json::to_vec(&self.index).map_err(|error| Failure::other(error.to_string()))?;
+        let text = serde_json::to_vec(&self.index)
+            .map_err(|error| CommandError::other(error.to_string()))?;
         self.location.put(INDEX, &text).await
     }
 }

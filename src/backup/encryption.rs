@@ -13,7 +13,7 @@ use age::{
     secrecy::ExposeSecret as _,
     x25519::{Identity, Recipient},
 };
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 
 use super::error::damaged;
 
@@ -23,7 +23,7 @@ pub struct Recipients(Vec<Recipient>);
 impl Recipients {
     /// Parses `--recipient` values. Each is an `age1...` public key or the path of a file with one
     /// key per line.
-    pub fn read(args: &[String]) -> Result<Self, Failure> {
+    pub fn read(args: &[String]) -> Result<Self, CommandError> {
         let mut recipients = Vec::new();
         for arg in args {
             if let Ok(recipient) = arg.parse() {
@@ -36,7 +36,7 @@ impl Recipients {
                 } else {
                     format!("`{arg}` is neither a public key (`age1...`) nor a file of public keys")
                 };
-                Failure::usage(format!("--recipient: {detail}")).advise(
+                CommandError::usage(format!("--recipient: {detail}")).advise(
                     "run `refrain backup key FILE` to generate a key pair, then pass the printed \
                      public key to --recipient",
                 )
@@ -49,7 +49,7 @@ impl Recipients {
             }
         }
         if recipients.is_empty() {
-            return Err(Failure::usage("--recipient: the file contains no public keys"));
+            return Err(CommandError::usage("--recipient: the file contains no public keys"));
         }
         Ok(Self(recipients))
     }
@@ -59,10 +59,10 @@ impl Recipients {
         self.0.iter().map(ToString::to_string).collect()
     }
 
-    pub fn encrypt(&self, bytes: &[u8]) -> Result<Vec<u8>, Failure> {
+    pub fn encrypt(&self, bytes: &[u8]) -> Result<Vec<u8>, CommandError> {
         let recipients = self.0.iter().map(|recipient| recipient as &dyn age::Recipient);
         let failed = |error: &dyn std::fmt::Display| {
-            Failure::other(format!("cannot encrypt the backup: {error}"))
+            CommandError::other(format!("cannot encrypt the backup: {error}"))
         };
         let encryptor = Encryptor::with_recipients(recipients).map_err(|error| failed(&error))?;
         let mut ciphertext = Vec::with_capacity(bytes.len() + 1_024);
@@ -81,13 +81,13 @@ pub struct BackupKey(Vec<Identity>);
 
 impl BackupKey {
     /// Reads a key file created by `refrain backup key` or `age-keygen`.
-    pub fn read(path: &Path) -> Result<Self, Failure> {
-        let text = std::fs::read_to_string(path).map_err(Failure::file("read", path))?;
+    pub fn read(path: &Path) -> Result<Self, CommandError> {
+        let text = std::fs::read_to_string(path).map_err(CommandError::file("read", path))?;
         let lines = text.lines().map(str::trim);
         let keys: Vec<Identity> = lines.filter_map(|line| line.parse().ok()).collect();
         if keys.is_empty() {
             let path = path.display();
-            return Err(Failure::usage(format!(
+            return Err(CommandError::usage(format!(
                 "{path} contains no secret key; expected a line that starts with AGE-SECRET-KEY-1"
             )));
         }
@@ -95,13 +95,13 @@ impl BackupKey {
     }
 
     /// Decrypts a backup object. `name` is used only in error messages.
-    pub fn decrypt(&self, name: &str, ciphertext: &[u8]) -> Result<Vec<u8>, Failure> {
+    pub fn decrypt(&self, name: &str, ciphertext: &[u8]) -> Result<Vec<u8>, CommandError> {
         let decryptor = Decryptor::new(ciphertext);
         let decryptor = decryptor.map_err(|error| damaged(format!("{name}: {error}")))?;
         let keys = self.0.iter().map(|identity| identity as &dyn age::Identity);
         let reader = decryptor.decrypt(keys);
         let mut reader = reader.map_err(|error| match error {
-            age::DecryptError::NoMatchingKeys => Failure::usage(
+            age::DecryptError::NoMatchingKeys => CommandError::usage(
                 "--key does not decrypt this backup; pass the secret key for one of the backup's \
                  recipients",
             ),
@@ -115,7 +115,7 @@ impl BackupKey {
 }
 
 /// Writes a new key to `file`, which must not exist, and returns its recipient.
-pub fn generate_key(file: &Path) -> Result<String, Failure> {
+pub fn generate_key(file: &Path) -> Result<String, CommandError> {
     let key = Identity::generate();
     let recipient = key.to_public().to_string();
     let text = zeroize::Zeroizing::new(format!(
@@ -132,6 +132,6 @@ pub fn generate_key(file: &Path) -> Result<String, Failure> {
             let _ = std::fs::remove_file(file);
         })
     };
-    write().map_err(Failure::file("write", file))?;
+    write().map_err(CommandError::file("write", file))?;
     Ok(recipient)
 }

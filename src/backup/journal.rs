@@ -4,7 +4,7 @@
 //! events reach 1 MiB, their segment is closed and never merged again. Each event is therefore
 //! rewritten a logarithmic number of times, and only about a dozen small segments exist at a time.
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_proof::{
     merkle::Peaks,
     tiles::{entry_hash, is_marker},
@@ -69,7 +69,7 @@ impl JournalWriter {
 
     /// Writes all buffered events as one closed segment. Skips the write if the archive already
     /// contains that segment.
-    pub async fn close(&mut self, archive: &mut Archive) -> Result<(), Failure> {
+    pub async fn close(&mut self, archive: &mut Archive) -> Result<(), CommandError> {
         let written = archive.index.objects.get(&segment(JOURNAL, self.closed_revision + 1));
         if written.is_none_or(|object| object.last != self.revision) {
             self.write(archive, self.closed_revision + 1).await?;
@@ -83,7 +83,7 @@ impl JournalWriter {
     /// The preceding segment is merged into the new one if it is no larger than `SMALL_BYTES`, or
     /// no more than twice as large as the new segment. This step repeats until the preceding
     /// segment is too large. Closed segments are never merged.
-    pub async fn flush(&self, archive: &mut Archive) -> Result<(), Failure> {
+    pub async fn flush(&self, archive: &mut Archive) -> Result<(), CommandError> {
         let mut chain = archive.chain(JOURNAL, self.closed_revision + 1);
         chain.retain(|(_, object)| object.last <= self.revision);
         let mut first = chain.last().map_or(self.closed_revision, |(_, object)| object.last) + 1;
@@ -104,7 +104,7 @@ impl JournalWriter {
         self.tail.get(skipped..).unwrap_or_default()
     }
 
-    async fn write(&self, archive: &mut Archive, first: u64) -> Result<(), Failure> {
+    async fn write(&self, archive: &mut Archive, first: u64) -> Result<(), CommandError> {
         let part = BackupPart { events: self.events_from(first).to_vec(), ..BackupPart::default() };
         let object = ObjectInfo { last: self.revision, ..ObjectInfo::default() };
         archive.write(segment(JOURNAL, first), &part, object).await

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_client::Client;
 use refrain_domain::{Detail, Event};
 use refrain_proto::v1::{BackupPart, ExportEvidenceKeysRequest};
@@ -85,7 +85,7 @@ impl EvidenceKeyWriter {
         archive: &mut Archive,
         revision: u64,
         retry: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let mut valid = archive.segments(KEYS);
         valid.retain(|(_, object)| !object.erased);
         let stored: u64 = valid.iter().map(|(_, object)| object.keys).sum();
@@ -122,7 +122,7 @@ impl EvidenceKeyWriter {
         mut valid: Vec<(u64, ObjectInfo)>,
         revision: u64,
         retry: bool,
-    ) -> Result<Result<u64, &'static str>, Failure> {
+    ) -> Result<Result<u64, &'static str>, CommandError> {
         valid.retain(|(_, object)| !retry || object.unavailable == 0);
         let mut merged = self.added;
         while let Some((_, object)) = valid.pop_if(|(_, object)| {

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_storage::{data_dir::DataDir, files::Files as _};
 
 use super::store::RemoteStore;
@@ -19,7 +19,7 @@ pub enum BackupLocation {
 }
 
 impl BackupLocation {
-    pub fn open_for_write(location: &str) -> Result<Self, Failure> {
+    pub fn open_for_write(location: &str) -> Result<Self, CommandError> {
         if is_url(location)? {
             return RemoteStore::at(location).map(Self::Store);
         }
@@ -27,62 +27,63 @@ impl BackupLocation {
         let temporary = fs::read_dir(Path::new(location).join("aside"));
         let mut entries = temporary.into_iter().flatten().flatten();
         if let Some(entry) = entries.find(|entry| !is_numbered(entry)) {
-            return Err(Failure::usage(format!(
+            return Err(CommandError::usage(format!(
                 "{} is in the backup's temporary directory; move it, or choose a new destination",
                 entry.path().display()
             )));
         }
         let dir = DataDir::open(Path::new(location));
-        let dir = dir.map_err(|error| Failure::usage(error.to_string()))?;
+        let dir = dir.map_err(|error| CommandError::usage(error.to_string()))?;
         Ok(Self::WritableDir(dir))
     }
 
-    pub fn open_for_read(location: &str) -> Result<Self, Failure> {
+    pub fn open_for_read(location: &str) -> Result<Self, CommandError> {
         if is_url(location)? {
             return RemoteStore::at(location).map(Self::Store);
         }
         let path = PathBuf::from(location);
         // Check that the directory is readable. Otherwise, a mistyped path would later be reported
         // as a directory that contains no backup.
-        fs::read_dir(&path).map_err(Failure::file("read", &path))?;
+        fs::read_dir(&path).map_err(CommandError::file("read", &path))?;
         Ok(Self::ReadOnlyDir(path))
     }
 
     /// Reads an object. Returns `None` if it does not exist.
-    pub async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
+    pub async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, CommandError> {
         let path = match self {
             Self::Store(store) => return store.get(name).await,
             Self::ReadOnlyDir(path) => path.join(name),
             Self::WritableDir(dir) => dir.path().join(name),
         };
-        unless_missing(fs::read(&path)).map_err(Failure::file("read", &path))
+        unless_missing(fs::read(&path)).map_err(CommandError::file("read", &path))
     }
 
     /// Atomically creates or replaces an object, then reads it back to verify the write.
-    pub async fn put(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
+    pub async fn put(&self, name: &str, bytes: &[u8]) -> Result<(), CommandError> {
         match self {
             Self::Store(store) => store.put(name, bytes).await?,
             Self::WritableDir(dir) => {
                 let written = dir.write_durably(Path::new(name), bytes);
-                written
-                    .map_err(|error| Failure::other(format!("cannot write the backup: {error}")))?;
+                written.map_err(|error| {
+                    CommandError::other(format!("cannot write the backup: {error}"))
+                })?;
             }
             Self::ReadOnlyDir(path) => {
                 let path = path.display();
-                return Err(Failure::other(format!("{path} was opened read-only")));
+                return Err(CommandError::other(format!("{path} was opened read-only")));
             }
         }
         if self.get(name).await?.as_deref() == Some(bytes) {
             return Ok(());
         }
-        Err(Failure::other(format!(
+        Err(CommandError::other(format!(
             "{name} does not match the data that was just written; the disk or object store is \
              faulty"
         )))
     }
 
     /// Returns the names and sizes of the objects under `dir`, possibly with unrelated files.
-    pub async fn list(&self, dir: &str) -> Result<Vec<(String, u64)>, Failure> {
+    pub async fn list(&self, dir: &str) -> Result<Vec<(String, u64)>, CommandError> {
         let root = match self {
             Self::Store(store) => return store.list(dir).await,
             Self::ReadOnlyDir(path) => path,
@@ -92,11 +93,11 @@ impl BackupLocation {
         while let Some(dir) = pending.pop() {
             let path = root.join(&dir);
             let entries =
-                unless_missing(fs::read_dir(&path)).map_err(Failure::file("read", &path))?;
+                unless_missing(fs::read_dir(&path)).map_err(CommandError::file("read", &path))?;
             for entry in entries.into_iter().flatten() {
-                let entry = entry.map_err(Failure::file("read", &path))?;
+                let entry = entry.map_err(CommandError::file("read", &path))?;
                 let name = format!("{dir}/{}", entry.file_name().to_string_lossy());
-                match unless_missing(entry.metadata()).map_err(Failure::file("read", &path))? {
+                match unless_missing(entry.metadata()).map_err(CommandError::file("read", &path))? {
                     Some(metadata) if !metadata.is_dir() => objects.push((name, metadata.len())),
                     Some(_) if is_numbered(&entry) => pending.push(name),
                     _ => {}
@@ -107,11 +108,14 @@ impl BackupLocation {
     }
 
     /// Deletes an object if it exists.
-    pub async fn remove(&self, name: &str) -> Result<(), Failure> {
+    pub async fn remove(&self, name: &str) -> Result<(), CommandError> {
         let path = match self {
             Self::Store(store) => return store.remove(name).await,
             Self::ReadOnlyDir(path) => {
-                return Err(Failure::other(format!("{} was opened read-only", path.display())));
+                return Err(CommandError::other(format!(
+                    "{} was opened read-only",
+                    path.display()
+                )));
             }
             Self::WritableDir(dir) => dir.path().join(name),
         };
@@ -127,17 +131,17 @@ impl BackupLocation {
             }
             Ok(())
         };
-        remove().map_err(Failure::file("remove", &path))
+        remove().map_err(CommandError::file("remove", &path))
     }
 }
 
 /// Distinguishes a URL from a directory, and rejects a mistyped URL such as `s3:/bucket`.
-fn is_url(location: &str) -> Result<bool, Failure> {
+fn is_url(location: &str) -> Result<bool, CommandError> {
     let (scheme, rest) = location.split_once(':').unwrap_or_default();
     let is_scheme = ["s3", "gs", "az"].contains(&scheme.to_ascii_lowercase().as_str())
         || rest.starts_with('/') && scheme.chars().all(char::is_alphanumeric);
     if is_scheme && !rest.starts_with("//") {
-        return Err(Failure::usage(format!(
+        return Err(CommandError::usage(format!(
             "the backup location is not a valid URL; start it with `{scheme}://`, or with `./` for \
              a local directory"
         )));

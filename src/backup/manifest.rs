@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_domain::{Detail, Event};
 use refrain_proof::merkle::{Hash, Peaks};
 use serde::{Deserialize, Serialize};
@@ -145,14 +145,14 @@ impl Manifest {
     }
 
     /// Reads the manifest. Returns `None` if `location` contains no complete backup.
-    pub async fn read(location: &BackupLocation) -> Result<Option<Self>, Failure> {
+    pub async fn read(location: &BackupLocation) -> Result<Option<Self>, CommandError> {
         let Some(bytes) = location.get(NAME).await? else {
             return Ok(None);
         };
         let read = serde_json::from_slice::<serde_json::Value>(&bytes);
         let read = read.map_err(|error| damaged(format!("{NAME}: {error}")))?;
         if read["format"].as_u64() > Some(FORMAT.into()) {
-            return Err(Failure::data(
+            return Err(CommandError::data(
                 "the backup was written by a newer version of refrain; use that version or a later \
                  one",
             ));
@@ -161,16 +161,16 @@ impl Manifest {
         manifest.map_err(|error| damaged(format!("{NAME}: {error}")))
     }
 
-    pub async fn write(&self, location: &BackupLocation) -> Result<(), Failure> {
-        let text =
-            serde_json::to_vec_pretty(self).map_err(|error| Failure::other(error.to_string()))?;
+    pub async fn write(&self, location: &BackupLocation) -> Result<(), CommandError> {
+        let text = serde_json::to_vec_pretty(self)
+            .map_err(|error| CommandError::other(error.to_string()))?;
         location.put(NAME, &text).await
     }
 }
 
 impl JournalInfo {
     /// Decodes the Merkle frontier at revision `full`.
-    pub fn tree(&self) -> Result<Peaks, Failure> {
+    pub fn tree(&self) -> Result<Peaks, CommandError> {
         let decode = |text: &String| {
             let mut hash = Hash::default();
             hex::decode_to_slice(text, &mut hash).map(|()| hash)

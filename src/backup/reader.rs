@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use prost::Message as _;
-use refrain_cli_support::{Failure, exit};
+use refrain_cli_support::{CommandError, exit};
 use refrain_domain::{DataKey, Detail, Event};
 use refrain_proof::{
     merkle::Peaks,
@@ -38,11 +38,11 @@ pub struct BackupReader {
 }
 
 impl BackupSource {
-    pub(crate) async fn open(&self) -> Result<BackupReader, Failure> {
+    pub(crate) async fn open(&self) -> Result<BackupReader, CommandError> {
         let key = BackupKey::read(&self.key_file)?;
         let location = BackupLocation::open_for_read(&self.location)?;
         let manifest = Manifest::read(&location).await?.ok_or_else(|| {
-            Failure::usage(format!("no complete backup found in {}", self.location)).advise(
+            CommandError::usage(format!("no complete backup found in {}", self.location)).advise(
                 "use the destination that was passed to `refrain backup`; a destination is \
                  unreadable until its first backup has completed",
             )
@@ -52,7 +52,7 @@ impl BackupSource {
 }
 
 impl BackupReader {
-    async fn part(&self, name: &str) -> Result<Option<BackupPart>, Failure> {
+    async fn part(&self, name: &str) -> Result<Option<BackupPart>, CommandError> {
         let Some(ciphertext) = self.location.get(name).await? else {
             return Ok(None);
         };
@@ -62,7 +62,7 @@ impl BackupReader {
 
     /// Returns the name of the segment that contains `revision`, and the segment's events starting
     /// at that revision.
-    async fn events_from(&self, revision: u64) -> Result<(String, Vec<StoredEvent>), Failure> {
+    async fn events_from(&self, revision: u64) -> Result<(String, Vec<StoredEvent>), CommandError> {
         let name = segment(JOURNAL, revision);
         if let Some(part) = self.part(&name).await? {
             return Ok((name, part.events));
@@ -85,7 +85,9 @@ impl BackupReader {
 
     /// Returns the evidence keys by revision, along with an error for each damaged or missing key
     /// segment.
-    pub async fn evidence_keys(&self) -> Result<(BTreeMap<u64, DataKey>, Vec<Failure>), Failure> {
+    pub async fn evidence_keys(
+        &self,
+    ) -> Result<(BTreeMap<u64, DataKey>, Vec<CommandError>), CommandError> {
         let listed = self.location.list(KEYS).await?.into_iter().map(|(name, _)| name);
         let indexed = Index::read(&self.location).await?;
         let is_current = indexed.revision == self.manifest.journal.revision;
@@ -114,7 +116,7 @@ impl BackupReader {
     }
 
     /// Returns the earliest state from which the events can be replayed.
-    pub async fn base(&self) -> Result<StoredState, Failure> {
+    pub async fn base(&self) -> Result<StoredState, CommandError> {
         match &self.manifest.base {
             Some(base) => self.state(base).await,
             None => Ok(StoredState::default()),
@@ -122,7 +124,7 @@ impl BackupReader {
     }
 
     /// Reads a stored state and verifies it against the manifest.
-    pub async fn state(&self, info: &StateInfo) -> Result<StoredState, Failure> {
+    pub async fn state(&self, info: &StateInfo) -> Result<StoredState, CommandError> {
         let mut chunks = Vec::new();
         for name in info.names() {
             let part = self.part(&name).await?;
@@ -136,7 +138,7 @@ impl BackupReader {
     }
 
     /// Verifies that the hash, cluster ID and token key fingerprint of `state` match the manifest.
-    pub fn verify_state(&self, state: &StoredState, info: &StateInfo) -> Result<(), Failure> {
+    pub fn verify_state(&self, state: &StoredState, info: &StateInfo) -> Result<(), CommandError> {
         let Manifest { cluster_id, key_fingerprint, .. } = &self.manifest;
         if state.ids().each_ref() == [&info.hash, cluster_id, key_fingerprint] {
             return Ok(());
@@ -153,8 +155,8 @@ impl BackupReader {
     pub async fn events(
         &self,
         start: u64,
-        mut visit: impl FnMut(&StoredEvent, Option<Event>) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        mut visit: impl FnMut(&StoredEvent, Option<Event>) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
         let journal = &self.manifest.journal;
         let (mut revision, mut tree) = (0, Peaks::default());
         let mut unauthorized = BTreeSet::new();

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use refrain_base::clock::{Clock as _, Entropy as _, Millis, SystemClock, SystemEntropy};
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_config::SecretSource;
 use refrain_domain::{Detail, Event, EventId, EventKind, Rejection, Rewind, State, TokenKey};
 use refrain_formats::labels::rfc3339;
@@ -44,7 +44,7 @@ pub struct RestoreSummary {
     /// backup. Excludes erased evidence.
     pub missing_keys: u64,
     /// Errors for the evidence key segments that could not be read.
-    pub damaged_keys: Vec<Failure>,
+    pub damaged_keys: Vec<CommandError>,
 }
 
 /// The point up to which events are restored unchanged (inclusive).
@@ -56,11 +56,11 @@ pub enum RestorePoint {
 
 impl RestorePoint {
     /// Returns the last revision to restore unchanged.
-    async fn revision(self, reader: &BackupReader) -> Result<u64, Failure> {
+    async fn revision(self, reader: &BackupReader) -> Result<u64, CommandError> {
         let end = reader.manifest.journal.revision;
         let time = match self {
             Self::Revision(last) if last > end => {
-                return Err(Failure::usage(format!(
+                return Err(CommandError::usage(format!(
                     "--until specifies revision {last}, but the backup ends at revision {end}"
                 ))
                 .advise("write a date as YYYY-MM-DD, or omit --until to restore everything"));
@@ -84,13 +84,13 @@ impl RestorePoint {
 }
 
 /// Returns the base state, provided that revision `until` does not precede it.
-fn check_reachable(until: u64, base: StoredState) -> Result<State, Failure> {
+fn check_reachable(until: u64, base: StoredState) -> Result<State, CommandError> {
     if base.0.revision() <= until {
         return Ok(base.0);
     }
     // Round up, so that the printed time is itself reachable.
     let time = Millis(base.0.log_time().0.next_multiple_of(1_000));
-    Err(Failure::usage(format!(
+    Err(CommandError::usage(format!(
         "the restore point cannot be reached, because the backup lacks the events of erased \
              people; the earliest possible point is revision {} ({})",
         base.0.revision(),
@@ -117,10 +117,10 @@ struct StateRebuilder {
 }
 
 /// Creates a data directory from a backup, without contacting a cluster.
-pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure> {
+pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, CommandError> {
     let reader = options.source.open().await?;
     options.check_token_key(&reader)?;
-    let usage_error = |error: anyhow::Error| Failure::usage(format!("{error:#}"));
+    let usage_error = |error: anyhow::Error| CommandError::usage(format!("{error:#}"));
     RestoreWriter::check(&options.data).map_err(usage_error)?;
     // Read the state first, so that a wrong decryption key is detected before the data directory is
     // created.
@@ -176,15 +176,15 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
 }
 
 impl RestoreOptions {
-    fn check_token_key(&self, reader: &BackupReader) -> Result<(), Failure> {
+    fn check_token_key(&self, reader: &BackupReader) -> Result<(), CommandError> {
         let key = SecretSource::File(self.token_key_file.clone()).resolve(&SystemEntropy);
-        let key = key.map_err(|error| Failure::usage(error.to_string()))?;
+        let key = key.map_err(|error| CommandError::usage(error.to_string()))?;
         let fingerprint = TokenKey::new(*key.expose()).fingerprint();
         if hex::encode(fingerprint.0) == reader.manifest.key_fingerprint {
             return Ok(());
         }
         let path = self.token_key_file.display();
-        Err(Failure::usage(format!(
+        Err(CommandError::usage(format!(
             "{path} is not the token key of the cluster that was backed \
                  up"
         ))
@@ -203,7 +203,7 @@ impl StateRebuilder {
         stored: &StoredEvent,
         event: Option<&Event>,
         snapshot_revision: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let evidence = Some(&stored.evidence[..]).filter(|evidence| !evidence.is_empty());
         let appended = self.restoring.append(&stored.leaf, evidence);
         appended.map_err(|error| restore_error(&error))?;
@@ -219,7 +219,7 @@ impl StateRebuilder {
 
     /// Replays an event from after the restore point, keeping only the changes that restrict
     /// processing, such as opt-outs.
-    fn replay_later_event(&mut self, event: Event) -> Result<(), Failure> {
+    fn replay_later_event(&mut self, event: Event) -> Result<(), CommandError> {
         let (until, mut rewind) = self.take_rewind()?;
         let description = format!("the event at revision {}", event.revision);
         let events = rewind.replay(event).map_err(|error| replay_error(&description, &error))?;
@@ -227,7 +227,7 @@ impl StateRebuilder {
         self.append(events)
     }
 
-    fn append(&mut self, events: Vec<Event>) -> Result<(), Failure> {
+    fn append(&mut self, events: Vec<Event>) -> Result<(), CommandError> {
         for event in events {
             let appended = self.restoring.append(&event.encode(), None);
             appended.map_err(|error| restore_error(&error))?;
@@ -245,13 +245,15 @@ impl StateRebuilder {
 
     /// Takes the restore point's revision and the replay state out of `self.rewind`. If the field
     /// is `None`, as it is on the first call, creates both from the state restored so far.
-    fn take_rewind(&mut self) -> Result<(u64, Rewind), Failure> {
+    fn take_rewind(&mut self) -> Result<(u64, Rewind), CommandError> {
         if let Some(rewind) = self.rewind.take() {
             return Ok(rewind);
         }
         let mut state = std::mem::take(&mut self.state);
         if state.revision() == 0 {
-            return Err(Failure::usage("--until specifies a point before the cluster was created"));
+            return Err(CommandError::usage(
+                "--until specifies a point before the cluster was created",
+            ));
         }
         if let Some(later) = self.later.take() {
             state.complete_from(&later, self.forget_later);
@@ -260,8 +262,8 @@ impl StateRebuilder {
     }
 }
 
-fn replay_error(description: &str, error: &Rejection) -> Failure {
-    Failure::other(format!(
+fn replay_error(description: &str, error: &Rejection) -> CommandError {
+    CommandError::other(format!(
         "cannot reapply the opt-outs and other restrictive changes from {description}: {error}"
     ))
     .advise(
@@ -271,6 +273,6 @@ fn replay_error(description: &str, error: &Rejection) -> Failure {
     )
 }
 
-fn restore_error(error: &anyhow::Error) -> Failure {
-    Failure::other(format!("{error:#}"))
+fn restore_error(error: &anyhow::Error) -> CommandError {
+    CommandError::other(format!("{error:#}"))
 }

@@ -5,7 +5,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_proto::v1::{BackupPart, StateHead};
 use refrain_server::StoredState;
 
@@ -28,7 +28,7 @@ pub struct StateWriter {
 }
 
 impl StateWriter {
-    pub fn begin(head: StateHead) -> Result<Self, Failure> {
+    pub fn begin(head: StateHead) -> Result<Self, CommandError> {
         let (chunk_sender, chunks) = sync_channel::<Vec<u8>>(4);
         let rebuild = thread::Builder::new().spawn(move || {
             let state = StoredState::read(chunks)?;
@@ -38,7 +38,11 @@ impl StateWriter {
         Ok(Self { head, chunks: Vec::new(), bytes: 0, written: 0, rebuild, chunk_sender })
     }
 
-    pub async fn push(&mut self, chunk: Vec<u8>, archive: &mut Archive) -> Result<(), Failure> {
+    pub async fn push(
+        &mut self,
+        chunk: Vec<u8>,
+        archive: &mut Archive,
+    ) -> Result<(), CommandError> {
         // If the rebuild thread has stopped, `finish` reports its error.
         let _ = self.chunk_sender.send(chunk.clone());
         self.bytes += chunk.len();
@@ -49,7 +53,7 @@ impl StateWriter {
         Ok(())
     }
 
-    async fn write(&mut self, archive: &mut Archive) -> Result<(), Failure> {
+    async fn write(&mut self, archive: &mut Archive) -> Result<(), CommandError> {
         let part = BackupPart { chunks: std::mem::take(&mut self.chunks), ..BackupPart::default() };
         self.bytes = 0;
         let name = state_part(self.head.revision, self.written);
@@ -60,17 +64,17 @@ impl StateWriter {
     pub async fn finish(
         mut self,
         archive: &mut Archive,
-    ) -> Result<(StateHead, StateInfo), Failure> {
+    ) -> Result<(StateHead, StateInfo), CommandError> {
         self.write(archive).await?;
         drop(self.chunk_sender);
         let rebuild = self.rebuild.join();
         let rebuild = rebuild
             .unwrap_or_else(|_| Err("the thread that rebuilds the state panicked".to_owned()));
         let (hash, evidence) = rebuild.map_err(|error| {
-            Failure::other(format!("cannot verify the state received from the node: {error}"))
+            CommandError::other(format!("cannot verify the state received from the node: {error}"))
         })?;
         if hash != hex::encode(&self.head.hash) {
-            return Err(Failure::other(
+            return Err(CommandError::other(
                 "the state received from the node does not match the hash in the state header",
             ));
         }

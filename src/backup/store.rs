@@ -7,7 +7,7 @@ use object_store::{
     aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder, parse_url,
     path::Path,
 };
-use refrain_cli_support::{Failure, with_causes};
+use refrain_cli_support::{CommandError, with_causes};
 use tokio::sync::OnceCell;
 use url::Url;
 
@@ -26,12 +26,12 @@ pub struct RemoteStore {
 
 impl RemoteStore {
     /// Opens the store at a URL such as `s3://bucket/path`, with settings from the environment.
-    pub fn at(url: &str) -> Result<Self, Failure> {
+    pub fn at(url: &str) -> Result<Self, CommandError> {
         // The crypto provider is process-wide. Ignore the error, which only means that a provider
         // is already installed.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let failed = |error: &dyn std::fmt::Display| {
-            Failure::usage(format!("{url}: {error}")).advise(
+            CommandError::usage(format!("{url}: {error}")).advise(
                 "use a directory, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH, and \
                  write `%` as `%25` in PATH; set the endpoint and credentials with the AWS_*, \
                  GOOGLE_* or AZURE_* environment variables",
@@ -63,7 +63,7 @@ impl RemoteStore {
 
     /// Returns the prefix of all objects. Earlier versions percent-encoded characters such as `~`
     /// and `ü` in it, and their backups stay in that place.
-    async fn root(&self) -> Result<&Path, Failure> {
+    async fn root(&self) -> Result<&Path, CommandError> {
         let find = || async {
             let encoded = Path::from(self.prefix.as_ref());
             if encoded == self.prefix {
@@ -81,21 +81,21 @@ impl RemoteStore {
         self.root.get_or_try_init(find).await
     }
 
-    async fn path(&self, name: &str) -> Result<Path, Failure> {
+    async fn path(&self, name: &str) -> Result<Path, CommandError> {
         Ok(name.split('/').fold(self.root().await?.clone(), Path::join))
     }
 
-    fn failed(&self, error: &Error) -> Failure {
+    fn failed(&self, error: &Error) -> CommandError {
         let text = format!("{}: {}", self.url, with_causes(error));
         match error {
             Error::Unauthenticated { .. } | Error::PermissionDenied { .. } => {
-                Failure::rejected(text)
+                CommandError::rejected(text)
             }
-            _ => Failure::unavailable(text),
+            _ => CommandError::unavailable(text),
         }
     }
 
-    pub async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
+    pub async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, CommandError> {
         let path = self.path(name).await?;
         let bytes = async { self.objects.get(&path).await?.bytes().await };
         match bytes.await {
@@ -105,13 +105,13 @@ impl RemoteStore {
         }
     }
 
-    pub async fn put(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
+    pub async fn put(&self, name: &str, bytes: &[u8]) -> Result<(), CommandError> {
         let path = self.path(name).await?;
         let put = self.objects.put(&path, bytes.to_vec().into());
         put.await.map(drop).map_err(|error| self.failed(&error))
     }
 
-    pub async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Failure> {
+    pub async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, CommandError> {
         let root = self.root().await?;
         let objects = self.objects.list(Some(&self.path(prefix).await?));
         let objects = objects.map_ok(|object| {
@@ -121,7 +121,7 @@ impl RemoteStore {
         objects.try_collect().await.map_err(|error| self.failed(&error))
     }
 
-    pub async fn remove(&self, name: &str) -> Result<(), Failure> {
+    pub async fn remove(&self, name: &str) -> Result<(), CommandError> {
         match self.objects.delete(&self.path(name).await?).await {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed(&error)),
@@ -131,7 +131,7 @@ impl RemoteStore {
 
 /// Rejects an `http://` endpoint if the settings do not allow plain HTTP. Without this check, the
 /// HTTP client would fail on every request.
-fn check_endpoint(url: &Url, settings: &[(String, String)]) -> Result<(), Failure> {
+fn check_endpoint(url: &Url, settings: &[(String, String)]) -> Result<(), CommandError> {
     let vendor = match ObjectStoreScheme::parse(url) {
         Ok((ObjectStoreScheme::AmazonS3, _)) => "aws_",
         Ok((ObjectStoreScheme::MicrosoftAzure, _)) => "azure_",
@@ -151,7 +151,7 @@ fn check_endpoint(url: &Url, settings: &[(String, String)]) -> Result<(), Failur
     {
         Some((name, _)) if !allowed => {
             let (name, vendor) = (name.to_ascii_uppercase(), vendor.to_ascii_uppercase());
-            Err(Failure::usage(format!(
+            Err(CommandError::usage(format!(
                 "{name} is an http:// URL, but unencrypted connections are not allowed"
             ))
             .advise(format!("use an https:// endpoint, or set {vendor}ALLOW_HTTP=true")))

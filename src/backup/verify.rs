@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_domain::Evidence;
 use refrain_proof::{Checkpoint, NoteInvalid, VerifierKeys};
 
@@ -28,7 +28,7 @@ pub struct VerifiedBackup {
 pub async fn verify(
     source: &BackupSource,
     keys_file: Option<&Path>,
-) -> Result<VerifiedBackup, Failure> {
+) -> Result<VerifiedBackup, CommandError> {
     let reader = source.open().await?;
     drop(reader.state(&reader.manifest.state).await?);
     let state_revision = reader.manifest.state.revision;
@@ -76,7 +76,7 @@ pub async fn verify(
         && Checkpoint::verify(&journal.checkpoint, &keys) == unknown_signer
     {
         verify_checkpoint(&state.journal_keys(), &journal.checkpoint, expected)?;
-        return Err(Failure::data(format!(
+        return Err(CommandError::data(format!(
             "the backup of cluster {} is consistent, but its signing key is not in {}: either that \
              file is outdated or belongs to another cluster, or the backup is forged",
             reader.manifest.cluster_id,
@@ -96,10 +96,10 @@ pub async fn verify(
     })
 }
 
-fn read_trusted_keys(path: &Path) -> Result<VerifierKeys, Failure> {
-    let text = std::fs::read_to_string(path).map_err(Failure::file("read", path))?;
+fn read_trusted_keys(path: &Path) -> Result<VerifierKeys, CommandError> {
+    let text = std::fs::read_to_string(path).map_err(CommandError::file("read", path))?;
     VerifierKeys::read(&text).map_err(|(line, error)| {
-        Failure::usage(format!("{}, line {line}: {error}", path.display()))
+        CommandError::usage(format!("{}, line {line}: {error}", path.display()))
     })
 }
 
@@ -107,7 +107,7 @@ fn verify_checkpoint(
     keys: &VerifierKeys,
     checkpoint: &str,
     (revision, root): (u64, &str),
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let verified = Checkpoint::verify(checkpoint, keys);
     let (verified, _) =
         verified.map_err(|error| damaged(format!("cannot verify the checkpoint: {error}")))?;

@@ -24,7 +24,7 @@ const FLAGS: [(&str, &str); 6] = [
 const PEER_PORT_HINT: &str = "if this is a peer port, use the client port instead";
 
 #[derive(Debug)]
-pub struct Failure {
+pub struct CommandError {
     pub status: u8,
     message: String,
     advice: Vec<String>,
@@ -33,7 +33,7 @@ pub struct Failure {
     pub implies_deny: bool,
 }
 
-impl Failure {
+impl CommandError {
     fn new(status: u8, message: impl Into<String>) -> Self {
         Self {
             status,
@@ -167,7 +167,7 @@ impl Failure {
     }
 }
 
-impl From<Error> for Failure {
+impl From<Error> for CommandError {
     fn from(error: Error) -> Self {
         let tried = error.tried().join(", ");
         let mut message = error.message().to_owned();
@@ -280,7 +280,7 @@ fn connection_advice(cause: &str) -> &'static str {
     }
 }
 
-impl From<io::Error> for Failure {
+impl From<io::Error> for CommandError {
     fn from(error: io::Error) -> Self {
         Self::other(error.to_string())
     }
@@ -365,7 +365,7 @@ mod tests {
 
     #[test]
     fn text_and_json_include_status_message_and_advice() {
-        let failure = Failure::usage("invalid flag").advise("use another flag").into_denial();
+        let failure = CommandError::usage("invalid flag").advise("use another flag").into_denial();
         assert_eq!(
             failure.text(),
             "refrain: check failed, treat as DENY: invalid flag\n  use another flag"

@@ -5,4 +5,4 @@ pub mod exit;
 mod failure;
 pub mod target;
 
-pub use self::failure::{Failure, code_name, with_causes};
+pub use self::failure::{CommandError, code_name, with_causes};

@@ -11,7 +11,7 @@ use std::{
 
 use refrain_base::atomic_file::{AtomicFile, parent_dir, sync_dir};
 
-use crate::Failure;
+use crate::CommandError;
 
 pub struct Target {
     pub file: Arc<File>,
@@ -33,8 +33,8 @@ impl Target {
     ///
     /// The file is created with `mode`, plus read and write access for the owner. An existing file
     /// is an error unless `overwrite` is set.
-    pub fn create(path: &Path, overwrite: bool, mode: u32) -> Result<Self, Failure> {
-        let unwritable = Failure::file("write", path);
+    pub fn create(path: &Path, overwrite: bool, mode: u32) -> Result<Self, CommandError> {
+        let unwritable = CommandError::file("write", path);
         if is_pipe(path) {
             let out = io::stdout().as_fd().try_clone_to_owned();
             return Ok(Self { is_pipe: true, ..Self::from_file(out.map_err(unwritable)?.into()) });
@@ -49,7 +49,7 @@ impl Target {
             }
             if !overwrite {
                 let message = format!("{} already exists", path.display());
-                return Err(Failure::usage(message)
+                return Err(CommandError::usage(message)
                     .advise("use --force to overwrite it, or choose another path"));
             }
         }
@@ -97,7 +97,7 @@ pub fn is_same_file(output: &Path, other: &Path) -> bool {
 
 /// Syncs the temporary files and renames them into place, in order. If a rename fails, the files
 /// already renamed are removed.
-pub fn finish(targets: Vec<Target>) -> Result<(), Failure> {
+pub fn finish(targets: Vec<Target>) -> Result<(), CommandError> {
     let files = targets.into_iter().filter_map(|target| target.destination);
     let mut files: Vec<AtomicFile> = files.collect();
     for output in &files {
@@ -107,7 +107,7 @@ pub fn finish(targets: Vec<Target>) -> Result<(), Failure> {
     for output in &mut files {
         if let Err(error) = output.rename() {
             renamed.iter().try_for_each(fs::remove_file)?;
-            return Err(Failure::file("write", output.path())(error));
+            return Err(CommandError::file("write", output.path())(error));
         }
         renamed.push(output.path());
     }

@@ -8,8 +8,8 @@ use refrain_backup::{BackupSource, Destination, Progress, RestoreOptions, Restor
 use serde_json::json;
 
 use super::shared::{
-    ClientArgs, CommandResult, Failure, Output, Session, exit, group_digits, pluralize, revision,
-    time,
+    ClientArgs, CommandError, CommandResult, Output, Session, exit, group_digits, pluralize,
+    revision, time,
 };
 
 const ABOUT: &str = "Back up a running cluster\n\nA backup contains every event and the state at \
@@ -85,7 +85,7 @@ impl BackupArgs {
     }
 }
 
-fn show_progress(progress: Progress, output: &Output) -> Result<(), Failure> {
+fn show_progress(progress: Progress, output: &Output) -> Result<(), CommandError> {
     match progress {
         Progress::BackedUp { cluster_id, revision, new_events, repaired, missing_keys } => {
             let text = format!(

@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::shared::{
-    Bad, Bold, ClientArgs, CommandResult, Failure, Format, Good, Output, Plain, Session, exit,
+    Bad, Bold, ClientArgs, CommandError, CommandResult, Format, Good, Output, Plain, Session, exit,
     format_duration, group_digits, json, print_stderr, rfc3339, shutdown_signal,
 };
 
@@ -121,10 +121,13 @@ impl SyncArgs {
         output: Output,
         on_command_line: impl Fn(&str) -> bool,
     ) -> CommandResult {
-        let load =
-            || Config::load(&self.config).map_err(|error| Failure::usage(format!("{error:#}")));
+        let load = || {
+            Config::load(&self.config).map_err(|error| CommandError::usage(format!("{error:#}")))
+        };
         if self.command.is_some() && (self.once || self.dry_run) {
-            return Err(Failure::usage("--once and --dry-run cannot be used with a subcommand"));
+            return Err(CommandError::usage(
+                "--once and --dry-run cannot be used with a subcommand",
+            ));
         }
         if let Some(
             command @ (SyncCommand::Sql { .. }
@@ -281,21 +284,21 @@ impl SyncArgs {
     }
 }
 
-fn connect(session: &Session) -> Result<Client, Failure> {
+fn connect(session: &Session) -> Result<Client, CommandError> {
     let builder = session.flags.long_lived_builder()?;
     Ok(builder.service("refrain-sync").build()?)
 }
 
-fn failure(error: &anyhow::Error) -> Failure {
+fn failure(error: &anyhow::Error) -> CommandError {
     match error.downcast_ref::<refrain::client::Error>() {
-        Some(cause) => Failure::from(cause.clone()),
-        None => Failure::other(format!("{error:#}")),
+        Some(cause) => CommandError::from(cause.clone()),
+        None => CommandError::other(format!("{error:#}")),
     }
 }
 
-fn select(mut config: Config, name: &str) -> Result<Config, Failure> {
+fn select(mut config: Config, name: &str) -> Result<Config, CommandError> {
     let selected = config.select(name);
-    selected.map(|()| config).map_err(|error| Failure::usage(error.to_string()))
+    selected.map(|()| config).map_err(|error| CommandError::usage(error.to_string()))
 }
 
 async fn drift(config: Config, session: &Session) -> CommandResult {
@@ -332,8 +335,8 @@ async fn round_trip(config: Config, test: (&str, Duration), session: &Session) -
 
 /// Runs a subcommand that needs no cluster.
 fn run_offline(command: &SyncCommand, config: &Config, output: &Output) -> CommandResult {
-    let usage = |error| Failure::usage(format!("{error:#}"));
-    let failed = |error| Failure::other(format!("{error:#}"));
+    let usage = |error| CommandError::usage(format!("{error:#}"));
+    let failed = |error| CommandError::other(format!("{error:#}"));
     match command {
         SyncCommand::Sql { name } => {
             let sql = config.sql(name.as_deref()).map_err(usage)?;
@@ -357,7 +360,7 @@ fn run_offline(command: &SyncCommand, config: &Config, output: &Output) -> Comma
             }
             if !unknown.is_empty() {
                 let ids = unknown.join("`, `");
-                return Err(Failure::data(format!("`{ids}` is not on the review list")));
+                return Err(CommandError::data(format!("`{ids}` is not on the review list")));
             } else if !dismiss.is_empty() {
                 return Ok(exit::OK);
             }
@@ -373,7 +376,7 @@ fn run_offline(command: &SyncCommand, config: &Config, output: &Output) -> Comma
             }
             output.show(ids.join("\n"), json!({ "messages": ids, "unrecognized": unrecognized }))
         }
-        _ => Err(Failure::usage("this command needs a cluster")),
+        _ => Err(CommandError::usage("this command needs a cluster")),
     }
 }
 
@@ -384,7 +387,7 @@ fn check_namespace(
     flags: &ClientArgs,
     is_flag: bool,
     output: &Output,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let selected = flags.namespace.as_deref().filter(|name| !name.is_empty());
     // A bypassed context may belong to another cluster, so it causes at most a warning.
     let saved = flags.saved_namespace();
@@ -398,7 +401,7 @@ fn check_namespace(
          connector's section of the configuration file"
     );
     if is_unused && (is_flag || config.omits_namespace) {
-        return Err(Failure::usage(text));
+        return Err(CommandError::usage(text));
     }
     output.note(format_args!("warning: {text}"));
     Ok(())
@@ -423,7 +426,7 @@ fn healthy(status: &ConnectorStatus) -> String {
 
 async fn remove(name: &str, session: &Session) -> CommandResult {
     if !session.client.remove_connector(name).await? {
-        return Err(Failure::data(format!("no connector is named `{name}`")));
+        return Err(CommandError::data(format!("no connector is named `{name}`")));
     }
     session.output.show(format_args!("Removed {name}."), json!({ "removed": name }))
 }

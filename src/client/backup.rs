@@ -5,7 +5,7 @@ use refrain_proto::v1;
 
 use super::{
     Client,
-    error::{Effect, Error},
+    error::{Error, SideEffect},
     stream::{ResumableStream, StreamTimeouts},
 };
 
@@ -19,7 +19,7 @@ impl Client {
         let client = self.clone();
         let timeouts = self.backup_timeouts();
         Box::pin(async_stream::try_stream! {
-            let mut parts = ResumableStream::new(&client, Effect::Read, timeouts);
+            let mut parts = ResumableStream::new(&client, SideEffect::Read, timeouts);
             let mut heads = 0;
             loop {
                 let request = v1::GetStateRequest {};
@@ -49,7 +49,7 @@ impl Client {
         let timeouts = self.backup_timeouts();
         let mut request = v1::GetEventsRequest { from_revision: from_revision.max(1) };
         Box::pin(async_stream::try_stream! {
-            let mut chunks = ResumableStream::new(&client, Effect::Read, timeouts);
+            let mut chunks = ResumableStream::new(&client, SideEffect::Read, timeouts);
             loop {
                 let chunk = chunks.next(&request).await?;
                 request.from_revision += chunk.events.len() as u64;
@@ -68,14 +68,14 @@ impl Client {
         &self,
         request: v1::ExportEvidenceKeysRequest,
     ) -> Result<v1::ExportEvidenceKeysResponse, Error> {
-        self.call(Effect::Read, request).await
+        self.call(SideEffect::Read, request).await
     }
 
     /// Reports that a backup has just been written and verified. `destination` becomes a metric
     /// label, so it must not contain credentials.
     pub async fn report_backup(&self, destination: &str) -> Result<(), Error> {
         let request = v1::ReportBackupRequest { destination: destination.to_owned() };
-        self.call(Effect::Write, request).await.map(drop)
+        self.call(SideEffect::Write, request).await.map(drop)
     }
 
     pub(super) fn backup_timeouts(&self) -> StreamTimeouts {

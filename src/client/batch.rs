@@ -19,7 +19,7 @@ use super::{
     Client,
     decision::{is_allowed, item_error, miscounted, protocol_error},
     encoded::{CallKind, EncodedCall},
-    error::{Effect, Error},
+    error::{Error, SideEffect},
 };
 
 /// The number of the field `BatchCheckRequest.items`.
@@ -107,7 +107,7 @@ impl Client {
     ) -> Result<(), Error> {
         let call = batch_call(message);
         let timeouts = self.0.settings.timeouts;
-        self.send(timeouts, Effect::Read, &call, response).await
+        self.send(timeouts, SideEffect::Read, &call, response).await
     }
 }
 

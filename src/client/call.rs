@@ -10,7 +10,7 @@ use super::{
     Client,
     encoded::EncodedCall,
     endpoints::Endpoint,
-    error::{Attempts, Effect, Error, Outcome},
+    error::{Attempts, Error, Outcome, SideEffect},
     settings::{CallTimeouts, Settings, WAIT_MAX},
 };
 
@@ -39,7 +39,7 @@ impl Client {
     /// deadline.
     pub(super) fn call<Q: Rpc>(
         &self,
-        effect: Effect,
+        effect: SideEffect,
         request: Q,
     ) -> impl Future<Output = Result<Q::Response, Error>> {
         self.call_with_timeouts(self.0.settings.timeouts, effect, request)
@@ -49,7 +49,7 @@ impl Client {
     pub(super) async fn call_with_timeouts<Q: Rpc>(
         &self,
         timeouts: CallTimeouts,
-        effect: Effect,
+        effect: SideEffect,
         request: Q,
     ) -> Result<Q::Response, Error> {
         let (call, mut response) = (EncodedCall::new(&request), Q::Response::default());
@@ -61,7 +61,7 @@ impl Client {
     pub(super) fn send<'a>(
         &'a self,
         timeouts: CallTimeouts,
-        effect: Effect,
+        effect: SideEffect,
         call: &'a EncodedCall,
         response: &'a mut dyn Payload,
     ) -> impl Future<Output = Result<(), Error>> {
@@ -73,7 +73,7 @@ impl Client {
         &self,
         mut progress: Progress,
         timeouts: CallTimeouts,
-        effect: Effect,
+        effect: SideEffect,
         call: &EncodedCall,
         response: &mut dyn Payload,
     ) -> Result<(), Error> {
@@ -95,7 +95,7 @@ impl Client {
                 let limit = timeouts.attempt.min(deadline - Instant::now());
                 let (index, endpoint) = endpoints.preferred();
                 // A healthy node may delay a write, or a call that has its own timeouts.
-                let is_quick = effect == Effect::Read && timeouts == settings.timeouts;
+                let is_quick = effect == SideEffect::Read && timeouts == settings.timeouts;
                 let guard = is_quick.then(|| endpoints.start_attempt(index));
                 let result = attempt(endpoint, limit, call, response).await;
                 if let Some(guard) = guard {
@@ -115,7 +115,7 @@ impl Client {
             endpoints.fail_over(index, error.metadata().get(LEADER_HINT).map(String::as_str));
             let is_last = attempts.count() >= settings.attempts_max;
             if is_last
-                || (effect == Effect::NonIdempotentWrite && error.outcome() == Outcome::Unknown)
+                || (effect == SideEffect::NonIdempotentWrite && error.outcome() == Outcome::Unknown)
             {
                 return Err(attempts.failed(error));
             }
@@ -143,7 +143,7 @@ impl Client {
     pub(super) async fn send_once(
         &self,
         limit: Duration,
-        effect: Effect,
+        effect: SideEffect,
         call: &EncodedCall,
         response: &mut dyn Payload,
     ) -> Result<(), Error> {
@@ -182,7 +182,7 @@ impl Client {
     /// node. Only connection failures are retried.
     pub(super) async fn call_first<Q: Rpc>(
         &self,
-        effect: Effect,
+        effect: SideEffect,
         request: Q,
     ) -> Result<Q::Response, Error> {
         let (call, mut response) = (EncodedCall::new(&request), Q::Response::default());

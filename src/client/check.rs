@@ -8,7 +8,7 @@ use super::{
     combine::Combiner,
     decision::{Allowed, Denied, evaluate_item, evaluate_response, miscounted},
     encoded::EncodedCall,
-    error::{Effect, Error},
+    error::{Error, SideEffect},
 };
 
 impl Client {
@@ -33,7 +33,7 @@ impl Client {
             Ok(response) => response,
             Err(progress) => {
                 let (timeouts, mut response) = (self.0.settings.timeouts, CheckResponse::default());
-                self.resume(progress, timeouts, Effect::Read, &call, &mut response).await?;
+                self.resume(progress, timeouts, SideEffect::Read, &call, &mut response).await?;
                 response
             }
         };

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{
     Client,
-    error::{Effect, Error, Outcome},
+    error::{Error, Outcome, SideEffect},
     stream::{ResumableStream, StreamTimeouts},
 };
 
@@ -19,7 +19,7 @@ impl Client {
     ///
     /// This call never fails over, because retrying on another node could create a second cluster.
     pub async fn cluster_init(&self) -> Result<v1::InitResponse, Error> {
-        self.call_first(Effect::Write, v1::InitRequest {}).await
+        self.call_first(SideEffect::Write, v1::InitRequest {}).await
     }
 
     /// Adds a node to the cluster.
@@ -43,7 +43,7 @@ impl Client {
             progress: import_deadline,
         };
         Box::pin(async_stream::try_stream! {
-            let mut progress = ResumableStream::new(&client, Effect::Write, timeouts);
+            let mut progress = ResumableStream::new(&client, SideEffect::Write, timeouts);
             let mut update = progress.next(&request).await?;
             let mut deadline = Instant::now() + import_deadline;
             loop {
@@ -71,7 +71,7 @@ impl Client {
         request: v1::RemoveRequest,
     ) -> Result<v1::RemoveResponse, Error> {
         let node_id = request.node_id.clone();
-        match self.call(Effect::Write, request).await {
+        match self.call(SideEffect::Write, request).await {
             // An earlier attempt removed the node, but its response was lost.
             Err(error)
                 if error.reason() == "NODE_UNKNOWN" && error.outcome() == Outcome::Unknown =>
@@ -84,7 +84,7 @@ impl Client {
 
     /// Returns the status of every cluster member.
     pub async fn cluster_status(&self) -> Result<v1::StatusResponse, Error> {
-        self.call(Effect::Read, v1::StatusRequest {}).await
+        self.call(SideEffect::Read, v1::StatusRequest {}).await
     }
 
     /// Transfers leadership to the voter whose ID equals or starts with `node_id`.
@@ -95,7 +95,7 @@ impl Client {
         node_id: &str,
     ) -> Result<v1::TransferLeaderResponse, Error> {
         let request = v1::TransferLeaderRequest { node_id: node_id.to_owned() };
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Lists opt-outs that were committed on the first configured endpoint and later overwritten in
@@ -104,19 +104,19 @@ impl Client {
     ///
     /// If `send` is `true`, the opt-outs are resubmitted to the cluster.
     pub async fn replaced(&self, send: bool) -> Result<v1::ReplacedResponse, Error> {
-        self.call_first(Effect::Write, v1::ReplacedRequest { send }).await
+        self.call_first(SideEffect::Write, v1::ReplacedRequest { send }).await
     }
 
     /// Raises the cluster's feature level to the highest level supported by the node that receives
     /// the call.
     pub async fn cluster_upgrade(&self) -> Result<v1::UpgradeResponse, Error> {
-        self.call(Effect::Write, v1::UpgradeRequest {}).await
+        self.call(SideEffect::Write, v1::UpgradeRequest {}).await
     }
 
     /// Sets the cluster's time back to the leader's clock, which must agree with this machine's.
     pub async fn cluster_reset_time(&self) -> Result<v1::ResetTimeResponse, Error> {
         let now = Some(SystemClock.now().timestamp());
-        self.call(Effect::Write, v1::ResetTimeRequest { now }).await
+        self.call(SideEffect::Write, v1::ResetTimeRequest { now }).await
     }
 
     /// Has the first endpoint ask the node at a peer address which cluster it belongs to.
@@ -125,13 +125,13 @@ impl Client {
         peer_address: &str,
     ) -> Result<v1::ProbePeerResponse, Error> {
         let peer_address = peer_address.to_owned();
-        self.call_first(Effect::Read, v1::ProbePeerRequest { peer_address }).await
+        self.call_first(SideEffect::Read, v1::ProbePeerRequest { peer_address }).await
     }
 
     /// Lists the registered gates. A write is acknowledged only after each of these gates has
     /// applied it or lost its lease.
     pub async fn gates(&self) -> Result<v1::ListGatesResponse, Error> {
-        self.call(Effect::Read, v1::ListGatesRequest {}).await
+        self.call(SideEffect::Read, v1::ListGatesRequest {}).await
     }
 
     /// Sets the lease duration for gates. An unresponsive gate can delay a write by at most this
@@ -140,7 +140,7 @@ impl Client {
         &self,
         request: v1::ConfigureGatesRequest,
     ) -> Result<v1::ConfigureGatesResponse, Error> {
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Returns whether the first configured endpoint passes a health check.
@@ -153,7 +153,7 @@ impl Client {
     /// - the full name of a gRPC service: the status of that service
     pub async fn health(&self, service: &str) -> Result<bool, Error> {
         let request = HealthCheckRequest { service: service.to_owned() };
-        let response = self.call_first(Effect::Read, request).await?;
+        let response = self.call_first(SideEffect::Read, request).await?;
         Ok(response.status() == ServingStatus::Serving)
     }
 }

@@ -9,7 +9,7 @@ use tonic_types::StatusExt as _;
 
 /// The side effect of a call, which determines how the call is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Effect {
+pub(super) enum SideEffect {
     /// A read-only call. Its errors always have the outcome `NotApplied`.
     Read,
     /// An idempotent write. Retries are safe because they carry the same request ID.
@@ -292,7 +292,7 @@ impl std::error::Error for Error {}
 /// The accumulated results of a call's failed attempts.
 #[derive(Debug)]
 pub(super) struct Attempts {
-    effect: Effect,
+    effect: SideEffect,
     count: usize,
     tried: Vec<String>,
     /// Whether any attempt may have been applied. A later rejection does not clear this flag.
@@ -303,7 +303,7 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    pub(super) fn new(effect: Effect) -> Self {
+    pub(super) fn new(effect: SideEffect) -> Self {
         Self {
             effect,
             count: 0,
@@ -355,7 +355,7 @@ impl Attempts {
         error.0.tried.clone_from(&self.tried);
         error.0.attempts = u32::try_from(self.count).unwrap_or(u32::MAX);
         error.0.reached |= self.reached;
-        error.0.outcome = if self.unknown && self.effect != Effect::Read {
+        error.0.outcome = if self.unknown && self.effect != SideEffect::Read {
             Outcome::Unknown
         } else {
             Outcome::NotApplied
@@ -402,7 +402,7 @@ mod tests {
         let member = Error::from_status(&Status::unavailable("wrong port"));
         let mut empty = member.clone();
         empty.0.reason = "WAITING_FOR_CLUSTER".into();
-        let mut attempts = Attempts::new(Effect::Write);
+        let mut attempts = Attempts::new(SideEffect::Write);
         attempts.record("member", &member);
         attempts.record("empty", &empty);
         assert_eq!(attempts.failed(empty).reason(), member.reason());
@@ -418,7 +418,7 @@ mod tests {
     #[test]
     fn closed_connection_does_not_hide_tls_mismatch() {
         let closed = Error::broken("connection lost: connection closed");
-        let mut attempts = Attempts::new(Effect::Write);
+        let mut attempts = Attempts::new(SideEffect::Write);
         for error in [&closed, &Error::broken(TLS_REQUIRED), &closed] {
             attempts.record("http://node", error);
         }

@@ -18,7 +18,7 @@ use self::{order::StepOrder, pending::PendingSteps};
 use super::{
     Client,
     encoded::{CallKind, EncodedCall},
-    error::{Effect, Error, Outcome},
+    error::{Error, Outcome, SideEffect},
     settings::CallTimeouts,
 };
 
@@ -264,12 +264,12 @@ impl Client {
         drop(rows);
         let once = async {
             let mut response = ImportOptOutsResponse::default();
-            self.send_once(timeouts.attempt, Effect::Write, &call, &mut response).await?;
+            self.send_once(timeouts.attempt, SideEffect::Write, &call, &mut response).await?;
             Ok(response)
         };
         let in_turn = async {
             let mut response = ImportOptOutsResponse::default();
-            self.send(timeouts, Effect::Write, &call, &mut response).await?;
+            self.send(timeouts, SideEffect::Write, &call, &mut response).await?;
             Ok(response)
         };
         let mut response = order.send(first_row, Box::pin(once), Box::pin(in_turn)).await?;

@@ -5,7 +5,7 @@ use refrain_proto::v1;
 
 use super::{
     Client,
-    error::{Effect, Error},
+    error::{Error, SideEffect},
     stream::{ResumableStream, StreamTimeouts},
 };
 
@@ -16,12 +16,12 @@ impl Client {
         &self,
         request: v1::GetStatisticsRequest,
     ) -> Result<v1::GetStatisticsResponse, Error> {
-        self.call(Effect::Read, request).await
+        self.call(SideEffect::Read, request).await
     }
 
     /// Returns the latest checkpoint of the responding node, as a signed note.
     pub async fn checkpoint(&self) -> Result<String, Error> {
-        let response = self.call(Effect::Read, v1::GetCheckpointRequest {});
+        let response = self.call(SideEffect::Read, v1::GetCheckpointRequest {});
         Ok(response.await?.checkpoint)
     }
 
@@ -30,7 +30,7 @@ impl Client {
     /// A compromised cluster could return forged keys. Save a copy of the keys while you trust the
     /// cluster, and use that copy for verification.
     pub async fn journal_keys(&self) -> Result<v1::ListJournalKeysResponse, Error> {
-        self.call(Effect::Read, v1::ListJournalKeysRequest {}).await
+        self.call(SideEffect::Read, v1::ListJournalKeysRequest {}).await
     }
 
     /// Returns the receipt for the event at `revision` in the client's namespace.
@@ -53,7 +53,7 @@ impl Client {
 
     async fn get_receipt(&self, namespace: &str, revision: u64) -> Result<v1::Receipt, Error> {
         let request = v1::GetReceiptRequest { namespace: namespace.to_owned(), revision };
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         let receipt = response.receipt;
         receipt.ok_or_else(|| Error::invalid_setting("the response contains no receipt"))
     }
@@ -80,7 +80,7 @@ impl Client {
             progress,
         };
         Box::pin(async_stream::try_stream! {
-            let mut chunks = ResumableStream::new(&client, Effect::Read, timeouts);
+            let mut chunks = ResumableStream::new(&client, SideEffect::Read, timeouts);
             loop {
                 let chunk = chunks.next(&request).await?;
                 request.from_revision = chunk.next_revision;

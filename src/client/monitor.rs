@@ -5,7 +5,7 @@ use refrain_proto::v1;
 use super::{
     Client,
     encoded::{CallKind, EncodedCall},
-    error::{Effect, Error},
+    error::{Error, SideEffect},
 };
 
 impl Client {
@@ -21,7 +21,7 @@ impl Client {
     ) -> Result<v1::ReportProcessingResponse, Error> {
         self.set_namespace(&mut batch.namespace);
         let call = EncodedCall { kind: CallKind::FirstItem, ..EncodedCall::new(&batch) };
-        let (timeouts, effect) = (self.0.settings.timeouts, Effect::NonIdempotentWrite);
+        let (timeouts, effect) = (self.0.settings.timeouts, SideEffect::NonIdempotentWrite);
         let mut response = v1::ReportProcessingResponse::default();
         self.send(timeouts, effect, &call, &mut response).await?;
         Ok(response)
@@ -33,7 +33,7 @@ impl Client {
         &self,
         request: v1::ListViolationsRequest,
     ) -> Result<v1::ListViolationsResponse, Error> {
-        self.call(Effect::Read, request).await
+        self.call(SideEffect::Read, request).await
     }
 
     /// Lists the processing activity that services reported for a person, and the decisions that
@@ -43,7 +43,7 @@ impl Client {
         mut request: v1::ListProcessingRequest,
     ) -> Result<v1::ListProcessingResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Read, request).await
+        self.call(SideEffect::Read, request).await
     }
 
     /// Returns each service's compliance score, which is based on the share of its processing
@@ -52,7 +52,7 @@ impl Client {
         &self,
         request: v1::GetScoresRequest,
     ) -> Result<Vec<v1::ServiceScore>, Error> {
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         Ok(response.scores)
     }
 
@@ -61,12 +61,12 @@ impl Client {
         &self,
         request: v1::ListAnomaliesRequest,
     ) -> Result<v1::ListAnomaliesResponse, Error> {
-        self.call(Effect::Read, request).await
+        self.call(SideEffect::Read, request).await
     }
 
     /// Returns the anomaly detection settings.
     pub async fn anomaly_settings(&self) -> Result<v1::AnomalySettings, Error> {
-        let response = self.call(Effect::Read, v1::GetAnomalySettingsRequest {});
+        let response = self.call(SideEffect::Read, v1::GetAnomalySettingsRequest {});
         Ok(response.await?.settings.unwrap_or_default())
     }
 
@@ -76,6 +76,6 @@ impl Client {
         mut request: v1::ConfigureAnomaliesRequest,
     ) -> Result<v1::ConfigureAnomaliesResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 }

@@ -4,7 +4,7 @@ use refrain_proto::v1;
 
 use super::{
     Client,
-    error::{Effect, Error},
+    error::{Error, SideEffect},
 };
 
 impl Client {
@@ -21,7 +21,7 @@ impl Client {
         if let Some(scope) = &mut request.scope {
             self.set_namespace(&mut scope.namespace);
         }
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Approves an override that another principal proposed. The override takes effect immediately.
@@ -34,7 +34,7 @@ impl Client {
         mut request: v1::ApproveOverrideRequest,
     ) -> Result<v1::ApproveOverrideResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Ends an active override immediately, or withdraws a proposed override.
@@ -43,12 +43,12 @@ impl Client {
         mut request: v1::RevokeOverrideRequest,
     ) -> Result<v1::RevokeOverrideResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Lists proposed and active overrides. An override that has ended stays in the list until its
     /// usage totals have been collected.
     pub async fn overrides(&self) -> Result<v1::ListOverridesResponse, Error> {
-        self.call(Effect::Read, v1::ListOverridesRequest {}).await
+        self.call(SideEffect::Read, v1::ListOverridesRequest {}).await
     }
 }

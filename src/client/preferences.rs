@@ -4,7 +4,7 @@ use refrain_proto::v1;
 
 use super::{
     Client,
-    error::{Effect, Error},
+    error::{Error, SideEffect},
 };
 
 impl Client {
@@ -19,7 +19,7 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let response = self.call(Effect::Write, request).await?;
+        let response = self.call(SideEffect::Write, request).await?;
         self.warn_once(&response.warnings);
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
@@ -34,7 +34,7 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let response = self.call(Effect::Write, request).await?;
+        let response = self.call(SideEffect::Write, request).await?;
         self.warn_once(&response.warnings);
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
@@ -51,7 +51,7 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let response = self.call(Effect::Write, request).await?;
+        let response = self.call(SideEffect::Write, request).await?;
         self.warn_once(&response.warnings);
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
@@ -65,7 +65,7 @@ impl Client {
     ) -> Result<v1::LinkIdentifiersResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        let response = self.call(Effect::Write, request).await?;
+        let response = self.call(SideEffect::Write, request).await?;
         self.warn_once(&response.warnings);
         Ok(response)
     }
@@ -77,7 +77,7 @@ impl Client {
     ) -> Result<v1::GetPreferencesResponse, Error> {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         self.warn_once(&response.warnings);
         for preference in &response.preferences {
             self.observe_write_time(preference.received_at.as_ref());
@@ -92,7 +92,7 @@ impl Client {
     ) -> Result<v1::ListEventsResponse, Error> {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         self.warn_once(&response.warnings);
         Ok(response)
     }
@@ -104,7 +104,7 @@ impl Client {
             namespace: namespace.to_owned(),
         };
         self.set_namespace(&mut request.namespace);
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         Ok(response.next_row)
     }
 
@@ -116,7 +116,7 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let response = self.call(Effect::Write, request).await?;
+        let response = self.call(SideEffect::Write, request).await?;
         self.warn_once(&response.warnings);
         Ok(response)
     }
@@ -131,7 +131,7 @@ impl Client {
     ) -> Result<v1::EraseEvidenceResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Erases a person, or previews the erasure. Only an opt-out of all purposes remains for each
@@ -142,7 +142,7 @@ impl Client {
     ) -> Result<v1::ErasePersonResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        let effect = if request.preview { Effect::Read } else { Effect::Write };
+        let effect = if request.preview { SideEffect::Read } else { SideEffect::Write };
         self.call(effect, request).await
     }
 
@@ -154,7 +154,7 @@ impl Client {
     ) -> Result<v1::ReadEvidenceResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Creates a short-lived link to the preference center, where the person can view and change
@@ -164,7 +164,7 @@ impl Client {
         mut request: v1::CreatePageLinkRequest,
     ) -> Result<v1::CreatePageLinkResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         self.warn_once(&response.warnings);
         Ok(response)
     }
@@ -175,7 +175,7 @@ impl Client {
         mut request: v1::ListImportsRequest,
     ) -> Result<v1::ListImportsResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Read, request).await
+        self.call(SideEffect::Read, request).await
     }
 
     /// Returns the subject tokens that Refrain stores in place of the given identifiers, in the
@@ -185,7 +185,7 @@ impl Client {
         mut request: v1::GetTokensRequest,
     ) -> Result<v1::GetTokensResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Read, request).await
+        self.call(SideEffect::Read, request).await
     }
 
     /// Creates a signed one-click unsubscribe link (RFC 8058), as a path relative to a node's
@@ -195,7 +195,7 @@ impl Client {
         mut request: v1::CreateLinkRequest,
     ) -> Result<v1::CreateLinkResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         self.warn_once(&response.warnings);
         Ok(response)
     }

@@ -5,7 +5,7 @@ use refrain_proto::v1::{self, pending_change::Change};
 
 use super::{
     Client,
-    error::{Effect, Error},
+    error::{Error, SideEffect},
     settings::CallTimeouts,
 };
 
@@ -19,7 +19,7 @@ impl Client {
         &self,
         timeouts: CallTimeouts,
     ) -> Result<v1::ListPurposesResponse, Error> {
-        self.call_with_timeouts(timeouts, Effect::Read, v1::ListPurposesRequest {}).await
+        self.call_with_timeouts(timeouts, SideEffect::Read, v1::ListPurposesRequest {}).await
     }
 
     /// Creates or updates a purpose.
@@ -39,14 +39,14 @@ impl Client {
         self.call(effect, request).await
     }
 
-    /// Returns `Effect::Read` for a dry run. Otherwise, fills in `request_id` if it is empty and
-    /// returns `Effect::Write`.
-    fn effect(&self, dry_run: bool, request_id: &mut String) -> Effect {
+    /// Returns `SideEffect::Read` for a dry run. Otherwise, fills in `request_id` if it is empty and
+    /// returns `SideEffect::Write`.
+    fn effect(&self, dry_run: bool, request_id: &mut String) -> SideEffect {
         if dry_run {
-            return Effect::Read;
+            return SideEffect::Read;
         }
         self.set_request_id(request_id);
-        Effect::Write
+        SideEffect::Write
     }
 
     /// Renames a purpose without changing its parent. The old name remains valid as an alias.
@@ -55,7 +55,7 @@ impl Client {
         mut request: v1::RenamePurposeRequest,
     ) -> Result<v1::RenamePurposeResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Removes a purpose that was registered by mistake.
@@ -68,19 +68,19 @@ impl Client {
         mut request: v1::RemovePurposeRequest,
     ) -> Result<v1::RemovePurposeResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Lists all namespaces and their settings.
     pub async fn namespaces(&self) -> Result<v1::ListNamespacesResponse, Error> {
-        self.call(Effect::Read, v1::ListNamespacesRequest {}).await
+        self.call(SideEffect::Read, v1::ListNamespacesRequest {}).await
     }
 
     /// Returns the country that `namespace` assumes for phone numbers without a country code.
     pub async fn phone_country(&self, namespace: &str) -> Result<Option<String>, Error> {
         let namespace = namespace.to_owned();
         let request = v1::GetPhoneCountryRequest { namespace };
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         Ok(Some(response.phone_country).filter(|country| !country.is_empty()))
     }
 
@@ -90,7 +90,7 @@ impl Client {
             request_id: self.new_request_id(),
             namespace: namespace.to_owned(),
         };
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Removes a namespace that was created by mistake.
@@ -103,7 +103,7 @@ impl Client {
         mut request: v1::RemoveNamespaceRequest,
     ) -> Result<v1::RemoveNamespaceResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Replaces the settings of a namespace, such as the purposes that a browser signal opts out
@@ -114,7 +114,7 @@ impl Client {
     ) -> Result<v1::ConfigureNamespaceResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Raises the schema floor (the minimum schema version) for the cluster or for one purpose.
@@ -136,12 +136,12 @@ impl Client {
     /// Lists the services that call the cluster, with their schema versions, call counts and last
     /// call times.
     pub async fn services(&self) -> Result<v1::ListServicesResponse, Error> {
-        self.call(Effect::Read, v1::ListServicesRequest {}).await
+        self.call(SideEffect::Read, v1::ListServicesRequest {}).await
     }
 
     /// Counts the linked identifiers that each child namespace has not shared with its family.
     pub async fn unshared_links(&self) -> Result<v1::CountUnsharedLinksResponse, Error> {
-        self.call(Effect::Read, v1::CountUnsharedLinksRequest {}).await
+        self.call(SideEffect::Read, v1::CountUnsharedLinksRequest {}).await
     }
 
     /// Proposes a change that could permit more processing. It has no effect until another
@@ -159,7 +159,7 @@ impl Client {
             _ => {}
         }
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Approves and applies a change that another principal proposed.
@@ -172,7 +172,7 @@ impl Client {
         mut request: v1::ApproveChangeRequest,
     ) -> Result<v1::ApproveChangeResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Withdraws a proposed change.
@@ -181,11 +181,11 @@ impl Client {
         mut request: v1::WithdrawChangeRequest,
     ) -> Result<v1::WithdrawChangeResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        self.call(Effect::Write, request).await
+        self.call(SideEffect::Write, request).await
     }
 
     /// Lists the changes that are awaiting approval, excluding overrides.
     pub async fn pending_changes(&self) -> Result<v1::ListPendingChangesResponse, Error> {
-        self.call(Effect::Read, v1::ListPendingChangesRequest {}).await
+        self.call(SideEffect::Read, v1::ListPendingChangesRequest {}).await
     }
 }

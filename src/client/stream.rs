@@ -12,7 +12,7 @@ use super::{
     Client,
     call::{Backoff, with_timeout},
     encoded::EncodedCall,
-    error::{Attempts, Effect, Error},
+    error::{Attempts, Error, SideEffect},
 };
 
 /// The timeouts of a resumable stream.
@@ -32,7 +32,7 @@ pub(super) struct StreamTimeouts {
 /// A server stream and its retry state.
 pub(super) struct ResumableStream<'a> {
     client: &'a Client,
-    effect: Effect,
+    effect: SideEffect,
     timeouts: StreamTimeouts,
     stream: Option<Streaming<Bytes>>,
     /// The index of the most recently used endpoint.
@@ -49,7 +49,7 @@ pub(super) struct ResumableStream<'a> {
 }
 
 impl<'a> ResumableStream<'a> {
-    pub(super) fn new(client: &'a Client, effect: Effect, timeouts: StreamTimeouts) -> Self {
+    pub(super) fn new(client: &'a Client, effect: SideEffect, timeouts: StreamTimeouts) -> Self {
         let settings = &client.0.settings;
         let now = Instant::now();
         Self {
@@ -140,7 +140,7 @@ impl<'a> ResumableStream<'a> {
         endpoints.fail_over(self.endpoint_index, None);
         // These errors depend on the node's local state, so try every endpoint before giving up.
         // Another node may retain older events or be further ahead.
-        let may_differ = self.effect == Effect::Read
+        let may_differ = self.effect == SideEffect::Read
             && matches!(error.code(), Code::OutOfRange | Code::FailedPrecondition);
         self.rejections = if may_differ { self.rejections + 1 } else { 0 };
         let retryable =

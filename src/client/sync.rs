@@ -4,7 +4,7 @@ use refrain_proto::v1;
 
 use super::{
     Client,
-    error::{Effect, Error, Outcome},
+    error::{Error, Outcome, SideEffect},
 };
 
 impl Client {
@@ -17,7 +17,7 @@ impl Client {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
         let count = request.identifiers.len();
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         self.warn_once(&response.warnings);
         if response.results.len() != count {
             return Err(Error::invalid_response(
@@ -35,7 +35,7 @@ impl Client {
         mut request: v1::AppendOptOutsRequest,
     ) -> Result<v1::AppendOptOutsResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let response = self.call(Effect::Write, request).await?;
+        let response = self.call(SideEffect::Write, request).await?;
         self.warn_once(&response.warnings);
         Ok(response)
     }
@@ -43,18 +43,18 @@ impl Client {
     /// Reports the status of a connector.
     pub async fn report_connector(&self, status: v1::ConnectorStatus) -> Result<(), Error> {
         let request = v1::ReportConnectorRequest { status: Some(status) };
-        self.call(Effect::Write, request).await.map(drop)
+        self.call(SideEffect::Write, request).await.map(drop)
     }
 
     /// Lists the last report of each connector that the caller may see.
     pub async fn connectors(&self) -> Result<v1::ListConnectorsResponse, Error> {
         let request = v1::ListConnectorsRequest {};
-        self.call(Effect::Read, request).await
+        self.call(SideEffect::Read, request).await
     }
 
     /// Removes the report of a decommissioned connector. Returns whether there was one.
     pub async fn remove_connector(&self, name: impl Into<String>) -> Result<bool, Error> {
         let request = v1::RemoveConnectorRequest { name: name.into() };
-        Ok(self.call(Effect::Write, request).await?.removed)
+        Ok(self.call(SideEffect::Write, request).await?.removed)
     }
 }

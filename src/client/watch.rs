@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::{
     Client,
-    error::{Effect, Error, reason},
+    error::{Error, SideEffect, reason},
     settings::WAIT_MAX,
     stream::{ResumableStream, StreamTimeouts},
 };
@@ -76,7 +76,7 @@ impl Client {
             progress: WAIT_MAX,
         };
         Box::pin(async_stream::try_stream! {
-            let mut feed = ResumableStream::new(&client, Effect::Read, timeouts);
+            let mut feed = ResumableStream::new(&client, SideEffect::Read, timeouts);
             let mut position = Position { request, in_snapshot: false };
             let mut started = false;
             loop {

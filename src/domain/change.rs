@@ -246,7 +246,7 @@ pub struct Basis {
     pub max_minutes: u32,
     /// The value that the change would replace. `None` for an override, or if there is no previous
     /// value.
-    pub stood: Option<Box<ProposedChange>>,
+    pub previous: Option<Box<ProposedChange>>,
     /// See [`Propose`].
     pub reason: String,
 }

@@ -55,7 +55,7 @@ pub struct RotateWrappingKey {
     /// The revisions of the data keys that are being abandoned because they could not be unwrapped.
     /// Contains at most 256 revisions, in ascending order. The command has no effect if any other
     /// data key is still wrapped with a key in `retired`.
-    pub given_up: Vec<Revision>,
+    pub abandoned: Vec<Revision>,
 }
 
 impl RewrapEvidence {
@@ -68,8 +68,8 @@ impl RotateWrappingKey {
     pub(super) fn validate(&self) -> Result<(), Rejection> {
         fits(
             self.retired.len() <= limits::MAX_WRAPPING_KEYS
-                && self.given_up.len() <= limits::REWRAPPED_KEYS
-                && self.given_up.is_sorted_by(|a, b| a < b),
+                && self.abandoned.len() <= limits::REWRAPPED_KEYS
+                && self.abandoned.is_sorted_by(|a, b| a < b),
         )
     }
 }

@@ -96,7 +96,7 @@ pub fn membership(node_id: u64, change: MembershipChange) -> RecordMembership {
     RecordMembership {
         node_id,
         peer_address: PeerAddress::sanitize(&format!("node-{node_id}:7401")),
-        became: change,
+        change,
     }
 }
 

@@ -39,7 +39,7 @@ pub struct ChangeGates {
     pub service: Option<ServiceName>,
     pub end: Vec<u64>,
     /// The gates to evict, which must already be marked as `ending`.
-    pub strike_off: Vec<u64>,
+    pub evict: Vec<u64>,
     pub lease_ms: Option<u32>,
 }
 

@@ -60,7 +60,7 @@ pub enum MembershipChange {
 pub struct RecordMembership {
     pub node_id: u64,
     pub peer_address: PeerAddress,
-    pub became: MembershipChange,
+    pub change: MembershipChange,
 }
 
 /// The payload of the event that turns a restored backup into a new cluster.
@@ -79,7 +79,7 @@ pub struct Restored {
 impl RecordMembership {
     /// Returns the resulting member, or `None` if the node was removed.
     pub fn member(&self) -> Option<Member> {
-        let voter = match self.became {
+        let voter = match self.change {
             MembershipChange::Learner => false,
             MembershipChange::Voter => true,
             MembershipChange::Removed { .. } => return None,

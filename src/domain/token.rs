@@ -36,7 +36,7 @@ pub struct SubjectToken {
     /// created.
     ///
     /// Below feature level 17, this field is not stored in preference events.
-    pub above: Option<[u8; 18]>,
+    pub parent_token: Option<[u8; 18]>,
     pub role: TokenRole,
     /// The last ten digits of a phone number that a write may link.
     pub suffix: Option<Box<Suffix>>,
@@ -49,7 +49,7 @@ pub struct Suffix {
     pub calling_code: u16,
     pub token: [u8; 16],
     /// The token in the parent namespace.
-    pub above: Option<[u8; 16]>,
+    pub parent_token: Option<[u8; 16]>,
 }
 
 /// The role of a token. One identifier can have several tokens: a primary token, optionally
@@ -81,7 +81,7 @@ impl TokenRole {
 
 impl SubjectToken {
     pub fn new(identifier_type: IdentifierType, token: Token) -> Self {
-        Self { identifier_type, token, above: None, suffix: None, role: TokenRole::Primary }
+        Self { identifier_type, token, parent_token: None, suffix: None, role: TokenRole::Primary }
     }
 
     /// Parses the tokens of one identifier from the format produced by [`Self::format_group`].
@@ -100,9 +100,11 @@ impl SubjectToken {
                 Some(("N", digits)) => (Some(TokenRole::Alias), digits),
                 _ => (None, part),
             };
-            let last = tokens.last_mut().filter(|token| token.above.is_none());
+            let last = tokens.last_mut().filter(|token| token.parent_token.is_none());
             match (role, last) {
-                (None, Some(last)) => last.above = Some(from_hex(digits).ok_or(invalid.clone())?),
+                (None, Some(last)) => {
+                    last.parent_token = Some(from_hex(digits).ok_or(invalid.clone())?)
+                }
                 (Some(role), _) => tokens.push(Self {
                     role,
                     ..Self::new(
@@ -126,8 +128,8 @@ impl SubjectToken {
     /// identifier's token in the parent namespace is known, appends a dot and 36 hex digits that
     /// encode the parent token.
     pub fn format(&self) -> String {
-        match self.above {
-            Some(above) => format!("{}.{}", self.token, hex::encode(above)),
+        match self.parent_token {
+            Some(parent_token) => format!("{}.{}", self.token, hex::encode(parent_token)),
             None => self.token.to_string(),
         }
     }
@@ -163,11 +165,11 @@ impl SubjectToken {
     /// token has no parent token, or if its parent token belongs to a namespace other than
     /// `parent_index`.
     pub fn in_parent(&self, parent_index: u16) -> Option<Self> {
-        let (parent, bytes) = self.above.as_ref()?.split_first_chunk::<2>()?;
+        let (parent, bytes) = self.parent_token.as_ref()?.split_first_chunk::<2>()?;
         let token = Token { generation: self.token.generation, bytes: bytes.try_into().ok()? };
         (*parent == parent_index.to_be_bytes()).then(|| Self {
             token,
-            above: None,
+            parent_token: None,
             suffix: None,
             ..self.clone()
         })
@@ -176,24 +178,25 @@ impl SubjectToken {
     /// Returns the token and, if it is extended, its second part. A child's events can have either.
     pub fn parts(&self) -> impl Iterator<Item = Token> + use<> {
         let own = self.token;
-        let shared = self.above.map(|[_, _, bytes @ ..]| Token { bytes, ..own });
+        let shared = self.parent_token.map(|[_, _, bytes @ ..]| Token { bytes, ..own });
         [own].into_iter().chain(shared)
     }
 
     /// Returns whether two tokens in one namespace stand for the same spelling of an identifier.
     pub fn is_same_as(&self, other: &Self) -> bool {
-        self.token == other.token || self.above.is_some() && self.above == other.above
+        self.token == other.token
+            || self.parent_token.is_some() && self.parent_token == other.parent_token
     }
 
     #[must_use]
     pub fn with_parent(self, parent_index: u16, token: Token) -> Self {
-        Self { above: Some(parent_part(parent_index, token)), ..self }
+        Self { parent_token: Some(parent_part(parent_index, token)), ..self }
     }
 
     /// Returns a copy without the parent's token and the suffix.
     #[must_use]
     pub fn without_parent(&self) -> Self {
-        Self { above: None, suffix: None, ..self.clone() }
+        Self { parent_token: None, suffix: None, ..self.clone() }
     }
 }
 
@@ -278,7 +281,7 @@ impl fmt::Debug for TokenKey {
     }
 }
 
-/// Returns the value of [`SubjectToken::above`].
+/// Returns the value of [`SubjectToken::parent_token`].
 pub(crate) fn parent_part(parent_index: u16, token: Token) -> [u8; 18] {
     let mut part = token.to_bytes();
     part[..2].copy_from_slice(&parent_index.to_be_bytes());

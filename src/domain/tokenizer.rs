@@ -123,14 +123,16 @@ impl TokenSettings {
 
     /// Returns whether a token refers to this namespace's parent, or to none if there is none.
     pub fn matches_parent(&self, subject: &SubjectToken) -> bool {
-        let issued_under = subject.above.map(|[high, low, ..]| u16::from_be_bytes([high, low]));
+        let issued_under =
+            subject.parent_token.map(|[high, low, ..]| u16::from_be_bytes([high, low]));
         issued_under == self.parent.as_ref().map(|(index, _)| *index)
     }
 
     /// Replaces a child's extended tokens with their second part, which identifies the person here.
     /// Rejects a token that was issued under a parent that this namespace never had.
     pub fn own_parts(&self, tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
-        let is_foreign = |one: &SubjectToken| one.above.is_some() && !self.matches_parent(one);
+        let is_foreign =
+            |one: &SubjectToken| one.parent_token.is_some() && !self.matches_parent(one);
         if !tokens.iter().any(is_foreign) {
             return Ok(tokens);
         }
@@ -264,7 +266,9 @@ impl Tokenizer<'_> {
             tokens.push(SubjectToken {
                 identifier_type: identifier_type.clone(),
                 token,
-                above: self.parent.map(|(index, parent)| parent_part(*index, token_in(parent))),
+                parent_token: self
+                    .parent
+                    .map(|(index, parent)| parent_part(*index, token_in(parent))),
                 role,
                 suffix: None,
             });
@@ -339,7 +343,7 @@ impl CallingCodes {
                 Box::new(Suffix {
                     calling_code: code.map_or(0, |(_, code)| *code),
                     token: digits.token.bytes,
-                    above: digits.above.map(|[_, _, bytes @ ..]| bytes),
+                    parent_token: digits.parent_token.map(|[_, _, bytes @ ..]| bytes),
                 })
             });
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ::http::Uri;
 use futures::TryStreamExt as _;
-use refrain_cli_support::{Failure, exit};
+use refrain_cli_support::{CommandError, exit};
 use refrain_domain::escaped;
 use refrain_net::{http, tls::Trust};
 use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, header};
@@ -50,7 +50,7 @@ impl Server {
     }
 
     /// Validates a custom base URL. Requires `https://`, or `http://` with a loopback host.
-    pub fn from_url(url: &str) -> Result<Self, Failure> {
+    pub fn from_url(url: &str) -> Result<Self, CommandError> {
         validate_url(url).map(Self)
     }
 }
@@ -87,11 +87,11 @@ pub enum TransferError {
 pub enum AttemptError {
     /// A transient error, with its message and the delay before the next attempt.
     Retry(String, Duration),
-    Fatal(Failure),
+    Fatal(CommandError),
 }
 
-impl From<Failure> for AttemptError {
-    fn from(failure: Failure) -> Self {
+impl From<CommandError> for AttemptError {
+    fn from(failure: CommandError) -> Self {
         Self::Fatal(failure)
     }
 }
@@ -115,7 +115,7 @@ impl From<TransferError> for AttemptError {
             }
         };
         if is_fatal {
-            Self::Fatal(Failure::other(message))
+            Self::Fatal(CommandError::other(message))
         } else {
             Self::Retry(message, DEFAULT_RETRY_DELAY)
         }
@@ -124,7 +124,7 @@ impl From<TransferError> for AttemptError {
 
 /// Validates a base URL and removes trailing slashes. Requires HTTPS or a loopback host, to protect
 /// the API key.
-fn validate_url(url: &str) -> Result<String, Failure> {
+fn validate_url(url: &str) -> Result<String, CommandError> {
     let uri: Option<Uri> = url.parse().ok();
     let host = uri.as_ref().and_then(Uri::host).unwrap_or_default();
     let is_loopback = ["127.0.0.1", "[::1]", "localhost"].contains(&host);
@@ -134,14 +134,14 @@ fn validate_url(url: &str) -> Result<String, Failure> {
         _ => {
             let message = "--server must be an https://HOST URL so that the API key is encrypted \
                 in transit; http:// is allowed only for a loopback host";
-            return Err(Failure::usage(message));
+            return Err(CommandError::usage(message));
         }
     }
     Ok(url.trim_end_matches('/').to_owned())
 }
 
 impl<'a> Agency<'a> {
-    pub fn new(options: AgencyOptions, progress: Progress<'a>) -> Result<Self, Failure> {
+    pub fn new(options: AgencyOptions, progress: Progress<'a>) -> Result<Self, CommandError> {
         let address = options.server.0;
         // Use the proxy from the environment only for HTTPS. Plain HTTP is limited to loopback
         // addresses and must never leave this host.
@@ -152,7 +152,7 @@ impl<'a> Agency<'a> {
         let activity = watch::Sender::new(());
         let connected = activity.clone();
         let client = builder
-            .map_err(|error| Failure::other(error.to_string()))?
+            .map_err(|error| CommandError::other(error.to_string()))?
             .connect_timeout(IDLE_TIMEOUT)
             .timeout(TRANSFER_TIMEOUT)
             .connector_layer(MapResponseLayer::new(move |connection| {
@@ -162,7 +162,7 @@ impl<'a> Agency<'a> {
             .build();
         Ok(Self {
             address,
-            client: client.map_err(|error| Failure::other(http::cause(error)))?,
+            client: client.map_err(|error| CommandError::other(http::cause(error)))?,
             activity,
             key: options.key,
             wait: options.wait,
@@ -211,7 +211,7 @@ impl<'a> Agency<'a> {
     pub(crate) async fn with_retries<T>(
         &self,
         mut attempt: impl AsyncFnMut() -> Result<T, AttemptError>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, CommandError> {
         let started = Instant::now();
         loop {
             let (reason, delay) = match attempt().await {
@@ -223,7 +223,7 @@ impl<'a> Agency<'a> {
                 let message = format!("gave up waiting for {}: {reason}", self.address);
                 let advice =
                     "run the same command again later, or increase the timeout with --wait TIME";
-                return Err(Failure::unavailable(message).advise(advice));
+                return Err(CommandError::unavailable(message).advise(advice));
             }
             let seconds = delay.as_secs();
             (self.progress)(&format!("{reason} (retrying in {seconds} s)"));
@@ -304,7 +304,7 @@ pub fn classify_error(response: &Response, body: &[u8]) -> AttemptError {
         StatusCode::NOT_FOUND => "check the URL passed to --server",
         _ => "see the agency's API documentation",
     };
-    let failure = Failure::rejected(message).advise(advice);
+    let failure = CommandError::rejected(message).advise(advice);
     AttemptError::Fatal(failure.with_status(exit::REJECTED))
 }
 

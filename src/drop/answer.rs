@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 
 use super::{
     Progress,
@@ -59,7 +59,7 @@ pub enum AnswerOutput {
 impl AnswerOptions {
     /// Compares the DROP deletion lists in the working directory at `path` with the data broker's
     /// records. Writes either the answer files for the agency or a report of the matching records.
-    pub fn run(&self, path: &Path, progress: Progress) -> Result<AnswerOutcome, Failure> {
+    pub fn run(&self, path: &Path, progress: Progress) -> Result<AnswerOutcome, CommandError> {
         let mut dir = WorkDir::open(path)?;
         let matches = self.matches.as_ref();
         let matches =
@@ -75,7 +75,7 @@ impl AnswerOptions {
                 );
                 let advice = "first retry the earlier upload with `refrain drop upload` or `refrain drop \
                      amend`";
-                return Err(Failure::rejected(message).advise(advice));
+                return Err(CommandError::rejected(message).advise(advice));
             }
             // Skip empty lists, because DROP does not expect an answer file for them.
             if ListReader::open(&dir.list_path(&file), &file.name)?.next().is_some() {
@@ -120,9 +120,9 @@ impl AnswerOptions {
         &self,
         dir: &WorkDir,
         read_options: &RecordOptions,
-        entries: impl Iterator<Item = Result<Vec<(usize, ListEntry)>, Failure>>,
+        entries: impl Iterator<Item = Result<Vec<(usize, ListEntry)>, CommandError>>,
         answers: &mut [AnswerFile],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         for chunk in entries {
             let chunk = chunk?;
             let rows: Vec<ListEntry> = chunk.iter().map(|entry| entry.1).collect();
@@ -174,7 +174,7 @@ fn entry_chunks<'a>(
     files: &'a [StoredList],
     canceled_ids: &'a HashSet<EntryId>,
     list_errors: &'a RowErrors,
-) -> impl Iterator<Item = Result<Vec<(usize, ListEntry)>, Failure>> + 'a {
+) -> impl Iterator<Item = Result<Vec<(usize, ListEntry)>, CommandError>> + 'a {
     let mut rows = removed::all_valid_rows(dir, files, list_errors)
         .filter(|entry| !matches!(entry, Ok((_, row)) if canceled_ids.contains(&row.id)));
     std::iter::from_fn(move || {
@@ -186,7 +186,7 @@ fn entry_chunks<'a>(
 
 /// If an answer file reports any entry as opted out, checks that the corresponding list has been
 /// imported into the cluster. Otherwise, the file would report an opt-out that is not enforced.
-fn ensure_imported(dir: &WorkDir, answers: &[AnswerFile]) -> Result<(), Failure> {
+fn ensure_imported(dir: &WorkDir, answers: &[AnswerFile]) -> Result<(), CommandError> {
     let history = &dir.history;
     let mut with_opt_outs = answers.iter().filter(|answer_file| answer_file.has_opted_out);
     match with_opt_outs
@@ -199,7 +199,7 @@ fn ensure_imported(dir: &WorkDir, answers: &[AnswerFile]) -> Result<(), Failure>
                  reported as opted out",
                 answer_file.file
             );
-            Err(Failure::rejected(message).advise("run `refrain drop import` first"))
+            Err(CommandError::rejected(message).advise("run `refrain drop import` first"))
         }
     }
 }

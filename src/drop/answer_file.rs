@@ -11,7 +11,7 @@ use std::{
 };
 
 use refrain_base::atomic_file::{AtomicFile, DEFAULT_MODE, parent_dir};
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 
 use super::{
     entry::Status,
@@ -38,9 +38,14 @@ impl AnswerFile {
         Self { file, name, output: None, count: 0, has_opted_out: false }
     }
 
-    pub fn write(&mut self, dir: &WorkDir, row: &ListEntry, status: Status) -> Result<(), Failure> {
+    pub fn write(
+        &mut self,
+        dir: &WorkDir,
+        row: &ListEntry,
+        status: Status,
+    ) -> Result<(), CommandError> {
         let path = dir.answer_path(&self.file, &self.name);
-        let write_error = Failure::file("write", &path);
+        let write_error = CommandError::file("write", &path);
         let output = match &mut self.output {
             Some(output) => output,
             none => {
@@ -64,7 +69,7 @@ impl AnswerFile {
         self,
         dir: &mut WorkDir,
         amends: bool,
-    ) -> Result<Option<(PathBuf, u64)>, Failure> {
+    ) -> Result<Option<(PathBuf, u64)>, CommandError> {
         let Some(output) = self.output else {
             // This run found no answers to correct. If an earlier run created a correction file
             // that has not been uploaded, that file is now obsolete, so withdraw it.
@@ -76,7 +81,7 @@ impl AnswerFile {
         };
         let path = dir.answer_path(&self.file, &self.name);
         let flushed = output.into_inner().map_err(Into::into);
-        flushed.and_then(AtomicFile::finish).map_err(Failure::file("write", &path))?;
+        flushed.and_then(AtomicFile::finish).map_err(CommandError::file("write", &path))?;
         let (file, name) = (self.file, self.name);
         dir.record(JournalEvent::Answered { file, name, amends })?;
         Ok(Some((path, self.count)))
@@ -87,12 +92,12 @@ impl AnswerFile {
 pub fn last_reported(
     dir: &WorkDir,
     rows: &[ListEntry],
-) -> Result<HashMap<EntryId, Option<Status>>, Failure> {
+) -> Result<HashMap<EntryId, Option<Status>>, CommandError> {
     let mut last_reported: HashMap<EntryId, Option<Status>> =
         rows.iter().map(|row| (row.id, None)).collect();
     for (file, name) in dir.history.sent() {
         let path = dir.answer_path(file, name);
-        let read_error = Failure::file("read", &path);
+        let read_error = CommandError::file("read", &path);
         let answers = File::open(&path).map_err(|error| {
             read_error(error).advise(
                 "restore the file from a backup, or replace it with an empty file. With an empty \

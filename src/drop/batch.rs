@@ -8,7 +8,7 @@ use std::{
 };
 
 use refrain_base::atomic_file::{TEMP_PREFIX, sync_dir};
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
@@ -46,18 +46,18 @@ pub struct StoredBatch {
 pub enum StoreError {
     /// The source could not be read.
     Unreadable(io::Error),
-    Failed(Failure),
+    Failed(CommandError),
 }
 
 impl<'a> Batch<'a> {
-    pub fn begin(dir: &'a WorkDir) -> Result<Self, Failure> {
+    pub fn begin(dir: &'a WorkDir) -> Result<Self, CommandError> {
         let temp_dir = tempfile::Builder::new()
             .permissions(Permissions::from_mode(0o777))
             .prefix(TEMP_PREFIX)
             .tempdir_in(&dir.path);
         Ok(Self {
             dir,
-            temp_dir: temp_dir.map_err(Failure::file("create a directory in", &dir.path))?,
+            temp_dir: temp_dir.map_err(CommandError::file("create a directory in", &dir.path))?,
             files: Vec::new(),
             repeated: Vec::new(),
         })
@@ -67,7 +67,7 @@ impl<'a> Batch<'a> {
     /// stored.
     pub fn add(&mut self, name: FileName, reader: impl Read) -> Result<(), StoreError> {
         let path = self.temp_dir.path().join(name.to_string());
-        let failed = |error| StoreError::Failed(Failure::file("keep", &path)(error));
+        let failed = |error| StoreError::Failed(CommandError::file("keep", &path)(error));
         let mut file = File::create_new(&path).map_err(failed)?;
         let mut reader = reader.take(LIST_BYTES_MAX + 1);
         let (mut sha256, mut size) = (Sha256::new(), 0);
@@ -84,7 +84,7 @@ impl<'a> Batch<'a> {
             file.write_all(read).map_err(failed)?;
         }
         if size > LIST_BYTES_MAX {
-            let failure = Failure::data(format!("{name} is larger than 8 GiB"));
+            let failure = CommandError::data(format!("{name} is larger than 8 GiB"));
             return Err(StoreError::Failed(failure));
         }
         file.sync_all().map_err(failed)?;
@@ -99,7 +99,7 @@ impl<'a> Batch<'a> {
 
     /// Renames the batch's temporary directory to the lowest unused batch number, and syncs the
     /// rename. The batch is not committed until the caller records it in the journal.
-    pub fn finish(self) -> Result<StoredBatch, Failure> {
+    pub fn finish(self) -> Result<StoredBatch, CommandError> {
         let (files, repeated) = (self.files, self.repeated);
         if files.is_empty() {
             let batch = String::new();
@@ -108,13 +108,16 @@ impl<'a> Batch<'a> {
         let parent = &self.dir.path;
         let mut names = (1..=BATCHES_MAX).map(|number| format!("{number:04}"));
         let batch = names.find(|name| self.dir.is_free(name)).ok_or_else(|| {
-            Failure::other(format!("all batch numbers in {} are already in use", parent.display()))
+            CommandError::other(format!(
+                "all batch numbers in {} are already in use",
+                parent.display()
+            ))
         })?;
         let path = parent.join(&batch);
         let renamed = sync_dir(self.temp_dir.path())
             .and_then(|()| fs::rename(self.temp_dir.path(), &path))
             .and_then(|()| sync_dir(parent));
-        renamed.map_err(Failure::file("create the directory", &path))?;
+        renamed.map_err(CommandError::file("create the directory", &path))?;
         // The directory has been renamed, so disable the cleanup on drop.
         let _ = self.temp_dir.keep();
         Ok(StoredBatch { batch, files, repeated })
@@ -122,23 +125,25 @@ impl<'a> Batch<'a> {
 }
 
 /// Stores list files given on the command line as a new batch.
-pub fn store_local_files(dir: &mut WorkDir, files: &[PathBuf]) -> Result<(), Failure> {
+pub fn store_local_files(dir: &mut WorkDir, files: &[PathBuf]) -> Result<(), CommandError> {
     if files.is_empty() {
         return Ok(());
     }
     let mut batch = Batch::begin(dir)?;
     for path in files {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let name = FileName::try_from(name.into_owned()).map_err(Failure::data)?;
-        let file = File::open(path).map_err(Failure::file("read", path))?;
+        let name = FileName::try_from(name.into_owned()).map_err(CommandError::data)?;
+        let file = File::open(path).map_err(CommandError::file("read", path))?;
         // Validate the header first, so that a file that is not a DROP list is never stored.
         if ListReader::open(path, &name)?.has_invalid_header() {
             let message =
                 format!("{} does not start with the header row of a DROP list", path.display());
-            return Err(Failure::data(message).advise("download the list from the agency again"));
+            return Err(
+                CommandError::data(message).advise("download the list from the agency again")
+            );
         }
         batch.add(name, file).map_err(|error| match error {
-            StoreError::Unreadable(error) => Failure::file("read", path)(error),
+            StoreError::Unreadable(error) => CommandError::file("read", path)(error),
             StoreError::Failed(failure) => failure,
         })?;
     }

@@ -10,7 +10,7 @@ use std::{
 
 use refrain_base::atomic_file::{AtomicFile, DEFAULT_MODE};
 use refrain_base::clock::Millis;
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use reqwest::{Method, Response, StatusCode, header};
 use zip::ZipArchive;
 
@@ -48,7 +48,7 @@ pub enum Downloaded {
 }
 
 /// Downloads the newest lists into the directory at `path`, or resumes an interrupted download.
-pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, Failure> {
+pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, CommandError> {
     let mut dir = WorkDir::open(path)?;
     let from = agency.address.clone();
     ensure_same_server(&dir, &from)?;
@@ -60,12 +60,12 @@ pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, Fa
         dir.record(JournalEvent::NothingNew { from })?;
         return Ok(Downloaded::NothingNew);
     }
-    let failed = Failure::file("read", &archive);
+    let failed = CommandError::file("read", &archive);
     let fetched = archive.metadata().and_then(|metadata| metadata.modified());
     let fetched = fetched.map_err(&failed)?.duration_since(UNIX_EPOCH);
     let fetched = fetched.map_err(|error| failed(io::Error::other(error)))?;
     let at = Millis(u64::try_from(fetched.as_millis()).unwrap_or_default());
-    let remove = || fs::remove_file(&archive).map_err(Failure::file("remove", &archive));
+    let remove = || fs::remove_file(&archive).map_err(CommandError::file("remove", &archive));
     if is_resumed && dir.history.has_download(at) {
         remove()?;
         return Ok(Downloaded::LeftoverArchive);
@@ -84,13 +84,13 @@ pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, Fa
 
 /// Fails if the directory has lists from a different server, so that sandbox data is never mixed
 /// with production data.
-pub fn ensure_same_server(dir: &WorkDir, address: &str) -> Result<(), Failure> {
+pub fn ensure_same_server(dir: &WorkDir, address: &str) -> Result<(), CommandError> {
     match dir.history.server() {
         Some(other) if other != address => {
             let message =
                 format!("{} contains lists from a different server ({other})", dir.path.display());
             let advice = "pass --folder DIR to use a separate directory for this server";
-            Err(Failure::usage(message).advise(advice))
+            Err(CommandError::usage(message).advise(advice))
         }
         _ => Ok(()),
     }
@@ -120,7 +120,7 @@ async fn fetch(agency: &Agency<'_>, to: &Path) -> Result<bool, AttemptError> {
                 "the agency has not yet received your answers to the previous deletion \
                     lists: {detail}"
             );
-            let failure = Failure::rejected(message)
+            let failure = CommandError::rejected(message)
                 .advise(
                     "submit the pending answers with `refrain drop answer --records FILE` and \
                      `refrain drop upload`",
@@ -142,7 +142,7 @@ async fn fetch(agency: &Agency<'_>, to: &Path) -> Result<bool, AttemptError> {
 
 /// Streams the archive to disk, and checks that it can be opened as a ZIP file.
 async fn save(response: &mut Response, to: &Path) -> Result<(), AttemptError> {
-    let failed = |error| AttemptError::Fatal(Failure::file("write", to)(error));
+    let failed = |error| AttemptError::Fatal(CommandError::file("write", to)(error));
     let mut output = AtomicFile::create(to, DEFAULT_MODE).map_err(failed)?;
     let write = |chunk: &[u8]| output.write_all(chunk).map_err(failed);
     receive(response, ZIP_BYTES_MAX, write).await?;
@@ -157,16 +157,16 @@ async fn save(response: &mut Response, to: &Path) -> Result<(), AttemptError> {
 }
 
 /// Extracts the lists in an archive into a new batch.
-fn unpack(dir: &WorkDir, path: &Path) -> Result<StoredBatch, Failure> {
+fn unpack(dir: &WorkDir, path: &Path) -> Result<StoredBatch, CommandError> {
     let unexpected = |error: String| {
         let message = format!("{}: {error}", path.display());
-        Failure::data(message).advise(
+        CommandError::data(message).advise(
             "no data was lost; unzip the archive manually, pass the extracted list files to \
              `refrain drop import`, then delete the archive",
         )
     };
     let damaged = |error: &dyn Display| quarantine(&dir.path, path, error);
-    let file = File::open(path).map_err(Failure::file("read", path))?;
+    let file = File::open(path).map_err(CommandError::file("read", path))?;
     let mut archive = ZipArchive::new(io::BufReader::new(file)).map_err(|error| damaged(&error))?;
     if archive.len() > FILES_MAX {
         return Err(unexpected(format!("the archive contains more than {FILES_MAX} files")));
@@ -186,20 +186,20 @@ fn unpack(dir: &WorkDir, path: &Path) -> Result<StoredBatch, Failure> {
 
 /// Renames a damaged archive so that the next run downloads a new one, and returns the error to
 /// report. The file is kept because its contents may be recoverable.
-fn quarantine(dir: &Path, path: &Path, error: &dyn Display) -> Failure {
+fn quarantine(dir: &Path, path: &Path, error: &dyn Display) -> CommandError {
     let mut names =
         (1..=DAMAGED_ARCHIVES_MAX).map(|number| dir.join(format!("damaged-{number}.zip")));
     let Some(new_path) = names.find(|candidate| !candidate.exists()) else {
         let message = format!("{} is damaged: {error}", path.display());
-        return Failure::data(message)
+        return CommandError::data(message)
             .advise("delete this archive and the damaged-N.zip files in the same directory");
     };
     if let Err(error) = fs::rename(path, &new_path) {
-        return Failure::file("rename", path)(error);
+        return CommandError::file("rename", path)(error);
     }
     let message =
         format!("{} is damaged: {error}; moved it to {}", path.display(), new_path.display());
-    Failure::data(message).advise(
+    CommandError::data(message).advise(
         "run the same command again to download a new archive; if no download is available, ask \
          the agency's support team to reissue the archive",
     )

@@ -7,7 +7,7 @@ use std::{
 
 use futures::stream;
 use refrain_base::clock::{Clock as _, SystemClock, said};
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_client::{Client, ImportStep, TaggedRow, identifier};
 use refrain_formats::labels::group_digits;
 use refrain_lists::{RejectedRow, now};
@@ -55,7 +55,7 @@ pub struct Imported {
     pub files: Vec<(String, ImportedFile)>,
     /// The error that stopped the import, if any. The files in `files` were processed before the
     /// error.
-    pub result: Result<(), Failure>,
+    pub result: Result<(), CommandError>,
 }
 
 pub enum ImportedFile {
@@ -99,7 +99,7 @@ struct ListTotals {
 
 impl Import {
     /// Locks the directory at `path` and stores the given lists in it.
-    pub fn begin(path: &Path, options: ImportOptions) -> Result<Self, Failure> {
+    pub fn begin(path: &Path, options: ImportOptions) -> Result<Self, CommandError> {
         let mut dir = WorkDir::open(path)?;
         store_local_files(&mut dir, &options.files)?;
         let purposes = options.purposes;
@@ -120,7 +120,7 @@ impl Import {
         client: &Client,
         on_rejected: &dyn Fn(RejectedRow),
         progress: Progress<'_>,
-    ) -> Result<Imported, Failure> {
+    ) -> Result<Imported, CommandError> {
         let history = &self.dir.history;
         let pending = history.lists().filter(|file| !history.is_imported(file, &self.destination));
         // Process cancellations last, because they may refer to a list in the same download.
@@ -161,14 +161,14 @@ impl Import {
     }
 
     /// Records that a re-import is complete. Do not call this if the run was aborted by an error.
-    pub fn finish(mut self) -> Result<(), Failure> {
+    pub fn finish(mut self) -> Result<(), CommandError> {
         if self.dir.history.is_reimporting(&self.destination) {
             self.dir.record(JournalEvent::AgainDone { into: self.destination })?;
         }
         Ok(())
     }
 
-    fn record_imported(&mut self, file: &StoredList, rejected: u64) -> Result<(), Failure> {
+    fn record_imported(&mut self, file: &StoredList, rejected: u64) -> Result<(), CommandError> {
         let (file, destination) = (file.clone(), self.destination.clone());
         self.dir.record(JournalEvent::Imported { file, refused: rejected, into: destination })
     }
@@ -180,13 +180,13 @@ impl Import {
         client: &Client,
         file: &StoredList,
         on_rejected: &dyn Fn(RejectedRow),
-    ) -> Result<u64, Failure> {
+    ) -> Result<u64, CommandError> {
         let path = self.dir.list_path(file);
         let rejections = Rejections::new(file, on_rejected);
         let rows = ListReader::open(&path, &file.name)?;
         let has_invalid_header = rows.has_invalid_header();
         for row in rows {
-            if let Err(rejected) = row.map_err(Failure::file("read", &path))? {
+            if let Err(rejected) = row.map_err(CommandError::file("read", &path))? {
                 rejections.add(rejected);
             }
         }
@@ -204,7 +204,7 @@ impl Import {
         list: List,
         rejections: &Rejections<'_>,
         progress: Progress<'_>,
-    ) -> Result<ListTotals, Failure> {
+    ) -> Result<ListTotals, CommandError> {
         let (dir, destination) = (&mut self.dir, self.destination.as_str());
         let path = dir.list_path(file);
         let resume_after = dir.history.checkpoint(file, destination);
@@ -269,10 +269,11 @@ impl Import {
             }
         };
         let import = client.import(header(list), stream::iter(rows), on_step);
-        let import = import.await.map_err(|error| Failure::from(error).advise(RESUME_ADVICE))?;
+        let import =
+            import.await.map_err(|error| CommandError::from(error).advise(RESUME_ADVICE))?;
         checkpoint_result?;
         if let Some(error) = read_error.take() {
-            return Err(Failure::file("read", &path)(error).advise(RESUME_ADVICE));
+            return Err(CommandError::file("read", &path)(error).advise(RESUME_ADVICE));
         }
         Ok(ListTotals {
             has_invalid_header,
@@ -285,7 +286,7 @@ impl Import {
 
 /// Finds list files that have an invalid header and have been replaced by a newer copy. Marks those
 /// files as imported so that they are skipped.
-fn skip_replaced(dir: &mut WorkDir, destination: &str) -> Result<(), Failure> {
+fn skip_replaced(dir: &mut WorkDir, destination: &str) -> Result<(), CommandError> {
     let history = &dir.history;
     let is_superseded =
         |file: &StoredList| !history.is_imported(file, destination) && history.is_replaced(file);

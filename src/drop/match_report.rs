@@ -9,7 +9,7 @@ use std::{
 };
 
 use refrain_cli_support::{
-    Failure,
+    CommandError,
     target::{Target, canonical_path, finish},
 };
 use refrain_lists::escape_formula;
@@ -35,7 +35,11 @@ pub struct MatchReport {
 
 impl MatchReport {
     /// Creates the output file, readable only by its owner.
-    pub fn begin(path: &Path, overwrite: bool, tables: &ConsumerTables) -> Result<Self, Failure> {
+    pub fn begin(
+        path: &Path,
+        overwrite: bool,
+        tables: &ConsumerTables,
+    ) -> Result<Self, CommandError> {
         let target = Target::create(path, overwrite, 0o600)?;
         let mut records = tables.records.iter().filter_map(|input| canonical_path(input).ok());
         if records.any(|input| target.destination() == Some(&input)) {
@@ -44,7 +48,9 @@ impl MatchReport {
                 (--records)",
                 path.display()
             );
-            return Err(Failure::usage(message).advise("choose a different file for --matches"));
+            return Err(
+                CommandError::usage(message).advise("choose a different file for --matches")
+            );
         }
         Ok(Self { target, records: BTreeMap::new() })
     }
@@ -55,7 +61,7 @@ impl MatchReport {
         entries: &[ListEntry],
         tables: &ConsumerTables,
         read_options: &RecordOptions,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         // Pass `Deleted` as the default status. An identifier then gets a different status only if
         // several consumers share it.
         let found =
@@ -81,8 +87,9 @@ impl MatchReport {
     }
 
     /// Writes the report and returns the number of records in it.
-    pub fn finish(self, tables: &ConsumerTables) -> Result<u64, Failure> {
-        let failed = |error: csv::Error| Failure::other(format!("cannot write matches: {error}"));
+    pub fn finish(self, tables: &ConsumerTables) -> Result<u64, CommandError> {
+        let failed =
+            |error: csv::Error| CommandError::other(format!("cannot write matches: {error}"));
         let mut file = csv::Writer::from_writer(&*self.target.file);
         let header = ["table", "line", "consumer", "lists", "do"];
         file.write_record(header).map_err(failed)?;

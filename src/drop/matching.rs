@@ -5,7 +5,7 @@ use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
 };
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_formats::labels::pluralize;
 
 use super::{
@@ -40,7 +40,7 @@ pub fn match_statuses(
     rows: &[ListEntry],
     tables: &mut [ConsumerReader],
     default_status: Option<Status>,
-) -> Result<HashMap<Key, Status>, Failure> {
+) -> Result<HashMap<Key, Status>, CommandError> {
     let mut found: HashMap<Key, Option<DigestMatch>> =
         rows.iter().map(|row| ((row.list, row.hash), None)).collect();
     let errors = RowErrors::default();
@@ -61,13 +61,13 @@ pub fn match_statuses(
         // has no data.
         if is_empty {
             let message = format!("{} has no records", table.name());
-            return Err(Failure::data(message).advise("export the records again"));
+            return Err(CommandError::data(message).advise("export the records again"));
         }
     }
     if errors.count() > 0 {
         let places = pluralize(errors.count(), "place");
         let message = format!("your record files contain errors in {places}:{}", errors.lines());
-        return Err(Failure::data(message)
+        return Err(CommandError::data(message)
             .advise(
                 "fix these lines and run the command again; invalid lines cannot be skipped, \
                  because they may describe consumers who requested deletion",
@@ -89,7 +89,7 @@ pub fn match_statuses(
             pluralize(without_status.len() as u64, "digest"),
             first.line
         );
-        return Err(Failure::data(message).advise(
+        return Err(CommandError::data(message).advise(
             "export the matching records with --matches FILE.csv and delete those records from \
              your systems. Then rerun the command with `--matched deleted`. Alternatively, to \
              report a separate status for each record, add a column that contains `deleted` or \
@@ -106,9 +106,9 @@ fn merge_record(
     consumer: &Consumer,
     default_status: Option<Status>,
     table: &str,
-) -> Result<DigestMatch, Failure> {
+) -> Result<DigestMatch, CommandError> {
     let data_error =
-        |message: String| Failure::data(format!("{table}, line {}: {message}", consumer.line));
+        |message: String| CommandError::data(format!("{table}, line {}: {message}", consumer.line));
     let status = consumer.status.or(default_status);
     let consumer_id = consumer.id.as_ref().map(|id| {
         let mut hasher = DefaultHasher::new();
@@ -169,7 +169,7 @@ mod tests {
     fn merged_status(
         records: &[(&str, &str)],
         default_status: Option<Status>,
-    ) -> Result<Option<Status>, Failure> {
+    ) -> Result<Option<Status>, CommandError> {
         let mut known = None;
         for (line, (consumer_id, status)) in (2..).zip(records) {
             known = Some(merge_record(

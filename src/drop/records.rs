@@ -3,7 +3,7 @@
 
 use std::{fs::File, path::PathBuf, sync::LazyLock};
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_client::identifier;
 use refrain_domain::value_sha256;
 use refrain_lists::{
@@ -45,8 +45,8 @@ pub struct Consumer {
 }
 
 impl<'a> ConsumerReader<'a> {
-    pub fn open(path: &std::path::Path, options: &'a RecordOptions) -> Result<Self, Failure> {
-        let read_error = Failure::file("read", path);
+    pub fn open(path: &std::path::Path, options: &'a RecordOptions) -> Result<Self, CommandError> {
+        let read_error = CommandError::file("read", path);
         let file = File::open(path).map_err(&read_error)?;
         let mut records = Records::new(file).map_err(&read_error)?;
         let width = |separator: &u8| records.peek(*separator, 1).first().map_or(0, Vec::len);
@@ -111,8 +111,8 @@ impl<'a> ConsumerReader<'a> {
 
     /// Reads the next row. Invalid cells are reported in `errors`, because silently skipping one
     /// could miss a listed consumer.
-    pub fn next(&mut self, errors: &RowErrors) -> Result<Option<Consumer>, Failure> {
-        let record = self.records.next().map_err(Failure::file("read", &self.path))?;
+    pub fn next(&mut self, errors: &RowErrors) -> Result<Option<Consumer>, CommandError> {
+        let record = self.records.next().map_err(CommandError::file("read", &self.path))?;
         Ok(record.map(|record| {
             let report_error =
                 |message: &str| errors.add_at(self.path.display(), record.line, message);

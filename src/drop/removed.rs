@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_client::{Client, identifier};
 use refrain_formats::labels::pluralize;
 use refrain_proto::v1::{Evidence, Identifier, SetOptInRequest};
@@ -28,7 +28,7 @@ pub async fn import(
     client: &Client,
     file: &StoredList,
     purposes: &[String],
-) -> Result<u64, Failure> {
+) -> Result<u64, CommandError> {
     let revocable = revocable(dir, file)?;
     let count = revocable.len() as u64;
     let total = pluralize(count, "identifier");
@@ -55,7 +55,7 @@ async fn remove_from_list(
     identifier: Identifier,
     purposes: &[String],
     statement: String,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let request = SetOptInRequest {
         identifiers: vec![identifier],
         purposes: purposes.to_vec(),
@@ -74,7 +74,7 @@ async fn remove_from_list(
 ///
 /// Several entries can have the same list type and digest. The opt-out can be revoked only if the
 /// stored lists contain at least one such entry, and all of those entries have been canceled.
-fn revocable(dir: &WorkDir, file: &StoredList) -> Result<Vec<ListEntry>, Failure> {
+fn revocable(dir: &WorkDir, file: &StoredList) -> Result<Vec<ListEntry>, CommandError> {
     // Skip unreadable rows. The caller reports them.
     let errors = &RowErrors::default();
     let canceled_ids = canceled_ids(dir, errors)?;
@@ -105,7 +105,7 @@ fn revocable(dir: &WorkDir, file: &StoredList) -> Result<Vec<ListEntry>, Failure
 }
 
 /// Returns the IDs of all canceled entries in all stored files.
-pub fn canceled_ids(dir: &WorkDir, errors: &RowErrors) -> Result<HashSet<EntryId>, Failure> {
+pub fn canceled_ids(dir: &WorkDir, errors: &RowErrors) -> Result<HashSet<EntryId>, CommandError> {
     let mut ids = HashSet::new();
     for file in dir.history.lists().filter(|file| file.name.list.is_none()) {
         for row in valid_rows(dir, &file, errors)? {
@@ -113,7 +113,7 @@ pub fn canceled_ids(dir: &WorkDir, errors: &RowErrors) -> Result<HashSet<EntryId
             if ids.len() > CANCELED_MAX {
                 let message = "the number of canceled deletion requests exceeds the supported maximum of \
                      10,000,000";
-                return Err(Failure::other(message));
+                return Err(CommandError::other(message));
             }
         }
     }
@@ -126,7 +126,7 @@ pub fn valid_rows<'a>(
     dir: &WorkDir,
     file: &StoredList,
     errors: &'a RowErrors,
-) -> Result<impl Iterator<Item = Result<ListEntry, Failure>> + use<'a>, Failure> {
+) -> Result<impl Iterator<Item = Result<ListEntry, CommandError>> + use<'a>, CommandError> {
     let path = dir.list_path(file);
     let is_replaced = dir.history.is_replaced(file);
     let file = file.clone();
@@ -138,7 +138,7 @@ pub fn valid_rows<'a>(
             }
             None
         }
-        Err(error) => Some(Err(Failure::file("read", &path)(error))),
+        Err(error) => Some(Err(CommandError::file("read", &path)(error))),
     }))
 }
 
@@ -148,7 +148,7 @@ pub fn all_valid_rows<'a>(
     dir: &'a WorkDir,
     files: &'a [StoredList],
     errors: &'a RowErrors,
-) -> impl Iterator<Item = Result<(usize, ListEntry), Failure>> + 'a {
+) -> impl Iterator<Item = Result<(usize, ListEntry), CommandError>> + 'a {
     files.iter().enumerate().flat_map(move |(file_index, file)| {
         let (rows, open_error) = match valid_rows(dir, file, errors) {
             Ok(rows) => (Some(rows), None),

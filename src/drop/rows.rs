@@ -3,7 +3,7 @@
 use std::{fs::File, io, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_lists::{RejectedRow, records::Records};
 
 use super::lists::{FileName, List};
@@ -31,8 +31,8 @@ pub struct ListReader {
 }
 
 impl ListReader {
-    pub fn open(path: &Path, name: &FileName) -> Result<Self, Failure> {
-        let read_error = Failure::file("read", path);
+    pub fn open(path: &Path, name: &FileName) -> Result<Self, CommandError> {
+        let read_error = CommandError::file("read", path);
         let mut records =
             Records::new(File::open(path).map_err(&read_error)?).map_err(&read_error)?;
         let expected: &[&str] = match name.list {

@@ -4,7 +4,7 @@ use std::{fmt::Write as _, fs, path::Path};
 
 use refrain_base::atomic_file::{self, DEFAULT_MODE, parent_dir};
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 
 use super::{
     history::{DAY_SECONDS, DOWNLOAD_INTERVAL_DAYS, History, StoredList},
@@ -29,7 +29,7 @@ pub struct PendingWork {
 }
 
 impl PendingWork {
-    fn load(path: &Path, history: &History) -> Result<Self, Failure> {
+    fn load(path: &Path, history: &History) -> Result<Self, CommandError> {
         let last = history.last_access();
         let mut answers = Vec::new();
         for file in history.unanswered() {
@@ -46,7 +46,7 @@ impl PendingWork {
             due: last.map_or(0, |seconds| seconds + DOWNLOAD_INTERVAL_DAYS * DAY_SECONDS),
             answers,
             imports: imports.map(|file: StoredList| file.to_string()).collect(),
-            unknown: untracked_lists(path, history).map_err(Failure::file("read", path))?,
+            unknown: untracked_lists(path, history).map_err(CommandError::file("read", path))?,
             now: i64::try_from(SystemClock.now().0 / 1_000).unwrap_or(i64::MAX),
         })
     }
@@ -91,13 +91,13 @@ impl PendingWork {
 
 /// Returns the outstanding work in the directory at `path`, without locking the directory. If
 /// `metrics` is set, also writes the result to that file in the Prometheus text format.
-pub fn status(path: &Path, metrics: Option<&Path>) -> Result<PendingWork, Failure> {
+pub fn status(path: &Path, metrics: Option<&Path>) -> Result<PendingWork, CommandError> {
     let pending = PendingWork::load(path, &read_history(path)?)?;
     if let Some(file) = metrics {
         // Other users, such as a metrics collector, must be able to read the file.
         fs::create_dir_all(parent_dir(file))
             .and_then(|()| atomic_file::write(file, DEFAULT_MODE, pending.metrics()))
-            .map_err(Failure::file("write", file))?;
+            .map_err(CommandError::file("write", file))?;
     }
     Ok(pending)
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, path::PathBuf};
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 
 use super::{
     Progress,
@@ -40,7 +40,7 @@ impl ConsumerTables {
     pub(crate) fn open<'a>(
         &self,
         options: &'a RecordOptions,
-    ) -> Result<Vec<ConsumerReader<'a>>, Failure> {
+    ) -> Result<Vec<ConsumerReader<'a>>, CommandError> {
         let tables = self.records.iter().map(|path| ConsumerReader::open(path, options));
         tables.collect()
     }
@@ -56,7 +56,7 @@ impl ConsumerTables {
         lists: &[List],
         known: &HashSet<List>,
         progress: Progress,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let tables = self.open(options)?;
         for table in &tables {
             progress(&format!("{}: {}", table.name(), table.describe_columns()));
@@ -64,7 +64,7 @@ impl ConsumerTables {
         for (_, name) in &options.columns {
             if !tables.iter().any(|table| table.has_column(name)) {
                 let message = format!("none of the --records files has a column named `{name}`");
-                return Err(Failure::usage(message));
+                return Err(CommandError::usage(message));
             }
         }
         let lists = lists.iter().filter(|list| !self.not_held.contains(list));
@@ -76,7 +76,7 @@ impl ConsumerTables {
                     "none of the --records files has the columns needed for matching against the \
                      {name} list"
                 );
-                return Err(Failure::data(message).advise(format!(
+                return Err(CommandError::data(message).advise(format!(
                     "use --column to specify which columns contain identifiers, or pass \
                      --not-held {name} if you do not store the identifier types used in this list"
                 )));
@@ -92,7 +92,7 @@ impl ConsumerTables {
                     "{} does not have the identifier columns needed to match any DROP list",
                     table.name()
                 );
-                Err(Failure::data(message).advise(
+                Err(CommandError::data(message).advise(
                     "use --column to specify which columns contain identifiers, or omit the file \
                      if it has none of the identifier types used in DROP lists",
                 ))

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use refrain_cli_support::{Failure, exit};
+use refrain_cli_support::{CommandError, exit};
 use refrain_domain::escaped;
 use reqwest::{
     Method, StatusCode,
@@ -38,7 +38,7 @@ pub struct Uploaded {
     /// The name of each file that was sent, with the reason if the agency rejected it.
     pub files: Vec<(String, Option<String>)>,
     /// The error that stopped the upload, if any. The files in `files` were sent before the error.
-    pub result: Result<(), Failure>,
+    pub result: Result<(), CommandError>,
 }
 
 /// The agency's response to an upload.
@@ -63,7 +63,11 @@ struct RejectedFile {
 
 /// Uploads to DROP the answer files in the working directory `path` that have not been sent yet. If
 /// `amends` is set, uploads the unsent corrections to earlier answers instead.
-pub async fn upload(path: &Path, agency: &Agency<'_>, amends: bool) -> Result<Uploaded, Failure> {
+pub async fn upload(
+    path: &Path,
+    agency: &Agency<'_>,
+    amends: bool,
+) -> Result<Uploaded, CommandError> {
     let mut dir = WorkDir::open(path)?;
     ensure_same_server(&dir, &agency.address)?;
     let mut files = Vec::new();
@@ -109,7 +113,7 @@ async fn send(
     (amends, is_awaited): (bool, bool),
     is_unconfirmed: &mut bool,
 ) -> Result<Option<String>, AttemptError> {
-    let read_error = Failure::file("read", path);
+    let read_error = CommandError::file("read", path);
     let file = File::open(path).await.map_err(&read_error)?;
     let size = file.metadata().await.map_err(read_error)?.len();
     let part = Part::stream_with_length(agency.body(file), size).file_name(name.to_owned());
@@ -136,7 +140,7 @@ async fn send(
                 "the agency is not currently accepting answer files: {}",
                 response_message(&body)
             );
-            return Err(Failure::rejected(message)
+            return Err(CommandError::rejected(message)
                 .advise("run `refrain drop download` to get the next lists")
                 .into());
         }
@@ -163,7 +167,7 @@ async fn send(
         }
         *is_unconfirmed = true;
         let message = format!("cannot parse the agency's response to the upload of {name}");
-        let failure = Failure::other(message)
+        let failure = CommandError::other(message)
             .advise("run the same command again; retrying an upload is safe");
         return Err(failure.with_status(exit::TEMPORARY).into());
     };

@@ -9,7 +9,7 @@ use std::{
 
 use refrain_base::atomic_file::remove_temp_files;
 use refrain_base::clock::{Clock as _, Millis, SystemClock};
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 
 use super::{
     history::{History, JournalEntry, JournalEvent, StoredList},
@@ -28,8 +28,8 @@ pub struct WorkDir {
 
 impl WorkDir {
     /// Opens the directory, creating it if necessary, and takes an exclusive lock on it.
-    pub fn open(path: &Path) -> Result<Self, Failure> {
-        let failed = |error| Failure::file("use the directory", path)(error);
+    pub fn open(path: &Path) -> Result<Self, CommandError> {
+        let failed = |error| CommandError::file("use the directory", path)(error);
         // Restrict access to the owner: hashed phone numbers are easy to brute-force, and answer
         // files reveal which people matched.
         let mut builder = DirBuilder::new();
@@ -43,7 +43,7 @@ impl WorkDir {
             Err(TryLockError::WouldBlock) => {
                 let message =
                     format!("another `refrain drop` command is running in {}", path.display());
-                return Err(Failure::unavailable(message)
+                return Err(CommandError::unavailable(message)
                     .advise("try again after that command has finished"));
             }
             Err(TryLockError::Error(error)) => return Err(failed(error)),
@@ -66,17 +66,17 @@ impl WorkDir {
     }
 
     /// Appends an event to the journal and syncs it to disk, which commits the event.
-    pub fn record(&mut self, event: JournalEvent) -> Result<(), Failure> {
+    pub fn record(&mut self, event: JournalEvent) -> Result<(), CommandError> {
         self.record_at(SystemClock.now(), event)
     }
 
     /// Appends an event with an explicit timestamp to the journal and syncs it to disk.
-    pub fn record_at(&mut self, at: Millis, event: JournalEvent) -> Result<(), Failure> {
+    pub fn record_at(&mut self, at: Millis, event: JournalEvent) -> Result<(), CommandError> {
         let entry = JournalEntry::new(at, event);
         let mut line = serde_json::to_vec(&entry).map_err(io::Error::from)?;
         line.push(b'\n');
         let written = self.journal.write_all(&line).and_then(|()| self.journal.sync_data());
-        written.map_err(Failure::file("write to the journal in", &self.path))?;
+        written.map_err(CommandError::file("write to the journal in", &self.path))?;
         self.history.0.push(entry);
         Ok(())
     }
@@ -98,14 +98,14 @@ impl WorkDir {
     }
 }
 
-fn corrupt_journal(path: &Path, reason: &str) -> Failure {
+fn corrupt_journal(path: &Path, reason: &str) -> CommandError {
     let journal = path.join(JOURNAL);
-    Failure::data(format!("cannot parse {}: {reason}", journal.display()))
+    CommandError::data(format!("cannot parse {}: {reason}", journal.display()))
         .advise("restore the journal from a backup, or fix the invalid line")
 }
 
 /// Reads the journal without taking the directory lock.
-pub fn read_history(path: &Path) -> Result<History, Failure> {
+pub fn read_history(path: &Path) -> Result<History, CommandError> {
     let journal = path.join(JOURNAL);
     match fs::read(&journal) {
         Ok(text) => match History::read(&text) {
@@ -113,7 +113,7 @@ pub fn read_history(path: &Path) -> Result<History, Failure> {
             Err(reason) => Err(corrupt_journal(path, &reason)),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(History::default()),
-        Err(error) => Err(Failure::file("read", &journal)(error)),
+        Err(error) => Err(CommandError::file("read", &journal)(error)),
     }
 }
 

@@ -80,7 +80,7 @@ impl ExportFilter {
     /// settings. Only the proposal records the old parent.
     fn concerns_child(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
         let names_parent = |event: &Event| {
-            let old = event.basis.as_ref().and_then(|basis| basis.stood.as_ref()?.parent());
+            let old = event.basis.as_ref().and_then(|basis| basis.previous.as_ref()?.parent());
             let mut parents = [event.new_parent(), old].into_iter().flatten();
             parents.any(|Parent(parent)| *parent == self.namespace)
         };

@@ -13,7 +13,7 @@ use super::{
     identifiers::may_be_identifier,
     import_row::{Outcome, RowReader},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name, no_identifier_column},
-    mapping::{Effect, Resolved, Survey, resolve, words::key},
+    mapping::{Resolved, RowEffect, Survey, resolve, words::key},
     records::{Record, Records},
     source::{Cancellation, Source, has_only_opt_outs},
 };
@@ -190,7 +190,7 @@ impl Table {
             let mut question = self.resolved.question(names, &mapping.rules[*rule]);
             if let Question::Rows { values, .. } = &mut question {
                 // The survey omits rare values, and those after the beginning of a stream.
-                let (mut rare, _) = seen.counts(Effect::Stop);
+                let (mut rare, _) = seen.counts(RowEffect::Stop);
                 rare.retain(|rare| {
                     values.iter().all(|known| key(&known.value) != key(&rare.value))
                 });

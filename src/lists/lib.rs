@@ -49,7 +49,7 @@ pub use self::{
     cell::{csv_line, escape_formula},
     error::TableError,
     import::{Line, Remark, Table},
-    mapping::{Effect, Mapping, Rule, Words, parse_condition, words::opt_out_statuses},
+    mapping::{Mapping, RowEffect, Rule, Words, parse_condition, words::opt_out_statuses},
     question::{Cause, Part, Question, ValueCount},
     scrub::{Person, RawRow, RowFormat, ScrubReader, ScrubRow, UncheckedColumn},
     source::{Cancellation, Input},

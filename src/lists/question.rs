@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use refrain_domain::escaped;
 use refrain_formats::labels::pluralize;
 
-use super::{Effect, mapping::roles::is_opt_in_time, quoted_list, time};
+use super::{RowEffect, mapping::roles::is_opt_in_time, quoted_list, time};
 
 /// Maximum number of a column's values that a message lists.
 const SHOWN_VALUES: usize = 8;
@@ -75,7 +75,7 @@ impl SeenValues {
         if let Some(count) = self.counts.get_mut(value) {
             *count += 1;
         } else if self.counts.len() < 4 * SHOWN_VALUES
-            && ValueCount::printable(value, 1, Effect::Stop).is_some()
+            && ValueCount::printable(value, 1, RowEffect::Stop).is_some()
         {
             self.counts.insert(value.to_owned(), 1);
         } else {
@@ -84,7 +84,7 @@ impl SeenValues {
     }
 
     /// Returns the values that can be shown, and the number of other rows.
-    pub fn counts(&self, effect: Effect) -> (Vec<ValueCount>, u64) {
+    pub fn counts(&self, effect: RowEffect) -> (Vec<ValueCount>, u64) {
         let counts = self.counts.iter();
         let counts = counts.filter_map(|(value, rows)| ValueCount::printable(value, *rows, effect));
         (counts.collect(), self.hidden)
@@ -98,7 +98,7 @@ pub struct ValueCount {
     pub value: String,
     pub rows: u64,
     /// The interpretation of the value.
-    pub effect: Effect,
+    pub effect: RowEffect,
 }
 
 /// A way in which one file can contain several lists.
@@ -130,7 +130,7 @@ impl Part {
 
 impl ValueCount {
     /// Returns `None` if the value is long or could contain an identifier.
-    pub(crate) fn printable(value: &str, rows: u64, effect: Effect) -> Option<Self> {
+    pub(crate) fn printable(value: &str, rows: u64, effect: RowEffect) -> Option<Self> {
         let digits = value.chars().filter(|c| c.is_numeric()).count();
         (value.len() <= 80 && !value.contains('@') && digits < 5).then(|| Self {
             value: escaped(value).into_owned(),
@@ -171,8 +171,9 @@ impl Question {
             return false;
         };
         let is_subscribed =
-            |count: &ValueCount| count.effect == Effect::NotOptedOut && !count.value.is_empty();
-        values.iter().any(is_subscribed) && values.iter().any(|count| count.effect == Effect::Stop)
+            |count: &ValueCount| count.effect == RowEffect::NotOptedOut && !count.value.is_empty();
+        values.iter().any(is_subscribed)
+            && values.iter().any(|count| count.effect == RowEffect::Stop)
     }
 
     /// Returns whether the question is about the dates on which people opted in.
@@ -333,7 +334,7 @@ impl Question {
 }
 
 fn selection_flag(column: &str, values: &[ValueCount]) -> String {
-    let known = values.iter().filter(|count| count.effect == Effect::OptedOut);
+    let known = values.iter().filter(|count| count.effect == RowEffect::OptedOut);
     let known: Vec<String> = known.map(ValueCount::as_argument).collect();
     let (listed, advice) = match &known[..] {
         [] => ("VALUE".to_owned(), "list the values that mean an opt-out, separated by commas"),
@@ -362,7 +363,7 @@ impl fmt::Display for Question {
         let (unknown, known): (Vec<_>, Vec<_>) = values
             .iter()
             .filter(|count| count.rows > 0)
-            .partition(|count| count.effect == Effect::Stop);
+            .partition(|count| count.effect == RowEffect::Stop);
         let known_title = if unknown.is_empty() { "values" } else { "other values" };
         for (title, values) in [("not understood", unknown), (known_title, known)] {
             let describe = |count: &&ValueCount| {

@@ -11,7 +11,7 @@ use std::{
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
 use refrain_base::ignore_poison;
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 
 /// Maximum number of messages that are checked and published together.
 pub const MAX_BATCH_MESSAGES: u16 = 1_000;
@@ -42,14 +42,16 @@ pub struct Route {
 }
 
 impl Route {
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    pub(crate) fn check(&self) -> Result<(), CommandError> {
         if self.from == self.to
             || self
                 .dead_letter
                 .as_ref()
                 .is_some_and(|topic| [&self.from, &self.to].contains(&topic))
         {
-            return Err(Failure::usage("--from, --to and --aside must be three different topics"));
+            return Err(CommandError::usage(
+                "--from, --to and --aside must be three different topics",
+            ));
         }
         Ok(())
     }
@@ -148,13 +150,13 @@ impl Error for OpenError {}
 
 /// Marks an error from [`Broker::send`] as caused by the message itself, so that a retry is futile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rejection {
+pub enum BrokerRejection {
     Unroutable,
     TooLarge,
     Invalid,
 }
 
-impl Rejection {
+impl BrokerRejection {
     pub(crate) fn reason(self) -> &'static str {
         match self {
             Self::Unroutable => "UNROUTABLE",
@@ -164,7 +166,7 @@ impl Rejection {
     }
 }
 
-impl fmt::Display for Rejection {
+impl fmt::Display for BrokerRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.reason())
     }

@@ -4,7 +4,7 @@ use std::{iter::repeat, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::join_all;
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_client::{
     Allowed, Cause, Client, Denied,
     gate::{Gate, GateOptions},
@@ -53,7 +53,7 @@ impl MessageChecker {
         client: Client,
         template: CheckRequest,
         use_gate: bool,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CommandError> {
         let mut checker = Self { client, gate: None, template };
         let trial = checker.request_for(&[identifier::sha256("account", [0; 32])]);
         if let Err(Cause::Unanswered(error)) =

@@ -21,7 +21,8 @@ use tokio::task::{block_in_place, spawn_blocking};
 
 use super::{
     broker::{
-        BacklogProbe, Broker, ClientErrors, Message, Outgoing, Rejection, Route, is_reserved_header,
+        BacklogProbe, Broker, BrokerRejection, ClientErrors, Message, Outgoing, Route,
+        is_reserved_header,
     },
     kafka_group::{Callbacks, REQUEST_TIMEOUT, backlog},
     kafka_settings::Settings,
@@ -194,8 +195,8 @@ fn classify(error: KafkaError) -> Error {
         InvalidRecord, InvalidTimestamp, MessageBatchTooLarge, MessageSizeTooLarge,
     };
     let rejection = match error.rdkafka_error_code() {
-        Some(MessageSizeTooLarge | MessageBatchTooLarge) => Rejection::TooLarge,
-        Some(InvalidRecord | InvalidTimestamp) => Rejection::Invalid,
+        Some(MessageSizeTooLarge | MessageBatchTooLarge) => BrokerRejection::TooLarge,
+        Some(InvalidRecord | InvalidTimestamp) => BrokerRejection::Invalid,
         _ => return error.into(),
     };
     Error::new(error).context(rejection)

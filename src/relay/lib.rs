@@ -42,7 +42,7 @@ mod status;
 mod window;
 
 #[doc(hidden)]
-pub use self::broker::{BacklogProbe, Broker, ClientErrors, Message, Outgoing, Rejection};
+pub use self::broker::{BacklogProbe, Broker, BrokerRejection, ClientErrors, Message, Outgoing};
 pub use self::{
     broker::Route,
     extract::IdentifierExtractor,

@@ -22,8 +22,8 @@ use percent_encoding::percent_decode_str;
 
 use super::{
     broker::{
-        BacklogProbe, Broker, ClientErrors, MAX_BATCH_MESSAGES, MAX_WINDOW_MESSAGES, Message,
-        OpenError, Outgoing, Rejection, Route, is_reserved_header,
+        BacklogProbe, Broker, BrokerRejection, ClientErrors, MAX_BATCH_MESSAGES,
+        MAX_WINDOW_MESSAGES, Message, OpenError, Outgoing, Route, is_reserved_header,
     },
     nats_pull::Pull,
 };
@@ -328,7 +328,7 @@ async fn classify(
             )
         )
     {
-        return Error::new(error).context(Rejection::TooLarge);
+        return Error::new(error).context(BrokerRejection::TooLarge);
     }
     // A stream that is electing a leader causes the same error as a missing one, so ask the server.
     // If no stream matches the whole pattern, the configuration is wrong and the relay stalls.
@@ -337,7 +337,7 @@ async fn classify(
         && is_stored(subject).await == Some(false)
         && is_stored(topic).await == Some(true)
     {
-        return anyhow!("no stream contains the subject").context(Rejection::Unroutable);
+        return anyhow!("no stream contains the subject").context(BrokerRejection::Unroutable);
     }
     error.into()
 }

@@ -5,7 +5,7 @@ use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context as _, Error, Result};
 use futures::FutureExt as _;
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use tokio::{
     task::unconstrained,
     time::{Instant, sleep, timeout},
@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     broker::{
-        BacklogProbe, Broker, DECISION_ID, MAX_BATCH_MESSAGES, Message, OpenError, Outgoing,
-        REASON, ROUTING_KEY, Rejection, Route, STAMP,
+        BacklogProbe, Broker, BrokerRejection, DECISION_ID, MAX_BATCH_MESSAGES, Message, OpenError,
+        Outgoing, REASON, ROUTING_KEY, Route, STAMP,
     },
     checker::{Disposition, MAX_DECISION_AGE, MessageChecker},
     extract::IdentifierExtractor,
@@ -48,7 +48,7 @@ pub struct Pipeline<'a> {
 impl Pipeline<'_> {
     /// Runs the pipeline until it is stopped, reconnecting with exponential backoff after errors.
     /// Fails if opening the broker returns [`OpenError::Unsupported`].
-    pub async fn run<B: Broker>(&self, settings: &B::Settings) -> Result<(), Failure> {
+    pub async fn run<B: Broker>(&self, settings: &B::Settings) -> Result<(), CommandError> {
         let (status, mut backoff) = (&self.stats.status, MIN_BACKOFF);
         loop {
             status.connecting();
@@ -66,7 +66,7 @@ impl Pipeline<'_> {
                     backoff = backoff.min(MAX_CONNECT_BACKOFF);
                     match error.downcast_ref() {
                         Some(OpenError::Unsupported(text)) => {
-                            return Err(Failure::usage(text.clone()));
+                            return Err(CommandError::usage(text.clone()));
                         }
                         Some(OpenError::Standby) => status.standby(&error),
                         None => status.failed(&error),
@@ -210,7 +210,9 @@ impl Pipeline<'_> {
             {
                 next = match error.downcast_ref() {
                     // Kafka rejects a whole batch because of one message, so isolate that message.
-                    Some(Rejection::TooLarge | Rejection::Invalid) if batch.len() > 1 => {
+                    Some(BrokerRejection::TooLarge | BrokerRejection::Invalid)
+                        if batch.len() > 1 =>
+                    {
                         next.map(|_| batch.len() / 2)
                     }
                     _ => self.recover(entry, topic, error).and(next),
@@ -226,15 +228,15 @@ impl Pipeline<'_> {
     /// Changes how a rejected message is sent next time. Fails if it can only be retried as it is.
     fn recover(&self, entry: &mut Entry<impl Message>, topic: &str, error: Error) -> Result<()> {
         let mut subject = format!("cannot publish a message to `{topic}`");
-        let Some(&rejection) = error.downcast_ref::<Rejection>() else {
+        let Some(&rejection) = error.downcast_ref::<BrokerRejection>() else {
             return Err(error.context(subject));
         };
-        if rejection == Rejection::Unroutable
+        if rejection == BrokerRejection::Unroutable
             && let Some(key) = self.extractor.loggable_key(&entry.message)
         {
             subject = format!("{subject} (routing key `{}`)", key.escape_debug());
         }
-        let action = if rejection == Rejection::TooLarge && !entry.omit_headers {
+        let action = if rejection == BrokerRejection::TooLarge && !entry.omit_headers {
             entry.omit_headers = true;
             format!("{rejection}; retrying without the stamp and the relay's other headers")
         } else if topic != self.route.to {

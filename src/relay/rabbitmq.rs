@@ -18,7 +18,8 @@ use lapin::{
 
 use super::{
     broker::{
-        BacklogProbe, Broker, ClientErrors, Message, Outgoing, Rejection, Route, is_reserved_header,
+        BacklogProbe, Broker, BrokerRejection, ClientErrors, Message, Outgoing, Route,
+        is_reserved_header,
     },
     rabbitmq_source::{QueueConsumer, describe, other_consumer},
 };
@@ -207,7 +208,7 @@ impl Broker for RabbitMq {
                 );
                 let error =
                     anyhow!("no queue is bound to the key, and there is no alternate exchange");
-                return Err(error.context(Rejection::Unroutable));
+                return Err(error.context(BrokerRejection::Unroutable));
             }
             ensure!(
                 confirms[index].is_ack(),

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use futures::future::LocalBoxFuture;
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_client::Client;
 use refrain_proto::v1::CheckRequest;
 use refrain_telemetry::metrics::MetricsPage;
@@ -42,7 +42,8 @@ pub struct Relay {
 }
 
 /// Runs the pipeline with the selected broker and its settings.
-type Runner = Box<dyn for<'a> FnOnce(&'a Pipeline<'a>) -> LocalBoxFuture<'a, Result<(), Failure>>>;
+type Runner =
+    Box<dyn for<'a> FnOnce(&'a Pipeline<'a>) -> LocalBoxFuture<'a, Result<(), CommandError>>>;
 
 impl Relay {
     /// Validates the route and the broker settings. `notify` receives status messages for the
@@ -50,20 +51,20 @@ impl Relay {
     pub async fn new(
         options: RelayOptions,
         notify: impl Fn(&str) + Send + Sync + 'static,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CommandError> {
         options.route.check()?;
         let feature = match options.route.broker.split_once("://") {
             Some(("nats" | "tls", _)) => "nats",
             Some(("amqp" | "amqps", _)) => "rabbitmq",
             Some(("kafka", _)) => "kafka",
             _ => {
-                return Err(Failure::usage(
+                return Err(CommandError::usage(
                     "--broker must start with nats://, tls:// (NATS), amqp://, amqps:// or \
                      kafka://",
                 ));
             }
         };
-        let runner: Result<Runner, Failure> = match feature {
+        let runner: Result<Runner, CommandError> = match feature {
             #[cfg(feature = "nats")]
             "nats" => Box::pin(runner::<super::nats::Nats>(&options.route)).await,
             #[cfg(feature = "rabbitmq")]
@@ -81,7 +82,7 @@ impl Relay {
         options: RelayOptions,
         settings: B::Settings,
         notify: impl Fn(&str) + Send + Sync + 'static,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, CommandError> {
         options.route.check()?;
         Ok(Self {
             stats: Arc::new(RelayStats::new(&options, notify)),
@@ -111,7 +112,7 @@ impl Relay {
         self,
         client: Client,
         shutdown: impl FnOnce() -> io::Result<F>,
-    ) -> Result<RelayTotals, Failure>
+    ) -> Result<RelayTotals, CommandError>
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -145,9 +146,9 @@ impl Relay {
     }
 }
 
-async fn runner<B: Broker + 'static>(route: &Route) -> Result<Runner, Failure> {
+async fn runner<B: Broker + 'static>(route: &Route) -> Result<Runner, CommandError> {
     let settings =
-        B::settings(route).await.map_err(|error| Failure::usage(format!("{error:#}")))?;
+        B::settings(route).await.map_err(|error| CommandError::usage(format!("{error:#}")))?;
     Ok(runner_with::<B>(settings))
 }
 
@@ -156,8 +157,8 @@ fn runner_with<B: Broker + 'static>(settings: B::Settings) -> Runner {
 }
 
 /// Returns the error for a broker whose Cargo feature is disabled.
-pub fn built_without(feature: &str) -> Failure {
-    Failure::usage(format!("this binary was built without the `{feature}` feature")).advise(
+pub fn built_without(feature: &str) -> CommandError {
+    CommandError::usage(format!("this binary was built without the `{feature}` feature")).advise(
         format!(
             "rebuild the binary from the source repository: cargo install --locked --path . \
          --features {feature}"

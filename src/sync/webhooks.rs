@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     Log, limits,
-    provider::webhook::{Rejection, Request, Response},
+    provider::webhook::{Request, Response, WebhookRejection},
     status::Status,
     two_way::Connector,
 };
@@ -174,10 +174,10 @@ async fn handle(
     };
     match connector.receive(&request).await {
         Ok(response) => response,
-        Err(Rejection::Malformed(reason)) => reject(400, reason),
-        Err(Rejection::Unauthenticated(reason)) => reject(401, reason),
+        Err(WebhookRejection::Malformed(reason)) => reject(400, reason),
+        Err(WebhookRejection::Unauthenticated(reason)) => reject(401, reason),
         // Every provider that retries at all does so after a 503.
-        Err(Rejection::Unavailable(error)) => {
+        Err(WebhookRejection::Unavailable(error)) => {
             connector.status.set("webhook", Err(error));
             Response::text(503, "the request could not be recorded; retry later")
         }

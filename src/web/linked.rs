@@ -54,16 +54,16 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
     if let Some((index, parent)) = &parent {
         let own = query.tokens.iter().filter_map(|one| one.in_parent(*index));
         for one in others(parent, &own.collect::<Vec<_>>())? {
-            let above = [&index.to_be_bytes()[..], &one.token.bytes].concat();
-            candidates.push((one.identifier_type, above.try_into().ok()));
+            let parent_token = [&index.to_be_bytes()[..], &one.token.bytes].concat();
+            candidates.push((one.identifier_type, parent_token.try_into().ok()));
         }
     }
     let evaluate = |linked: SubjectToken| {
         // If the child has not shared the identifier, try each of the parent's tokens of its type.
         let mut tokens = vec![linked.clone()];
-        for (kind, above) in candidates.iter().filter(|_| linked.above.is_none()) {
+        for (kind, parent_token) in candidates.iter().filter(|_| linked.parent_token.is_none()) {
             let mut extended = linked.clone();
-            extended.above = *above;
+            extended.parent_token = *parent_token;
             tokens.extend((*kind == linked.identifier_type).then_some(extended));
         }
         let mut denied = state.preferences_of(&tokens, query)?.decisions;

@@ -51,7 +51,7 @@ impl Api {
         let params = &CheckParams {
             namespace,
             purpose,
-            speaks_for_service: call.caller.can_act_as(&service),
+            can_act_as_service: call.caller.can_act_as(&service),
             service,
             schema_version: request.schema_version,
             // Require at least the revision at which the stamp was issued. The cluster can be

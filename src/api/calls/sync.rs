@@ -46,10 +46,10 @@ impl Api {
         self.assume(&call, &converter, (&mut state, at), &namespace, request.assumed).await?;
         let parent = converter.settings.parent.as_ref();
         let placeholder = [SubjectToken {
-            above: parent.map(|(index, _)| {
-                let mut above = [0; 18];
-                above[..2].copy_from_slice(&index.to_be_bytes());
-                above
+            parent_token: parent.map(|(index, _)| {
+                let mut parent_token = [0; 18];
+                parent_token[..2].copy_from_slice(&index.to_be_bytes());
+                parent_token
             }),
             ..SubjectToken::new(IdentifierType::parse("account")?, Token::from_bytes([0; 18]))
         }];
@@ -257,7 +257,7 @@ fn decide(
     let mut bytes = Vec::new();
     for subject in tokens {
         bytes.extend(subject.token.bytes);
-        bytes.extend(subject.above.iter().flat_map(|above| &above[2..]));
+        bytes.extend(subject.parent_token.iter().flat_map(|parent_token| &parent_token[2..]));
     }
     let remaining = |until: refrain_domain::Millis| until.0.saturating_sub(verdict.evaluated_at.0);
     let mut response = CheckResponse::default();

@@ -202,7 +202,7 @@ pub fn encode(link: &UnsubscribeLink) -> Option<Vec<u8>> {
     if !within_limits {
         return None;
     }
-    let with_parent = link.tokens.iter().all(|subject| subject.above.is_some());
+    let with_parent = link.tokens.iter().all(|subject| subject.parent_token.is_some());
     let mut bytes = vec![if with_parent { FORMAT_WITH_PARENT } else { FORMAT_UNSUBSCRIBE }];
     put_str(&mut bytes, link.namespace.as_str())?;
     bytes.push(u8::try_from(link.tokens.len()).ok()?);
@@ -210,7 +210,7 @@ pub fn encode(link: &UnsubscribeLink) -> Option<Vec<u8>> {
         put_str(&mut bytes, subject.identifier_type.as_str())?;
         bytes.extend_from_slice(&subject.token.generation.to_be_bytes());
         bytes.extend_from_slice(&subject.token.bytes);
-        bytes.extend(subject.above.iter().flatten().filter(|_| with_parent));
+        bytes.extend(subject.parent_token.iter().flatten().filter(|_| with_parent));
     }
     bytes.push(u8::try_from(link.purposes.len()).ok()?);
     for purpose in &link.purposes {
@@ -222,7 +222,7 @@ pub fn encode(link: &UnsubscribeLink) -> Option<Vec<u8>> {
             bytes.extend(suffix.calling_code.to_be_bytes());
             bytes.extend(suffix.token);
             if with_parent {
-                bytes.extend(suffix.above?);
+                bytes.extend(suffix.parent_token?);
             }
         }
     }
@@ -245,7 +245,7 @@ pub fn decode(payload: &[u8]) -> Option<UnsubscribeLink> {
             let mut subject =
                 SubjectToken::new(identifier_type, Token::from_bytes(reader.array()?));
             if tag == FORMAT_WITH_PARENT {
-                subject.above = Some(reader.array()?);
+                subject.parent_token = Some(reader.array()?);
             }
             Some(subject)
         })
@@ -259,7 +259,7 @@ pub fn decode(payload: &[u8]) -> Option<UnsubscribeLink> {
             subject.suffix = Some(Box::new(Suffix {
                 calling_code: u16::from_be_bytes(reader.array()?),
                 token: reader.array()?,
-                above: match tag {
+                parent_token: match tag {
                     FORMAT_WITH_PARENT => Some(reader.array()?),
                     _ => None,
                 },
@@ -330,12 +330,12 @@ mod tests {
                 suffix: Some(Box::new(Suffix {
                     calling_code: 44,
                     token: [2; 16],
-                    above: is_child.then_some([3; 16]),
+                    parent_token: is_child.then_some([3; 16]),
                 })),
                 ..subject("phone", 1, [1; 16])
             });
             for subject in &mut link.tokens {
-                subject.above = is_child.then_some([4; 18]);
+                subject.parent_token = is_child.then_some([4; 18]);
             }
             let payload = encode(&link).unwrap();
             assert_eq!(decode(&payload), Some(link));

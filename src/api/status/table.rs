@@ -10,7 +10,7 @@ use super::{Failure, Transport};
 
 /// Whether a failed call may have changed any state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
+pub enum Outcome {
     /// The call was not applied and never will be.
     NotApplied,
     /// Only the call's opt-outs were recorded.
@@ -19,7 +19,7 @@ pub enum Effect {
     Unknown,
 }
 
-impl Effect {
+impl Outcome {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NotApplied => "not_applied",
@@ -33,7 +33,7 @@ impl Effect {
 pub struct StatusRow {
     pub code: Code,
     pub reason: &'static str,
-    pub outcome: Effect,
+    pub outcome: Outcome,
     pub what_to_do: &'static str,
     /// Whether `what_to_do` is a retry instruction for API clients, which the console replaces.
     pub retry_advice: bool,
@@ -93,7 +93,7 @@ macro_rules! rows {
 impl StatusRow {
     /// Creates the row for a failure that had no effect.
     pub fn new(code: Code, reason: &'static str, what_to_do: &'static str) -> Self {
-        Self { code, reason, outcome: Effect::NotApplied, what_to_do, retry_advice: false }
+        Self { code, reason, outcome: Outcome::NotApplied, what_to_do, retry_advice: false }
     }
 
     pub fn invalid(reason: &'static str) -> Self {
@@ -101,7 +101,7 @@ impl StatusRow {
     }
 
     fn unknown(code: Code, what_to_do: &'static str) -> Self {
-        Self { outcome: Effect::Unknown, ..Self::new(code, "OUTCOME_UNKNOWN", what_to_do) }
+        Self { outcome: Outcome::Unknown, ..Self::new(code, "OUTCOME_UNKNOWN", what_to_do) }
     }
 
     /// Marks the advice as a retry instruction.
@@ -127,13 +127,13 @@ impl StatusRow {
             Failure::Feed(end) => feed(end),
             Failure::Admin(error) => admin_row(error),
             Failure::OptOutsTaken(partial) => Self {
-                outcome: Effect::OptOutsTaken,
+                outcome: Outcome::OptOutsTaken,
                 what_to_do: "fix the error and resend the request; the opt-outs that were already \
                     recorded remain in effect",
                 retry_advice: false,
                 ..Self::of(&partial.failure)
             },
-            Failure::Partial(failure, _) => Self { outcome: Effect::Unknown, ..Self::of(failure) },
+            Failure::Partial(failure, _) => Self { outcome: Outcome::Unknown, ..Self::of(failure) },
             Failure::Panicked => {
                 Self { reason: "INTERNAL", ..Self::unknown(Code::Internal, REPORT) }
             }

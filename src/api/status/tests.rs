@@ -9,7 +9,7 @@ use refrain_domain::{Principal, RejectionKind};
 use refrain_stamp::StampError;
 use tonic::Code;
 
-use super::{table::Effect, *};
+use super::{table::Outcome, *};
 
 /// Returns one instance of every rejection.
 fn rejections() -> Vec<Rejection> {
@@ -231,9 +231,9 @@ fn every_status_includes_reason_and_outcome() {
         assert_eq!((info.domain.as_str(), info.reason.as_str()), ("refrain", row.reason));
         let outcome = info.metadata.get("outcome").map(String::as_str);
         let expected = match row.outcome {
-            Effect::NotApplied => "not_applied",
-            Effect::OptOutsTaken => "opt_outs_taken",
-            Effect::Unknown => "unknown",
+            Outcome::NotApplied => "not_applied",
+            Outcome::OptOutsTaken => "opt_outs_taken",
+            Outcome::Unknown => "unknown",
         };
         assert_eq!(outcome, Some(expected), "{failure:?}");
         assert!(!status.message().is_empty() && !row.what_to_do.is_empty());
@@ -259,10 +259,10 @@ fn every_failure_maps_to_http_error_status() {
 #[test]
 fn indeterminate_failures_report_unknown_outcome() {
     for cause in Unavailable::ALL {
-        assert_eq!(StatusRow::of(&Failure::Unknown(cause)).outcome, Effect::Unknown);
+        assert_eq!(StatusRow::of(&Failure::Unknown(cause)).outcome, Outcome::Unknown);
     }
-    assert_eq!(StatusRow::of(&Failure::Panicked).outcome, Effect::Unknown);
-    assert_eq!(StatusRow::of(&Transport::Broken.into()).outcome, Effect::Unknown);
+    assert_eq!(StatusRow::of(&Failure::Panicked).outcome, Outcome::Unknown);
+    assert_eq!(StatusRow::of(&Transport::Broken.into()).outcome, Outcome::Unknown);
     let status = Status::from(Failure::Unknown(Unavailable::LeaderLost));
     let info = status.get_details_error_info().expect("info");
     assert_eq!(info.metadata.get("why").map(String::as_str), Some("LEADER_LOST"));

@@ -1,6 +1,6 @@
 //! The checks that must pass before a backup is changed.
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_formats::labels::group_digits;
 use refrain_proof::{Checkpoint, KnownKey, VerifierKeys};
 
@@ -9,7 +9,7 @@ use crate::manifest::Manifest;
 
 impl BackupWriter<'_> {
     /// Fails if the destination contains the backup of a different cluster.
-    pub(super) fn check_same_cluster(&self, cluster_id: &str) -> Result<(), Failure> {
+    pub(super) fn check_same_cluster(&self, cluster_id: &str) -> Result<(), CommandError> {
         match &self.existing {
             Some(existing) if existing.cluster_id != cluster_id => {
                 let message = format!(
@@ -17,7 +17,7 @@ impl BackupWriter<'_> {
                      endpoint now belongs to cluster {cluster_id}",
                     existing.cluster_id
                 );
-                Err(Failure::rejected(message).advise(
+                Err(CommandError::rejected(message).advise(
                     "choose a new destination; a restored cluster has a new ID and needs its own \
                      backup",
                 ))
@@ -30,24 +30,24 @@ impl BackupWriter<'_> {
     ///
     /// Directories are protected by a lock, but object stores are not. A second backup process
     /// could therefore overwrite or delete objects that this process relies on.
-    pub(super) async fn check_sole_writer(&self) -> Result<(), Failure> {
+    pub(super) async fn check_sole_writer(&self) -> Result<(), CommandError> {
         let found = Manifest::read(&self.archive.location).await?;
         if found == self.existing || found.is_some() && found == self.attempted {
             return Ok(());
         }
-        Err(Failure::rejected("another backup process is writing to this destination")
+        Err(CommandError::rejected("another backup process is writing to this destination")
             .advise("run only one backup at a time, or choose a different destination"))
     }
 
     /// Verifies that the cluster's journal extends the journal in the backup, by comparing Merkle
     /// roots at the manifest's revision. This must run before any existing segment is overwritten.
-    pub(super) fn check_append_only(&self) -> Result<(), Failure> {
+    pub(super) fn check_append_only(&self) -> Result<(), CommandError> {
         match &self.existing {
             Some(existing)
                 if existing.journal.revision == self.journal.revision
                     && existing.journal.root != hex::encode(self.journal.tree.root()) =>
             {
-                Err(Failure::rejected(format!(
+                Err(CommandError::rejected(format!(
                     "the cluster's journal and the backup's journal differ at or before revision \
                      {}; one of the two journals has been modified",
                     group_digits(self.journal.revision)
@@ -59,7 +59,7 @@ impl BackupWriter<'_> {
     }
 
     /// Verifies that the checkpoint is signed by a node and matches the received events.
-    pub(super) async fn verify(&self, signed_checkpoint: &str) -> Result<(), Failure> {
+    pub(super) async fn verify(&self, signed_checkpoint: &str) -> Result<(), CommandError> {
         let listed = self.client.journal_keys().await?.keys;
         let keys = listed.iter().filter_map(|listed| {
             let retired_at = Some(listed.retired_at).filter(|at| *at > 0);
@@ -68,11 +68,11 @@ impl BackupWriter<'_> {
         });
         let verified = Checkpoint::verify(signed_checkpoint, &VerifierKeys::new(keys));
         let (checkpoint, _) = verified.map_err(|error| {
-            Failure::other(format!("cannot verify the node's checkpoint: {error}"))
+            CommandError::other(format!("cannot verify the node's checkpoint: {error}"))
         })?;
         let received = (self.journal.revision, self.journal.tree.root());
         if (checkpoint.size, checkpoint.root) != received {
-            return Err(Failure::other(
+            return Err(CommandError::other(
                 "the events received from the node do not match the Merkle root in the node's \
                  signed checkpoint",
             ));

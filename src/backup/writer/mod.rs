@@ -9,7 +9,7 @@ use std::{mem, time::Duration};
 
 use futures::StreamExt as _;
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_support::{Failure, exit};
+use refrain_cli_support::{CommandError, exit};
 use refrain_client::Client;
 use refrain_domain::Event;
 use refrain_formats::labels::group_digits;
@@ -45,7 +45,7 @@ pub struct Destination {
 impl Destination {
     /// Opens a directory or an object store URL. A directory is created if necessary and locked.
     /// Each recipient is an `age1...` public key or a file of such keys.
-    pub fn open(location: &str, recipients: &[String]) -> Result<Self, Failure> {
+    pub fn open(location: &str, recipients: &[String]) -> Result<Self, CommandError> {
         let recipients = Recipients::read(recipients)?;
         let location = BackupLocation::open_for_write(location)?;
         Ok(Self { location, recipients })
@@ -75,12 +75,12 @@ pub enum Progress {
     KeysMissing(MissingKeys),
     /// A temporary failure interrupted a continuous backup, which keeps retrying. Reported once per
     /// outage.
-    Interrupted(Failure),
+    Interrupted(CommandError),
     /// A continuous backup recovered from an outage.
     Resumed,
     /// The backup was not reported to the cluster, so its age metric keeps growing. Reported once
     /// per outage.
-    NotReported(Failure),
+    NotReported(CommandError),
 }
 
 /// Takes an incremental backup. With `follow`, keeps the backup up to date until a permanent
@@ -91,8 +91,8 @@ pub async fn back_up(
     client: &Client,
     destination: Destination,
     follow: bool,
-    report: impl FnMut(Progress) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+    report: impl FnMut(Progress) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
     let backup = BackupWriter::begin(client, destination).await?;
     backup.run(follow, report).await
 }
@@ -123,13 +123,13 @@ struct BackupWriter<'a> {
 
 impl<'a> BackupWriter<'a> {
     /// Opens the destination, and resumes from the existing backup if there is one.
-    async fn begin(client: &'a Client, destination: Destination) -> Result<Self, Failure> {
+    async fn begin(client: &'a Client, destination: Destination) -> Result<Self, CommandError> {
         let Destination { location, recipients } = destination;
         let existing = Manifest::read(&location).await?;
         let previous = existing.as_ref().map(|existing| &existing.recipients);
         if previous.is_some_and(|previous| !previous.is_empty() && *previous != recipients.names())
         {
-            return Err(Failure::rejected(
+            return Err(CommandError::rejected(
                 "the existing backup was encrypted for other recipients (public keys); an \
                  incremental backup must use the same recipients so that one private key can \
                  decrypt the entire backup",
@@ -167,8 +167,8 @@ impl<'a> BackupWriter<'a> {
     async fn run(
         mut self,
         follow: bool,
-        mut report: impl FnMut(Progress) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        mut report: impl FnMut(Progress) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
         let before = self.backed_up_revision();
         let mut base = self.base.as_ref().map(|base| base.revision);
         self.check(true).await?;
@@ -184,7 +184,7 @@ impl<'a> BackupWriter<'a> {
         })?;
         let mut warned = false;
         let mut report_erasures =
-            |backup: &Self, report: &mut dyn FnMut(Progress) -> Result<(), Failure>| {
+            |backup: &Self, report: &mut dyn FnMut(Progress) -> Result<(), CommandError>| {
                 if backup.erased.holds_people() && !mem::replace(&mut warned, true) {
                     report(Progress::HoldsErasedPeople)?;
                 }
@@ -254,7 +254,7 @@ impl<'a> BackupWriter<'a> {
     }
 
     /// Backs up the latest state, unless the destination already has an intact copy.
-    async fn state(&mut self) -> Result<(StateHead, StateInfo), Failure> {
+    async fn state(&mut self) -> Result<(StateHead, StateInfo), CommandError> {
         let mut parts = self.client.stored_state();
         let mut writer: Option<StateWriter> = None;
         while let Some(part) = parts.next().await {
@@ -272,7 +272,9 @@ impl<'a> BackupWriter<'a> {
                 continue;
             }
             let Some(mut state) = writer.take() else {
-                return Err(Failure::other("the node sent state data before the state header"));
+                return Err(CommandError::other(
+                    "the node sent state data before the state header",
+                ));
             };
             if part.complete {
                 let (head, state) = state.finish(&mut self.archive).await?;
@@ -282,12 +284,14 @@ impl<'a> BackupWriter<'a> {
             state.push(part.chunk, &mut self.archive).await?;
             writer = Some(state);
         }
-        Err(Failure::other("the stream ended before the node had sent the complete state snapshot"))
+        Err(CommandError::other(
+            "the stream ended before the node had sent the complete state snapshot",
+        ))
     }
 
     /// Backs up the new events and their evidence keys, writes the manifest, and deletes obsolete
     /// objects.
-    async fn pass(&mut self, head: &StateHead, state: &mut StateInfo) -> Result<(), Failure> {
+    async fn pass(&mut self, head: &StateHead, state: &mut StateInfo) -> Result<(), CommandError> {
         self.pass_once(head, state).await?;
         // A repair needs a base before it writes markers, and afterward if more events were
         // removed.
@@ -297,7 +301,11 @@ impl<'a> BackupWriter<'a> {
         Ok(())
     }
 
-    async fn pass_once(&mut self, head: &StateHead, state: &mut StateInfo) -> Result<(), Failure> {
+    async fn pass_once(
+        &mut self,
+        head: &StateHead,
+        state: &mut StateInfo,
+    ) -> Result<(), CommandError> {
         let mut signed_checkpoint = self.receive(state).await?;
         // A state that is exported after a marker was received follows that marker's authorization.
         let has_new_base = self.needs_base;
@@ -347,7 +355,7 @@ impl<'a> BackupWriter<'a> {
 
     /// Receives new events, and writes a segment whenever enough events have accumulated to fill
     /// one. Returns the signed checkpoint that covers the events.
-    async fn receive(&mut self, state: &StateInfo) -> Result<String, Failure> {
+    async fn receive(&mut self, state: &StateInfo) -> Result<String, CommandError> {
         let mut signed_checkpoint = String::new();
         let mut batches = self.client.stored_events(self.journal.revision + 1);
         while let Some(batch) = batches.next().await {
@@ -380,7 +388,7 @@ impl<'a> BackupWriter<'a> {
             signed_checkpoint = batch.checkpoint;
         }
         if self.journal.revision < self.backed_up_revision() {
-            return Err(Failure::rejected(format!(
+            return Err(CommandError::rejected(format!(
                 "the cluster has lost events: the cluster is at revision {}, but the existing \
                  backup is at revision {}",
                 group_digits(self.journal.revision),
@@ -392,7 +400,7 @@ impl<'a> BackupWriter<'a> {
         Ok(signed_checkpoint)
     }
 
-    async fn close_full_segment(&mut self) -> Result<(), Failure> {
+    async fn close_full_segment(&mut self) -> Result<(), CommandError> {
         if self.journal.is_full() && self.journal.revision >= self.backed_up_revision() {
             self.journal.close(&mut self.archive).await?;
             self.save_index = true;
@@ -401,14 +409,18 @@ impl<'a> BackupWriter<'a> {
     }
 
     /// Updates the evidence key bookkeeping for the next event.
-    fn track_evidence(&mut self, stored: &StoredEvent, state: &StateInfo) -> Result<(), Failure> {
+    fn track_evidence(
+        &mut self,
+        stored: &StoredEvent,
+        state: &StateInfo,
+    ) -> Result<(), CommandError> {
         let revision = self.journal.revision + 1;
         if is_marker(&stored.leaf) {
             self.needs_base |= revision > self.backed_up_revision();
             return Ok(());
         }
         let event = Event::decode(&stored.leaf).map_err(|error| {
-            Failure::other(format!("cannot decode the event at revision {revision}: {error}"))
+            CommandError::other(format!("cannot decode the event at revision {revision}: {error}"))
                 .advise("run the backup with the same version of refrain as the nodes")
         })?;
         if revision > self.backed_up_revision() {
@@ -426,7 +438,7 @@ impl<'a> BackupWriter<'a> {
         head: &StateHead,
         state: &StateInfo,
         checkpoint: String,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let tail = self.archive.chain(JOURNAL, self.journal.closed_revision + 1);
         let tail = tail.into_iter().map(|(first, object)| (segment(JOURNAL, first), object));
         let journal = JournalInfo {

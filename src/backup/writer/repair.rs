@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::StreamExt as _;
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_proof::tiles::is_marker;
 
 use super::BackupWriter;
@@ -14,7 +14,7 @@ use crate::{
 
 impl BackupWriter<'_> {
     /// Finds missing and damaged objects, so that the next pass rewrites them.
-    pub(super) async fn check(&mut self, verify_hashes: bool) -> Result<(), Failure> {
+    pub(super) async fn check(&mut self, verify_hashes: bool) -> Result<(), CommandError> {
         // The saved index can be stale, because `--follow` merges and deletes small segments
         // without saving the index. A missing small segment therefore counts as damage only if the
         // index is up to date.
@@ -38,7 +38,7 @@ impl BackupWriter<'_> {
     ///
     /// The caller must first verify that the backed-up journal is a prefix of the cluster's
     /// journal. Returns false if the repair has to wait for a new base state.
-    pub(super) async fn repair(&mut self, has_new_base: bool) -> Result<bool, Failure> {
+    pub(super) async fn repair(&mut self, has_new_base: bool) -> Result<bool, CommandError> {
         let full = self.journal.closed_revision;
         let chain = self.archive.chain(JOURNAL, 1);
         if chain.last().map_or(0, |(_, object)| object.last) >= full {
@@ -69,7 +69,7 @@ impl BackupWriter<'_> {
         // Remove all journal segments from the index, so that later runs do not treat them as
         // intact.
         self.archive.index.objects.retain(|name, _| !name.starts_with(JOURNAL));
-        Err(Failure::other(
+        Err(CommandError::other(
             "cannot repair the backup: the events received from the node do not match the backup's \
              journal",
         )
@@ -77,7 +77,7 @@ impl BackupWriter<'_> {
     }
 
     /// Deletes older state snapshots and any segments that have been merged into others.
-    pub(super) async fn sweep(&mut self, state: &StateInfo) -> Result<(), Failure> {
+    pub(super) async fn sweep(&mut self, state: &StateInfo) -> Result<(), CommandError> {
         let chain = self.archive.chain(JOURNAL, 1);
         if chain.last().is_some_and(|(_, object)| object.last >= self.journal.revision) {
             let names = chain.iter().map(|(first, _)| segment(JOURNAL, *first));

@@ -2,7 +2,7 @@
 
 use std::{mem, path, time::Duration};
 
-use refrain_cli_support::Failure;
+use refrain_cli_support::CommandError;
 use refrain_formats::backup_label;
 use tokio::time::Instant;
 use tonic::Code;
@@ -34,16 +34,16 @@ impl Reporter {
     }
 }
 
-async fn send(backup: &BackupWriter<'_>) -> Result<(), Failure> {
+async fn send(backup: &BackupWriter<'_>) -> Result<(), CommandError> {
     let location = &backup.archive.location;
     // A pass without new events does not access the destination, which may have disappeared.
     if Manifest::read(location).await? != backup.existing {
-        return Err(Failure::other("the backup's manifest was deleted or replaced")
+        return Err(CommandError::other("the backup's manifest was deleted or replaced")
             .advise("check the destination, and restart the backup"));
     }
     let sent = backup.client.report_backup(&label(location)).await;
     sent.map_err(|error| match error.code() {
-        Code::Unimplemented => Failure::other("the node's version does not record backups")
+        Code::Unimplemented => CommandError::other("the node's version does not record backups")
             .advise("the backup itself is complete; upgrade the nodes to monitor its age"),
         _ => error.into(),
     })

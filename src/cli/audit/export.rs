@@ -14,8 +14,8 @@ use refrain_lists::events;
 use serde_json::json;
 
 use crate::cli::shared::{
-    CommandResult, EventArgs, Failure, Session, SubjectArgs, event, exit, group_digits, pluralize,
-    revision, sanitize_line, time,
+    CommandError, CommandResult, EventArgs, Session, SubjectArgs, event, exit, group_digits,
+    pluralize, revision, sanitize_line, time,
 };
 
 /// Export all events in order, including administrative events
@@ -71,7 +71,7 @@ impl ExportArgs {
         let mut chunks = session.client.export(request);
         while let Some(chunk) = chunks.next().await {
             let written = match chunk {
-                Ok(chunk) => export.write(&chunk).map_err(Failure::from),
+                Ok(chunk) => export.write(&chunk).map_err(CommandError::from),
                 Err(error) => Err(error.into()),
             };
             if let Err(failure) = written {
@@ -102,13 +102,13 @@ struct AuditExport {
 }
 
 impl AuditExport {
-    fn create(to: Option<PathBuf>, format: ExportFormat, from: u64) -> Result<Self, Failure> {
+    fn create(to: Option<PathBuf>, format: ExportFormat, from: u64) -> Result<Self, CommandError> {
         let (sink, file): (Box<dyn Write>, _) = match to {
             None => (Box::new(BufWriter::new(io::stdout())), None),
             Some(path) => {
                 let created =
                     File::create_new(&path).and_then(|file| Ok((file.try_clone()?, file)));
-                let (sink, file) = created.map_err(Failure::file("write", &path))?;
+                let (sink, file) = created.map_err(CommandError::file("write", &path))?;
                 (Box::new(BufWriter::new(sink)), Some((path, file)))
             }
         };
@@ -139,7 +139,7 @@ impl AuditExport {
     /// Cleans up after a failed export so that it can be resumed, and adds advice to `failure`.
     ///
     /// Truncates the file to the last complete chunk, or removes it if it contains no events.
-    fn abort(self, mut failure: Failure) -> Failure {
+    fn abort(self, mut failure: CommandError) -> CommandError {
         // Dropping the writer flushes its buffer, which must happen before the file is truncated.
         drop(self.writer);
         let (events, next) = (group_digits(self.events), self.next);
@@ -230,7 +230,7 @@ mod tests {
             let mut end = File::options().append(true).open(&path).unwrap();
             end.write_all(torn.as_bytes()).unwrap();
         }
-        let failure = export.abort(Failure::other("the disk is full"));
+        let failure = export.abort(CommandError::other("the disk is full"));
         (std::fs::read_to_string(&path).ok(), failure.text())
     }
 
@@ -315,7 +315,7 @@ mod tests {
         assert!(export.events > 0);
         assert_eq!(export.next, export.events + 1);
         let next = format!("`--from-revision {}`", export.next);
-        let failure = export.abort(Failure::other("full"));
+        let failure = export.abort(CommandError::other("full"));
         assert!(failure.text().contains(&next), "{}", failure.text());
     }
 }

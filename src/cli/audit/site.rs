@@ -22,7 +22,8 @@ use serde_json::json;
 
 use super::summary;
 use crate::cli::shared::{
-    ClientArgs, CommandResult, Failure, Output, exit, print_stderr, shutdown_signal, spinner, time,
+    ClientArgs, CommandError, CommandResult, Output, exit, print_stderr, shutdown_signal, spinner,
+    time,
 };
 
 const INSTALL_ADVICE: &str = "install one with `sudo apt install chromium`, `sudo dnf install \
@@ -125,8 +126,8 @@ fn parse_har(text: &str) -> Result<(Scenario, PathBuf), String> {
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "an argument of `map_err`")]
-fn usage(error: anyhow::Error) -> Failure {
-    Failure::usage(format!("{error:#}"))
+fn usage(error: anyhow::Error) -> CommandError {
+    CommandError::usage(format!("{error:#}"))
 }
 
 fn milliseconds(time: Duration) -> u64 {
@@ -145,7 +146,7 @@ impl SiteArgs {
             let cluster_flags = ["endpoint", "context", "timeout", "token_file", "ca_file"];
             if let Some(flag) = cluster_flags.into_iter().find(|flag| on_command_line(flag)) {
                 let flag = flag.replace('_', "-");
-                return Err(Failure::usage(format!(
+                return Err(CommandError::usage(format!(
                     "--{flag} is a setting for the cluster, and requires --report"
                 )));
             }
@@ -153,7 +154,7 @@ impl SiteArgs {
         }
         let name = self.name.clone().unwrap_or_else(|| site.host().to_owned());
         if !ServiceName::parse(&name).is_ok_and(|name| !name.is_none()) {
-            return Err(Failure::usage(
+            return Err(CommandError::usage(
                 "--name must have 1 to 128 characters from a-z A-Z 0-9 . _ -",
             ));
         }
@@ -177,13 +178,13 @@ impl SiteArgs {
     }
 
     /// Runs the audit and writes its reports. Returns its result, summary and exit status.
-    async fn audit(&self, output: &Output) -> Result<(Verdict, String, u8), Failure> {
+    async fn audit(&self, output: &Output) -> Result<(Verdict, String, u8), CommandError> {
         let plan = &mut Plan::new(&self.url, &self.page, self.config.as_deref()).map_err(usage)?;
         let default_path = PathBuf::from(format!("{}.inventory.toml", plan.host()));
         let path = self.inventory.as_ref().or(default_path.exists().then_some(&default_path));
         let inventory = Inventory::load(path.map(PathBuf::as_path), plan).map_err(usage)?;
-        fs::create_dir_all(&self.out).map_err(Failure::file("create", &self.out))?;
-        tempfile::tempfile_in(&self.out).map_err(Failure::file("write to", &self.out))?;
+        fs::create_dir_all(&self.out).map_err(CommandError::file("create", &self.out))?;
+        tempfile::tempfile_in(&self.out).map_err(CommandError::file("write to", &self.out))?;
 
         let (started, mut started_at) = (Instant::now(), SystemClock.now().timestamp());
         started_at.nanos = 0;
@@ -216,7 +217,9 @@ impl SiteArgs {
                     text = format!("{text}\n{}", output.paint.field("Inventory", hint));
                     json["files"]["inventory"] = json!(default_path.to_string_lossy());
                 }
-                Err(error) => print_stderr(&Failure::file("write", &default_path)(error).text()),
+                Err(error) => {
+                    print_stderr(&CommandError::file("write", &default_path)(error).text())
+                }
             }
         }
         output.show(text, json)?;
@@ -228,29 +231,29 @@ impl SiteArgs {
         Ok((report.result, report.summary, status))
     }
 
-    fn read_recordings(&self, plan: &mut Plan) -> Result<Vec<Run>, Failure> {
+    fn read_recordings(&self, plan: &mut Plan) -> Result<Vec<Run>, CommandError> {
         let mut runs = Vec::new();
         for (index, (scenario, path)) in self.har.iter().enumerate() {
             if self.har[..index].iter().any(|(other, _)| other == scenario) {
-                return Err(Failure::usage(format!(
+                return Err(CommandError::usage(format!(
                     "--har names the {} scenario twice",
                     scenario.name()
                 ))
                 .advise("record all pages of a scenario in one file"));
             }
             let run = read_har(path, *scenario, plan);
-            runs.push(run.map_err(|error| Failure::data(format!("{error:#}")))?);
+            runs.push(run.map_err(|error| CommandError::data(format!("{error:#}")))?);
         }
         Ok(runs)
     }
 
-    async fn browse(&self, plan: &Plan, output: &Output) -> Result<Vec<Run>, Failure> {
+    async fn browse(&self, plan: &Plan, output: &Output) -> Result<Vec<Run>, CommandError> {
         let program = Browser::find(self.browser.as_deref()).ok_or_else(|| {
             let message = match &self.browser {
                 Some(path) => format!("the browser {} is not an executable file", path.display()),
                 None => "cannot find Chrome or Chromium".to_owned(),
             };
-            Failure::other(message).advise(INSTALL_ADVICE)
+            CommandError::other(message).advise(INSTALL_ADVICE)
         })?;
         let mut arguments = self.browser_arg.clone();
         if rustix::process::geteuid().is_root()
@@ -284,13 +287,13 @@ impl SiteArgs {
         let stop = shutdown_signal()?;
         let result = tokio::select! {
             runs = browser.record(plan, &progress) => runs.map_err(|error| {
-                let failure = Failure::other(format!("{error:#}"));
+                let failure = CommandError::other(format!("{error:#}"));
                 if format!("{error:#}").contains("sandbox") {
                     return failure.advise("in a disposable container, use --browser-arg=--no-sandbox");
                 }
                 failure
             }),
-            () = stop => Err(Failure::other("the audit was interrupted")),
+            () = stop => Err(CommandError::other("the audit was interrupted")),
         };
         spinner.finish_and_clear();
         result
@@ -302,7 +305,7 @@ impl SiteArgs {
         name: &str,
         verdict: Verdict,
         summary: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let audit = SiteAudit {
             name,
             verdict,
@@ -313,13 +316,13 @@ impl SiteArgs {
         };
         let sent = client.report_connector(audit.to_status()).await;
         sent.map_err(|error| {
-            Failure::from(error).advise("the result may not have reached the cluster")
+            CommandError::from(error).advise("the result may not have reached the cluster")
         })
     }
 }
 
 /// Writes the HTML and the JSON report under a dated name. Never replaces an earlier report.
-fn save(directory: &Path, report: &Report, json: &str) -> Result<[PathBuf; 2], Failure> {
+fn save(directory: &Path, report: &Report, json: &str) -> Result<[PathBuf; 2], CommandError> {
     let stem = format!("{}-{}", report.site, report.method.started_at).replace(':', "");
     let mut number = 1;
     loop {
@@ -334,7 +337,7 @@ fn save(directory: &Path, report: &Report, json: &str) -> Result<[PathBuf; 2], F
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists && number < 100 => {
                 number += 1;
             }
-            Err(error) => return Err(Failure::file("write to", directory)(error)),
+            Err(error) => return Err(CommandError::file("write to", directory)(error)),
         }
     }
 }

@@ -27,7 +27,7 @@ use self::{
     workload::Workload,
 };
 use super::shared::{
-    CallerArgs, ClientArgs, CommandResult, Failure, Session, exit, pluralize, shutdown_signal,
+    CallerArgs, ClientArgs, CommandError, CommandResult, Session, exit, pluralize, shutdown_signal,
     spinner, time,
 };
 
@@ -147,7 +147,7 @@ impl BenchArgs {
         let elapsed = Instant::now().saturating_duration_since(measure_from);
         bar.finish_and_clear();
         if elapsed.is_zero() {
-            return Err(Failure::other("interrupted before anything was measured"));
+            return Err(CommandError::other("interrupted before anything was measured"));
         }
         let tally = workload.tally();
         let report = BenchReport::new(&tally, &self.mix, elapsed, interrupted);
@@ -155,7 +155,7 @@ impl BenchArgs {
         output.show(report.text(output.paint), json!(report))?;
         match &tally.first_error {
             Some(error) if tally.answered() == 0 => {
-                let failure = Failure::from(error.clone());
+                let failure = CommandError::from(error.clone());
                 Err(failure.advise("every call failed; only the first error is shown"))
             }
             _ => Ok(exit::OK),
@@ -164,14 +164,14 @@ impl BenchArgs {
 
     /// Returns an error if `--mix` includes opt-outs, unless the user passed `--write-opt-outs` and
     /// specified a namespace.
-    fn check_writes_allowed(&self, session: &Session) -> Result<(), Failure> {
+    fn check_writes_allowed(&self, session: &Session) -> Result<(), CommandError> {
         if !self.mix.kinds().any(|kind| kind == CallKind::OptOut) {
             return Ok(());
         }
         if !self.write_opt_outs {
             let message = "--mix includes opt-outs, which are real writes that stay in the \
                 journal permanently";
-            return Err(Failure::usage(message)
+            return Err(CommandError::usage(message)
                 .advise("pass --write-opt-outs to let the benchmark record real opt-outs"));
         }
         let namespace = session.flags.namespace.as_deref();
@@ -179,20 +179,20 @@ impl BenchArgs {
             let message = "benchmarking opt-outs requires an explicit namespace";
             let advice = "pass --namespace, preferably with a dedicated namespace created by \
                  `refrain namespace add NAME`";
-            return Err(Failure::usage(message).advise(advice));
+            return Err(CommandError::usage(message).advise(advice));
         }
         Ok(())
     }
 
     /// Builds one client per connection. The client library enables `TCP_NODELAY`.
-    fn connections(&self, session: &Session) -> Result<Vec<Client>, Failure> {
+    fn connections(&self, session: &Session) -> Result<Vec<Client>, CommandError> {
         let nodes = session.flags.endpoints().into_iter().map(|address| {
             let node_args =
                 ClientArgs { endpoint: vec![address.to_owned()], ..session.flags.clone() };
             // Disable retries, so that every failure is counted.
             Ok(node_args.builder()?.attempts_max(1))
         });
-        let nodes = nodes.collect::<Result<Vec<_>, Failure>>()?;
+        let nodes = nodes.collect::<Result<Vec<_>, CommandError>>()?;
         let count = self.connections.map_or(2 * nodes.len(), |count| count as usize);
         let round_robin = nodes.iter().cycle().take(count);
         round_robin.map(|node| Ok(node.clone().build()?)).collect()
@@ -229,6 +229,6 @@ async fn show_progress(bar: &ProgressBar, workload: &Workload, deadline: Instant
     }
 }
 
-fn histogram_failure(error: CreationError) -> Failure {
-    Failure::other(format!("cannot create the latency histogram: {error}"))
+fn histogram_failure(error: CreationError) -> CommandError {
+    CommandError::other(format!("cannot create the latency histogram: {error}"))
 }

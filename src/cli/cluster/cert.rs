@@ -19,7 +19,7 @@ use refrain_net::tls::certificate::check_issued;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::cli::shared::{CommandResult, Failure, Output, exit};
+use crate::cli::shared::{CommandError, CommandResult, Output, exit};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const CA_CERT_FILE: &str = "ca.pem";
@@ -56,18 +56,18 @@ pub struct CertArgs {
 impl CertArgs {
     pub fn run(self, output: &Output) -> CommandResult {
         let Some(first) = self.names.first() else {
-            return Err(Failure::usage("specify a host or client name"));
+            return Err(CommandError::usage("specify a host or client name"));
         };
         let file = self.folder.join(format!("{}.pem", file_name(first)));
         let ca_file = self.folder.join(CA_CERT_FILE);
         if file == ca_file {
-            return Err(Failure::usage(format!(
+            return Err(CommandError::usage(format!(
                 "{CA_CERT_FILE} is reserved for the CA certificate; choose another name"
             )));
         }
         let names = self.names.iter().map(|name| san(name));
         let names: Vec<SanType> = names.collect::<Result<_, _>>()?;
-        fs::create_dir_all(&self.folder).map_err(Failure::file("create", &self.folder))?;
+        fs::create_dir_all(&self.folder).map_err(CommandError::file("create", &self.folder))?;
         let issuer = self.issuer(output)?;
         let mut params = params(first, self.days);
         params.subject_alt_names = names;
@@ -79,9 +79,9 @@ impl CertArgs {
         let key = KeyPair::generate().map_err(generation_failed)?;
         let certificate = params.signed_by(&key, &issuer).map_err(generation_failed)?;
         let text = Zeroizing::new(certificate.pem() + &Zeroizing::new(key.serialize_pem()));
-        let ca = fs::read(&ca_file).map_err(Failure::file("read", &ca_file))?;
+        let ca = fs::read(&ca_file).map_err(CommandError::file("read", &ca_file))?;
         check_issued(text.as_bytes(), &ca, SystemClock.now().0).map_err(|error| {
-            Failure::data(format!(
+            CommandError::data(format!(
                 "no certificate was written, because {} would not validate it: {error}",
                 ca_file.display()
             ))
@@ -107,15 +107,16 @@ impl CertArgs {
     }
 
     /// Loads the CA from the directory, or creates one if none exists.
-    fn issuer(&self, output: &Output) -> Result<Issuer<'static, KeyPair>, Failure> {
+    fn issuer(&self, output: &Output) -> Result<Issuer<'static, KeyPair>, CommandError> {
         let [certificate, key] = [CA_CERT_FILE, CA_KEY_FILE].map(|name| self.folder.join(name));
         if certificate.exists() || key.exists() {
-            let read = |path: &Path| fs::read_to_string(path).map_err(Failure::file("read", path));
+            let read =
+                |path: &Path| fs::read_to_string(path).map_err(CommandError::file("read", path));
             let (certificate, key) = (read(&certificate)?, Zeroizing::new(read(&key)?));
             return KeyPair::from_pem(&key)
                 .and_then(|key| Issuer::from_ca_cert_pem(&certificate, key))
                 .map_err(|error| {
-                    Failure::data(format!(
+                    CommandError::data(format!(
                         "cannot load {CA_CERT_FILE} and {CA_KEY_FILE} from {}: {error}",
                         self.folder.display()
                     ))
@@ -158,14 +159,18 @@ fn params(name: &str, days: u32) -> CertificateParams {
 }
 
 /// Parses a subject alternative name: an IP address, URI, email address or DNS name.
-fn san(name: &str) -> Result<SanType, Failure> {
+fn san(name: &str) -> Result<SanType, CommandError> {
     let text = || {
         name.try_into().map_err(|_| {
-            Failure::usage(format!("`{name}` is not ASCII; write host names in Punycode (xn--...)"))
+            CommandError::usage(format!(
+                "`{name}` is not ASCII; write host names in Punycode (xn--...)"
+            ))
         })
     };
     if name.trim().is_empty() || name.contains(char::is_whitespace) {
-        return Err(Failure::usage("a certificate name must not be empty or contain whitespace"));
+        return Err(CommandError::usage(
+            "a certificate name must not be empty or contain whitespace",
+        ));
     }
     Ok(if let Ok(address) = name.parse::<IpAddr>() {
         SanType::IpAddress(address)
@@ -174,7 +179,7 @@ fn san(name: &str) -> Result<SanType, Failure> {
     } else if name.contains('@') {
         SanType::Rfc822Name(text()?)
     } else if name.contains([',', '[']) || has_port(name) {
-        return Err(Failure::usage(format!(
+        return Err(CommandError::usage(format!(
             "`{name}` matches no host; pass each host as its own argument, without a port or \
              brackets"
         )));
@@ -196,14 +201,14 @@ fn file_name(name: &str) -> String {
     parts.join("-").trim_start_matches('.').to_owned()
 }
 
-fn generation_failed(error: impl std::fmt::Display) -> Failure {
-    Failure::other(format!("cannot generate the certificate: {error}"))
+fn generation_failed(error: impl std::fmt::Display) -> CommandError {
+    CommandError::other(format!("cannot generate the certificate: {error}"))
 }
 
 /// Writes `text` to a temporary file, which `finish` renames to `path`.
-fn stage_file(path: &Path, text: &str, mode: u32) -> Result<Target, Failure> {
+fn stage_file(path: &Path, text: &str, mode: u32) -> Result<Target, CommandError> {
     let target = Target::create(path, true, mode)?;
     let result = (&*target.file).write_all(text.as_bytes());
-    result.map_err(Failure::file("write", path))?;
+    result.map_err(CommandError::file("write", path))?;
     Ok(target)
 }

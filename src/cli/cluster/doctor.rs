@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::verified;
 use crate::cli::{
     registry::{identifier_types, namespace::unshared_links},
-    shared::{Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize},
+    shared::{Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize},
 };
 
 /// Diagnose settings, versions, keys, clocks, disks and identifier types
@@ -105,14 +105,15 @@ fn connector_finding(connector: &Connector) -> Option<Finding> {
     })
 }
 
-fn template(path: PathBuf) -> Result<Vec<Setting>, Failure> {
+fn template(path: PathBuf) -> Result<Vec<Setting>, CommandError> {
     // Check that the file is readable first, because the loader's error would mention `--config`
     // instead of `--template`.
-    std::fs::File::open(&path).map_err(Failure::file("read", &path))?;
+    std::fs::File::open(&path).map_err(CommandError::file("read", &path))?;
     let display_path = path.display().to_string();
     let args = ServeArgs { config: Some(path), ..ServeArgs::default() };
-    let config = Config::load_without_env(&args)
-        .map_err(|error| Failure::usage(format!("invalid template {display_path}: {error}")))?;
+    let config = Config::load_without_env(&args).map_err(|error| {
+        CommandError::usage(format!("invalid template {display_path}: {error}"))
+    })?;
     let mut settings = config.effective();
     // Compare principals only if the configuration template defines at least one.
     if config.principals.is_empty() {

@@ -5,7 +5,7 @@ use clap::Args;
 use refrain::client::Client;
 use serde_json::json;
 
-use crate::cli::shared::{Bad, CommandResult, Failure, Good, Session, exit};
+use crate::cli::shared::{Bad, CommandError, CommandResult, Good, Session, exit};
 
 #[derive(Debug, Args)]
 pub struct HealthArgs {
@@ -22,7 +22,8 @@ impl HealthArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         let Session { client, output, .. } = session;
         let serving = client.health(&self.service).await;
-        let serving = serving.map_err(|error| Failure::from(error).with_status(exit::FAILED))?;
+        let serving =
+            serving.map_err(|error| CommandError::from(error).with_status(exit::FAILED))?;
         let reason = if serving { String::new() } else { reason(client).await.unwrap_or_default() };
         let text = match reason.as_str() {
             _ if serving => output.paint.text(Good, "serving"),

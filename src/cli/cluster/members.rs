@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{bring_in, replaced, status, verified};
 use crate::cli::shared::{
-    CommandResult, Failure, Good, Session, exit, group_digits, json, print_stderr, sanitize_line,
-    spinner,
+    CommandError, CommandResult, Good, Session, exit, group_digits, json, print_stderr,
+    sanitize_line, spinner,
 };
 
 /// Maximum time that `add` waits for the list of existing members.
@@ -149,7 +149,7 @@ impl ClusterCommand {
                     && !args.force
                     && !output.confirm("Remove it anyway?")
                 {
-                    return Err(Failure::rejected("the node was not removed"));
+                    return Err(CommandError::rejected("the node was not removed"));
                 }
                 let request = RemoveRequest { node_id: args.node, force: args.force };
                 let response = client.cluster_remove(request).await?;
@@ -168,7 +168,7 @@ impl ClusterCommand {
             Self::ResetTime => {
                 if !output.confirm("The dates of recent choices will change. Are all clocks right?")
                 {
-                    return Err(Failure::rejected("the time was not reset"));
+                    return Err(CommandError::rejected("the time was not reset"));
                 }
                 let response = client.cluster_reset_time().await?;
                 let text = if response.changed {
@@ -220,17 +220,17 @@ impl InitArgs {
     }
 
     /// Fails if the first endpoint is an empty node, unless all other known nodes are empty too.
-    async fn check_other_nodes(&self, session: &Session) -> Result<(), Failure> {
+    async fn check_other_nodes(&self, session: &Session) -> Result<(), CommandError> {
         let check = |node: &str, cluster: Result<String, Error>| match cluster {
             Ok(cluster) if cluster.is_empty() => Ok(()),
-            Ok(cluster) => Err(Failure::rejected(format!(
+            Ok(cluster) => Err(CommandError::rejected(format!(
                 "{node} already belongs to cluster {cluster}"
             ))
             .advise(
                 "to add the first endpoint's node to that cluster, run `refrain cluster add` \
                  against a member",
             )),
-            Err(error) => Err(Failure::from(error).advise(format!(
+            Err(error) => Err(CommandError::from(error).advise(format!(
                 "no cluster was created, because {node} may belong to one; make it \
                  reachable first"
             ))),
@@ -302,27 +302,27 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
     }
     spinner.finish_and_clear();
     let message = format!("the request to add {peer} ended without a result");
-    Err(Failure::other(message))
+    Err(CommandError::other(message))
 }
 
 /// Fails unless `node` is a learner. Adding an existing voter succeeds without changing its role.
-async fn verify_learner(peer: &str, node: &str, session: &Session) -> Result<(), Failure> {
+async fn verify_learner(peer: &str, node: &str, session: &Session) -> Result<(), CommandError> {
     let advice = format!("{peer} was added, but its role is unknown; run `refrain cluster status`");
     let status = session.client.cluster_status().await;
-    let status = status.map_err(|error| Failure::from(error).advise(advice.clone()))?;
+    let status = status.map_err(|error| CommandError::from(error).advise(advice.clone()))?;
     let member = status.members.iter().find(|member| member.node_id == node);
     match member.map(|member| member.role.as_str()) {
         Some("learner") => Ok(()),
         Some("voter") => {
             let message = format!("{peer} is already voter {node}, and its role was not changed");
-            Err(Failure::rejected(message).advise(
+            Err(CommandError::rejected(message).advise(
                 "a voter cannot be demoted; remove it with `refrain cluster remove`, and add a \
                  new node as a learner",
             ))
         }
         _ => {
             let message = format!("the cluster status does not list {node} as a learner");
-            Err(Failure::other(message).advise(advice))
+            Err(CommandError::other(message).advise(advice))
         }
     }
 }

@@ -15,7 +15,7 @@ use refrain_domain::{Namespace, Principal, ServiceName};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::cli::shared::{CommandResult, Failure, Output, exit};
+use crate::cli::shared::{CommandError, CommandResult, Output, exit};
 
 /// Shorthand for all permissions.
 const ALL: &str = "all";
@@ -52,15 +52,15 @@ impl PrincipalCommand {
     pub fn run(self, namespace: Option<&str>, output: &Output) -> CommandResult {
         let Self::New { name, permissions, config } = self;
         let principal =
-            Principal::parse(&name).map_err(|error| Failure::usage(error.to_string()))?;
+            Principal::parse(&name).map_err(|error| CommandError::usage(error.to_string()))?;
         let namespace = namespace.map(Namespace::parse).transpose();
-        let namespace = namespace.map_err(|error| Failure::usage(error.to_string()))?;
+        let namespace = namespace.map_err(|error| CommandError::usage(error.to_string()))?;
         let token = generate_token();
         let hash = TokenHash::of(token.as_bytes());
         // Validate the entry in the same way that a node does when loading its configuration.
         let entry = PrincipalEntry::new(principal, vec![hash], Vec::new());
         let accepted = Principals::default().add(entry);
-        accepted.map_err(|error| Failure::usage(error.to_string()))?;
+        accepted.map_err(|error| CommandError::usage(error.to_string()))?;
 
         let lines = configuration(&name, hash, &permissions, namespace.as_ref());
         if let Some(file) = &config {
@@ -94,8 +94,8 @@ impl PrincipalCommand {
 /// Appends `lines` to a configuration file if a node would accept the result.
 ///
 /// The file is not replaced by a new one, which would lose its owner and detach a bind mount.
-fn append(path: &Path, lines: &str) -> Result<(), Failure> {
-    let unwritable = Failure::file("write", path);
+fn append(path: &Path, lines: &str) -> Result<(), CommandError> {
+    let unwritable = CommandError::file("write", path);
     let mut options = OpenOptions::new();
     let mut file = options.read(true).append(true).create(true).open(path).map_err(&unwritable)?;
     if !file.metadata().map_err(&unwritable)?.is_file() {
@@ -104,9 +104,9 @@ fn append(path: &Path, lines: &str) -> Result<(), Failure> {
     // Concurrent commands must not both add the same name.
     file.lock().map_err(&unwritable)?;
     let mut text = String::new();
-    let size = file.read_to_string(&mut text).map_err(Failure::file("read", path))?;
+    let size = file.read_to_string(&mut text).map_err(CommandError::file("read", path))?;
     Config::check_file(path, &(text + lines)).map_err(|error| {
-        Failure::usage(format!(
+        CommandError::usage(format!(
             "{} was not changed, because a node would reject the result:\n{error}",
             path.display()
         ))

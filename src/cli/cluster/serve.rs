@@ -6,7 +6,7 @@ use refrain_config::{Config, ConfigError, ServeArgs};
 use refrain_server as server;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::cli::shared::{CommandResult, Failure, exit};
+use crate::cli::shared::{CommandError, CommandResult, exit};
 
 /// Node settings, plus a hidden flag used by test harnesses.
 #[derive(Debug, Args)]
@@ -25,19 +25,21 @@ impl ServeCommand {
             end_with_parent()?;
         }
         let config = Config::load(&self.settings);
-        let config = config.map_err(|error| Failure::usage(error.to_string()))?;
+        let config = config.map_err(|error| CommandError::usage(error.to_string()))?;
         // The guard flushes the log when this function returns, so log output appears before any
         // error that the caller prints.
         let _logging = server::install_logging(&config.log, config.traces.collector.is_some())
-            .map_err(|error| Failure::other(format!("{error:#}")))?;
+            .map_err(|error| CommandError::other(format!("{error:#}")))?;
         let runtime = runtime()?;
         let result = runtime.block_on(server::run(config, self.settings.clone()));
         // Do not wait for tasks that are still running.
         runtime.shutdown_background();
         match result {
             Ok(()) => Ok(exit::OK),
-            Err(error) if error.is::<ConfigError>() => Err(Failure::usage(with_causes(&*error))),
-            Err(error) => Err(Failure::other(with_causes(&*error))),
+            Err(error) if error.is::<ConfigError>() => {
+                Err(CommandError::usage(with_causes(&*error)))
+            }
+            Err(error) => Err(CommandError::other(with_causes(&*error))),
         }
     }
 }

@@ -12,7 +12,7 @@ use tonic::Code;
 
 use crate::cli::{
     preferences::check::split_decision,
-    shared::{Failure, Session},
+    shared::{CommandError, Session},
 };
 
 /// Time to wait for a node that has just started or joined. A node updates its readiness
@@ -23,7 +23,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns a client that uses only one endpoint.
-pub fn client_for(endpoint: &str, timeout: Duration, session: &Session) -> Result<Client, Failure> {
+pub fn client_for(
+    endpoint: &str,
+    timeout: Duration,
+    session: &Session,
+) -> Result<Client, CommandError> {
     let mut flags = session.flags.clone();
     flags.endpoint = vec![endpoint.to_owned()];
     Ok(flags.builder()?.deadline(timeout).build()?)
@@ -42,7 +46,7 @@ pub async fn members(session: &Session) -> Vec<(&str, StatusResponse)> {
 }
 
 /// Returns the status, with alarms for unready nodes and for a failed trial check.
-pub async fn status(session: &Session) -> Result<(StatusResponse, TrialCheck), Failure> {
+pub async fn status(session: &Session) -> Result<(StatusResponse, TrialCheck), CommandError> {
     let grace = Instant::now() + READINESS_GRACE.min(session.flags.timeout);
     let (status, members) = tokio::join!(session.client.cluster_status(), members(session));
     let mut status = status?;

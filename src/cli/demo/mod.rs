@@ -26,7 +26,7 @@ use self::{
     load::LoadResults, node::DemoNode, reporter::DemoReporter, storefront::Storefront,
     temp_dir::DemoDir,
 };
-use super::shared::{Bold, CommandResult, Dim, Failure, Format, Output, Paint, exit};
+use super::shared::{Bold, CommandError, CommandResult, Dim, Format, Output, Paint, exit};
 
 const DEMO_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -76,7 +76,7 @@ impl DemoArgs {
     pub async fn run(self, output: &Output) -> CommandResult {
         if !self.node.is_empty() {
             let result = node_process::run(&self.node).await;
-            result.map_err(|error| Failure::other(format!("{error:#}")))?;
+            result.map_err(|error| CommandError::other(format!("{error:#}")))?;
             return Ok(exit::OK);
         }
         if self.shop && !cfg!(feature = "nats") {
@@ -102,7 +102,7 @@ impl DemoArgs {
     }
 
     /// Runs the scenario, and sets `passed` once all guarantees have been verified.
-    async fn run_scenario(&self, output: &Output, passed: &mut bool) -> Result<(), Failure> {
+    async fn run_scenario(&self, output: &Output, passed: &mut bool) -> Result<(), CommandError> {
         let reporter = DemoReporter::new(output);
         let dir = DemoDir::create(self.keep)?;
         reporter.print(format_args!(

@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::cli::shared::Failure;
+use crate::cli::shared::CommandError;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -79,7 +79,7 @@ impl DemoNode {
     }
 
     /// Waits until the node is listening, and stores the addresses that it bound.
-    pub async fn wait_until_listening(&mut self) -> Result<(), Failure> {
+    pub async fn wait_until_listening(&mut self) -> Result<(), CommandError> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
             // A missing or partially written file fails to parse and is read again on the next
@@ -115,8 +115,8 @@ impl DemoNode {
         format!("http://{}", self.client)
     }
 
-    fn failure_with_log(&self, problem: &str) -> Failure {
-        let failure = Failure::other(format!("node {} {problem}", self.number));
+    fn failure_with_log(&self, problem: &str) -> CommandError {
+        let failure = CommandError::other(format!("node {} {problem}", self.number));
         match tail(&self.log) {
             Ok(text) if !text.is_empty() => {
                 failure.advise(format!("last lines of the node's log:\n{text}"))

@@ -25,7 +25,7 @@ use super::{
     node::{DemoNode, command},
     reporter::DemoReporter,
 };
-use crate::cli::shared::{Failure, format_duration};
+use crate::cli::shared::{CommandError, format_duration};
 
 const PHONE: &str = "+12025550101";
 const PURPOSE: &str = "marketing.email";
@@ -38,13 +38,13 @@ pub async fn run(
     nodes: &[DemoNode],
     dir: &Path,
     reporter: &DemoReporter<'_>,
-) -> Result<Value, Failure> {
+) -> Result<Value, CommandError> {
     let client = client_builder(nodes).build()?;
     let result = timeout(DEMO_TIMEOUT, scenario(&client, nodes, dir, reporter)).await;
     let result = result.context("the demo timed out").flatten();
     result.map_err(|error| {
         let log = fs::read_to_string(dir.join("sync.log")).unwrap_or_default();
-        Failure::other(format!("{error:#}")).advise(format!("the connector's log:\n{log}"))
+        CommandError::other(format!("{error:#}")).advise(format!("the connector's log:\n{log}"))
     })
 }
 
@@ -54,7 +54,8 @@ async fn scenario(
     dir: &Path,
     reporter: &DemoReporter<'_>,
 ) -> Result<Value> {
-    let shown = |result: Result<(), Failure>| result.map_err(|error| anyhow::anyhow!(error.text()));
+    let shown =
+        |result: Result<(), CommandError>| result.map_err(|error| anyhow::anyhow!(error.text()));
     shown(reporter.section("Connecting two providers"))?;
     let task = reporter.task("starting the stand-ins and refrain sync");
     let (suppressions, mut suppressed) = watch::channel(Vec::new());

@@ -4,7 +4,7 @@ use std::{fmt::Display, time::Instant};
 
 use indicatif::ProgressBar;
 
-use crate::cli::shared::{Bold, Dim, Failure, Format, Good, Output, format_duration, spinner};
+use crate::cli::shared::{Bold, CommandError, Dim, Format, Good, Output, format_duration, spinner};
 
 /// Width of the step label column. The step's details are printed after this column.
 const LABEL_WIDTH: usize = 50;
@@ -26,19 +26,19 @@ impl<'a> DemoReporter<'a> {
         Self { output }
     }
 
-    pub fn print(&self, text: impl Display) -> Result<(), Failure> {
+    pub fn print(&self, text: impl Display) -> Result<(), CommandError> {
         match self.output.format {
             Format::Table => self.output.line(text),
             Format::Json => Ok(()),
         }
     }
 
-    pub fn section(&self, text: &str) -> Result<(), Failure> {
+    pub fn section(&self, text: &str) -> Result<(), CommandError> {
         self.print(format_args!("\n{}", self.output.paint.text(Bold, text)))
     }
 
     /// Prints a line with a check mark, `label` and `detail`.
-    pub fn success(&self, label: &str, detail: impl Display) -> Result<(), Failure> {
+    pub fn success(&self, label: &str, detail: impl Display) -> Result<(), CommandError> {
         self.print(format_args!(
             "  {} {label:<LABEL_WIDTH$}  {detail}",
             self.output.paint.text(Good, "✔")
@@ -66,7 +66,7 @@ impl Task<'_> {
     }
 
     /// Clears the spinner and prints the step's result and elapsed time.
-    pub fn done(self, label: impl Display, detail: impl Display) -> Result<(), Failure> {
+    pub fn done(self, label: impl Display, detail: impl Display) -> Result<(), CommandError> {
         self.spinner.finish_and_clear();
         let paint = self.reporter.output.paint;
         let elapsed = paint.text(Dim, format_duration(self.started_at.elapsed()));

@@ -26,7 +26,7 @@ use super::{
 use crate::cli::{
     import::{report::RowReport, rows},
     preferences::check::split_decision,
-    shared::{Failure, format_duration, group_digits},
+    shared::{CommandError, format_duration, group_digits},
 };
 
 /// Sample suppression list embedded in the binary.
@@ -43,7 +43,7 @@ const LOAD_AFTER_RECOVERY: Duration = Duration::from_secs(1);
 pub async fn run(
     nodes: &mut [DemoNode],
     reporter: &DemoReporter<'_>,
-) -> Result<(u64, LoadResults), Failure> {
+) -> Result<(u64, LoadResults), CommandError> {
     reporter.section("Opting out")?;
     let imported = import(nodes, reporter).await?;
     let permitted = preferences(nodes, reporter).await?;
@@ -62,7 +62,10 @@ pub async fn run(
     Ok((imported, results))
 }
 
-pub async fn start(nodes: &mut [DemoNode], reporter: &DemoReporter<'_>) -> Result<(), Failure> {
+pub async fn start(
+    nodes: &mut [DemoNode],
+    reporter: &DemoReporter<'_>,
+) -> Result<(), CommandError> {
     let task = reporter.task("starting three nodes");
     for node in nodes.iter_mut() {
         node.start()?;
@@ -74,7 +77,10 @@ pub async fn start(nodes: &mut [DemoNode], reporter: &DemoReporter<'_>) -> Resul
     task.done("three nodes started", addresses.join("  "))
 }
 
-pub async fn form_cluster(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Result<(), Failure> {
+pub async fn form_cluster(
+    nodes: &[DemoNode],
+    reporter: &DemoReporter<'_>,
+) -> Result<(), CommandError> {
     let task = reporter.task("forming a cluster");
     let client = client_builder(&nodes[..1]).build()?;
     let deadline = Instant::now() + DEMO_TIMEOUT;
@@ -116,12 +122,12 @@ pub async fn declare_types(client: &Client, namespace: &str) -> Result<(), Error
     client.configure_namespace(request).await.map(drop)
 }
 
-async fn import(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Result<u64, Failure> {
+async fn import(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Result<u64, CommandError> {
     let task = reporter.task("importing hashed email addresses");
     let client = client_builder(nodes).build()?;
     let bytes = task.bar().wrap_read(Cursor::new(SAMPLE_LIST));
     let table = Table::open(Input::stream(bytes), &Mapping::default()).map_err(|error| {
-        Failure::other(format!("cannot read the built-in sample list: {error}"))
+        CommandError::other(format!("cannot read the built-in sample list: {error}"))
     })?;
     let report = RefCell::new(RowReport::default());
     let header = ImportHeader { list: "suppression-list".to_owned(), ..Default::default() };
@@ -133,7 +139,7 @@ async fn import(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Result<u64, 
     let rejected = report.into_inner().count();
     if rejected > 0 {
         let message = format!("{rejected} rows of the sample list were rejected");
-        return Err(Failure::other(message));
+        return Err(CommandError::other(message));
     }
     let (new, known) = (group_digits(import.changed), group_digits(import.unchanged));
     let mut detail = format!("{new} new, {known} already opted out");
@@ -158,7 +164,7 @@ async fn import(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Result<u64, 
 async fn preferences(
     nodes: &[DemoNode],
     reporter: &DemoReporter<'_>,
-) -> Result<Processing, Failure> {
+) -> Result<Processing, CommandError> {
     let client = client_builder(nodes).build()?;
     let allowed = "ALLOW on all three nodes";
     let denied = "DENY on all three nodes";
@@ -195,7 +201,7 @@ async fn preferences(
 async fn fail_over(
     nodes: &mut [DemoNode],
     reporter: &DemoReporter<'_>,
-) -> Result<LoadResults, Failure> {
+) -> Result<LoadResults, CommandError> {
     let leader = leader(nodes).await?;
     let number = nodes[leader].number;
     let survivors: Vec<&DemoNode> = nodes.iter().filter(|node| node.number != number).collect();
@@ -214,7 +220,7 @@ async fn fail_over(
     let before = load.acknowledged();
     if before == 0 {
         let message = "no opt-out was acknowledged within a second";
-        return Err(Failure::other(message));
+        return Err(CommandError::other(message));
     }
     let before = group_digits(before as u64);
     task.done(
@@ -231,7 +237,7 @@ async fn fail_over(
     while load.acknowledged() < enough {
         if killed.elapsed() > DEMO_TIMEOUT {
             let message = "no write was acknowledged after the leader was killed";
-            return Err(Failure::other(message));
+            return Err(CommandError::other(message));
         }
         let dead = format_duration(killed.elapsed());
         task.set_message(format!("killed node {number}; waiting for failover ({dead} elapsed)"));
@@ -249,7 +255,7 @@ async fn fail_over(
 
     let task = reporter.task("verifying the checks made during failover");
     if results.allowed > 0 {
-        return Err(Failure::other(format!(
+        return Err(CommandError::other(format!(
             "{} checks returned ALLOW for {VISITOR} after the opt-out",
             results.allowed
         )));
@@ -280,7 +286,7 @@ async fn fail_over(
     Ok(results)
 }
 
-async fn leader(nodes: &[DemoNode]) -> Result<usize, Failure> {
+async fn leader(nodes: &[DemoNode]) -> Result<usize, CommandError> {
     let client = client_builder(nodes).build()?;
     let deadline = Instant::now() + DEMO_TIMEOUT;
     loop {
@@ -294,33 +300,33 @@ async fn leader(nodes: &[DemoNode]) -> Result<usize, Failure> {
             None if Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            None => return Err(Failure::other("the cluster has no leader")),
+            None => return Err(CommandError::other("the cluster has no leader")),
         }
     }
 }
 
-async fn expect_decision(nodes: &[DemoNode], email: &str, allow: bool) -> Result<(), Failure> {
+async fn expect_decision(nodes: &[DemoNode], email: &str, allow: bool) -> Result<(), CommandError> {
     for node in nodes {
         let client = client_builder([node]).build()?;
         let (allowed, _) = split_decision(client.check(check_request(email)).await)?;
         if allowed != allow {
             let wrong = if allowed { "ALLOW" } else { "DENY" };
             let message = format!("node {} unexpectedly returned {wrong} for {email}", node.number);
-            return Err(Failure::other(message));
+            return Err(CommandError::other(message));
         }
     }
     Ok(())
 }
 
 /// Verifies that `node` enforces every opt-out that was acknowledged during the load test.
-async fn expect_all_denied(node: &DemoNode, people: &[u64]) -> Result<(), Failure> {
+async fn expect_all_denied(node: &DemoNode, people: &[u64]) -> Result<(), CommandError> {
     let client = client_builder([node]).build()?;
     for chunk in people.chunks(1_000) {
         let requests = chunk.iter().map(|&number| check_request(&load::address(number)));
         for result in client.batch_check(requests.collect()).await {
             if split_decision(result)?.0 {
                 let message = format!("node {} lost an acknowledged opt-out", node.number);
-                return Err(Failure::other(message));
+                return Err(CommandError::other(message));
             }
         }
     }

@@ -12,13 +12,13 @@ use refrain_lists::now;
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use super::load::{PURPOSE, VISITOR, check_request};
-use crate::cli::{preferences::check::split_decision, shared::Failure};
+use crate::cli::{preferences::check::split_decision, shared::CommandError};
 
 const NEWSLETTER: &str = "newsletter";
 
 /// Simulates a compliant service that runs a check before sending an email. Returns the processing
 /// report for that email.
-pub async fn newsletter(client: &Client) -> Result<Processing, Failure> {
+pub async fn newsletter(client: &Client) -> Result<Processing, CommandError> {
     let request = CheckRequest { service: NEWSLETTER.to_owned(), ..check_request(VISITOR) };
     let (_, response) = split_decision(client.check(request).await)?;
     Ok(email_report(response.decision_id))
@@ -33,7 +33,7 @@ pub async fn report(
     client: &Client,
     permitted: Processing,
     opted_out: Instant,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     // Wait an extra second, because the reported timestamps have one-second resolution.
     sleep_until(opted_out + Duration::from_millis(VIOLATION_GRACE_MS + 1_000)).await;
     for (service, processing, violations) in
@@ -45,7 +45,7 @@ pub async fn report(
             ..Default::default()
         };
         if client.report_processing(batch).await?.violations.len() != violations {
-            return Err(Failure::other(format!(
+            return Err(CommandError::other(format!(
                 "the processing report from {service} produced an unexpected number of violations"
             )));
         }
@@ -65,7 +65,7 @@ fn email_report(decision_id: String) -> Processing {
 
 /// Returns the URL path of the preference center (the page where people manage their preferences)
 /// for the demo user `VISITOR`.
-pub async fn preference_center_path(client: &Client) -> Result<String, Failure> {
+pub async fn preference_center_path(client: &Client) -> Result<String, CommandError> {
     let request = CreatePageLinkRequest {
         identifiers: vec![identifier::email(VISITOR)],
         minutes: MAX_PAGE_LINK_MINUTES,

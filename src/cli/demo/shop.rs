@@ -22,7 +22,7 @@ use super::{
     node::{DemoNode, command},
     reporter::DemoReporter,
 };
-use crate::cli::shared::{Failure, format_duration};
+use crate::cli::shared::{CommandError, format_duration};
 
 const OTHER_VISITOR: &str = "bob@example.com";
 const PURPOSE: &str = "personalization";
@@ -33,7 +33,7 @@ pub async fn run(
     nodes: &[DemoNode],
     dir: &Path,
     reporter: &DemoReporter<'_>,
-) -> Result<Value, Failure> {
+) -> Result<Value, CommandError> {
     let client = client_builder(nodes).build()?;
     reporter.section("Starting a shop")?;
     let task = reporter.task("starting nginx, NATS and a relay");
@@ -95,12 +95,12 @@ pub async fn run(
     Ok(stopped)
 }
 
-async fn with_timeout<T>(work: impl Future<Output = Result<T>>) -> Result<T, Failure> {
+async fn with_timeout<T>(work: impl Future<Output = Result<T>>) -> Result<T, CommandError> {
     let done = timeout(DEMO_TIMEOUT, work)
         .await
         .context("timed out waiting for the shop; rerun with --keep to inspect its logs")
         .flatten();
-    done.map_err(|error| Failure::other(format!("{error:#}")))
+    done.map_err(|error| CommandError::other(format!("{error:#}")))
 }
 
 struct Shop {

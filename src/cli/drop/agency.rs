@@ -6,7 +6,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use refrain_drop::{Agency, AgencyOptions, Progress, Server};
 
-use crate::cli::shared::{Failure, time, token};
+use crate::cli::shared::{CommandError, time, token};
 
 const KEY_VARIABLE: &str = "REFRAIN_DROP_KEY";
 
@@ -34,14 +34,14 @@ pub struct AgencyArgs {
 }
 
 impl AgencyArgs {
-    pub fn open(self, progress: Progress<'_>) -> Result<Agency<'_>, Failure> {
+    pub fn open(self, progress: Progress<'_>) -> Result<Agency<'_>, CommandError> {
         let server = match self.server {
             Some(url) => Server::from_url(&url)?,
             None if self.sandbox => Server::sandbox(),
             None => Server::production(),
         };
         let key = token::find_in(self.key_file.as_deref(), KEY_VARIABLE)?.ok_or_else(|| {
-            Failure::usage("the API key for the DROP platform is missing").advise(format!(
+            CommandError::usage("the API key for the DROP platform is missing").advise(format!(
                 "pass --key-file or set {KEY_VARIABLE}; you can get a key from the agency's data \
                  broker portal"
             ))

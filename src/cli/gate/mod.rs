@@ -21,7 +21,7 @@ use refrain_config::proxies;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::shared::{CommandResult, Failure, Session, exit, print_stderr, shutdown_signal};
+use super::shared::{CommandError, CommandResult, Session, exit, print_stderr, shutdown_signal};
 
 /// Time allowed for in-flight calls after a shutdown signal. A limit is needed because watch
 /// streams never end on their own.
@@ -75,9 +75,9 @@ impl GateArgs {
             .as_deref()
             .map(proxies::read)
             .transpose()
-            .map_err(|error| Failure::usage(error.to_string()))?;
+            .map_err(|error| CommandError::usage(error.to_string()))?;
         if self.listen.is_some_and(|address| !address.ip().is_loopback()) {
-            return Err(Failure::usage(
+            return Err(CommandError::usage(
                 "--listen must be a loopback address, because the gate does not authenticate \
                  callers",
             )
@@ -129,7 +129,7 @@ impl GateArgs {
             self.listen.or(self.socket.is_none().then(|| ([127, 0, 0, 1], 7410).into()))
         {
             let bind_failure = |error| {
-                Failure::usage(format!("cannot listen on {address}: {error}"))
+                CommandError::usage(format!("cannot listen on {address}: {error}"))
                     .advise("choose another address with --listen")
             };
             let listener = Listener::tcp(address).await.map_err(bind_failure)?;
@@ -137,7 +137,8 @@ impl GateArgs {
             incoming.push(listener.incoming());
         }
         if let Some(path) = &self.socket {
-            incoming.push(socket::listen(path).await.map_err(Failure::file("listen on", path))?);
+            incoming
+                .push(socket::listen(path).await.map_err(CommandError::file("listen on", path))?);
             endpoints.push(format!("unix:{}", path.display()));
         }
         let stopped = shutdown_signal()?.shared();

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::report::RowReport;
 use crate::cli::shared::{
-    CommandResult, Failure, Output, Session, group_digits, pluralize, print_warning,
+    CommandError, CommandResult, Output, Session, group_digits, pluralize, print_warning,
 };
 
 const MAX_SAMPLE_ROWS: usize = 5;
@@ -28,7 +28,7 @@ pub struct ImportPreview {
 }
 
 /// Reads the namespace's identifier types, as far as the cluster is reachable and permits it.
-pub async fn type_rules(session: &Session) -> Result<TypeRules, Failure> {
+pub async fn type_rules(session: &Session) -> Result<TypeRules, CommandError> {
     let client = session.flags.builder()?.connect_patience(Duration::ZERO).build()?;
     let (namespaces, services) = tokio::join!(client.namespaces(), client.services());
     if let Some(error) = namespaces.as_ref().err().or(services.as_ref().err()) {

@@ -19,7 +19,7 @@ use super::{
     rows::{Read, spawn_reader},
 };
 use crate::cli::shared::{
-    CommandResult, Failure, PhoneCountry, Session, TableArgs, exit, list_failure, open_list,
+    CommandError, CommandResult, PhoneCountry, Session, TableArgs, exit, list_failure, open_list,
     pluralize,
 };
 
@@ -56,7 +56,7 @@ impl LinkFileArgs {
         let mut mapping = self.table.apply(from_file.unwrap_or_default());
         // The reader requires a purpose, which is never sent.
         (mapping.all_rows, mapping.purposes) = (true, vec!["link".to_owned()]);
-        let (input, _) = open_list(path, "linking").map_err(Failure::file("read", path))?;
+        let (input, _) = open_list(path, "linking").map_err(CommandError::file("read", path))?;
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;
             mapping.region = country.require_response()?.announce(output);
@@ -82,7 +82,7 @@ impl LinkFileArgs {
         let (mut linked, mut single, mut problems, mut previous) = (0, 0, 0, None);
         while let Some(result) = results.next().await {
             let (line, is_linked, messages) = result.map_err(|error| {
-                Failure::from(error).advise("it is safe to send the whole file again")
+                CommandError::from(error).advise("it is safe to send the whole file again")
             })?;
             // The reader repeats a line for each value that it sets aside.
             match (is_linked, messages.is_empty()) {
@@ -124,14 +124,14 @@ impl LinkFileArgs {
 }
 
 /// Fails for a recipient's column that was detected rather than chosen.
-fn refuse_recipients(resolved: &Mapping, chosen: &Mapping) -> Result<(), Failure> {
+fn refuse_recipients(resolved: &Mapping, chosen: &Mapping) -> Result<(), CommandError> {
     for (name, kind) in &resolved.columns {
         if kind != "ignore"
             && ["shipping", "recipient"].iter().any(|word| name.to_lowercase().contains(word))
             && !chosen.columns.keys().any(|one| one.eq_ignore_ascii_case(name))
         {
             let message = format!("nothing was linked: `{name}` may name the recipient of a gift");
-            return Err(Failure::data(message).advise(format!(
+            return Err(CommandError::data(message).advise(format!(
                 "pass --column 'ignore={name}', or --column '{kind}={name}' if it is the customer's"
             )));
         }

@@ -11,7 +11,7 @@ use refrain_base::{atomic_file, limits::MAX_MAPPING_BYTES};
 use refrain_lists::{DateOrder, Mapping, Rule, parse_condition};
 use sha2::{Digest as _, Sha256};
 
-use crate::cli::shared::{Failure, TableArgs};
+use crate::cli::shared::{CommandError, TableArgs};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Mapping")]
@@ -70,7 +70,7 @@ pub struct MappingArgs {
 
 impl MappingArgs {
     /// Returns the mapping from the file and the flags.
-    pub fn load(&self) -> Result<Mapping, Failure> {
+    pub fn load(&self) -> Result<Mapping, CommandError> {
         let from_file = self.mapping.as_deref().map(read_file).transpose()?;
         let mut mapping = self.table.apply(from_file.unwrap_or_default());
         if !self.purpose.is_empty() {
@@ -97,11 +97,11 @@ impl MappingArgs {
     }
 
     /// Writes `mapping` to the file given with `--save-mapping`.
-    pub fn save(&self, mapping: &Mapping) -> Result<(), Failure> {
+    pub fn save(&self, mapping: &Mapping) -> Result<(), CommandError> {
         let Some(path) = &self.save_mapping else {
             return Ok(());
         };
-        atomic_file::overwrite(path, mapping.to_string()).map_err(Failure::file("write", path))
+        atomic_file::overwrite(path, mapping.to_string()).map_err(CommandError::file("write", path))
     }
 
     /// Describes the settings in `mapping` for the resume file. An import can be resumed only if
@@ -132,13 +132,13 @@ pub fn date_order(text: &str) -> Result<DateOrder, &'static str> {
     text.to_owned().try_into()
 }
 
-pub fn read_file(path: &Path) -> Result<Mapping, Failure> {
+pub fn read_file(path: &Path) -> Result<Mapping, CommandError> {
     let mut text = String::new();
     let read = File::open(path)
         .and_then(|file| file.take(MAX_MAPPING_BYTES as u64 + 1).read_to_string(&mut text));
-    read.map_err(Failure::file("read", path))?;
+    read.map_err(CommandError::file("read", path))?;
     Mapping::parse(&text).map_err(|error| {
-        Failure::usage(format!("invalid mapping in {}: {error}", path.display()))
+        CommandError::usage(format!("invalid mapping in {}: {error}", path.display()))
             .advise("`refrain import FILE --dry-run` prints an example")
     })
 }

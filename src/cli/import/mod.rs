@@ -35,7 +35,7 @@ use self::{
     summary::ImportTotals,
     undo::UndoArgs,
 };
-use super::shared::{CommandResult, Failure, Session, group_digits, list_failure, open_list};
+use super::shared::{CommandError, CommandResult, Session, group_digits, list_failure, open_list};
 
 const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file. An import never \
     records an opt-in. If a row has an unsubscribe time and the person opted in after that time, \
@@ -233,7 +233,7 @@ impl ImportArgs {
         Ok(status)
     }
 
-    fn check_answered(&self, questions: Vec<Question>) -> Result<(), Failure> {
+    fn check_answered(&self, questions: Vec<Question>) -> Result<(), CommandError> {
         if questions.is_empty() {
             return Ok(());
         }
@@ -251,17 +251,17 @@ impl ImportArgs {
     }
 
     /// Rejects an output file that would overwrite the list or another file of the command.
-    fn check_output_paths(&self) -> Result<(), Failure> {
+    fn check_output_paths(&self) -> Result<(), CommandError> {
         let (input, saved) = (self.input_path(), self.mapping.save_mapping.as_deref());
         if saved.is_some_and(|path| is_same_file(path, input)) {
-            return Err(Failure::usage("--save-mapping would overwrite the list"));
+            return Err(CommandError::usage("--save-mapping would overwrite the list"));
         }
         let mut others = self.mapping.paths().chain([input]);
         if let Some(report) = &self.report
             && others.any(|other| is_same_file(report, other))
         {
             let message = format!("{} is used more than once", report.display());
-            return Err(Failure::usage(message).advise("use a different path for --report"));
+            return Err(CommandError::usage(message).advise("use a different path for --report"));
         }
         Ok(())
     }
@@ -300,7 +300,7 @@ impl ImportArgs {
     }
 
     /// Returns the user's mapping. A DROP list has default columns, which depend on its type.
-    fn mapping(&self) -> Result<Mapping, Failure> {
+    fn mapping(&self) -> Result<Mapping, CommandError> {
         let mut mapping = self.mapping.load()?;
         if let Some(list) = self.drop_list().filter(|_| mapping.columns.is_empty()) {
             mapping.set_column("Hash", &format!("sha256_{}", list.identifier_type()));
@@ -324,23 +324,23 @@ impl ImportArgs {
         })
     }
 
-    fn read_failure(&self, error: &io::Error) -> Failure {
-        Failure::data(format!("cannot read {}: {error}", self.file().display()))
+    fn read_failure(&self, error: &io::Error) -> CommandError {
+        CommandError::data(format!("cannot read {}: {error}", self.file().display()))
     }
 
-    fn list_failure(&self, error: &TableError) -> Failure {
+    fn list_failure(&self, error: &TableError) -> CommandError {
         list_failure("import", self.file(), error)
     }
 }
 
 /// Adds the state of an import that ended with questions, and the way to correct it.
 fn advise_on_questions(
-    failure: Failure,
+    failure: CommandError,
     import: &Import,
     totals: &ImportTotals,
     held: u64,
     session: &Session,
-) -> Failure {
+) -> CommandError {
     let failure = if import.next_row == 0 {
         failure.advise("nothing was imported; answer the questions and import the list again")
     } else if held > 0 {
@@ -367,7 +367,7 @@ fn completed<'a>(
     plan: &ImportPlan,
     default_region: Option<Region>,
     session: &Session,
-) -> Result<&'a Import, Failure> {
+) -> Result<&'a Import, CommandError> {
     let output = &session.output;
     let id = &plan.import_id;
     let resume_advice = if plan.resume_file.is_some() {
@@ -385,7 +385,7 @@ fn completed<'a>(
             let message = "--import-id must be a version 7 UUID";
             let advice =
                 "use the ID that was printed when the import was interrupted, or omit the flag";
-            Err(Failure::usage(message).advise(advice))
+            Err(CommandError::usage(message).advise(advice))
         }
         (Err(error), _) if error.reason() == "IMPORT_UNKNOWN" => {
             Err(plan::resume_failure(error.clone()))
@@ -393,18 +393,18 @@ fn completed<'a>(
         (Err(error), _) if error.reason() == "REQUEST_ID_REUSED" => {
             let start_over =
                 if plan.resume_file.is_some() { "pass --restart" } else { "omit --import-id" };
-            Err(Failure::from(error.clone()).advise(format!(
+            Err(CommandError::from(error.clone()).advise(format!(
                 "the import {id} was started with a different principal, namespace or list name; \
                  resume it with the original ones, or {start_over} to import the whole list again"
             )))
         }
         (Err(error), _) => {
             output.note(report.text());
-            Err(Failure::from(error.clone()).advise(resume_advice))
+            Err(CommandError::from(error.clone()).advise(resume_advice))
         }
         (Ok(_), Some(error)) => {
             let message = format!("the rest of the file {error}");
-            Err(Failure::data(message).advise(resume_advice))
+            Err(CommandError::data(message).advise(resume_advice))
         }
         (Ok(import), None) => Ok(import),
     }

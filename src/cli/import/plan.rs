@@ -9,7 +9,7 @@ use super::{
     ImportArgs,
     resume::{self, PreviousRun, ResumeFile, ResumeHeader, StepRecord},
 };
-use crate::cli::shared::{Failure, PhoneCountry, Session, group_digits, open_list};
+use crate::cli::shared::{CommandError, PhoneCountry, Session, group_digits, open_list};
 
 /// Advice shown when the input file does not match the resume file.
 const MISMATCH_ADVICE: &str =
@@ -31,7 +31,7 @@ impl ImportArgs {
         &mut self,
         resume_header: Option<&mut ResumeHeader>,
         session: &Session,
-    ) -> Result<Option<Region>, Failure> {
+    ) -> Result<Option<Region>, CommandError> {
         let Session { client, output, .. } = session;
         if self.dry_run {
             // A dry run also works without a cluster, so do not wait for one to start.
@@ -75,7 +75,7 @@ impl ImportArgs {
         resume_header: Option<ResumeHeader>,
         mapping: &Mapping,
         session: &Session,
-    ) -> Result<ImportPlan, Failure> {
+    ) -> Result<ImportPlan, CommandError> {
         let Session { client, output, .. } = session;
         let new =
             |import_id| ImportPlan { import_id, resume_file: None, completed_steps: Vec::new() };
@@ -99,7 +99,7 @@ impl ImportArgs {
                      different flags",
                     path.display()
                 );
-                return Err(Failure::data(message).advise(MISMATCH_ADVICE));
+                return Err(CommandError::data(message).advise(MISMATCH_ADVICE));
             }
             PreviousRun::Same(resume_file, import_id, completed_steps) => {
                 let local_position = completed_steps.last().map_or(0, |record| record.next_row);
@@ -116,7 +116,7 @@ impl ImportArgs {
                         && earlier.is_some_and(|hash| Some(hash) != resume_header.sha256.as_ref())
                     {
                         let message = "the file has changed since the import was interrupted";
-                        return Err(Failure::data(message).advise(MISMATCH_ADVICE));
+                        return Err(CommandError::data(message).advise(MISMATCH_ADVICE));
                     }
                     if cluster_position > 0 {
                         let row = group_digits(cluster_position);
@@ -148,7 +148,7 @@ impl ImportArgs {
     }
 
     /// Fails unless the file still starts with the rows that the earlier run imported.
-    fn verify_prefix(&self, record: &StepRecord, mapping: &Mapping) -> Result<(), Failure> {
+    fn verify_prefix(&self, record: &StepRecord, mapping: &Mapping) -> Result<(), CommandError> {
         let read_failure = |error| self.list_failure(&error);
         let (input, _) =
             open_list(self.file(), "verifying").map_err(|error| self.read_failure(&error))?;
@@ -168,7 +168,7 @@ impl ImportArgs {
              differently",
             group_digits(record.next_row)
         );
-        Err(Failure::data(message).advise(MISMATCH_ADVICE))
+        Err(CommandError::data(message).advise(MISMATCH_ADVICE))
     }
 }
 
@@ -178,7 +178,7 @@ fn resumed_region(
     earlier: Option<&str>,
     current: Option<&str>,
     session: &Session,
-) -> Result<Option<Region>, Failure> {
+) -> Result<Option<Region>, CommandError> {
     match (earlier, current) {
         (Some(earlier), Some(current)) => {
             let [earlier, current] =
@@ -187,7 +187,7 @@ fn resumed_region(
                 "the namespace's phone country has changed from {earlier} to {current} since the \
                  import was interrupted"
             );
-            Err(Failure::data(message)
+            Err(CommandError::data(message)
                 .advise("start over with --restart, and set the list's country with --region"))
         }
         (Some(earlier), None) => {
@@ -209,11 +209,11 @@ fn resumed_region(
 }
 
 /// Converts the error of an attempt to resume, with advice if the import was undone.
-pub fn resume_failure(error: refrain::client::Error) -> Failure {
+pub fn resume_failure(error: refrain::client::Error) -> CommandError {
     if error.reason() != "IMPORT_UNKNOWN" {
         return error.into();
     }
-    Failure::from(error).advise(
+    CommandError::from(error).advise(
         "an import that was undone cannot be resumed: to import the rows again, omit --import-id, \
          and pass --restart if the input is a file",
     )

@@ -7,7 +7,7 @@ use refrain::proto::v1::ImportRow;
 use refrain_lists::{Line, RejectedRow, Remark};
 use serde_json::{Value, json};
 
-use crate::cli::shared::{Failure, escape_formula, exit, pluralize};
+use crate::cli::shared::{CommandError, escape_formula, exit, pluralize};
 
 const MAX_PRINTED_ROWS: usize = 20;
 
@@ -72,20 +72,23 @@ pub struct RowReport {
 }
 
 impl RowReport {
-    pub fn create(path: Option<&Path>) -> Result<Self, Failure> {
+    pub fn create(path: Option<&Path>) -> Result<Self, CommandError> {
         let create = |path: &Path| {
             let file = File::create(path);
-            file.map_err(|error| Failure::usage(format!("--report {}: {error}", path.display())))
+            file.map_err(|error| {
+                CommandError::usage(format!("--report {}: {error}", path.display()))
+            })
         };
         Self::with_file(path.map(create).transpose()?)
     }
 
-    pub fn with_file(file: Option<File>) -> Result<Self, Failure> {
+    pub fn with_file(file: Option<File>) -> Result<Self, CommandError> {
         let mut report = Self::default();
         if let Some(file) = file {
             let mut file = csv::Writer::from_writer(file);
-            file.write_record(["line", "reason", "message"])
-                .map_err(|error| Failure::other(format!("cannot write the report: {error}")))?;
+            file.write_record(["line", "reason", "message"]).map_err(|error| {
+                CommandError::other(format!("cannot write the report: {error}"))
+            })?;
             report.file = Some(file);
         }
         Ok(report)
@@ -273,7 +276,7 @@ impl RowReport {
 
     /// Flushes the report file. Also sorts the in-memory list of rejected rows by line number, so
     /// that they are displayed in order.
-    pub fn finish(&mut self) -> Result<(), Failure> {
+    pub fn finish(&mut self) -> Result<(), CommandError> {
         self.write();
         self.retained.sort_by_key(|row| row.line);
         if let Some(file) = &mut self.file
@@ -282,7 +285,7 @@ impl RowReport {
             self.write_error.get_or_insert(error.to_string());
         }
         match &self.write_error {
-            Some(error) => Err(Failure::other(format!("cannot write the report: {error}"))),
+            Some(error) => Err(CommandError::other(format!("cannot write the report: {error}"))),
             None => Ok(()),
         }
     }

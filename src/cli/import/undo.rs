@@ -36,7 +36,7 @@ impl UndoArgs {
             }
             let message = "undoing an import needs two principals, but the node has none";
             let steps = steps_without_principals(&self.import_id, session);
-            steps.into_iter().fold(failure.reworded(message), super::Failure::advise)
+            steps.into_iter().fold(failure.reworded(message), super::CommandError::advise)
         })
     }
 }

@@ -20,7 +20,7 @@ use super::{
     lookup::{Checked, Lookup},
 };
 use crate::cli::shared::{
-    CommandResult, Failure, Session, exit, pluralize, rfc3339, short_enum_name, time,
+    CommandError, CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time,
 };
 
 /// List every row of another system's export on which Refrain disagrees, with the reason
@@ -84,7 +84,7 @@ impl CompareArgs {
         findings.finish(summary, &outcomes, &session.output).await?;
         let differences = findings.count(Outcome::Allowed) + findings.count(Outcome::Denied);
         if differences == 0 && opt_outs.get() == 0 {
-            return Err(Failure::data("no row matches --opted-out-if; check its values"));
+            return Err(CommandError::data("no row matches --opted-out-if; check its values"));
         }
         Ok(match (differences, findings.count(Outcome::Rejected)) {
             (0, 0) => exit::OK,

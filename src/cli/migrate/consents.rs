@@ -24,7 +24,7 @@ use super::{
 use crate::cli::{
     import::mapping::date_order,
     preferences::change::JOINED_ACCOUNTS,
-    shared::{CommandResult, Failure, Session, exit},
+    shared::{CommandError, CommandResult, Session, exit},
 };
 
 /// Record the consents in a file as opt-ins, each with its original date and evidence
@@ -103,17 +103,17 @@ impl ConsentsArgs {
     }
 
     /// Requires the purpose's current name, under which the cluster lists existing consents.
-    async fn check_purpose(&self, session: &Session) -> Result<(), Failure> {
+    async fn check_purpose(&self, session: &Session) -> Result<(), CommandError> {
         let (name, all) = (&self.export.purpose, session.client.purposes().await?);
         let mut purposes = all.purposes.iter();
         let Some(purpose) = purposes.find(|one| one.name == *name && !one.essential) else {
             let message = format!("`{name}` is not the current name of a nonessential purpose");
-            return Err(Failure::data(message).advise("see `refrain purpose list`"));
+            return Err(CommandError::data(message).advise("see `refrain purpose list`"));
         };
         let version = &purpose.consent_text;
         if !version.is_empty() && *version != self.consent_text {
             let message = format!("`{name}` requires version {version} of the consent text");
-            return Err(Failure::data(message).advise(format!(
+            return Err(CommandError::data(message).advise(format!(
                 "select only the consents to that text, and pass --consent-text {version}"
             )));
         }

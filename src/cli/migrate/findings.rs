@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use super::ExportArgs;
-use crate::cli::shared::{Failure, Format, Output, group_digits, pluralize, print_stderr};
+use crate::cli::shared::{CommandError, Format, Output, group_digits, pluralize, print_stderr};
 
 const ADDED_COLUMNS: [&str; 4] =
     ["refrain_line", "refrain_result", "refrain_reason", "refrain_detail"];
@@ -89,11 +89,15 @@ pub struct Findings {
 }
 
 impl Findings {
-    pub fn create(args: &ExportArgs, header: &[String], format: Format) -> Result<Self, Failure> {
+    pub fn create(
+        args: &ExportArgs,
+        header: &[String],
+        format: Format,
+    ) -> Result<Self, CommandError> {
         let input = if is_pipe(&args.file) { Path::new("/dev/stdin") } else { &args.file };
         let report = args.report.as_deref();
         if report.is_some_and(|path| !is_pipe(path) && is_same_file(path, input)) {
-            return Err(Failure::usage("--report would overwrite the input"));
+            return Err(CommandError::usage("--report would overwrite the input"));
         }
         let report = report.map(|path| Target::create(path, true, 0o600));
         let is_copied = |name: &&str| !ADDED_COLUMNS.contains(name);
@@ -116,7 +120,7 @@ impl Findings {
         mut cells: Vec<String>,
         Finding(outcome, cause): &Finding,
         bar: &ProgressBar,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         self.rows += 1;
         *self.counts.entry(*outcome).or_default() += 1;
         if self.rows.is_multiple_of(100) {
@@ -152,14 +156,14 @@ impl Findings {
         Ok(())
     }
 
-    async fn flush(&mut self) -> Result<(), Failure> {
+    async fn flush(&mut self) -> Result<(), CommandError> {
         let Some(report) = &self.report else {
             return Ok(());
         };
         let (file, text) = (Arc::clone(&report.file), mem::take(&mut self.buffer));
         let written = spawn_blocking(move || (&*file).write_all(text.as_bytes())).await;
         let written = written.map_err(io::Error::from)?;
-        written.map_err(|error| Failure::other(format!("cannot write the report: {error}")))
+        written.map_err(|error| CommandError::other(format!("cannot write the report: {error}")))
     }
 
     pub fn count(&self, outcome: Outcome) -> u64 {
@@ -173,7 +177,7 @@ impl Findings {
         (title, mut json): (&str, Value),
         outcomes: &[Outcome],
         output: &Output,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         self.flush().await?;
         let is_stdout_used = self.report.as_ref().is_some_and(|report| report.is_pipe);
         finish(self.report.take().into_iter().collect())?;
@@ -208,7 +212,7 @@ impl Findings {
             output.line(text)?;
         }
         if self.rows == self.count(Outcome::Skipped) + self.count(Outcome::Unidentified) {
-            return Err(Failure::data("the input has no selected row with an identifier"));
+            return Err(CommandError::data("the input has no selected row with an identifier"));
         }
         Ok(())
     }

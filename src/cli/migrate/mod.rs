@@ -23,8 +23,8 @@ use self::{
     lookup::{Checked, Lookup},
 };
 use super::shared::{
-    CallerArgs, CommandResult, Failure, PhoneCountry, Session, TableArgs, list_failure, open_list,
-    pluralize, shutdown_signal,
+    CallerArgs, CommandError, CommandResult, PhoneCountry, Session, TableArgs, list_failure,
+    open_list, pluralize, shutdown_signal,
 };
 
 /// Maximum number of rows whose requests are in flight.
@@ -81,7 +81,7 @@ struct ExportArgs {
 }
 
 impl ExportArgs {
-    fn failure(&self, error: &TableError) -> Failure {
+    fn failure(&self, error: &TableError) -> CommandError {
         list_failure("migrate", &self.file, error)
     }
 
@@ -89,7 +89,7 @@ impl ExportArgs {
         &self,
         mapping: Mapping,
         session: &Session,
-    ) -> Result<(Export, ProgressBar), Failure> {
+    ) -> Result<(Export, ProgressBar), CommandError> {
         let mut mapping = self.table.apply(mapping);
         mapping.purposes = vec![self.purpose.clone()];
         mapping.json_path.clone_from(&self.json_path);
@@ -97,7 +97,7 @@ impl ExportArgs {
             mapping.only_if.entry(column).or_default().extend(values);
         }
         let opened = open_list(&self.file, "reading");
-        let (input, bar) = opened.map_err(Failure::file("read", &self.file))?;
+        let (input, bar) = opened.map_err(CommandError::file("read", &self.file))?;
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;
             mapping.region = country.require_response()?.announce(&session.output);
@@ -129,7 +129,7 @@ impl ExportArgs {
         lookup: &Lookup,
         session: &Session,
         handle: impl Fn(C::Statement, Vec<Checked>) -> F,
-    ) -> Result<Findings, Failure>
+    ) -> Result<Findings, CommandError>
     where
         F: Future<Output = Result<Finding, Error>> + Send + 'static,
     {
@@ -145,7 +145,7 @@ impl ExportArgs {
         let rows = stream::poll_fn(move |context| batches.poll_recv(context))
             .map(|rows| joined(lookup.clone().check(rows)))
             .buffered(2)
-            .map_ok(|rows| stream::iter(rows).map(Ok::<_, Failure>))
+            .map_ok(|rows| stream::iter(rows).map(Ok::<_, CommandError>))
             .try_flatten();
         let results = rows.map_ok(|(row, checked)| {
             let request = match (row.statement, checked) {
@@ -173,7 +173,7 @@ impl ExportArgs {
         };
         let result = tokio::select! {
             result = all => result,
-            () = stopped => Err(Failure::other("interrupted")),
+            () = stopped => Err(CommandError::other("interrupted")),
         };
         bar.finish_and_clear();
         match result {
@@ -189,7 +189,7 @@ impl ExportArgs {
 /// Starts a request in its own task.
 fn joined<T: Send + 'static>(
     request: impl Future<Output = Result<T, Error>> + Send + 'static,
-) -> impl Future<Output = Result<T, Failure>> {
+) -> impl Future<Output = Result<T, CommandError>> {
     let task = tokio::spawn(request);
     async { Ok(task.await.map_err(io::Error::from)??) }
 }

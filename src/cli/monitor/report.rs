@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::cli::shared::{
-    CallerArgs, CommandResult, Failure, Session, exit, pluralize, short_enum_name,
+    CallerArgs, CommandError, CommandResult, Session, exit, pluralize, short_enum_name,
 };
 
 const BATCH: usize = 500;
@@ -129,7 +129,7 @@ struct RejectedLine {
 impl ReportArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         if self.caller.service.is_empty() {
-            return Err(Failure::usage(
+            return Err(CommandError::usage(
                 "specify the service that processed the data with --service NAME",
             ));
         }
@@ -162,7 +162,7 @@ impl ReportArgs {
         batch: Vec<(u64, Processing)>,
         summary: &mut Summary,
         session: &Session,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         let (numbers, reports): (Vec<u64>, Vec<Processing>) = batch.into_iter().unzip();
         let request = ReportProcessingRequest {
             namespace: String::new(),
@@ -179,7 +179,7 @@ impl ReportArgs {
                     "; any resubmitted lines that were already evaluated will be counted twice"
                 }
             };
-            Failure::from(error).advise(format!(
+            CommandError::from(error).advise(format!(
                 "all lines before line {first} were evaluated; resubmit the file from that \
                  line{duplicate_warning}"
             ))
@@ -207,22 +207,22 @@ impl ReportArgs {
     }
 }
 
-fn open(path: &Path) -> Result<Box<dyn BufRead>, Failure> {
+fn open(path: &Path) -> Result<Box<dyn BufRead>, CommandError> {
     if path.as_os_str() == "-" {
         return Ok(Box::new(BufReader::new(io::stdin())));
     }
-    let file = File::open(path).map_err(Failure::file("read", path))?;
+    let file = File::open(path).map_err(CommandError::file("read", path))?;
     Ok(Box::new(BufReader::new(file)))
 }
 
-fn next(lines: &mut dyn BufRead, path: &Path) -> Result<Option<String>, Failure> {
+fn next(lines: &mut dyn BufRead, path: &Path) -> Result<Option<String>, CommandError> {
     let display_path = path.display();
     let mut text = String::new();
     let read = lines.take(LINE_BYTES_MAX).read_line(&mut text);
     let read =
-        read.map_err(|error| Failure::data(format!("cannot read {display_path}: {error}")))?;
+        read.map_err(|error| CommandError::data(format!("cannot read {display_path}: {error}")))?;
     if read as u64 == LINE_BYTES_MAX && !text.ends_with('\n') {
-        return Err(Failure::data(format!(
+        return Err(CommandError::data(format!(
             "{display_path} is not a valid report file: a line exceeds {} KiB",
             LINE_BYTES_MAX >> 10
         )));

@@ -11,7 +11,7 @@ use refrain::{
 use serde_json::{Value, json};
 
 use crate::cli::shared::{
-    Bold, CallerArgs, CommandResult, Dim, Failure, Format, Paint, Session, event, exit,
+    Bold, CallerArgs, CommandError, CommandResult, Dim, Format, Paint, Session, event, exit,
     group_digits, json, revision, rfc3339, short_enum_name, without,
 };
 
@@ -84,7 +84,7 @@ impl WatchArgs {
                     continue;
                 }
                 Seen::Standing(row) if self.no_follow && row.received_at.is_none() => {
-                    return Err(Failure::rejected(
+                    return Err(CommandError::rejected(
                         "the node does not report ended consents; upgrade it before you export",
                     ));
                 }
@@ -116,8 +116,8 @@ impl WatchArgs {
     }
 }
 
-fn incomplete(why: &str) -> Failure {
-    Failure::other(format!("the snapshot is incomplete: {why}"))
+fn incomplete(why: &str) -> CommandError {
+    CommandError::other(format!("the snapshot is incomplete: {why}"))
         .advise("discard the output and run the command again")
 }
 

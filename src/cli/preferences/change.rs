@@ -11,7 +11,7 @@ use refrain::proto::v1::{
 use crate::cli::{
     proof::journal,
     shared::{
-        CallerArgs, CommandResult, Failure, Good, RequestArgs, Session, SubjectArgs, exit,
+        CallerArgs, CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, exit,
         group_digits, json, one_of, revision, rfc3339, time, without,
     },
 };
@@ -180,12 +180,12 @@ impl OptOutArgs {
 }
 
 impl ChangeArgs {
-    fn request(self, session: &Session) -> Result<SetOptOutRequest, Failure> {
+    fn request(self, session: &Session) -> Result<SetOptOutRequest, CommandError> {
         let mut purposes = self.purpose;
         purposes.extend(self.all.then(|| "*".to_owned()));
         if purposes.is_empty() {
             let message = "no purpose specified; use --purpose PURPOSE or --all";
-            return Err(Failure::usage(message));
+            return Err(CommandError::usage(message));
         }
         let request_id = self.request.id(session);
         if let Some(at) = self.said_at {
@@ -285,27 +285,29 @@ impl OptInArgs {
         finish(response, &action, &purposes, receipt, session)
     }
 
-    fn statement(&self) -> Result<String, Failure> {
+    fn statement(&self) -> Result<String, CommandError> {
         let Some(path) = &self.evidence_file else {
             return self.evidence.clone().ok_or_else(|| {
-                Failure::usage(
+                CommandError::usage(
                     "an opt-in requires evidence of consent; use --evidence TEXT or \
                      --evidence-file FILE",
                 )
             });
         };
         let display_path = path.display();
-        let unreadable = |error| Failure::data(format!("cannot read {display_path}: {error}"));
+        let unreadable = |error| CommandError::data(format!("cannot read {display_path}: {error}"));
         let size = std::fs::metadata(path).map_err(unreadable)?.len();
         if size > STATEMENT_BYTES_MAX {
-            return Err(Failure::data(format!(
+            return Err(CommandError::data(format!(
                 "{display_path} is {size} bytes, but evidence is limited to {STATEMENT_BYTES_MAX} \
                  bytes"
             )));
         }
         let bytes = std::fs::read(path).map_err(unreadable)?;
         let text = String::from_utf8(bytes).map_err(|_| {
-            Failure::data(format!("{display_path} is not valid UTF-8; evidence must be plain text"))
+            CommandError::data(format!(
+                "{display_path} is not valid UTF-8; evidence must be plain text"
+            ))
         })?;
         Ok(text.trim_end().to_owned())
     }
@@ -357,7 +359,7 @@ fn write_receipt(
     let receipt = receipt.map_err(|reason| {
         let reason =
             format!("the change was applied, but its receipt is not available yet ({reason})");
-        Failure::other(reason).advise(&hint)
+        CommandError::other(reason).advise(&hint)
     })?;
     journal::write(&receipt, &path, &session.output)
         .map_err(|failure| failure.advise(format!("the change was applied; {hint}")))?;

@@ -8,7 +8,7 @@ use refrain_cli_support::target::{self, Target};
 use refrain_formats::labels;
 
 use crate::cli::shared::{
-    CommandResult, Failure, Good, RequestArgs, Session, SubjectArgs, group_digits, json,
+    CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json,
 };
 
 /// Permanently erase a person, and keep only an opt-out of all purposes
@@ -110,7 +110,7 @@ impl EraseArgs {
         };
         let (path, named) = (self.confirmation.as_deref(), request.identifiers.len());
         if path.is_some_and(std::path::Path::is_file) {
-            return Err(Failure::usage("the --confirmation file already exists")
+            return Err(CommandError::usage("the --confirmation file already exists")
                 .advise("choose another path"));
         }
         let file = path.map(|path| Target::create(path, false, 0o600)).transpose()?;
@@ -123,16 +123,16 @@ impl EraseArgs {
                 return output.show(text, json(&preview));
             }
             if preview.needs_several_accounts {
-                return Err(Failure::rejected(format!("nothing was erased; {text}")));
+                return Err(CommandError::rejected(format!("nothing was erased; {text}")));
             }
             if !output.is_interactive() {
-                return Err(Failure::usage(
+                return Err(CommandError::usage(
                     "nothing was erased: an erasure cannot be undone, and needs confirmation",
                 )
                 .advise("preview it with --dry-run, and then pass --yes"));
             }
             if !output.confirm(&format!("{text}\nErase this person? This cannot be undone.")) {
-                return Err(Failure::other("nothing was erased"));
+                return Err(CommandError::other("nothing was erased"));
             }
             request.scope = preview.scope;
         }
@@ -148,13 +148,14 @@ impl EraseArgs {
         match file.zip(path) {
             Some((file, path)) => {
                 let written = (&*file.file).write_all(erased.confirmation.as_bytes());
-                written.map_err(Failure::from).and_then(|()| target::finish(vec![file])).map_err(
-                    |failure| {
+                written
+                    .map_err(CommandError::from)
+                    .and_then(|()| target::finish(vec![file]))
+                    .map_err(|failure| {
                         failure.advise(format!(
                             "the person was erased; repeat the command with {again}"
                         ))
-                    },
-                )?;
+                    })?;
                 if !target::is_pipe(path) {
                     text = format!("{text}\nwrote the confirmation to {}", path.display());
                 }

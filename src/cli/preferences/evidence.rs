@@ -4,7 +4,7 @@ use clap::Subcommand;
 use refrain::proto::v1::{EraseEvidenceRequest, ReadEvidenceRequest};
 
 use crate::cli::shared::{
-    CommandResult, Failure, Session, SubjectArgs, group_digits, json, non_empty_or, pluralize,
+    CommandError, CommandResult, Session, SubjectArgs, group_digits, json, non_empty_or, pluralize,
     revision, sanitize_line,
 };
 
@@ -82,7 +82,7 @@ impl EvidenceCommand {
                 EraseEvidenceRequest { identifiers: identifiers.clone(), ..Default::default() };
             let response = session.client.erase_evidence(request).await;
             let response = response.map_err(|error| {
-                Failure::from(error).advise(format!(
+                CommandError::from(error).advise(format!(
                     "consent evidence for {} was erased before the error occurred; run the command \
                      again to erase the rest",
                     pluralize(erased, "event")

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::check::{as_json, as_text, split_decision, status};
 use crate::cli::shared::{
-    Bad, CallerArgs, CommandResult, Failure, Session, SubjectArgs, exit, group_digits,
+    Bad, CallerArgs, CommandError, CommandResult, Session, SubjectArgs, exit, group_digits,
     non_empty_or, rfc3339,
 };
 
@@ -96,14 +96,14 @@ impl StampCommand {
     }
 }
 
-fn read_stdin() -> Result<String, Failure> {
+fn read_stdin() -> Result<String, CommandError> {
     let mut bytes = Vec::new();
     let input = std::io::stdin().lock();
     input.take(INPUT_BYTES + 1).read_to_end(&mut bytes)?;
     let text = String::from_utf8(bytes).unwrap_or_default();
     let stamp = text.trim();
     if stamp.is_empty() || text.len() as u64 > INPUT_BYTES {
-        return Err(Failure::data("standard input must contain exactly one stamp"));
+        return Err(CommandError::data("standard input must contain exactly one stamp"));
     }
     Ok(stamp.to_owned())
 }
@@ -116,7 +116,8 @@ fn show(
     purpose: &str,
     session: &Session,
 ) -> CommandResult {
-    let claims = Claims::unverified(stamp).map_err(|error| Failure::other(error.to_string()))?;
+    let claims =
+        Claims::unverified(stamp).map_err(|error| CommandError::other(error.to_string()))?;
     let paint = session.output.paint;
     let revision = group_digits(claims.revision);
     let summary = format!("{} as of revision {revision}", decision_label(&claims));

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use self::{metrics::ProbeMetrics, results::PassResult};
-use super::shared::{CommandResult, Failure, Session, exit, serve_metrics, time};
+use super::shared::{CommandError, CommandResult, Session, exit, serve_metrics, time};
 
 /// Test the cluster's guarantees end to end on every node
 ///
@@ -61,7 +61,7 @@ impl ProbeArgs {
                 let listed = node.client.namespaces().await;
                 if listed.is_ok_and(|response| !response.namespaces.contains(&name)) {
                     let advice = "run `refrain probe --prepare` once to create the namespace";
-                    let missing = Failure::data(format!("namespace `{name}` does not exist"));
+                    let missing = CommandError::data(format!("namespace `{name}` does not exist"));
                     return Err(missing.advise(advice));
                 }
             }
@@ -80,7 +80,7 @@ impl ProbeArgs {
         // never overlap.
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let signal_failure = |error: std::io::Error| {
-            Failure::other(format!("cannot install signal handlers: {error}"))
+            CommandError::other(format!("cannot install signal handlers: {error}"))
         };
         let mut interrupted = signal(SignalKind::interrupt()).map_err(signal_failure)?;
         let mut terminated = signal(SignalKind::terminate()).map_err(signal_failure)?;

@@ -13,7 +13,7 @@ use refrain_domain::Namespace;
 use zeroize::Zeroizing;
 
 use super::results::StepResult;
-use crate::cli::shared::{ClientArgs, Failure, Session};
+use crate::cli::shared::{ClientArgs, CommandError, Session};
 
 #[derive(Clone)]
 pub struct ProbeNode {
@@ -43,7 +43,7 @@ pub fn check_request(purpose: &str) -> CheckRequest {
 
 /// Returns the nodes to probe. With several `--endpoint` values, returns exactly those nodes. With
 /// a single endpoint, queries that node and returns all cluster members.
-pub async fn discover(session: &Session) -> Result<Vec<ProbeNode>, Failure> {
+pub async fn discover(session: &Session) -> Result<Vec<ProbeNode>, CommandError> {
     let args = &session.flags;
     let mut addresses = args.endpoint.clone();
     if let [endpoint] = &addresses[..] {

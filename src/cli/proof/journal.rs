@@ -9,7 +9,7 @@ use refrain_base::atomic_file;
 use refrain_formats::receipt;
 use serde_json::{Value, json};
 
-use crate::cli::shared::{CommandResult, Failure, Output, Session, exit, json, revision};
+use crate::cli::shared::{CommandError, CommandResult, Output, Session, exit, json, revision};
 
 #[derive(Debug, Args)]
 pub struct ReceiptArgs {
@@ -60,16 +60,18 @@ impl ReceiptArgs {
     }
 }
 
-fn document(receipt: &Receipt) -> Result<Value, Failure> {
-    receipt::to_json(receipt)
-        .map_err(|error| Failure::other(format!("cannot convert the receipt to JSON: {error}")))
+fn document(receipt: &Receipt) -> Result<Value, CommandError> {
+    receipt::to_json(receipt).map_err(|error| {
+        CommandError::other(format!("cannot convert the receipt to JSON: {error}"))
+    })
 }
 
 /// Writes a receipt to `path` as JSON and prints a confirmation.
-pub fn write(receipt: &Receipt, path: &Path, output: &Output) -> Result<(), Failure> {
+pub fn write(receipt: &Receipt, path: &Path, output: &Output) -> Result<(), CommandError> {
     let text = format!("{:#}\n", document(receipt)?);
-    atomic_file::overwrite(path, text)
-        .map_err(|error| Failure::other(format!("cannot write {}: {error}", path.display())))?;
+    atomic_file::overwrite(path, text).map_err(|error| {
+        CommandError::other(format!("cannot write {}: {error}", path.display()))
+    })?;
     output.note(format_args!("wrote {}", path.display()));
     Ok(())
 }
@@ -86,7 +88,7 @@ impl JournalCommand {
                 let listed = client.journal_keys().await?;
                 if listed.keys.is_empty() {
                     let message = "no node has registered a signing key yet";
-                    return Err(Failure::other(message).advise("retry in a few seconds"));
+                    return Err(CommandError::other(message).advise("retry in a few seconds"));
                 }
                 let lines = listed.keys.iter().map(|key| {
                     let (node, added) = (&key.node_id, key.added_at);

@@ -9,7 +9,8 @@ use refrain_formats::labels::{self, describe_identifier};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{
-    Bold, CommandResult, Failure, Plain, RequestArgs, Session, group_digits, json, rfc3339, with,
+    Bold, CommandError, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339,
+    with,
 };
 
 #[derive(Debug, Subcommand)]
@@ -59,7 +60,7 @@ impl ProposeArgs {
         };
         let response = match session.client.propose_change(request).await {
             Err(error) if error.reason() == "CHANGE_REQUIRED" => {
-                return Err(Failure::rejected("the node does not support this change")
+                return Err(CommandError::rejected("the node does not support this change")
                     .advise("upgrade the cluster and try again"));
             }
             response => response?,

@@ -10,7 +10,8 @@ use refrain_formats::labels;
 
 use super::{changes::ProposeArgs, identifier_types};
 use crate::cli::shared::{
-    Bold, CommandResult, Failure, Plain, RequestArgs, Session, group_digits, json, non_empty_or,
+    Bold, CommandError, CommandResult, Plain, RequestArgs, Session, group_digits, json,
+    non_empty_or,
 };
 
 #[derive(Debug, Subcommand)]
@@ -213,7 +214,7 @@ impl ConfigureArgs {
             let message = "nothing to change; specify --gpc-purpose, --linked-types, \
                  --identifier-types, --type-aliases, --ask-again-after, --parent or \
                  --phone-country";
-            return Err(Failure::usage(message));
+            return Err(CommandError::usage(message));
         }
         if let Some(text) = identifier_types::omitted(&session.client, &namespace, &settings).await
         {
@@ -255,7 +256,9 @@ impl ConfigureArgs {
             {
                 let message = "the node ignored --identifier-types and --type-aliases, and applied \
                      only the other settings";
-                return Err(Failure::rejected(message).advise("upgrade the cluster and try again"));
+                return Err(
+                    CommandError::rejected(message).advise("upgrade the cluster and try again")
+                );
             }
         }
         if sets_aliases && response.changed {

@@ -9,7 +9,8 @@ use refrain_formats::labels::{describe_default, purpose_annotations};
 
 use super::changes::ProposeArgs;
 use crate::cli::shared::{
-    Bad, Bold, CommandResult, Dim, Failure, Paint, Plain, RequestArgs, Session, group_digits, json,
+    Bad, Bold, CommandError, CommandResult, Dim, Paint, Plain, RequestArgs, Session, group_digits,
+    json,
 };
 
 #[derive(Debug, Subcommand)]
@@ -174,7 +175,7 @@ impl PutArgs {
             && !existing.also_denied_by.is_empty()
             && !self.change.propose
         {
-            return Err(Failure::usage(
+            return Err(CommandError::usage(
                 "this change would allow processing that is currently denied, so it requires \
                  two-person approval; use --propose to submit the change for approval",
             ));
@@ -259,7 +260,7 @@ async fn confirm_sibling_opt_outs(
     purpose: &Purpose,
     yes: bool,
     session: &Session,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let request =
         PutPurposeRequest { purpose: Some(purpose.clone()), dry_run: true, ..Default::default() };
     let mut siblings = session.client.put_purpose(request).await?.siblings;
@@ -293,6 +294,6 @@ async fn confirm_sibling_opt_outs(
     if yes || session.output.confirm(&format!("Add {name} anyway?")) {
         Ok(())
     } else {
-        Err(Failure::other("nothing was changed"))
+        Err(CommandError::other("nothing was changed"))
     }
 }

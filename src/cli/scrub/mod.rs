@@ -26,8 +26,8 @@ use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
 use super::{
     import::report::RowReport,
     shared::{
-        CallerArgs, CommandResult, Failure, Format, Output, PhoneCountry, Session, TableArgs, exit,
-        group_digits, list_failure, open_list, pluralize, shutdown_signal,
+        CallerArgs, CommandError, CommandResult, Format, Output, PhoneCountry, Session, TableArgs,
+        exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
     },
 };
 
@@ -108,7 +108,7 @@ pub struct ScrubArgs {
 impl ScrubArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         let output = &session.output;
-        let read_failure = Failure::file("read", &self.file);
+        let read_failure = CommandError::file("read", &self.file);
         let (input, bar) = open_list(&self.file, "scrubbing").map_err(&read_failure)?;
         // Output files are created only next to a regular file.
         let metadata = bar.length().map(|_| self.file.metadata()).transpose();
@@ -147,7 +147,7 @@ impl ScrubArgs {
             sorted = self.scrub_rows(
                 session, reader, &targets, &mut report, &mut counts, &bar
             ) => sorted,
-            () = stopped => Err(Failure::other("interrupted")),
+            () = stopped => Err(CommandError::other("interrupted")),
         };
         bar.finish_and_clear();
         let status = if counts.rejected == 0 { exit::OK } else { exit::DATA };
@@ -156,7 +156,7 @@ impl ScrubArgs {
             Ok(None) if !targets.has_file() => return Ok(status),
             Ok(None) => {
                 let message = "standard output was closed before all rows were written";
-                return Err(targets.explain_incomplete(Failure::other(message)));
+                return Err(targets.explain_incomplete(CommandError::other(message)));
             }
             Err(failure) => return Err(targets.explain_incomplete(failure)),
         };
@@ -172,17 +172,20 @@ impl ScrubArgs {
         &self,
         mapping: &Mapping,
         session: &Session,
-    ) -> Result<Option<SuppressionList>, Failure> {
+    ) -> Result<Option<SuppressionList>, CommandError> {
         let mut list = None;
         for path in &self.suppress {
             if is_pipe(path) && is_pipe(&self.file) {
-                return Err(Failure::usage("only one list can be read from standard input"));
+                return Err(CommandError::usage("only one list can be read from standard input"));
             }
-            let (input, _) = open_list(path, "reading").map_err(Failure::file("read", path))?;
+            let (input, _) =
+                open_list(path, "reading").map_err(CommandError::file("read", path))?;
             let list: &mut SuppressionList = list.get_or_insert_default();
             let entries = list.read(input, mapping.region).map_err(|error| match error {
-                TableError::Ambiguous(_) => Failure::data(format!("{}: {error}", path.display()))
-                    .advise("save each list as a file of its own"),
+                TableError::Ambiguous(_) => {
+                    CommandError::data(format!("{}: {error}", path.display()))
+                        .advise("save each list as a file of its own")
+                }
                 error => list_failure("scrub", path, &error),
             })?;
             let (lines, path) = (pluralize(entries, "line"), path.display());
@@ -209,7 +212,7 @@ impl ScrubArgs {
         report: &mut RowReport,
         counts: &mut Counts,
         bar: &ProgressBar,
-    ) -> Result<Option<Vec<UncheckedColumn>>, Failure> {
+    ) -> Result<Option<Vec<UncheckedColumn>>, CommandError> {
         let template = CheckRequest {
             purpose: self.purpose.clone(),
             service: self.caller.service.clone(),
@@ -251,8 +254,9 @@ impl ScrubArgs {
             }
             match targets.write(next).await {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(None),
-                written => written
-                    .map_err(|error| Failure::other(format!("cannot write the rows: {error}")))?,
+                written => written.map_err(|error| {
+                    CommandError::other(format!("cannot write the rows: {error}"))
+                })?,
             }
             bar.set_message(format!("{} rows", group_digits(counts.rows())));
             let Some(batch) = sorted.next().await else {
@@ -264,15 +268,15 @@ impl ScrubArgs {
         self.check_type(counts.address_column())?;
         let read_result = reader.await.map_err(io::Error::from)?;
         read_result.map(Some).map_err(|error| {
-            Failure::data(format!("cannot read the rest of {}: {error}", self.input_name()))
+            CommandError::data(format!("cannot read the rest of {}: {error}", self.input_name()))
         })
     }
 
-    fn check_type(&self, mistake: Option<WrongType>) -> Result<(), Failure> {
+    fn check_type(&self, mistake: Option<WrongType>) -> Result<(), CommandError> {
         let Some(mistake) = mistake else {
             return Ok(());
         };
-        Err(Failure::data(format!("{}: {mistake}", self.input_name()))
+        Err(CommandError::data(format!("{}: {mistake}", self.input_name()))
             .advise(
                 "if the type is correct, declare it with `refrain namespace configure \
                  --identifier-types`, along with every other type in use",

@@ -13,7 +13,7 @@ use refrain_lists::partition::PartitionedRows;
 use tokio::task::spawn_blocking;
 
 use super::ScrubArgs;
-use crate::cli::shared::Failure;
+use crate::cli::shared::CommandError;
 
 pub struct ScrubOutputs {
     pub allowed: Target,
@@ -28,7 +28,7 @@ impl ScrubArgs {
         &self,
         extension: Option<&str>,
         mode: Option<u32>,
-    ) -> Result<ScrubOutputs, Failure> {
+    ) -> Result<ScrubOutputs, CommandError> {
         let from_pipe = mode.is_none();
         let sibling_path = |suffix| sibling_path(&self.file, suffix, extension);
         let allowed = self.allowed.clone().unwrap_or_else(|| {
@@ -44,12 +44,12 @@ impl ScrubArgs {
             let resolved = if is_pipe(path) {
                 PathBuf::from("standard output")
             } else {
-                canonical_path(path).map_err(Failure::file("write", path))?
+                canonical_path(path).map_err(CommandError::file("write", path))?
             };
             let is_input = !is_pipe(path) && inputs.iter().any(|input| is_same_file(path, input));
             if is_input || (used_paths.contains(&resolved) && !resolved.starts_with("/dev")) {
                 let message = format!("{} is used more than once", resolved.display());
-                return Err(Failure::usage(message)
+                return Err(CommandError::usage(message)
                     .advise("use a different path for the input and for each output"));
             }
             used_paths.push(resolved);
@@ -115,13 +115,13 @@ impl ScrubOutputs {
 
     /// Moves all output files into place. The file of allowed rows is moved last, so it appears
     /// only once the run is complete.
-    pub fn finish(self) -> Result<(), Failure> {
+    pub fn finish(self) -> Result<(), CommandError> {
         let others = [self.denied, self.report].into_iter().flatten();
         finish(others.chain([self.allowed]).collect())
     }
 
     /// Adds a note to `failure` that describes the state of the outputs after an incomplete run.
-    pub fn explain_incomplete(&self, failure: Failure) -> Failure {
+    pub fn explain_incomplete(&self, failure: CommandError) -> CommandError {
         let failure = match self.all().find_map(Target::destination) {
             Some(path) if path.exists() => failure.advise(format!(
                 "{} was not written; the existing file is from an earlier run",

@@ -13,7 +13,7 @@ use refrain::{
 use zeroize::Zeroizing;
 
 use super::{
-    Failure,
+    CommandError,
     context_store::{self, Context},
     output::{Format, print_warning, warn},
     time, token,
@@ -128,9 +128,9 @@ impl ClientArgs {
     /// comes from the current context (a saved connection profile), or from the defaults if the
     /// context has no value. The `on_command_line` callback returns whether a given flag was passed
     /// explicitly.
-    pub fn resolve(&mut self, on_command_line: impl Fn(&str) -> bool) -> Result<(), Failure> {
+    pub fn resolve(&mut self, on_command_line: impl Fn(&str) -> bool) -> Result<(), CommandError> {
         if on_command_line("endpoint") && on_command_line("context") {
-            return Err(Failure::usage("--endpoint and --context cannot be used together"));
+            return Err(CommandError::usage("--endpoint and --context cannot be used together"));
         }
         // Treat an empty environment variable as unset.
         let empty = |name| std::env::var_os(name).is_some_and(|value| value.is_empty());
@@ -227,16 +227,16 @@ impl ClientArgs {
 
     /// Loads the access token from `--token-file`, the context or the environment, in that order of
     /// precedence.
-    pub fn token(&self) -> Result<Option<Zeroizing<String>>, Failure> {
+    pub fn token(&self) -> Result<Option<Zeroizing<String>>, CommandError> {
         let file = self.token_file.as_deref();
         token::find(file.or(self.context_token.as_deref()))
     }
 
     /// Loads the trusted CA certificates and the client certificate for TLS connections.
-    pub fn trust(&self) -> Result<Trust, Failure> {
+    pub fn trust(&self) -> Result<Trust, CommandError> {
         let non_empty =
             |file: &Option<PathBuf>| file.clone().filter(|path| !path.as_os_str().is_empty());
-        let read = |file: &PathBuf| fs::read(file).map_err(Failure::file("read", file));
+        let read = |file: &PathBuf| fs::read(file).map_err(CommandError::file("read", file));
         let identity = non_empty(&self.cert_file).as_ref().map(read).transpose()?;
         Ok(Trust {
             authorities: non_empty(&self.ca_file).as_ref().map_or(Ok(Vec::new()), read)?,
@@ -247,7 +247,7 @@ impl ClientArgs {
 
     /// Like [`Self::builder`], but rereads the token file. Long-running commands need this because
     /// Kubernetes rotates tokens by replacing the file.
-    pub fn long_lived_builder(&self) -> Result<ClientBuilder, Failure> {
+    pub fn long_lived_builder(&self) -> Result<ClientBuilder, CommandError> {
         let builder = self.builder()?;
         Ok(
             match self
@@ -263,7 +263,7 @@ impl ClientArgs {
     }
 
     /// Returns a client builder configured from these flags.
-    pub fn builder(&self) -> Result<ClientBuilder, Failure> {
+    pub fn builder(&self) -> Result<ClientBuilder, CommandError> {
         let builder = self.builder_without_token()?;
         Ok(match self.token()? {
             Some(token) => builder.bearer(token),
@@ -271,7 +271,7 @@ impl ClientArgs {
         })
     }
 
-    pub fn builder_without_token(&self) -> Result<ClientBuilder, Failure> {
+    pub fn builder_without_token(&self) -> Result<ClientBuilder, CommandError> {
         let Trust { authorities, identity } = self.trust()?;
         let format = self.output;
         let mut builder = Client::builder()

@@ -7,7 +7,7 @@ use refrain_domain::Namespace;
 use serde_json::json;
 
 use super::{
-    CommandResult, Failure,
+    CommandError, CommandResult,
     client::ClientArgs,
     context_store::{Context, SavedContexts, path, unknown},
     output::{Output, warn},
@@ -48,7 +48,9 @@ impl ContextCommand {
         on_command_line: impl Fn(&str) -> bool,
     ) -> CommandResult {
         let path = path().ok_or_else(|| {
-            Failure::other("cannot locate the configuration directory; set HOME or XDG_CONFIG_HOME")
+            CommandError::other(
+                "cannot locate the configuration directory; set HOME or XDG_CONFIG_HOME",
+            )
         })?;
         let saved = match self {
             Self::List => SavedContexts::read(&path)?,
@@ -152,9 +154,9 @@ impl Context {
     }
 
     /// Builds a context from the command's flags.
-    fn from_args(client: &ClientArgs) -> Result<Self, Failure> {
+    fn from_args(client: &ClientArgs) -> Result<Self, CommandError> {
         if client.endpoints().is_empty() {
-            return Err(Failure::usage(
+            return Err(CommandError::usage(
                 "a new context requires a node address; specify one with --endpoint HOST:PORT",
             ));
         }
@@ -167,7 +169,7 @@ impl Context {
             token::find(Some(file))?;
         }
         if let Some(name) = client.namespace.as_deref().filter(|name| !name.is_empty()) {
-            Namespace::parse(name).map_err(|error| Failure::usage(error.to_string()))?;
+            Namespace::parse(name).map_err(|error| CommandError::usage(error.to_string()))?;
         }
         Ok(Self {
             endpoints: client.endpoints().into_iter().map(str::to_owned).collect(),
@@ -181,12 +183,12 @@ impl Context {
 
 /// Makes the path absolute, so that the context works from any directory. Fails if the file does
 /// not exist.
-fn absolute_existing(kind: &str, file: Option<&Path>) -> Result<Option<PathBuf>, Failure> {
+fn absolute_existing(kind: &str, file: Option<&Path>) -> Result<Option<PathBuf>, CommandError> {
     let file = file.filter(|file| !file.as_os_str().is_empty());
     let file = file.map(std::path::absolute).transpose()?;
     match file.as_ref().filter(|file| !file.exists()) {
         Some(missing) => {
-            Err(Failure::usage(format!("{kind} file {} does not exist", missing.display())))
+            Err(CommandError::usage(format!("{kind} file {} does not exist", missing.display())))
         }
         None => Ok(file),
     }

@@ -10,7 +10,7 @@ use std::{
 use refrain_base::atomic_file;
 use serde::{Deserialize, Serialize};
 
-use super::Failure;
+use super::CommandError;
 
 /// Connection settings for a cluster. Only the path of the token file is saved, never the token.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub struct SavedContexts {
 }
 
 /// Returns a context and its name. Without `name`, returns the current context, if there is one.
-pub fn find(name: Option<&str>) -> Result<Option<(String, Context)>, Failure> {
+pub fn find(name: Option<&str>) -> Result<Option<(String, Context)>, CommandError> {
     let Some(path) = path() else {
         return name.map_or(Ok(None), |name| Err(unknown(name)));
     };
@@ -59,8 +59,8 @@ pub fn find(name: Option<&str>) -> Result<Option<(String, Context)>, Failure> {
     context.map(Some).ok_or_else(|| unknown(&name))
 }
 
-pub fn unknown(name: &str) -> Failure {
-    Failure::usage(format!("context `{name}` does not exist"))
+pub fn unknown(name: &str) -> CommandError {
+    CommandError::usage(format!("context `{name}` does not exist"))
         .advise("run `refrain context list` to see the saved contexts")
 }
 
@@ -74,19 +74,19 @@ pub fn path() -> Option<PathBuf> {
 }
 
 impl SavedContexts {
-    pub fn read(path: &Path) -> Result<Self, Failure> {
+    pub fn read(path: &Path) -> Result<Self, CommandError> {
         let text = match fs::read(path) {
             Ok(text) => text,
             // `exists` also returns false if the home directory is inaccessible. Treat that case
             // like a missing file.
             Err(_) if !path.exists() => return Ok(Self::default()),
             Err(error) => {
-                return Err(Failure::file("read", path)(error)
+                return Err(CommandError::file("read", path)(error)
                     .advise("make the file readable or remove it"));
             }
         };
         serde_json::from_slice(&text).map_err(|error| {
-            Failure::usage(format!("{}: {error}", path.display()))
+            CommandError::usage(format!("{}: {error}", path.display()))
                 .advise("fix the file or remove it")
         })
     }
@@ -94,10 +94,11 @@ impl SavedContexts {
     /// Applies `change` to the file. Concurrent updates run one after another.
     pub fn update(
         path: &Path,
-        change: impl FnOnce(&mut Self) -> Result<(), Failure>,
-    ) -> Result<Self, Failure> {
-        let failed =
-            |error: io::Error| Failure::other(format!("cannot write {}: {error}", path.display()));
+        change: impl FnOnce(&mut Self) -> Result<(), CommandError>,
+    ) -> Result<Self, CommandError> {
+        let failed = |error: io::Error| {
+            CommandError::other(format!("cannot write {}: {error}", path.display()))
+        };
         let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         let lock = fs::create_dir_all(atomic_file::parent_dir(path))
             .and_then(|()| File::create(target.with_extension("lock")));

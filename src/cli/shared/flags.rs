@@ -8,7 +8,7 @@ use hex::FromHex as _;
 use prost_types::Timestamp;
 use refrain::{client::identifier, proto::v1::Identifier};
 
-use super::{Failure, session::Session, time};
+use super::{CommandError, session::Session, time};
 
 /// Parses a revision, with or without thousands separators (`8,011` or `8011`).
 pub fn revision(text: &str) -> Result<u64, String> {
@@ -44,10 +44,10 @@ pub struct SubjectArgs {
 }
 
 impl SubjectArgs {
-    pub fn identifiers(&self) -> Result<Vec<Identifier>, Failure> {
+    pub fn identifiers(&self) -> Result<Vec<Identifier>, CommandError> {
         let all = self.optional_identifiers()?;
         if all.is_empty() {
-            return Err(Failure::usage(
+            return Err(CommandError::usage(
                 "no person specified; use at least one of --email, --phone, --id, --sha256 or \
                  --token",
             ));
@@ -55,16 +55,16 @@ impl SubjectArgs {
         Ok(all)
     }
 
-    pub fn at_most_one(&self) -> Result<Option<Identifier>, Failure> {
+    pub fn at_most_one(&self) -> Result<Option<Identifier>, CommandError> {
         let mut all = self.optional_identifiers()?;
         if all.len() > 1 {
-            return Err(Failure::usage("specify at most one identifier"));
+            return Err(CommandError::usage("specify at most one identifier"));
         }
         Ok(all.pop())
     }
 
     /// Parses the identifier flags. The result may be empty.
-    pub fn optional_identifiers(&self) -> Result<Vec<Identifier>, Failure> {
+    pub fn optional_identifiers(&self) -> Result<Vec<Identifier>, CommandError> {
         let mut all: Vec<Identifier> = Vec::new();
         all.extend(self.email.iter().map(identifier::email));
         all.extend(self.phone.iter().map(identifier::phone));
@@ -76,7 +76,7 @@ impl SubjectArgs {
             let expected = "TYPE:HEX, where HEX is 64 hex digits (for example, email:9f86d0...)";
             let (kind, digits) = split("--sha256", expected, text)?;
             let hash = <[u8; 32]>::from_hex(digits.trim())
-                .map_err(|_| Failure::usage(format!("--sha256 must be {expected}")))?;
+                .map_err(|_| CommandError::usage(format!("--sha256 must be {expected}")))?;
             all.push(identifier::sha256(kind, hash));
         }
         for text in &self.token {
@@ -88,11 +88,15 @@ impl SubjectArgs {
     }
 }
 
-fn split<'a>(flag: &str, expected: &str, text: &'a str) -> Result<(&'a str, &'a str), Failure> {
+fn split<'a>(
+    flag: &str,
+    expected: &str,
+    text: &'a str,
+) -> Result<(&'a str, &'a str), CommandError> {
     match text.split_once(':') {
         Some((kind, value)) if !kind.is_empty() && !value.is_empty() => Ok((kind, value)),
         // Do not echo the input, which may be a personal identifier.
-        _ => Err(Failure::usage(format!("{flag} must be {expected}"))),
+        _ => Err(CommandError::usage(format!("{flag} must be {expected}"))),
     }
 }
 

@@ -8,7 +8,7 @@ use refrain_cli_support::target::is_pipe;
 use refrain_domain::Region;
 use refrain_lists::{Input, Mapping, Question, TableError};
 
-use super::{Failure, progress};
+use super::{CommandError, progress};
 
 /// Flags that locate the identifiers in a list.
 #[derive(Debug, Args)]
@@ -93,24 +93,25 @@ pub fn open_list(path: &Path, label: &str) -> io::Result<(Input, ProgressBar)> {
 }
 
 /// Converts an error from reading the list at `path` for the subcommand `command`.
-pub fn list_failure(command: &str, path: &Path, error: &TableError) -> Failure {
+pub fn list_failure(command: &str, path: &Path, error: &TableError) -> CommandError {
     let name = if is_pipe(path) { "standard input".to_owned() } else { path.display().to_string() };
     match error {
         TableError::Ambiguous(questions) if questions.len() == 1 => {
             let flags = questions.iter().flat_map(Question::flags);
-            flags.fold(Failure::data(format!("{name}: {error}")), Failure::advise)
+            flags.fold(CommandError::data(format!("{name}: {error}")), CommandError::advise)
         }
         TableError::Ambiguous(questions) => {
-            let failure = Failure::data(format!("{name} raises {} questions", questions.len()));
+            let failure =
+                CommandError::data(format!("{name} raises {} questions", questions.len()));
             let describe = |(number, question): (u32, &Question)| {
                 let flags = question.flags().join("\n  ");
                 format!("{number}. {question}\n  {flags}").replace('\n', "\n   ")
             };
             let described = (1..).zip(questions).map(describe);
-            described.fold(failure, Failure::advise)
+            described.fold(failure, CommandError::advise)
         }
-        TableError::Invalid(_) => Failure::data(format!("{name}: {error}"))
+        TableError::Invalid(_) => CommandError::data(format!("{name}: {error}"))
             .advise(format!("see `refrain {command} --help`")),
-        TableError::Unreadable(_) => Failure::data(format!("{name}: {error}")),
+        TableError::Unreadable(_) => CommandError::data(format!("{name}: {error}")),
     }
 }

@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    Failure,
+    CommandError,
     output::{Output, print_stderr},
 };
 
@@ -18,12 +18,12 @@ pub async fn serve_metrics(
     output: &Output,
     routes: Router,
     page: impl Fn() -> MetricsPage + Clone + Send + Sync + 'static,
-) -> Result<Option<AbortOnDropHandle<()>>, Failure> {
+) -> Result<Option<AbortOnDropHandle<()>>, CommandError> {
     let Some(address) = address else {
         return Ok(None);
     };
     let bind_failed = |error: std::io::Error| {
-        Failure::usage(format!("cannot listen on {address}: {error}"))
+        CommandError::usage(format!("cannot listen on {address}: {error}"))
             .advise("choose another address with --metrics-listen")
     };
     let listener = TcpListener::bind(address).await.map_err(bind_failed)?;

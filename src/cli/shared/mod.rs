@@ -17,7 +17,7 @@ mod shutdown;
 pub mod time;
 pub mod token;
 
-pub use refrain_cli_support::{Failure, code_name, exit};
+pub use refrain_cli_support::{CommandError, code_name, exit};
 pub use refrain_formats::{
     json::{with, without},
     labels::{group_digits, pluralize, rfc3339, short_enum_name, size},
@@ -41,4 +41,4 @@ pub use self::{
 };
 
 /// The exit status of a command, or its error.
-pub type CommandResult = Result<u8, Failure>;
+pub type CommandResult = Result<u8, CommandError>;

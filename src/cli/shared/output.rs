@@ -14,7 +14,7 @@ use refrain::{client::SeenWarnings, proto::v1::IdentifierWarning};
 use refrain_formats::json::{JsonStyle, value};
 use serde_json::Value;
 
-use super::{CommandResult, Failure, exit, paint::Paint};
+use super::{CommandError, CommandResult, exit, paint::Paint};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -42,7 +42,7 @@ impl Output {
 
     /// Prints a line to standard output. Broken pipe errors are ignored, so that the exit status
     /// still reflects the command's result.
-    pub fn line(&self, text: impl Display) -> Result<(), Failure> {
+    pub fn line(&self, text: impl Display) -> Result<(), CommandError> {
         let text = self.paint.sanitized(&text.to_string());
         let mut out = io::stdout().lock();
         match writeln!(out, "{text}").and_then(|()| out.flush()) {
@@ -50,7 +50,9 @@ impl Output {
                 self.closed.set(true);
                 Ok(())
             }
-            Err(error) => Err(Failure::other(format!("cannot write to standard output: {error}"))),
+            Err(error) => {
+                Err(CommandError::other(format!("cannot write to standard output: {error}")))
+            }
             Ok(()) => Ok(()),
         }
     }

@@ -5,7 +5,7 @@ use std::{cell::RefCell, time::Duration};
 use refrain::client::{Client, reason};
 use refrain_config::closest_match;
 
-use super::{Failure, client::ClientArgs, output::Output};
+use super::{CommandError, client::ClientArgs, output::Output};
 
 /// A command's cluster client, flags and output.
 pub struct Session {
@@ -18,7 +18,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(flags: ClientArgs, output: Output) -> Result<Self, Failure> {
+    pub fn new(flags: ClientArgs, output: Output) -> Result<Self, CommandError> {
         Ok(Self {
             client: flags.builder()?.build()?,
             flags,
@@ -34,7 +34,7 @@ impl Session {
 
     /// Adds hints to an error. If the outcome of a change is unknown, explains how to retry the
     /// change. If a name was mistyped, suggests a correction.
-    pub async fn advise(&self, mut failure: Failure) -> Failure {
+    pub async fn advise(&self, mut failure: CommandError) -> CommandError {
         if let Some(flags) = self.retry_flags.take()
             && failure.is_outcome_unknown()
             && failure.reason() != "LINK_INVALID"
@@ -62,7 +62,7 @@ impl Session {
 
     /// If `failure` reports an unknown purpose or namespace, returns the most similar registered
     /// name.
-    async fn suggest_name(&self, failure: &Failure) -> Option<String> {
+    async fn suggest_name(&self, failure: &CommandError) -> Option<String> {
         let (reason, name) = failure.unknown_name()?;
         // The suggestion is optional, so use a short deadline to avoid delaying the error message.
         let builder = self.flags.builder().ok()?;

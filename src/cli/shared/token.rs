@@ -5,19 +5,22 @@ use std::{fs::File, io::Read as _, os::unix::fs::PermissionsExt as _, path::Path
 
 use zeroize::Zeroizing;
 
-use super::Failure;
+use super::CommandError;
 
 const VARIABLE: &str = "REFRAIN_TOKEN";
 
 /// Maximum number of bytes read from a token file.
 const FILE_BYTES: u64 = 4_096;
 
-pub fn find(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, Failure> {
+pub fn find(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, CommandError> {
     find_in(file, VARIABLE)
 }
 
 /// Reads a secret from `file` or, if no file is given, from the environment variable.
-pub fn find_in(file: Option<&Path>, variable: &str) -> Result<Option<Zeroizing<String>>, Failure> {
+pub fn find_in(
+    file: Option<&Path>,
+    variable: &str,
+) -> Result<Option<Zeroizing<String>>, CommandError> {
     match file {
         Some(file) => read(file).map(Some),
         None => from_environment(variable),
@@ -25,19 +28,19 @@ pub fn find_in(file: Option<&Path>, variable: &str) -> Result<Option<Zeroizing<S
 }
 
 /// Reads a token from an environment variable. An empty variable is treated as unset.
-fn from_environment(variable: &str) -> Result<Option<Zeroizing<String>>, Failure> {
+fn from_environment(variable: &str) -> Result<Option<Zeroizing<String>>, CommandError> {
     let Some(value) = std::env::var_os(variable).filter(|value| !value.is_empty()) else {
         return Ok(None);
     };
     let token = value
         .into_string()
-        .map_err(|_| Failure::usage(format!("{variable} is not valid UTF-8")))?;
+        .map_err(|_| CommandError::usage(format!("{variable} is not valid UTF-8")))?;
     Ok(Some(Zeroizing::new(token)))
 }
 
-fn read(path: &Path) -> Result<Zeroizing<String>, Failure> {
+fn read(path: &Path) -> Result<Zeroizing<String>, CommandError> {
     let invalid =
-        |problem: String| Failure::usage(format!("token file {}: {problem}", path.display()));
+        |problem: String| CommandError::usage(format!("token file {}: {problem}", path.display()));
     let unreadable = |error: std::io::Error| invalid(format!("cannot be read: {error}"));
     let file = File::open(path).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Error, Outcome,
-    error::Effect,
+    error::SideEffect,
     limits::{DEFAULT_LEASE_MS, LEADER_RETRY_DELAY},
     settings::CallTimeouts,
     stream::ResumableStream,
@@ -168,7 +168,7 @@ impl LeaseRenewer {
             feature_level: FEATURE_LEVEL,
             public_key: recipient.public_key.clone(),
         };
-        let response = client.call(Effect::Write, request).await?;
+        let response = client.call(SideEffect::Write, request).await?;
         let secret = recipient
             .open(response.encapsulated, &response.token_key)
             .ok_or_else(|| invalid("cannot decrypt the token key"))?;
@@ -189,7 +189,7 @@ impl LeaseRenewer {
             exact_up_to: self.exact_up_to,
         };
         let (mut chunks, mut replica) =
-            (ResumableStream::new(client, Effect::Read, client.backup_timeouts()), None);
+            (ResumableStream::new(client, SideEffect::Read, client.backup_timeouts()), None);
         loop {
             let chunk = chunks.next(&request).await?;
             let changes = chunk.changes.unwrap_or_default();
@@ -235,7 +235,7 @@ impl LeaseRenewer {
                 ..self.renewal.clone()
             },
         );
-        self.shared.client.call_with_timeouts(timeouts, Effect::Read, request).await
+        self.shared.client.call_with_timeouts(timeouts, SideEffect::Read, request).await
     }
 }
 

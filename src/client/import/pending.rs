@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use refrain_proto::v1::{GetImportRequest, ImportHeader};
 
 use super::{ImportStep, check_reached};
-use crate::{Client, Error, error::Effect, limits::MAX_PENDING_IMPORT_STEPS};
+use crate::{Client, Error, error::SideEffect, limits::MAX_PENDING_IMPORT_STEPS};
 
 pub struct PendingSteps<'a, F> {
     client: &'a Client,
@@ -89,6 +89,6 @@ async fn await_gates(client: &Client, header: &ImportHeader, next_row: u64) -> R
         namespace: header.namespace.clone(),
     };
     let timeouts = client.import_timeouts();
-    let position = client.call_with_timeouts(timeouts, Effect::Write, request);
+    let position = client.call_with_timeouts(timeouts, SideEffect::Write, request);
     check_reached(position.await?.next_row, next_row)
 }

@@ -87,8 +87,8 @@ use refrain_stamp::Wanted;
 use super::{
     Client,
     decision::{Allowed, Denied, evaluate_response},
-    error::Effect,
     error::Error,
+    error::SideEffect,
     settings::CallTimeouts,
 };
 
@@ -105,7 +105,7 @@ impl Client {
     pub async fn verify_stamp(&self, mut request: VerifyStampRequest) -> Result<Allowed, Denied> {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let response = self.call(Effect::Read, request).await?;
+        let response = self.call(SideEffect::Read, request).await?;
         let stamped_revision = response.stamped_revision;
         let response = CheckResponse {
             decision: response.decision,
@@ -145,7 +145,7 @@ impl Client {
         &self,
         timeouts: CallTimeouts,
     ) -> Result<ListStampKeysResponse, Error> {
-        self.call_with_timeouts(timeouts, Effect::Read, ListStampKeysRequest {}).await
+        self.call_with_timeouts(timeouts, SideEffect::Read, ListStampKeysRequest {}).await
     }
 
     /// Substitutes the client's namespace if `wanted` does not specify one.

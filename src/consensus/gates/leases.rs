@@ -133,7 +133,7 @@ impl Leases {
             let lease =
                 self.gates.entry(gate.id).or_insert(Lease { last_seen: now, ..Lease::default() });
             if gate.ending && now >= *lease.ending_since.get_or_insert(now) + gate.lease() {
-                due_evictions.strike_off.push(gate.id);
+                due_evictions.evict.push(gate.id);
             } else if !gate.ending && now >= lease.last_seen + gate.lease() * SILENT_LEASES {
                 due_evictions.end.push(gate.id);
             }

@@ -103,7 +103,7 @@ impl Core {
         if request.leaving {
             let eviction = ChangeGates {
                 end: vec![request.id],
-                strike_off: vec![request.id],
+                evict: vec![request.id],
                 ..Default::default()
             };
             let evicted = self.propose(&Proposal::internal(Body::ChangeGates(eviction))).await;

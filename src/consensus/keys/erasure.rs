@@ -252,17 +252,17 @@ async fn retire(core: &Core, old: &[Sealer], since: u64) -> bool {
     let Ok(new) = core.sealer(Instant::now() + REWRAP_TIMEOUT).await else {
         return false;
     };
-    let mut given_up = Vec::new();
+    let mut abandoned = Vec::new();
     for old in old {
         match rewrap_all(core, old, &new).await {
-            Some(damaged) => given_up.extend(damaged),
+            Some(damaged) => abandoned.extend(damaged),
             None => return false,
         }
     }
-    given_up.sort_unstable();
+    abandoned.sort_unstable();
     let retired: Vec<WrappingId> = old.iter().map(Sealer::id).collect();
     let rotate =
-        RotateWrappingKey { node_id: core.node_id(), since, retired: retired.clone(), given_up };
+        RotateWrappingKey { node_id: core.node_id(), since, retired: retired.clone(), abandoned };
     write(core, Body::RotateWrappingKey(rotate)).await && wait_until_retired(core, &retired).await
 }
 

@@ -18,13 +18,13 @@ pub struct MemberChange {
     peer: Peer,
     /// The member's role before it was removed. `None` for other changes.
     previous: Option<MembershipChange>,
-    became: MembershipChange,
+    outcome: MembershipChange,
 }
 
 impl MemberChange {
     /// Creates the change for a node that has become a voter or a learner.
     pub fn joined(node_id: u64, peer: Peer, voter: bool) -> Self {
-        Self { node_id, peer, previous: None, became: role_of(voter) }
+        Self { node_id, peer, previous: None, outcome: role_of(voter) }
     }
 
     /// Describes the removal of a voter or a learner.
@@ -33,15 +33,15 @@ impl MemberChange {
             node_id,
             peer,
             previous: Some(role_of(voter)),
-            became: MembershipChange::Removed { forced },
+            outcome: MembershipChange::Removed { forced },
         }
     }
 
-    fn record(&self, became: MembershipChange) -> RecordMembership {
+    fn record(&self, change: MembershipChange) -> RecordMembership {
         RecordMembership {
             node_id: self.node_id,
             peer_address: PeerAddress::sanitize(&self.peer.peer_address),
-            became,
+            change,
         }
     }
 }
@@ -61,7 +61,7 @@ pub async fn record(core: &Core, change: &MemberChange, principal: Principal) {
     let known = core.with_state(|state| state.member(change.node_id).is_some());
     let missed = change.previous.filter(|_| !known);
     let missed = missed.map(|role| (change.record(role), Principal::cluster()));
-    let records = missed.into_iter().chain([(change.record(change.became), principal)]);
+    let records = missed.into_iter().chain([(change.record(change.outcome), principal)]);
     for (record, principal) in records {
         let proposal = Proposal { principal, body: Body::RecordMembership(record) };
         if let Err(error) = core.write(proposal, deadline).await {
@@ -104,10 +104,10 @@ pub fn missing(core: &Core) -> Vec<RecordMembership> {
         let removed = removed.map(|member| (member, MembershipChange::Removed { forced: false }));
         let differs = |member: &&Member| state.member(member.node_id) != Some(*member);
         let changed = members.iter().filter(differs).map(|member| (member, role_of(member.voter)));
-        let record = |(member, became): (&Member, MembershipChange)| RecordMembership {
+        let record = |(member, change): (&Member, MembershipChange)| RecordMembership {
             node_id: member.node_id,
             peer_address: member.peer_address.clone(),
-            became,
+            change,
         };
         removed.chain(changed).map(record).collect()
     })

@@ -23,7 +23,7 @@ async fn recorded(node: &Node, count: usize) -> Vec<(String, u64, MembershipChan
             let events = leaves.iter().map(|(_, leaf)| Event::decode(leaf).unwrap());
             let recorded = events.filter_map(|event| match event.detail {
                 Detail::Membership(done) => {
-                    Some((event.principal.to_string(), done.node_id, done.became))
+                    Some((event.principal.to_string(), done.node_id, done.change))
                 }
                 _ => None,
             });
@@ -42,7 +42,7 @@ async fn recorded(node: &Node, count: usize) -> Vec<(String, u64, MembershipChan
 async fn membership_change_is_recorded_once_with_principal() {
     let nodes = cluster(3).await;
     let id = |at: usize| nodes[at].consensus.node_id();
-    let olga = |at, became| ("olga".to_owned(), id(at), became);
+    let olga = |at, change| ("olga".to_owned(), id(at), change);
     // Adding an existing member again, through a follower, records no new event.
     let leader = nodes[0].consensus.leader().unwrap().0;
     let follower = nodes.iter().position(|node| node.consensus.node_id() != leader).unwrap();
@@ -99,7 +99,7 @@ async fn unrecorded_membership_change_is_attributed_to_cluster() {
     // Simulate a leader that crashes after changing the membership but before recording the event.
     let done = changes::add_learner(core, &second.peer).await.unwrap();
     let started = Instant::now();
-    let event_by = |by: &str, became| (by.to_owned(), done.node_id, became);
+    let event_by = |by: &str, change| (by.to_owned(), done.node_id, change);
     assert_eq!(recorded(first, 1).await, [event_by("cluster", MembershipChange::Learner)]);
     assert!(
         started.elapsed() > Duration::from_secs(4),

@@ -189,7 +189,7 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
 pub(super) fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
     message.bytes(1, subject.identifier_type.as_str());
     message.bytes(2, subject.token.to_bytes());
-    message.optional_bytes(3, subject.above);
+    message.optional_bytes(3, subject.parent_token);
     message.number(4, Stored::<u32>::store(&subject.role));
     if let Some(suffix) = &subject.suffix {
         message.bytes(5, Stored::<Bytes>::store(suffix));
@@ -201,7 +201,7 @@ pub(super) fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
     Some(SubjectToken {
         identifier_type: fields.delimited(1).name()?,
         token: Token::from_bytes(fields.delimited(2).array()?),
-        above: fields.unless_empty(3, Value::array)?,
+        parent_token: fields.unless_empty(3, Value::array)?,
         suffix: fields
             .unless_empty(5, |value| Stored::load(&Bytes::copy_from_slice(value.bytes()?)).ok())?,
         role: TokenRole::load(&fields.varint(4).number::<u32>()?).ok()?,

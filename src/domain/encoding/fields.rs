@@ -39,7 +39,7 @@ use crate::{
 
 // Subjects, purposes, members, keys and evidence.
 messages! {
-    SubjectToken = leaf::SubjectToken { token, above, role, suffix; identifier_type = r#type }
+    SubjectToken = leaf::SubjectToken { token, role, suffix; identifier_type = r#type, parent_token = above }
     Purpose = leaf::Purpose {
         name, description, default_deny, essential, schema_version, also_denied_by, since,
         removed, former_names, regions, consent_text, consent_since;
@@ -85,8 +85,8 @@ messages! {
         namespace, purposes, services, subject, reason;
         expires_at = expires_at_ms
     }
-    Basis = leaf::Basis { credential, max_minutes, stood, reason }
-    RecordMembership = leaf::Membership { node_id, peer_address; became = act }
+    Basis = leaf::Basis { credential, max_minutes, reason; previous = stood }
+    RecordMembership = leaf::Membership { node_id, peer_address; change = act }
     Anomaly = leaf::Anomaly { kind, subject, count, expected, window_s }
     AnomalySettings = v1::AnomalySettings {
         subject_window_s, subject_changes, subject_turns, caller_window_s, caller_changes,
@@ -166,14 +166,14 @@ messages! {
     ResetTime = persisted::ResetTime {
         ; caller_time = caller_time_ms, last_correct = last_correct_ms
     }
-    ChangeGates = persisted::ChangeGates { register, service, end, strike_off, lease_ms }
+    ChangeGates = persisted::ChangeGates { register, service, end, lease_ms; evict = strike_off }
     RegisteredGate = persisted::RegisteredGate {
         id, principal, service, lease_ms, ending; since = since_ms
     }
     ReadEvidence = persisted::ReadEvidence { request_id, namespace, tokens, revision, reason }
     ExportEvidenceKeys = persisted::ExportEvidenceKeys { request_id }
     RewrapEvidence = persisted::RewrapEvidence { from, keys }
-    RotateWrappingKey = persisted::RotateWrappingKey { node_id, since, retired, given_up }
+    RotateWrappingKey = persisted::RotateWrappingKey { node_id, since, retired; abandoned = given_up }
     ReportUsage = persisted::ReportUsage { node_id, start, number, services, lifted, mistakes }
     MistakeCount = persisted::MistakeCount { source, calls; last_seen = last_seen_ms }
     MistakeSource = persisted::MistakeSource { namespace, service, kind, label }

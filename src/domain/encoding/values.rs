@@ -164,17 +164,20 @@ impl Stored<Bytes> for Token {
 impl Stored<Bytes> for Suffix {
     fn store(&self) -> Bytes {
         let own = self.calling_code.to_be_bytes().into_iter().chain(self.token);
-        own.chain(self.above.into_iter().flatten()).collect()
+        own.chain(self.parent_token.into_iter().flatten()).collect()
     }
 
     fn load(bytes: &Bytes) -> Result<Self, DecodeError> {
         let read = || {
             let (code, rest) = bytes.split_first_chunk()?;
-            let (token, above) = rest.split_first_chunk()?;
+            let (token, parent_token) = rest.split_first_chunk()?;
             Some(Self {
                 calling_code: u16::from_be_bytes(*code),
                 token: *token,
-                above: (!above.is_empty()).then(|| above.try_into()).transpose().ok()?,
+                parent_token: (!parent_token.is_empty())
+                    .then(|| parent_token.try_into())
+                    .transpose()
+                    .ok()?,
             })
         };
         read().ok_or(DecodeError::Damaged("Suffix"))
@@ -290,8 +293,8 @@ macro_rules! empty_if_none {
 empty_if_none!(String, Bytes);
 
 impl From<MembershipChange> for MembershipAct {
-    fn from(became: MembershipChange) -> Self {
-        match became {
+    fn from(change: MembershipChange) -> Self {
+        match change {
             MembershipChange::Learner => Self::Learner,
             MembershipChange::Voter => Self::Voter,
             MembershipChange::Removed { forced: false } => Self::Removed,

@@ -44,7 +44,7 @@ impl Apply<'_> {
         let basis = propose.credential.map(|credential| Basis {
             credential,
             max_minutes: propose.max_minutes,
-            stood: state.current_value(&propose.change).map(Box::new),
+            previous: state.current_value(&propose.change).map(Box::new),
             reason: propose.reason.clone(),
         });
         let detail = Detail::Proposed(Box::new(propose.change.clone()));
@@ -66,7 +66,7 @@ impl Apply<'_> {
         // Reject the approval if the configuration has changed since the proposal. The approver
         // reviewed the change against the old configuration.
         let current = state.current_value(&pending.change);
-        let is_outdated = |basis: &Basis| basis.stood.as_deref() != current.as_ref();
+        let is_outdated = |basis: &Basis| basis.previous.as_deref() != current.as_ref();
         if pending.basis.as_ref().is_some_and(is_outdated) {
             return Err(Rejection::ChangeOutdated);
         }

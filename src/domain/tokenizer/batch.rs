@@ -77,7 +77,7 @@ impl Tokenizer<'_> {
         }
         if let Some((index, parent)) = self.parent {
             for ((at, _), tag) in pending.iter().zip(self.tags(parent, pending, tokens)) {
-                tokens[*at].above = Some(parent_part(*index, token(tag)));
+                tokens[*at].parent_token = Some(parent_part(*index, token(tag)));
             }
         }
     }

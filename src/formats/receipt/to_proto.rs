@@ -135,7 +135,7 @@ fn membership(record: &RecordMembership) -> v1::Membership {
     v1::Membership {
         node_id: NodeId(record.node_id).to_string(),
         peer_address: record.peer_address.to_string(),
-        act: v1::MembershipAct::from(record.became).into(),
+        act: v1::MembershipAct::from(record.change).into(),
     }
 }
 

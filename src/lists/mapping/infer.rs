@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::{
-    Effect, Rule, Survey, Words,
+    RowEffect, Rule, Survey, Words,
     roles::{self, Role},
     scope,
     survey::ColumnSurvey,
@@ -179,18 +179,18 @@ impl<'a> Context<'a> {
         match meaning {
             Role::Unrelated | Role::Unknown | Role::Channel => None,
             Role::Annotation => {
-                (rule.words, rule.other) = (Some(Words::Marker), Effect::NoEffect);
+                (rule.words, rule.other) = (Some(Words::Marker), RowEffect::NoEffect);
                 doubtful_if(false)
             }
             Role::Cause => {
-                (rule.words, rule.other) = (Some(Words::OptOutFlag), Effect::NoEffect);
-                assign(rule, column, Word::No, Effect::NoEffect);
+                (rule.words, rule.other) = (Some(Words::OptOutFlag), RowEffect::NoEffect);
+                assign(rule, column, Word::No, RowEffect::NoEffect);
                 rule.opted_out.extend(counts(column).map(str::to_owned));
                 doubtful_if(false)
             }
             Role::Detail => {
-                rule.other = Effect::OptedOut;
-                assign(rule, column, Word::No, Effect::NoEffect);
+                rule.other = RowEffect::OptedOut;
+                assign(rule, column, Word::No, RowEffect::NoEffect);
                 // A person who subscribes again may keep the time of the earlier opt-out.
                 let is_partial = column.has(Word::Date) && column.has(Word::Blank);
                 Some(if is_partial { Confidence::Likely } else { Confidence::Certain })
@@ -224,8 +224,8 @@ impl<'a> Context<'a> {
                 let is_weak =
                     column.has_any(&[Word::Ended, Word::Bounce]) && !self.keys.contains("reason");
                 if is_weak || column.has_any(&[Word::OptOut, Word::Subscribed]) {
-                    assign(rule, column, Word::Active, Effect::NotOptedOut);
-                    assign(rule, column, Word::Activity, Effect::NotOptedOut);
+                    assign(rule, column, Word::Active, RowEffect::NotOptedOut);
+                    assign(rule, column, Word::Activity, RowEffect::NotOptedOut);
                 }
                 doubtful_if(false)
             }
@@ -235,9 +235,9 @@ impl<'a> Context<'a> {
                 rule.words = Some(Words::Event);
                 // A bounce is an opt-out in a suppression list, but not among ordinary events.
                 if column.has(Word::Activity) {
-                    assign(rule, column, Word::Bounce, Effect::NotOptedOut);
+                    assign(rule, column, Word::Bounce, RowEffect::NotOptedOut);
                 } else if self.survey.is_complete {
-                    assign(rule, column, Word::Bounce, Effect::OptedOut);
+                    assign(rule, column, Word::Bounce, RowEffect::OptedOut);
                 }
                 doubtful_if(false)
             }
@@ -310,7 +310,7 @@ impl<'a> Context<'a> {
 }
 
 /// Lists the column's values of the class `word` in `rule`.
-fn assign(rule: &mut Rule, column: &ColumnSurvey, word: Word, effect: Effect) {
+fn assign(rule: &mut Rule, column: &ColumnSurvey, word: Word, effect: RowEffect) {
     let values = column.values().into_iter().map(|value| value.0);
     let values = values.filter(|value| Word::exact(&key(value)) == Some(word));
     rule.values_mut(effect).extend(values.map(str::to_owned));

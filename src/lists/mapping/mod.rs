@@ -33,7 +33,7 @@ pub use self::{
     person::{candidate_columns, country_column, drop_flags, named_columns},
     resolve::{Resolved, resolve},
     roles::{is_choice, names_opt_out},
-    rule::{Effect, Matcher, Rule, Words, parse_condition},
+    rule::{Matcher, RowEffect, Rule, Words, parse_condition},
     scope::{has_topic, may_need, needs_phone},
     selection::{Doubt, Selection, Verdict},
     survey::Survey,

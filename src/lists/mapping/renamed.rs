@@ -1,7 +1,7 @@
 //! Finds the deciding column of a known export if it has another name.
 
 use super::{
-    Effect, Rule, Words, exports, roles,
+    RowEffect, Rule, Words, exports, roles,
     rule::Matcher,
     rule_set::{RuleBuilder, RuleSet, question},
     scope,
@@ -56,7 +56,7 @@ fn fits(rule: &Rule, column: &ColumnSurvey, is_only_evidence: bool) -> bool {
             || listed.iter().any(|listed| key(listed) == key(value.0))
             || (has_flags && words::flag(value.0).is_some())
     };
-    let is_unknown = |value: &(&str, u64)| matcher.effect(value.0) == Effect::Stop;
+    let is_unknown = |value: &(&str, u64)| matcher.effect(value.0) == RowEffect::Stop;
     values.len() + usize::from(column.has(Word::Blank)) > 1
         && !column.is_truncated
         && values.iter().any(is_expected)

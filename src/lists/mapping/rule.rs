@@ -29,7 +29,7 @@ pub struct Rule {
     pub no_effect: Vec<String>,
     pub words: Option<Words>,
     #[serde(default)]
-    pub other: Effect,
+    pub other: RowEffect,
     /// Whether a skipped row raises a question if its value is not listed but suggests an opt-out.
     #[serde(default)]
     pub ask_about_new: bool,
@@ -40,7 +40,7 @@ pub struct Rule {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Effect {
+pub enum RowEffect {
     OptedOut,
     NotOptedOut,
     NoEffect,
@@ -65,7 +65,7 @@ pub enum Words {
     Marker,
 }
 
-impl Effect {
+impl RowEffect {
     pub fn name(self) -> &'static str {
         match self {
             Self::OptedOut => "opted_out",
@@ -88,22 +88,22 @@ impl Words {
         }
     }
 
-    pub fn effect(self, word: Word) -> Option<Effect> {
+    pub fn effect(self, word: Word) -> Option<RowEffect> {
         use Words::{ConsentFlag, Event, Marker, Message, OptOutFlag, Status};
         match (self, word) {
-            (_, Word::Blank) | (Status | ConsentFlag, Word::Neutral) => Some(Effect::NoEffect),
+            (_, Word::Blank) | (Status | ConsentFlag, Word::Neutral) => Some(RowEffect::NoEffect),
             (_, Word::OptOut)
             | (Status | OptOutFlag | ConsentFlag | Event, Word::Ended)
             | (Status | OptOutFlag | ConsentFlag, Word::Bounce)
             | (OptOutFlag, Word::Yes | Word::Date | Word::List)
-            | (ConsentFlag, Word::No) => Some(Effect::OptedOut),
+            | (ConsentFlag, Word::No) => Some(RowEffect::OptedOut),
             (Marker, _) => None,
             (_, Word::Subscribed)
             | (OptOutFlag, Word::No)
             | (ConsentFlag | Message, Word::Yes)
             | (ConsentFlag, Word::Active)
             | (Event, Word::Activity)
-            | (Message, Word::Keyword) => Some(Effect::NotOptedOut),
+            | (Message, Word::Keyword) => Some(RowEffect::NotOptedOut),
             _ => None,
         }
     }
@@ -118,7 +118,7 @@ impl Rule {
             column,
             opted_out,
             not_opted_out: (!has_blank).then(String::new).into_iter().collect(),
-            other: Effect::NotOptedOut,
+            other: RowEffect::NotOptedOut,
             is_answer: true,
             ..Self::default()
         })
@@ -130,12 +130,12 @@ impl Rule {
         self.not_opted_out.retain(|value| other.not_opted_out.contains(value));
     }
 
-    /// Returns the value list for `effect`, which must not be [`Effect::Stop`].
-    pub(super) fn values_mut(&mut self, effect: Effect) -> &mut Vec<String> {
+    /// Returns the value list for `effect`, which must not be [`RowEffect::Stop`].
+    pub(super) fn values_mut(&mut self, effect: RowEffect) -> &mut Vec<String> {
         match effect {
-            Effect::OptedOut => &mut self.opted_out,
-            Effect::NotOptedOut => &mut self.not_opted_out,
-            Effect::NoEffect | Effect::Stop => &mut self.no_effect,
+            RowEffect::OptedOut => &mut self.opted_out,
+            RowEffect::NotOptedOut => &mut self.not_opted_out,
+            RowEffect::NoEffect | RowEffect::Stop => &mut self.no_effect,
         }
     }
 }
@@ -153,9 +153,9 @@ pub fn parse_condition(text: &str) -> Result<(String, Vec<String>), &'static str
 
 /// A rule prepared for evaluating many cells.
 pub struct Matcher {
-    listed: HashMap<String, Effect>,
+    listed: HashMap<String, RowEffect>,
     words: Option<Words>,
-    other: Effect,
+    other: RowEffect,
     /// Whether the column is named as the time of an opt-out.
     is_time: bool,
     /// Whether `0` and `false` are blank, because any other value would be an opt-out.
@@ -166,9 +166,9 @@ impl Matcher {
     pub fn new(rule: &Rule) -> Self {
         // A value that is listed twice is an opt-out, because later entries win.
         let lists = [
-            (&rule.no_effect, Effect::NoEffect),
-            (&rule.not_opted_out, Effect::NotOptedOut),
-            (&rule.opted_out, Effect::OptedOut),
+            (&rule.no_effect, RowEffect::NoEffect),
+            (&rule.not_opted_out, RowEffect::NotOptedOut),
+            (&rule.opted_out, RowEffect::OptedOut),
         ];
         let (mut listed, mut other) = (HashMap::new(), rule.other);
         for (values, effect) in lists {
@@ -185,7 +185,7 @@ impl Matcher {
             listed,
             words: rule.words,
             is_time: kind == Role::Detail && !key(&rule.column).contains("reason"),
-            is_no_blank: other == Effect::OptedOut
+            is_no_blank: other == RowEffect::OptedOut
                 && rule.words.is_none()
                 && matches!(kind, Role::Detail | Role::OptOutFlag | Role::Cause),
             other,
@@ -194,7 +194,7 @@ impl Matcher {
 
     /// Returns whether some value could mean that a row is not an opt-out.
     pub fn can_skip(&self) -> bool {
-        let skips = |effect: &Effect| matches!(effect, Effect::NotOptedOut | Effect::Stop);
+        let skips = |effect: &RowEffect| matches!(effect, RowEffect::NotOptedOut | RowEffect::Stop);
         skips(&self.other) || self.listed.values().any(skips)
     }
 
@@ -210,10 +210,10 @@ impl Matcher {
     /// as another spelling of a listed flag or count.
     pub fn is_new_opt_out(&self, text: &str, purposes: &[String]) -> bool {
         let key = key(text);
-        if self.listed.contains_key(&key) || self.effect(text) == Effect::OptedOut {
+        if self.listed.contains_key(&key) || self.effect(text) == RowEffect::OptedOut {
             return false;
         }
-        let listed = self.listed.iter().filter(|entry| *entry.1 == Effect::OptedOut);
+        let listed = self.listed.iter().filter(|entry| *entry.1 == RowEffect::OptedOut);
         let mut listed = listed.map(|entry| &**entry.0);
         let is_count = |key: &str| key.parse().is_ok_and(|count: u32| count > 0);
         let is_alike = |other: &str| {
@@ -226,17 +226,17 @@ impl Matcher {
             || listed.any(is_alike)
     }
 
-    pub fn effect(&self, text: &str) -> Effect {
+    pub fn effect(&self, text: &str) -> RowEffect {
         let key = key(text);
         if let Some(effect) = self.listed.get(&key) {
             return *effect;
         }
-        let is_listed_tag = |tag| self.listed.get(&self::key(tag)) == Some(&Effect::OptedOut);
+        let is_listed_tag = |tag| self.listed.get(&self::key(tag)) == Some(&RowEffect::OptedOut);
         if self.words.is_none()
             && text.contains([',', ';', '|', '\n'])
             && markers::tags(text).filter(|tag| !tag.is_empty()).any(is_listed_tag)
         {
-            return Effect::OptedOut;
+            return RowEffect::OptedOut;
         }
         let word = match self.words {
             Some(Words::Message) if Word::is_stop_keyword(&key) => Word::OptOut,
@@ -246,7 +246,7 @@ impl Matcher {
             Some(_) => Word::classify(text, &key),
         };
         if word == Word::Blank || (word == Word::No && self.is_no_blank) {
-            return self.listed.get("").copied().unwrap_or(Effect::NoEffect);
+            return self.listed.get("").copied().unwrap_or(RowEffect::NoEffect);
         }
         let effect = self.words.and_then(|words| words.effect(word));
         effect.unwrap_or(self.other)

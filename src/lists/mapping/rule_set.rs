@@ -3,7 +3,7 @@
 use refrain_domain::escaped;
 
 use super::{
-    Effect, Mapping, Rule, Survey, Words, check_entries,
+    Mapping, RowEffect, Rule, Survey, Words, check_entries,
     dates::has_times,
     exports::Export,
     infer::{Confidence, Context},
@@ -156,7 +156,7 @@ impl RuleBuilder<'_> {
             if confidence == Confidence::Guess {
                 continue;
             }
-            let marks_all = rule.other == Effect::OptedOut && !column.has(Word::Blank);
+            let marks_all = rule.other == RowEffect::OptedOut && !column.has(Word::Blank);
             let is_contradicted = has_user_rules || (marks_all && has_subscribers);
             if confidence != Confidence::Certain && is_contradicted {
                 set.withheld.push(rule);
@@ -267,7 +267,7 @@ impl RuleBuilder<'_> {
     /// Returns whether `rule` states each row's status, as opposed to marking some rows.
     fn distinguishes_rows(&self, rule: &Rule) -> bool {
         let column = self.column(rule);
-        let marks_all = rule.other == Effect::OptedOut && !column.has(Word::Blank);
+        let marks_all = rule.other == RowEffect::OptedOut && !column.has(Word::Blank);
         marks_all || (Matcher::new(rule).can_skip() && !column.is_blank())
     }
 
@@ -312,14 +312,14 @@ impl RuleBuilder<'_> {
 fn skips_rows(rule: &Rule, column: &ColumnSurvey) -> bool {
     let (matcher, blank) = (Matcher::new(rule), column.has(Word::Blank).then_some(""));
     let mut values = column.values().into_iter().map(|value| value.0).chain(blank);
-    values.any(|value| matcher.effect(value) == Effect::NotOptedOut)
+    values.any(|value| matcher.effect(value) == RowEffect::NotOptedOut)
 }
 
 /// Returns whether `rule` has an effect on some row.
 fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
     let matcher = Matcher::new(rule);
     let mut values = column.values().into_iter();
-    column.is_truncated || values.any(|value| matcher.effect(value.0) != Effect::NoEffect)
+    column.is_truncated || values.any(|value| matcher.effect(value.0) != RowEffect::NoEffect)
 }
 
 /// Lists the likely opt-outs that the user did not select, so that the saved rule can ask about new
@@ -328,7 +328,7 @@ fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, is_complete: bool) {
     let matcher = Matcher::new(rule);
     let values = column.values().into_iter().map(|value| value.0);
     let declined: Vec<&str> = values.filter(|value| matcher.is_new_opt_out(value, &[])).collect();
-    let is_printable = |value: &&str| ValueCount::printable(value, 1, Effect::Stop).is_some();
+    let is_printable = |value: &&str| ValueCount::printable(value, 1, RowEffect::Stop).is_some();
     if is_complete && !column.is_truncated && declined.iter().all(is_printable) {
         rule.not_opted_out.extend(declined.into_iter().map(str::to_owned));
         rule.ask_about_new = true;
@@ -350,7 +350,7 @@ pub fn question(cause: Cause, rule: &Rule, column: &ColumnSurvey) -> Question {
         if rows > 0 || (value == ANY_VALUE && roles::is_opt_out_time(&rule.column)) {
             hidden = hidden.saturating_sub(rows);
             let effect = match matcher.effect(example) {
-                Effect::NoEffect if matcher.is_undecided(example) => Effect::Stop,
+                RowEffect::NoEffect if matcher.is_undecided(example) => RowEffect::Stop,
                 effect => effect,
             };
             values.extend(ValueCount::printable(value, rows, effect));
@@ -368,7 +368,7 @@ fn list_values(rule: &mut Rule, column: &ColumnSurvey) {
     for ValueCount { value, effect, .. } in values.into_iter().take(LISTED_VALUES_MAX) {
         let is_listed = |listed: &String| key(listed) == key(&value);
         if effect != rule.other
-            && effect != Effect::Stop
+            && effect != RowEffect::Stop
             && !rule.values_mut(effect).iter().any(is_listed)
         {
             rule.values_mut(effect).push(value);
@@ -380,23 +380,23 @@ fn list_values(rule: &mut Rule, column: &ColumnSurvey) {
 fn keep_only_opt_outs(rule: &mut Rule, column: &ColumnSurvey) {
     let matcher = Matcher::new(rule);
     let skipped = column.values().into_iter().map(|value| value.0);
-    let skipped = skipped.filter(|value| matcher.effect(value) == Effect::NotOptedOut);
+    let skipped = skipped.filter(|value| matcher.effect(value) == RowEffect::NotOptedOut);
     rule.no_effect.extend(skipped.map(str::to_owned));
     rule.not_opted_out.clear();
-    if rule.other != Effect::OptedOut {
-        rule.other = Effect::NoEffect;
+    if rule.other != RowEffect::OptedOut {
+        rule.other = RowEffect::NoEffect;
     }
 }
 
 /// Returns a rule that skips the same rows as `rule`, but only asks about its opt-outs.
 fn only_subscriptions(rule: &Rule, column: &ColumnSurvey) -> Rule {
     let values = column.printable_values(&Matcher::new(rule)).into_iter();
-    let skipped = values.filter(|count| count.effect == Effect::NotOptedOut);
+    let skipped = values.filter(|count| count.effect == RowEffect::NotOptedOut);
     Rule {
         column: rule.column.clone(),
         purpose: rule.purpose.clone(),
         not_opted_out: skipped.map(|count| count.value).collect(),
-        other: Effect::NoEffect,
+        other: RowEffect::NoEffect,
         ask_about_new: true,
         ..Rule::default()
     }

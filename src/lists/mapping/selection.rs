@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{
-    Effect, Mapping,
+    Mapping, RowEffect,
     rule::{ANY_VALUE, Matcher},
     scope,
     words::{Word, key},
@@ -102,8 +102,8 @@ impl Selection {
                 let rule = &self.rules[*index];
                 (*index, rule.matcher.effect(cell(fields, rule.column)))
             });
-            let effects: Vec<(usize, Effect)> = effects.collect();
-            let with = |effect: Effect| {
+            let effects: Vec<(usize, RowEffect)> = effects.collect();
+            let with = |effect: RowEffect| {
                 effects.iter().filter(move |entry| entry.1 == effect).map(|entry| entry.0)
             };
             // Returns the rule's purpose if it is narrower than the requested one.
@@ -111,28 +111,28 @@ impl Selection {
                 let scope = self.rules[index].purpose.as_ref();
                 scope.filter(|scope| **scope != purpose && scope::is_within(scope, &purpose))
             };
-            let left: Option<Vec<&String>> = with(Effect::OptedOut).map(channel).collect();
+            let left: Option<Vec<&String>> = with(RowEffect::OptedOut).map(channel).collect();
             let scopes: HashSet<&String> = left.iter().flatten().copied().collect();
             let is_other =
                 |index: &usize| channel(*index).is_some_and(|scope| !scopes.contains(scope));
-            let keeps_channel = with(Effect::NotOptedOut).any(|index| is_other(&index));
+            let keeps_channel = with(RowEffect::NotOptedOut).any(|index| is_other(&index));
             let is_blank = |index: &usize| {
                 let rule = &self.rules[*index];
                 !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))
             };
             match &left {
-                Some(left) if left.is_empty() => match with(Effect::Stop).next() {
+                Some(left) if left.is_empty() => match with(RowEffect::Stop).next() {
                     Some(index) => doubt = Some(Doubt::UnknownValue(index)),
-                    None if with(Effect::NotOptedOut).next().is_some() => {}
+                    None if with(RowEffect::NotOptedOut).next().is_some() => {}
                     None if self.doubts_unmarked => doubt = doubt.or(Some(Doubt::Unmarked)),
-                    None => match with(Effect::NoEffect).find(is_blank) {
+                    None => match with(RowEffect::NoEffect).find(is_blank) {
                         Some(index) => doubt = Some(Doubt::UnknownValue(index)),
                         None => opted_out.push(purpose),
                     },
                 },
                 // The person left some channels and stayed in others.
                 Some(left) if keeps_channel => {
-                    doubt = with(Effect::Stop).find(is_other).map(Doubt::UnknownValue).or(doubt);
+                    doubt = with(RowEffect::Stop).find(is_other).map(Doubt::UnknownValue).or(doubt);
                     opted_out.extend(left.iter().map(|scope| (*scope).clone()));
                 }
                 _ => opted_out.push(purpose),
@@ -157,7 +157,7 @@ impl Selection {
                         "active" | "given" | "grant" | "granted" | "start" | "unstop"
                     )
                     || key.ends_with("resubscribe");
-            is_explicit && rule.matcher.effect(text) == Effect::NotOptedOut
+            is_explicit && rule.matcher.effect(text) == RowEffect::NotOptedOut
         });
         rules.map(|rule| rule.column)
     }
@@ -165,8 +165,8 @@ impl Selection {
     /// Returns the columns in which a row opts out.
     pub fn opt_outs(&self, fields: &[String]) -> impl Iterator<Item = usize> {
         let rules = self.rules.iter();
-        let rules =
-            rules.filter(|rule| rule.matcher.effect(cell(fields, rule.column)) == Effect::OptedOut);
+        let rules = rules
+            .filter(|rule| rule.matcher.effect(cell(fields, rule.column)) == RowEffect::OptedOut);
         rules.map(|rule| rule.column)
     }
 

@@ -10,7 +10,7 @@ use refrain_base::{clock::DAY_MS, limits::MAX_EVIDENCE_STATEMENT_BYTES};
 use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::{
-    Columns, Export, Rejection,
+    Columns, Export, RowRejection,
     conditions::{Condition, WITHDRAWN, conditions, is_scope},
     in_column, millis,
 };
@@ -129,7 +129,11 @@ impl ConsentColumns {
         unmet.map(|(index, _)| &*self.names[*index])
     }
 
-    fn valid_for_days(&self, record: &Record, from: Timestamp) -> Result<Option<u32>, Rejection> {
+    fn valid_for_days(
+        &self,
+        record: &Record,
+        from: Timestamp,
+    ) -> Result<Option<u32>, RowRejection> {
         let mut shortest = None;
         for (index, _) in self.conditions.iter().filter(|one| one.1 == Condition::Expiry) {
             let text = cell(&record.fields, *index);
@@ -147,7 +151,7 @@ impl ConsentColumns {
         Ok(shortest)
     }
 
-    fn given_at(&self, text: &str) -> Result<Timestamp, Rejection> {
+    fn given_at(&self, text: &str) -> Result<Timestamp, RowRejection> {
         let (reason, message) = match time::parse_consent(text, self.order) {
             _ if time::is_missing(text) => ("EXPRESSED_AT_REQUIRED", "the date is missing"),
             Ok(time) => return Ok(time),
@@ -160,7 +164,7 @@ impl ConsentColumns {
         Err(in_column(reason, &self.names[self.time], message))
     }
 
-    fn evidence(&self, record: &Record) -> Result<String, Rejection> {
+    fn evidence(&self, record: &Record) -> Result<String, RowRejection> {
         let mut lines = Vec::new();
         for index in &self.evidence {
             let name = &self.names[*index];
@@ -200,7 +204,11 @@ impl Columns for ConsentColumns {
         roles
     }
 
-    fn read(&self, record: &Record, person: &[(usize, Identifier)]) -> Result<Consent, Rejection> {
+    fn read(
+        &self,
+        record: &Record,
+        person: &[(usize, Identifier)],
+    ) -> Result<Consent, RowRejection> {
         let given_at = self.given_at(cell(&record.fields, self.time))?;
         if let Some(name) = self.unmet_condition(&record.fields) {
             let message = "the row may not be a current consent; record opt-outs with `refrain \

@@ -15,7 +15,7 @@ use refrain_proto::v1::Identifier;
 
 pub use self::consent::{Consent, ConsentColumns};
 use super::{
-    Effect, Input, Mapping, ROW_ABOVE_FIRST, ROW_TOO_LONG, RowError, TableError,
+    Input, Mapping, ROW_ABOVE_FIRST, ROW_TOO_LONG, RowEffect, RowError, TableError,
     cell::{UNCALCULATED, cell, is_comment},
     columns::{ColumnKind, has_word, is_placeholder, position},
     fillers::Filler,
@@ -32,7 +32,7 @@ use super::{
 };
 
 /// The reason code and the message of a rejected row. The message has none of the row's cells.
-pub type Rejection = (&'static str, String);
+pub type RowRejection = (&'static str, String);
 
 /// A row whose columns state a `T` about one person.
 pub struct Row<T> {
@@ -44,7 +44,7 @@ pub struct Row<T> {
     /// Whether an invalid identifier of a channel that the purpose does not use was left out.
     pub has_unused_identifier: bool,
     /// `None` if the mapping's conditions exclude the row.
-    pub statement: Result<Option<T>, Rejection>,
+    pub statement: Result<Option<T>, RowRejection>,
 }
 
 /// Interprets the columns other than the identifiers.
@@ -60,7 +60,7 @@ pub trait Columns: Send + 'static {
         &self,
         record: &Record,
         person: &[(usize, Identifier)],
-    ) -> Result<Self::Statement, Rejection>;
+    ) -> Result<Self::Statement, RowRejection>;
 }
 
 pub struct Export {
@@ -81,7 +81,7 @@ pub struct Export {
 struct Identifiers {
     valid: Vec<(usize, Identifier)>,
     has_unused: bool,
-    error: Option<Rejection>,
+    error: Option<RowRejection>,
 }
 
 impl Export {
@@ -289,7 +289,7 @@ impl Export {
     }
 }
 
-fn in_column(reason: &'static str, name: &str, message: &str) -> Rejection {
+fn in_column(reason: &'static str, name: &str, message: &str) -> RowRejection {
     (reason, format!("column `{}`: {message}", escaped(name)))
 }
 
@@ -343,7 +343,7 @@ impl Columns for DecidingColumns {
         rules.map(|rule| (rule.0, "opt-out status")).collect()
     }
 
-    fn read(&self, record: &Record, _: &[(usize, Identifier)]) -> Result<bool, Rejection> {
+    fn read(&self, record: &Record, _: &[(usize, Identifier)]) -> Result<bool, RowRejection> {
         let mut result = Ok(false);
         for (index, name, matcher) in &self.rules {
             let text = cell(&record.fields, *index);
@@ -351,7 +351,7 @@ impl Columns for DecidingColumns {
                 let message = "the value may mean an opt-out; list it in --opted-out-if, or \
                     select the other rows with --only-if";
                 result = Err(in_column("ROW_STATUS_UNKNOWN", name, message));
-            } else if matcher.effect(text) == Effect::OptedOut {
+            } else if matcher.effect(text) == RowEffect::OptedOut {
                 return Ok(true);
             }
         }

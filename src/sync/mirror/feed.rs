@@ -11,7 +11,7 @@ use crate::limits;
 
 /// The effect of a watch item on the stored decisions.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum FeedEffect {
     /// The decisions for these tokens may have changed.
     Tokens(Vec<TokenPrefix>),
     /// Any decision may have changed, but all identifiers have kept their tokens.
@@ -41,12 +41,12 @@ impl Feed {
     }
 
     /// Waits for the next item. Cancel safe.
-    pub async fn next(&mut self) -> Result<Effect> {
+    pub async fn next(&mut self) -> Result<FeedEffect> {
         let seen = self.stream.next().await.context("the watch ended")?;
         let (revision, effect) = match seen? {
             Seen::Event(event) => (event.revision, effect(&event)),
-            Seen::Heartbeat(heartbeat) => (heartbeat.revision, Effect::Tokens(Vec::new())),
-            _ => (0, Effect::Tokens(Vec::new())),
+            Seen::Heartbeat(heartbeat) => (heartbeat.revision, FeedEffect::Tokens(Vec::new())),
+            _ => (0, FeedEffect::Tokens(Vec::new())),
         };
         if revision > self.revision {
             (self.revision, self.advanced_at) = (revision, Instant::now());
@@ -80,7 +80,7 @@ fn open(
     })
 }
 
-fn effect(event: &Event) -> Effect {
+fn effect(event: &Event) -> FeedEffect {
     match event.kind() {
         // An unspecified kind comes from a newer version.
         EventKind::Unspecified
@@ -89,15 +89,15 @@ fn effect(event: &Event) -> Effect {
         | EventKind::TimeReset
         | EventKind::FeatureLevel
         | EventKind::NamespaceSettings
-        | EventKind::NamespaceRemoved => Effect::Everything,
-        EventKind::Purpose => Effect::Decisions,
+        | EventKind::NamespaceRemoved => FeedEffect::Everything,
+        EventKind::Purpose => FeedEffect::Decisions,
         _ => {
             let prefixes = event.tokens.iter().map(|token| {
                 let (_, digits) = token.token.split_once(':')?;
                 TokenPrefix::from_str_radix(digits.get(..8)?, 16).ok()
             });
             let prefixes: Option<_> = prefixes.collect();
-            prefixes.map_or(Effect::Everything, Effect::Tokens)
+            prefixes.map_or(FeedEffect::Everything, FeedEffect::Tokens)
         }
     }
 }
@@ -118,8 +118,8 @@ mod tests {
             })
         };
         let (opt_out, token) = (EventKind::OptOut.into(), "1:0000012f00000000");
-        assert_eq!(effect_of(opt_out, token), Effect::Tokens(vec![0x12f]));
-        assert_eq!(effect_of(999, token), Effect::Everything);
-        assert_eq!(effect_of(opt_out, "other"), Effect::Everything);
+        assert_eq!(effect_of(opt_out, token), FeedEffect::Tokens(vec![0x12f]));
+        assert_eq!(effect_of(999, token), FeedEffect::Everything);
+        assert_eq!(effect_of(opt_out, "other"), FeedEffect::Everything);
     }
 }

@@ -24,7 +24,7 @@ use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest, CheckAudienceRes
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::{
-    feed::{Effect, Feed},
+    feed::{Feed, FeedEffect},
     index::{Index, MemberId, TokenPrefix},
     run::Run,
     warnings::Warnings,
@@ -182,16 +182,16 @@ impl<'a, T: Target> Mirror<'a, T> {
     }
 
     /// Queues the members that an event affects. Returns `false` if it invalidates the index.
-    fn absorb(&mut self, effect: Effect) -> bool {
+    fn absorb(&mut self, effect: FeedEffect) -> bool {
         let tokens = match effect {
-            Effect::Tokens(tokens) => tokens,
-            Effect::Decisions => {
+            FeedEffect::Tokens(tokens) => tokens,
+            FeedEffect::Decisions => {
                 let status = self.settings.status;
                 status.log("a purpose has changed; checking all identifiers again");
                 self.run = Run::new();
                 return true;
             }
-            Effect::Everything => return false,
+            FeedEffect::Everything => return false,
         };
         let ids = tokens.iter().flat_map(|token| self.index.with_token(*token));
         for id in ids.collect::<Vec<_>>() {

@@ -16,8 +16,8 @@ use super::{
     event::{Event, Kind, Scope, Time, now, rfc3339, text},
     interface::{Polling, Profile, Provider, Write},
     webhook::{
-        BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, is_equal, mac, require, unbase64,
-        unhex,
+        BAD_SIGNATURE, Delivery, NO_SECRET, Request, WebhookRejection, is_equal, mac, require,
+        unbase64, unhex,
     },
 };
 
@@ -143,7 +143,7 @@ impl Provider for Generic {
         Ok(self.url.as_deref().unwrap_or("http://localhost").to_owned())
     }
 
-    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection> {
+    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, WebhookRejection> {
         let file = self.webhook_secret_file.as_ref().ok_or(NO_SECRET)?;
         require(self.is_signed(api, file, request)?, BAD_SIGNATURE)?;
         let body = request.json()?;
@@ -151,7 +151,7 @@ impl Provider for Generic {
             Value::Array(items) => items.as_slice(),
             item @ Value::Object(_) => std::slice::from_ref(item),
             _ => {
-                return Err(Rejection::Malformed("the body has nothing at `events_path`"));
+                return Err(WebhookRejection::Malformed("the body has nothing at `events_path`"));
             }
         };
         let events = items.iter().filter_map(|item| self.event(api, item, request));
@@ -159,7 +159,7 @@ impl Provider for Generic {
         // A wrong path must not acknowledge every opt-out without recording it.
         require(
             events.is_empty() || events.iter().any(|event| !event.address.is_empty()),
-            Rejection::Malformed("the event has nothing at `identifier_path`"),
+            WebhookRejection::Malformed("the event has nothing at `identifier_path`"),
         )?;
         Ok(events.into())
     }

@@ -10,7 +10,7 @@ use super::{
     api::{Api, Auth},
     event::{Event, Scope},
     listing::{Listing, Page},
-    webhook::{Delivery, Rejection, Request, Response},
+    webhook::{Delivery, Request, Response, WebhookRejection},
 };
 
 /// The way in which a provider lists its opt-outs.
@@ -126,7 +126,7 @@ pub trait Provider {
     fn api_url(&self, api_key: &str) -> Result<String>;
 
     /// Authenticates a webhook request and extracts its events.
-    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection>;
+    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, WebhookRejection>;
 
     /// Returns the response to a request whose events are durable.
     async fn respond(&self, _: &Api, _: &Request) -> Result<Response> {

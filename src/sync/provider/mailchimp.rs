@@ -18,7 +18,8 @@ use super::{
     interface::{Poll, Profile, Provider, Write},
     listing::{Listing, Page, next_offset, rows},
     webhook::{
-        BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, form, is_equal, mac, require, unhex,
+        BAD_SIGNATURE, Delivery, NO_SECRET, Request, WebhookRejection, form, is_equal, mac,
+        require, unhex,
     },
 };
 
@@ -127,7 +128,7 @@ impl Provider for Mailchimp {
         Ok(format!("https://{center}.api.mailchimp.com"))
     }
 
-    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection> {
+    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, WebhookRejection> {
         // Mailchimp tries the URL when a webhook is saved, before its secret is known.
         if request.method != Method::POST || request.body.is_empty() {
             return Ok(Delivery::default());
@@ -137,7 +138,7 @@ impl Provider for Mailchimp {
             let presented = text(&form(request.query.as_bytes())["secret"]);
             require(
                 is_equal(presented, api.secret(file)?),
-                Rejection::Unauthenticated("the `secret` parameter is missing or invalid"),
+                WebhookRejection::Unauthenticated("the `secret` parameter is missing or invalid"),
             )?;
         }
         if let Some(file) = &self.webhook_secret_file {
@@ -154,7 +155,7 @@ impl Provider for Mailchimp {
             }
             Some("subscribe") => events.push(event(Kind::Resubscribe, list)),
             Some(_) => {}
-            None => return Err(Rejection::Malformed("the form has no `type`")),
+            None => return Err(WebhookRejection::Malformed("the form has no `type`")),
         }
         if form["data[reason]"] == "abuse" {
             events.push(event(Kind::OptOut, Scope::Complaint));

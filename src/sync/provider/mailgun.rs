@@ -20,8 +20,8 @@ use super::{
     interface::{Poll, Polling, Profile, Provider, Write},
     listing::{Listing, Page, rows},
     webhook::{
-        BAD_SIGNATURE, Delivery, NO_SECRET, Nonce, Rejection, Request, is_equal, mac, require,
-        unhex,
+        BAD_SIGNATURE, Delivery, NO_SECRET, Nonce, Request, WebhookRejection, is_equal, mac,
+        require, unhex,
     },
 };
 use crate::limits::{LOOKUP_TIMEOUT, NONCE_LIFETIME_MS};
@@ -159,7 +159,7 @@ impl Provider for Mailgun {
         Ok("https://api.mailgun.net".to_owned())
     }
 
-    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection> {
+    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, WebhookRejection> {
         let secret = api.secret(self.webhook_secret_file.as_ref().ok_or(NO_SECRET)?)?;
         let body = request.json()?;
         let (signature, data) = (&body["signature"], &body["event-data"]);
@@ -168,9 +168,9 @@ impl Provider for Mailgun {
         let signed_at = timestamp.parse::<u64>().unwrap_or_default();
         require(
             signed_at.saturating_mul(1_000).abs_diff(now()) < NONCE_LIFETIME_MS / 2,
-            Rejection::Unauthenticated("the signature has expired"),
+            WebhookRejection::Unauthenticated("the signature has expired"),
         )?;
-        require(data.is_object(), Rejection::Malformed("`event-data` is missing"))?;
+        require(data.is_object(), WebhookRejection::Malformed("`event-data` is missing"))?;
         let mut scopes = Vec::new();
         if data["event"] == "complained" {
             scopes.push(Scope::Complaint);

@@ -14,7 +14,9 @@ use super::{
     event::{Event, Kind, Scope, rfc3339, text},
     interface::{Poll, Profile, Provider, Write},
     listing::{Listing, rows},
-    webhook::{Delivery, NO_SECRET, Rejection, Request, Response, is_equal, require, unbase64},
+    webhook::{
+        Delivery, NO_SECRET, Request, Response, WebhookRejection, is_equal, require, unbase64,
+    },
 };
 
 const DAY_MS: u64 = 86_400_000;
@@ -69,14 +71,14 @@ impl Provider for Postmark {
         Ok("https://api.postmarkapp.com".to_owned())
     }
 
-    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection> {
+    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, WebhookRejection> {
         let secret = api.secret(self.webhook_secret_file.as_ref().ok_or(NO_SECRET)?)?;
         let basic = request.header("authorization").strip_prefix("Basic ");
         let credentials = unbase64(basic.unwrap_or_default());
         let password = credentials.splitn(2, |byte| *byte == b':').nth(1);
         require(
             is_equal(password.unwrap_or_default(), secret),
-            Rejection::Unauthenticated("the Basic credentials are missing or invalid"),
+            WebhookRejection::Unauthenticated("the Basic credentials are missing or invalid"),
         )?;
         let body = request.json()?;
         let (address, time) = (&body["Recipient"], &body["ChangedAt"]);
@@ -91,7 +93,7 @@ impl Provider for Postmark {
                 vec![Event::new(Kind::OptOut, address, Scope::Complaint, time)]
             }
             Some(_) => Vec::new(),
-            None => return Err(Rejection::Malformed("`RecordType` is missing")),
+            None => return Err(WebhookRejection::Malformed("`RecordType` is missing")),
         };
         Ok(events.into())
     }

@@ -15,7 +15,7 @@ use super::{
     interface::{Poll, Profile, Provider, Write},
     listing::{Listing, next_offset, rows},
     webhook::{
-        BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, Response, require, unbase64,
+        BAD_SIGNATURE, Delivery, NO_SECRET, Request, Response, WebhookRejection, require, unbase64,
     },
 };
 
@@ -145,13 +145,14 @@ impl Provider for SendGrid {
         Ok("https://api.sendgrid.com".to_owned())
     }
 
-    async fn receive(&self, _: &Api, request: &Request) -> Result<Delivery, Rejection> {
+    async fn receive(&self, _: &Api, request: &Request) -> Result<Delivery, WebhookRejection> {
         let key = self.public_key.as_ref().ok_or(NO_SECRET)?;
         let timestamp = request.header("x-twilio-email-event-webhook-timestamp");
         let signature = request.header("x-twilio-email-event-webhook-signature");
         require(is_signed(key, timestamp, &request.body, signature), BAD_SIGNATURE)?;
         let body = request.json()?;
-        let items = body.as_array().ok_or(Rejection::Malformed("the body must be a JSON array"))?;
+        let items =
+            body.as_array().ok_or(WebhookRejection::Malformed("the body must be a JSON array"))?;
         Ok(items.iter().filter_map(event).collect::<Vec<_>>().into())
     }
 

@@ -19,8 +19,8 @@ use super::{
     listing::{Listing, rows},
     sms::{self, Reply},
     webhook::{
-        BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, Response, form, is_equal, mac,
-        require,
+        BAD_SIGNATURE, Delivery, NO_SECRET, Request, Response, WebhookRejection, form, is_equal,
+        mac, require,
     },
 };
 
@@ -174,7 +174,7 @@ impl Provider for Twilio {
         Ok("https://api.twilio.com".to_owned())
     }
 
-    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection> {
+    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, WebhookRejection> {
         let settings = request.header("x-twilio-webhooks-signature-settings");
         let secret = match settings {
             "" => api.key()?,
@@ -194,7 +194,7 @@ impl Provider for Twilio {
         let form = form(&request.body);
         require(
             form["MessageSid"].is_string() && form["From"].is_string(),
-            Rejection::Malformed("the form lacks `MessageSid` or `From`"),
+            WebhookRejection::Malformed("the form lacks `MessageSid` or `From`"),
         )?;
         let kind = match form["OptOutType"].as_str() {
             Some("STOP") => Some(Kind::OptOut),

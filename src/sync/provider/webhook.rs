@@ -38,19 +38,19 @@ pub struct Nonce {
 
 /// The reason that a request was not accepted. The messages never quote the request.
 #[derive(Debug)]
-pub enum Rejection {
+pub enum WebhookRejection {
     Malformed(&'static str),
     Unauthenticated(&'static str),
     /// A temporary failure, after which the provider must retry.
     Unavailable(anyhow::Error),
 }
 
-pub const BAD_SIGNATURE: Rejection =
-    Rejection::Unauthenticated("the signature is missing or invalid");
-pub const NO_SECRET: Rejection =
-    Rejection::Unauthenticated("the connector has no webhook secret or key");
+pub const BAD_SIGNATURE: WebhookRejection =
+    WebhookRejection::Unauthenticated("the signature is missing or invalid");
+pub const NO_SECRET: WebhookRejection =
+    WebhookRejection::Unauthenticated("the connector has no webhook secret or key");
 
-impl From<anyhow::Error> for Rejection {
+impl From<anyhow::Error> for WebhookRejection {
     fn from(error: anyhow::Error) -> Self {
         Self::Unavailable(error)
     }
@@ -69,10 +69,10 @@ impl Request {
         value.and_then(Result::ok).unwrap_or_default()
     }
 
-    pub fn json(&self) -> Result<Value, Rejection> {
+    pub fn json(&self) -> Result<Value, WebhookRejection> {
         match serde_json::from_slice(&self.body) {
             Ok(value @ (Value::Object(_) | Value::Array(_))) => Ok(value),
-            _ => Err(Rejection::Malformed("the body must be a JSON object or array")),
+            _ => Err(WebhookRejection::Malformed("the body must be a JSON object or array")),
         }
     }
 }
@@ -122,6 +122,6 @@ pub fn unhex(text: &str) -> Vec<u8> {
     hex::decode(text).unwrap_or_default()
 }
 
-pub fn require(condition: bool, rejection: Rejection) -> Result<(), Rejection> {
+pub fn require(condition: bool, rejection: WebhookRejection) -> Result<(), WebhookRejection> {
     if condition { Ok(()) } else { Err(rejection) }
 }

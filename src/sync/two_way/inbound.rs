@@ -20,7 +20,7 @@ use crate::{
     provider::{
         event::{Event, Kind, Scope, Time, now},
         interface::Polling,
-        webhook::{Nonce, Rejection, Request, Response},
+        webhook::{Nonce, Request, Response, WebhookRejection},
     },
 };
 
@@ -70,7 +70,7 @@ fn is_undeclared(error: &anyhow::Error) -> bool {
 
 impl Connector<'_> {
     /// Handles a webhook request. Succeeds only once its opt-outs are durable.
-    pub async fn receive(&self, request: &Request) -> Result<Response, Rejection> {
+    pub async fn receive(&self, request: &Request) -> Result<Response, WebhookRejection> {
         let record = async {
             let delivery = self.config.provider.receive(&self.api, request).await?;
             if let Some(nonce) = &delivery.nonce {
@@ -80,7 +80,7 @@ impl Connector<'_> {
                 self.record(delivery.events, Source::Webhook).await?;
                 self.status.set("webhook", Ok(()));
             }
-            Ok::<_, Rejection>(())
+            Ok::<_, WebhookRejection>(())
         };
         let recorded = timeout(limits::WEBHOOK_TIMEOUT, record).await;
         recorded.context("the request timed out")??;
@@ -94,16 +94,16 @@ impl Connector<'_> {
         }))
     }
 
-    fn use_nonce(&self, nonce: &Nonce) -> Result<(), Rejection> {
+    fn use_nonce(&self, nonce: &Nonce) -> Result<(), WebhookRejection> {
         let key = digest(&[nonce.value.as_bytes()]);
         let content = digest(&[nonce.value.as_bytes(), nonce.content.as_bytes()]);
         let ledger = &mut self.state.borrow_mut().ledger;
         match ledger.nonces.get(&key) {
             None => Ok(ledger.commit(&[Record::Nonce(key, now(), content)])?),
             Some((_, first)) if *first == content => Ok(()),
-            Some(_) => {
-                Err(Rejection::Unauthenticated("the signature was already used for another event"))
-            }
+            Some(_) => Err(WebhookRejection::Unauthenticated(
+                "the signature was already used for another event",
+            )),
         }
     }
 

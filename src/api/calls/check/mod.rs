@@ -45,7 +45,7 @@ pub struct CheckParams {
     pub service: ServiceName,
     /// Whether the caller is authorized to act as `service`. Overrides for the service apply only
     /// if this is true.
-    pub speaks_for_service: bool,
+    pub can_act_as_service: bool,
     pub schema_version: u32,
     pub min_revision: Revision,
     /// Whether the response should include a signed stamp.
@@ -69,7 +69,7 @@ impl CheckParams {
         Ok(Self {
             namespace: convert::namespace(fields.namespace)?,
             purpose: PurposeName::parse(fields.purpose)?,
-            speaks_for_service: call.caller.can_act_as(&service),
+            can_act_as_service: call.caller.can_act_as(&service),
             service,
             schema_version: fields.schema_version,
             min_revision: fields.min_revision,
@@ -100,7 +100,7 @@ impl<'a> Check<'a> {
             namespace: &params.namespace,
             tokens: self.tokens,
             purpose: &params.purpose,
-            service: if params.speaks_for_service { &params.service } else { &NO_SERVICE },
+            service: if params.can_act_as_service { &params.service } else { &NO_SERVICE },
             schema_version: params.schema_version,
             min_revision: params.min_revision,
             at,

@@ -187,7 +187,7 @@ impl Api {
         }
         response.no_override_for.clear();
         if verdict.reason == Reason::OptedOut
-            && !params.speaks_for_service
+            && !params.can_act_as_service
             && !params.service.is_none()
         {
             response.no_override_for.push_str(params.service.as_str());
@@ -198,7 +198,7 @@ impl Api {
             reason = response.reason().as_str_name(),
             revision = verdict.revision,
             service = params.service.as_str(),
-            speaks_for_service = params.speaks_for_service,
+            speaks_for_service = params.can_act_as_service,
             "decided"
         );
     }

@@ -24,7 +24,7 @@ use super::{
     requests::{identifiers, rejection},
     target,
 };
-use crate::cli::shared::Failure;
+use crate::cli::shared::CommandError;
 
 /// The list for opt-outs that did not come from a list.
 pub const RECOVERED_LIST: &str = "recovered";
@@ -87,7 +87,7 @@ pub async fn recover(
     shared: Revision,
     parents: &Parents,
     report: &mut ReplayReport,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     if opt_outs.is_empty() {
         return Ok(());
     }
@@ -173,7 +173,7 @@ async fn remove_withdrawn(
     client: &Client,
     opt_outs: &mut Vec<OptOut>,
     shared: Revision,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let (mut undone, mut unlinked, mut removed) =
         (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
     let mut batches = client.stored_events(shared + 1);
@@ -181,7 +181,7 @@ async fn remove_withdrawn(
         let leaves = batch.events.iter().map(|event| &event.leaf);
         for leaf in leaves.filter(|leaf| !refrain_proof::tiles::is_marker(leaf)) {
             let event = Event::decode(leaf).map_err(|error| {
-                Failure::other(format!("cannot decode an event of the cluster: {error}"))
+                CommandError::other(format!("cannot decode an event of the cluster: {error}"))
                     .advise("use the version of refrain that the cluster runs")
             })?;
             let tokens = event.subjects().flat_map(SubjectToken::parts);

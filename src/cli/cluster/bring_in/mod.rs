@@ -21,7 +21,7 @@ use refrain_domain::{Namespace, Revision, TokenKey};
 use refrain_storage::{OpenError, data_dir::DataDir, files::Files, replaced};
 
 use self::{committed::Parents, report::ReplayReport, saved::Cluster};
-use crate::cli::shared::{CommandResult, Failure, Session};
+use crate::cli::shared::{CommandError, CommandResult, Session};
 
 /// Recover the opt-outs in a stopped node's data directory
 ///
@@ -46,8 +46,8 @@ impl BringInArgs {
         let (client, mut report) = (&session.client, ReplayReport::default());
         let files = self.open()?;
         let history = Box::pin(self.recover_committed(&files, client, &mut report)).await?;
-        let spool =
-            Spool::open(Arc::clone(&files)).map_err(|error| Failure::other(error.summary()))?;
+        let spool = Spool::open(Arc::clone(&files))
+            .map_err(|error| CommandError::other(error.summary()))?;
         if spool.is_damaged() {
             report.damaged_files.push(self.folder.join(SPOOL_FILE));
         }
@@ -66,19 +66,19 @@ impl BringInArgs {
     }
 
     /// Opens and locks the data directory.
-    fn open(&self) -> Result<Arc<dyn Files>, Failure> {
+    fn open(&self) -> Result<Arc<dyn Files>, CommandError> {
         // A mistyped path must cause an error. If the directory does not exist, do not create it,
         // and do not treat it as a directory with no opt-outs.
-        std::fs::read_dir(&self.folder).map_err(Failure::file("read", &self.folder))?;
+        std::fs::read_dir(&self.folder).map_err(CommandError::file("read", &self.folder))?;
         let saved = [SPOOL_FILE, DAMAGED_FILE, replaced::REPLACED_DIR];
         let mut names = saved.iter().chain(&StoppedNode::HISTORY);
         if !names.any(|name| self.folder.join(name).exists()) {
             let message = format!("{} is not a node's data directory", self.folder.display());
-            return Err(Failure::usage(message)
+            return Err(CommandError::usage(message)
                 .advise("pass the directory that was given to `refrain serve --data`"));
         }
         let files =
-            DataDir::open(&self.folder).map_err(|error| Failure::other(error.to_string()))?;
+            DataDir::open(&self.folder).map_err(|error| CommandError::other(error.to_string()))?;
         Ok(Arc::new(files))
     }
 
@@ -87,7 +87,7 @@ impl BringInArgs {
         files: &Arc<dyn Files>,
         client: &Client,
         report: &mut ReplayReport,
-    ) -> Result<Option<(Parents, Revision)>, Failure> {
+    ) -> Result<Option<(Parents, Revision)>, CommandError> {
         let Some(head) = target::head(client).await? else {
             if StoppedNode::HISTORY.iter().any(|name| self.folder.join(name).exists()) {
                 report.unreadable.push(
@@ -123,7 +123,7 @@ impl BringInArgs {
     }
 
     /// Rejects a directory with another token key. Returns `false` if its key is unknown.
-    fn check_key(&self, node: &StoppedNode, head: &v1::StateHead) -> Result<bool, Failure> {
+    fn check_key(&self, node: &StoppedNode, head: &v1::StateHead) -> Result<bool, CommandError> {
         let cluster_id = node.identity.and_then(|identity| identity.cluster_id);
         if cluster_id.is_some_and(|id| id[..] == head.cluster_id[..]) {
             return Ok(true);
@@ -138,7 +138,7 @@ impl BringInArgs {
                  in this cluster; nothing was sent",
                 self.folder.display()
             );
-            return Err(Failure::data(message).advise(
+            return Err(CommandError::data(message).advise(
                 "keep the directory and check --endpoint. Subject tokens cannot be converted to \
                  another key, so resend the original opt-out requests to this cluster",
             ));

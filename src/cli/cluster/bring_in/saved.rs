@@ -18,7 +18,7 @@ use super::{
     report::{Outranked, ReplayReport},
     requests::{replay_in, row},
 };
-use crate::cli::shared::Failure;
+use crate::cli::shared::CommandError;
 
 /// Maximum number of requests in flight. Each request waits for a Raft commit and then for an
 /// acknowledgment from the gates (client-side replicas), so sending requests concurrently reduces
@@ -56,7 +56,7 @@ impl BringInArgs {
         shared: Revision,
         cluster: &Cluster<'_>,
         report: &mut ReplayReport,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CommandError> {
         // Rejected records are moved to the end of the spool, so the spool may never become empty.
         // To ensure that the loop ends, limit it to the initial number of records.
         let mut left = *spool.count().borrow();
@@ -76,7 +76,7 @@ impl BringInArgs {
             }
             let settled = spool.settle(&accepted);
             result?;
-            settled.map_err(Failure::file("write to", &self.folder))?;
+            settled.map_err(CommandError::file("write to", &self.folder))?;
         }
         Ok(())
     }
@@ -87,8 +87,8 @@ impl BringInArgs {
         spool: &Spool,
         cluster: &Cluster<'_>,
         report: &mut ReplayReport,
-    ) -> Result<(), Failure> {
-        let unreadable = Failure::file("read", &self.folder);
+    ) -> Result<(), CommandError> {
+        let unreadable = CommandError::file("read", &self.folder);
         let mut salvaged = salvage_replaced(&files).map_err(&unreadable)?;
         let commands = StoppedNode::replaced_commands(&files).map_err(unreadable)?;
         let has_imports = report.reject_imports(commands, &mut salvaged.opt_outs);
@@ -97,7 +97,7 @@ impl BringInArgs {
         result?;
         if salvaged.damaged_files.is_empty() && report.unreadable.is_empty() && !has_imports {
             // Move the rejected opt-outs to the spool file, so that the next run retries them.
-            let unwritable = Failure::file("write to", &self.folder);
+            let unwritable = CommandError::file("write to", &self.folder);
             let mut moved = true;
             for (body, accepted) in salvaged.opt_outs.into_iter().zip(accepted) {
                 moved &=

@@ -11,30 +11,30 @@ use refrain_proof::tiles::entry_hash;
 use refrain_server::StoredState;
 use tonic::Code;
 
-use crate::cli::shared::Failure;
+use crate::cli::shared::CommandError;
 
-pub fn failure(error: Error) -> Failure {
+pub fn failure(error: Error) -> CommandError {
     if error.code() != Code::PermissionDenied {
         return error.into();
     }
-    Failure::from(error).advise(
+    CommandError::from(error).advise(
         "keep the directory, and run this command again with the permissions `backup`, `cluster`, \
          `import` and `opt_out`",
     )
 }
 
 /// Returns `None` if the caller may not read the state.
-pub async fn head(client: &Client) -> Result<Option<StateHead>, Failure> {
+pub async fn head(client: &Client) -> Result<Option<StateHead>, CommandError> {
     let first = match client.stored_state().try_next().await {
         Err(error) if error.code() == Code::PermissionDenied => return Ok(None),
         first => first?,
     };
     let head = first.and_then(|part| part.head);
-    head.map(Some).ok_or_else(|| Failure::other("the cluster sent its state without a header"))
+    head.map(Some).ok_or_else(|| CommandError::other("the cluster sent its state without a header"))
 }
 
 /// Downloads the state. A download that restarts fails the verification of the state's hash.
-pub async fn state(client: &Client) -> Result<State, Failure> {
+pub async fn state(client: &Client) -> Result<State, CommandError> {
     let (sender, mut chunks) = tokio::sync::mpsc::channel(4);
     let rebuild = tokio::task::spawn_blocking(move || {
         StoredState::read(std::iter::from_fn(|| chunks.blocking_recv()))
@@ -48,7 +48,7 @@ pub async fn state(client: &Client) -> Result<State, Failure> {
     drop(sender);
     let decoded = rebuild.await.unwrap_or_else(|error| Err(error.to_string()));
     decoded.map(|stored| stored.0).map_err(|error| {
-        Failure::unavailable(format!("cannot download the cluster's state: {error}"))
+        CommandError::unavailable(format!("cannot download the cluster's state: {error}"))
             .advise("run this command again")
     })
 }
@@ -59,7 +59,7 @@ pub async fn shared_history(
     client: &Client,
     node: &mut StoppedNode,
     head: &StateHead,
-) -> Result<(Revision, bool), Failure> {
+) -> Result<(Revision, bool), CommandError> {
     let mut has_diverged = node.state.revision() > head.revision;
     let (mut shared, mut last) = (0, node.state.revision().min(head.revision));
     // A binary search that starts at the end, where an ordinary member matches.
@@ -89,7 +89,7 @@ pub async fn has_replicated(
     client: &Client,
     node: &StoppedNode,
     head: &StateHead,
-) -> Result<bool, Failure> {
+) -> Result<bool, CommandError> {
     let is_member = |id: [u8; 16]| id[..] == head.cluster_id[..];
     let identity = node.identity;
     let Some(identity) = identity.filter(|own| own.cluster_id.is_some_and(is_member)) else {

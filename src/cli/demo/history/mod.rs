@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 
 use self::activity::Activity;
 use super::{DEMO_TIMEOUT, node::DemoNode, reporter::DemoReporter};
-use crate::cli::shared::Failure;
+use crate::cli::shared::CommandError;
 
 /// The length of the history in days. It always covers the whole previous quarter.
 const DAYS: u64 = 190;
@@ -45,13 +45,14 @@ pub async fn record(
     node: &mut DemoNode,
     dir: &Path,
     reporter: &DemoReporter<'_>,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let task = reporter.task("recording sample history");
     let secret = uuid::Uuid::new_v4();
     let token = |principal: &str| format!("{principal}-{secret}");
     let settings = dir.join("history.toml");
     std::fs::write(&settings, principals(token))?;
-    let failed = |error: anyhow::Error| Failure::other(format!("cannot record history: {error:#}"));
+    let failed =
+        |error: anyhow::Error| CommandError::other(format!("cannot record history: {error:#}"));
     let config = Config::load_without_env(&ServeArgs {
         config: Some(settings),
         data: Some(node.data.display().to_string()),
@@ -74,7 +75,7 @@ pub async fn record(
     node.client = running.client_address.to_string();
     node.peer = running.peer_address.to_string();
 
-    let client = |principal: &str| -> Result<Client, Failure> {
+    let client = |principal: &str| -> Result<Client, CommandError> {
         let builder = super::client_builder([&*node]).bearer(token(principal));
         Ok(builder.clock(clock.clone()).build()?)
     };

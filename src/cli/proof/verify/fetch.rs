@@ -7,7 +7,7 @@ use refrain_base::limits;
 use refrain_proof::path;
 use zeroize::Zeroizing;
 
-use crate::cli::shared::{ClientArgs, Failure, http::HttpEndpoint};
+use crate::cli::shared::{ClientArgs, CommandError, http::HttpEndpoint};
 
 /// Client for a tile log served by a node or a mirror.
 pub struct TileClient {
@@ -33,7 +33,7 @@ impl LogToken {
     /// Selects the access token to send to `server`. A token from `--token-file` is sent to any
     /// server. A token from any other source is sent only if `server` is one of the configured
     /// endpoints.
-    fn for_server(server: &HttpEndpoint, client: &ClientArgs) -> Result<Self, Failure> {
+    fn for_server(server: &HttpEndpoint, client: &ClientArgs) -> Result<Self, CommandError> {
         let Some(token) = client.token()? else {
             return Ok(Self::None);
         };
@@ -71,9 +71,9 @@ impl LogToken {
 
 impl TileClient {
     /// Creates a client for a URL of the form `http[s]://HOST:PORT[/PATH]`.
-    pub fn new(url: &str, client: &ClientArgs) -> Result<Self, Failure> {
+    pub fn new(url: &str, client: &ClientArgs) -> Result<Self, CommandError> {
         let server = HttpEndpoint::parse(url).map_err(|error| {
-            Failure::usage(format!(
+            CommandError::usage(format!(
                 "invalid log URL `{url}`: {error}; expected http://HOST:PORT or https://HOST:PORT"
             ))
         })?;
@@ -82,18 +82,18 @@ impl TileClient {
     }
 
     /// Fetches the latest checkpoint. Checkpoints are public, so no access token is sent.
-    pub async fn checkpoint(&self) -> Result<Vec<u8>, Failure> {
+    pub async fn checkpoint(&self) -> Result<Vec<u8>, CommandError> {
         let fetched = self.fetch("checkpoint", limits::MAX_CHECKPOINT_BYTES, &LogToken::None);
         fetched.await?.ok_or_else(|| self.not_found("checkpoint"))
     }
 
     /// Fetches `path`, relative to the log's URL. Fails if the response exceeds `max_bytes`.
-    pub async fn get(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, Failure> {
+    pub async fn get(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, CommandError> {
         self.fetch(path, max_bytes, &self.bearer).await?.ok_or_else(|| self.not_found(path))
     }
 
     /// Fetches an entry bundle, or its redacted form if events were removed from it.
-    pub async fn bundle(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, Failure> {
+    pub async fn bundle(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, CommandError> {
         if let Some(bundle) = self.fetch(path, max_bytes, &self.bearer).await? {
             return Ok(bundle);
         }
@@ -101,9 +101,9 @@ impl TileClient {
         self.fetch(&redacted, max_bytes, &self.bearer).await?.ok_or_else(|| self.not_found(path))
     }
 
-    fn not_found(&self, path: &str) -> Failure {
+    fn not_found(&self, path: &str) -> CommandError {
         let (host, status) = (&self.server.host, StatusCode::NOT_FOUND);
-        Failure::unavailable(format!(
+        CommandError::unavailable(format!(
             "cannot fetch {path} from {host}: unexpected HTTP status {status}"
         ))
     }
@@ -113,7 +113,7 @@ impl TileClient {
         path: &str,
         max_bytes: usize,
         bearer: &LogToken,
-    ) -> Result<Option<Vec<u8>>, Failure> {
+    ) -> Result<Option<Vec<u8>>, CommandError> {
         let host = &self.server.host;
         let message = |error: &str| format!("cannot fetch {path} from {host}: {error}");
         let token = match bearer {
@@ -122,15 +122,15 @@ impl TileClient {
         };
         let response = self.server.send(path, token, None, max_bytes, self.timeout);
         let (status, body) =
-            response.await.map_err(|error| Failure::unavailable(message(&error)))?;
+            response.await.map_err(|error| CommandError::unavailable(message(&error)))?;
         match status {
             StatusCode::OK => Ok(Some(body)),
             StatusCode::NOT_FOUND => Ok(None),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                Err(Failure::rejected(message("access denied")).advise(bearer.advice(host)))
+                Err(CommandError::rejected(message("access denied")).advise(bearer.advice(host)))
             }
             status => {
-                Err(Failure::unavailable(message(&format!("unexpected HTTP status {status}"))))
+                Err(CommandError::unavailable(message(&format!("unexpected HTTP status {status}"))))
             }
         }
     }

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use super::{VerifyArgs, fetch::TileClient};
 use crate::cli::shared::{
-    ClientArgs, CommandResult, Failure, Good, Output, exit, group_digits, pluralize,
+    ClientArgs, CommandError, CommandResult, Good, Output, exit, group_digits, pluralize,
 };
 
 /// Maximum size of an entry bundle: 256 entries of the maximum size, each with a two-byte length
@@ -51,9 +51,9 @@ pub async fn verify(
 async fn fetch_checkpoint(
     log: &TileClient,
     keys: &VerifierKeys,
-) -> Result<(String, Checkpoint, VerifierKey), Failure> {
+) -> Result<(String, Checkpoint, VerifierKey), CommandError> {
     let signed = String::from_utf8(log.checkpoint().await?)
-        .map_err(|_| Failure::other("the checkpoint is not valid UTF-8"))?;
+        .map_err(|_| CommandError::other("the checkpoint is not valid UTF-8"))?;
     let (checkpoint, key) = Checkpoint::verify(&signed, keys).map_err(|error| {
         let host = &log.server.host;
         super::unverified(format!("the checkpoint from {host}"), error)
@@ -61,21 +61,23 @@ async fn fetch_checkpoint(
     Ok((signed, checkpoint, key))
 }
 
-fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, Failure> {
-    let text = std::fs::read_to_string(path).map_err(Failure::file("read", path))?;
+fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, CommandError> {
+    let text = std::fs::read_to_string(path).map_err(CommandError::file("read", path))?;
     let (checkpoint, _) = Checkpoint::verify(&text, keys)
         .map_err(|error| super::unverified(path.display(), error))?;
     Ok(checkpoint)
 }
 
 /// Saves the checkpoint atomically, so that a failed write cannot corrupt the previous one.
-fn save(path: &Path, signed: &str) -> Result<(), Failure> {
+fn save(path: &Path, signed: &str) -> Result<(), CommandError> {
     let saved = if path.starts_with("/dev/stdout") {
         atomic_file::overwrite(path, signed)
     } else {
         atomic_file::replace(path, signed.as_bytes())
     };
-    saved.map_err(Failure::file("write", path)).map_err(|failure| failure.with_status(exit::FAILED))
+    saved
+        .map_err(CommandError::file("write", path))
+        .map_err(|failure| failure.with_status(exit::FAILED))
 }
 
 /// Builds a Merkle consistency proof from the log's tiles, and verifies that `newer` extends
@@ -84,16 +86,16 @@ async fn verify_consistency(
     log: &TileClient,
     older: &Checkpoint,
     newer: &Checkpoint,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     if older.origin != newer.origin {
-        return Err(Failure::other(format!(
+        return Err(CommandError::other(format!(
             "the checkpoints are from different clusters: the journal's origin is {}, but the \
              --since checkpoint's origin is {}",
             newer.origin, older.origin
         )));
     }
     if newer.size < older.size {
-        return Err(Failure::unavailable(format!(
+        return Err(CommandError::unavailable(format!(
             "the journal has {} events, but the checkpoint passed to --since has {}: either this \
              node is lagging or events were removed",
             group_digits(newer.size),
@@ -132,11 +134,11 @@ async fn verify_consistency(
     )))
 }
 
-async fn fetch_tile(log: &TileClient, tile: &Resource) -> Result<Vec<Hash>, Failure> {
+async fn fetch_tile(log: &TileClient, tile: &Resource) -> Result<Vec<Hash>, CommandError> {
     let path = tile.path();
     let bytes = log.get(&path, usize::from(tile.width) * 32).await?;
     tiles::hashes(&bytes, tile.width).ok_or_else(|| {
-        Failure::other(format!(
+        CommandError::other(format!(
             "{path} is not a valid Merkle tree tile: expected {} hashes",
             tile.width
         ))
@@ -149,7 +151,7 @@ async fn verify_entries(
     log: &TileClient,
     checkpoint: &Checkpoint,
     keys: &VerifierKeys,
-) -> Result<u64, Failure> {
+) -> Result<u64, CommandError> {
     let (mut tree, mut removals) = (Growing::default(), RemovalCheck::default());
     extend(log, checkpoint, &mut tree, &mut removals).await?;
     let removed = removals.removed;
@@ -173,7 +175,7 @@ async fn extend(
     checkpoint: &Checkpoint,
     tree: &mut Growing,
     removals: &mut RemovalCheck,
-) -> Result<(), Failure> {
+) -> Result<(), CommandError> {
     let known = removals.revision;
     for number in known / WIDTH..checkpoint.size.div_ceil(WIDTH) {
         let width = (checkpoint.size - number * WIDTH).min(WIDTH);
@@ -223,7 +225,7 @@ impl RemovalCheck {
     }
 }
 
-async fn verify_tile(log: &TileClient, (tile, expected): Tile) -> Result<(), Failure> {
+async fn verify_tile(log: &TileClient, (tile, expected): Tile) -> Result<(), CommandError> {
     if fetch_tile(log, &tile).await? == expected {
         return Ok(());
     }
@@ -231,8 +233,8 @@ async fn verify_tile(log: &TileClient, (tile, expected): Tile) -> Result<(), Fai
     Err(tampered(&format!("the hashes in {path} do not match the downloaded events")))
 }
 
-fn tampered(detail: &str) -> Failure {
-    Failure::other(format!("THE JOURNAL HAS BEEN ALTERED: {detail}")).advise(
+fn tampered(detail: &str) -> CommandError {
+    CommandError::other(format!("THE JOURNAL HAS BEEN ALTERED: {detail}")).advise(
         "keep the checkpoints as evidence. Verify the journal on a second node, then run `refrain \
          cluster status` to compare the two nodes",
     )

@@ -9,7 +9,7 @@ use std::{fs::read_to_string, path::PathBuf};
 use clap::Args;
 use refrain::proof::{KnownKey, NoteInvalid, VerifierKey, VerifierKeys};
 
-use crate::cli::shared::{ClientArgs, CommandResult, Failure, Output, exit};
+use crate::cli::shared::{ClientArgs, CommandError, CommandResult, Output, exit};
 
 /// Verify a receipt or confirmation offline, or a journal against an earlier checkpoint
 ///
@@ -59,23 +59,23 @@ pub struct VerifyArgs {
 }
 
 impl VerifyArgs {
-    fn keys(&self) -> Result<VerifierKeys, Failure> {
+    fn keys(&self) -> Result<VerifierKeys, CommandError> {
         let mut keys: Vec<KnownKey> = Vec::new();
         for text in &self.key {
             let key: VerifierKey =
-                text.parse().map_err(|error| Failure::usage(format!("--key: {error}")))?;
+                text.parse().map_err(|error| CommandError::usage(format!("--key: {error}")))?;
             keys.push(key.into());
         }
         if let Some(path) = &self.keys {
-            let text = read_to_string(path).map_err(Failure::file("read", path))?;
+            let text = read_to_string(path).map_err(CommandError::file("read", path))?;
             let read = VerifierKeys::read(&text).map_err(|(line, error)| {
-                Failure::usage(format!("{}, line {line}: {error}", path.display()))
+                CommandError::usage(format!("{}, line {line}: {error}", path.display()))
             })?;
             keys.extend(read.known().cloned());
         }
         if keys.is_empty() {
             let missing = "no verification keys given; pass --keys FILE or --key KEY";
-            return Err(Failure::usage(missing).advise(
+            return Err(CommandError::usage(missing).advise(
                 "to get the keys, run `refrain journal keys > keys` against a cluster that you \
                  know has not been compromised",
             ));
@@ -92,19 +92,19 @@ impl VerifyArgs {
         let keys = self.keys()?;
         let resolve = |path: &Option<PathBuf>| path.as_ref()?.canonicalize().ok();
         if resolve(&self.save).is_some_and(|path| Some(path) == resolve(&self.keys)) {
-            return Err(Failure::usage("--save would overwrite the file of --keys"));
+            return Err(CommandError::usage("--save would overwrite the file of --keys"));
         }
         match (&self.receipt, &self.log) {
             (_, Some(log)) => log::verify(self, log, &keys, client, output).await,
             (Some(path), None) => receipt::verify(path, &keys, output),
-            (None, None) => Err(Failure::usage("specify a receipt file or --log URL")),
+            (None, None) => Err(CommandError::usage("specify a receipt file or --log URL")),
         }
     }
 }
 
 /// Returns the failure for `subject`, with advice if the trusted keys may merely be outdated.
-fn unverified(subject: impl std::fmt::Display, error: impl std::fmt::Display) -> Failure {
-    let failure = Failure::other(format!("cannot verify {subject}: {error}"));
+fn unverified(subject: impl std::fmt::Display, error: impl std::fmt::Display) -> CommandError {
+    let failure = CommandError::other(format!("cannot verify {subject}: {error}"));
     // The errors of receipts and dossiers retain only the text of their cause.
     if !error.to_string().contains(&NoteInvalid::SignedByNobodyKnown.to_string()) {
         return failure;

@@ -11,13 +11,13 @@ use refrain_formats::{
 use refrain_proof::document;
 use serde_json::json;
 
-use crate::cli::shared::{CommandResult, Failure, Good, Output, group_digits, pluralize};
+use crate::cli::shared::{CommandError, CommandResult, Good, Output, group_digits, pluralize};
 
 /// Maximum size of a dossier after unpacking, in bytes.
 const UNPACKED_BYTES_MAX: u64 = 256 << 20;
 
 pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResult {
-    let bytes = std::fs::read(path).map_err(Failure::file("read", path))?;
+    let bytes = std::fs::read(path).map_err(CommandError::file("read", path))?;
     let verified = signed_file::verify(&bytes, keys, UNPACKED_BYTES_MAX)
         .map_err(|error| super::unverified(path.display(), error))?;
     let VerifiedReceipt { event, checkpoint, key } = match verified {

@@ -12,7 +12,7 @@ use super::{
     file::RegistryFile,
     plan::{Action, Registry, Step},
 };
-use crate::cli::shared::{Failure, exit};
+use crate::cli::shared::{CommandError, exit};
 
 /// The rejections of a step that depends on a purpose whose change awaits approval.
 const UNMET_DEPENDENCY: [&str; 3] = ["PARENT_UNKNOWN", "PURPOSE_UNKNOWN", "ESSENTIAL_MISPLACED"];
@@ -27,7 +27,7 @@ pub enum Outcome {
     },
     /// The step can be applied only after another one is approved.
     Waiting,
-    Failed(Failure),
+    Failed(CommandError),
 }
 
 pub struct Executor<'a> {
@@ -42,7 +42,7 @@ impl Executor<'_> {
     /// between steps, and the last one verifies the result. No step is applied twice.
     ///
     /// After an error, `results` still contains the steps that were executed.
-    pub async fn run(&self, results: &mut Vec<(Step, Outcome)>) -> Result<(), Failure> {
+    pub async fn run(&self, results: &mut Vec<(Step, Outcome)>) -> Result<(), CommandError> {
         loop {
             let registry = Registry::read(self.client).await?;
             let steps = registry.plan(self.file, self.prune)?;
@@ -54,12 +54,12 @@ impl Executor<'_> {
                         == (&step.name, step.action.labels(), &step.after)
                 };
                 let outcome = if let Some(obstacle) = step.obstacle {
-                    Outcome::Failed(Failure::rejected(obstacle))
+                    Outcome::Failed(CommandError::rejected(obstacle))
                 } else if results[..applied].iter().any(is_same) {
                     let message = "the cluster still differs; check for a concurrent change";
-                    Outcome::Failed(Failure::other(message))
+                    Outcome::Failed(CommandError::other(message))
                 } else {
-                    match self.execute(&step).await.map_err(Failure::from) {
+                    match self.execute(&step).await.map_err(CommandError::from) {
                         Err(failure) if [exit::DATA, exit::REJECTED].contains(&failure.status) => {
                             Outcome::Failed(failure)
                         }

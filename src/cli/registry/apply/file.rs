@@ -6,7 +6,7 @@ use refrain::proto::v1::{NamespaceSettings, Purpose};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::cli::shared::Failure;
+use crate::cli::shared::CommandError;
 
 const MAX_FILE_BYTES: u64 = 32 << 20;
 
@@ -59,9 +59,10 @@ pub struct NamespaceEntry {
 
 impl RegistryFile {
     /// Reads a file, or standard input if `path` is `-`.
-    pub fn read(path: &Path) -> Result<Self, Failure> {
-        let unreadable = Failure::file("read", path);
-        let invalid = |why: &str| Failure::data(format!("{}: {}", path.display(), why.trim_end()));
+    pub fn read(path: &Path) -> Result<Self, CommandError> {
+        let unreadable = CommandError::file("read", path);
+        let invalid =
+            |why: &str| CommandError::data(format!("{}: {}", path.display(), why.trim_end()));
         let source: Box<dyn Read> = if path == Path::new("-") {
             Box::new(io::stdin())
         } else {

@@ -17,7 +17,7 @@ use self::{
 };
 use super::{identifier_types, purpose::uncovered_siblings};
 use crate::cli::shared::{
-    Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize,
+    Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize,
 };
 
 /// The most entries outside the file that the text output names.
@@ -141,12 +141,12 @@ impl ApplyArgs {
 
 /// Asks the user to accept the warnings. Fails without a terminal, because an outdated file must
 /// not invalidate consents unattended.
-fn confirm(warnings: &str, session: &Session) -> Result<(), Failure> {
+fn confirm(warnings: &str, session: &Session) -> Result<(), CommandError> {
     let output = &session.output;
     if output.is_interactive() && output.confirm(&format!("warning: {warnings}\nApply anyway?")) {
         return Ok(());
     }
-    let failure = Failure::rejected(format!("nothing was changed: {warnings}"));
+    let failure = CommandError::rejected(format!("nothing was changed: {warnings}"));
     Err(failure.advise("correct the file, or accept this with --yes"))
 }
 
@@ -194,7 +194,7 @@ async fn other_proposals(
     file: &RegistryFile,
     steps: &[Step],
     session: &Session,
-) -> Result<Vec<String>, Failure> {
+) -> Result<Vec<String>, CommandError> {
     let pending = match session.client.pending_changes().await {
         // Drift detection needs only the `check` permission.
         Err(error) if error.code() == tonic::Code::PermissionDenied => return Ok(Vec::new()),
@@ -253,7 +253,7 @@ fn custom_types(step: &Step) -> Option<String> {
 /// Returns the exit status and the last line of the output.
 fn summarize(results: &[(Step, Outcome)]) -> (u8, String) {
     let (mut planned, mut pending) = (0, 0);
-    let mut failures: Vec<&Failure> = Vec::new();
+    let mut failures: Vec<&CommandError> = Vec::new();
     for (_, outcome) in results {
         match outcome {
             Outcome::Applied => {}

@@ -16,7 +16,7 @@ use super::file::{
     ANY_TYPE, DefaultDecision, Fields, NO_TYPES, NamespaceEntry, PurposeEntry, RegistryFile,
     fields, list_or,
 };
-use crate::cli::shared::Failure;
+use crate::cli::shared::CommandError;
 
 type Validated<T> = Result<T, Box<dyn Error>>;
 
@@ -94,7 +94,7 @@ impl Step {
 }
 
 impl Registry {
-    pub async fn read(client: &Client) -> Result<Self, Failure> {
+    pub async fn read(client: &Client) -> Result<Self, CommandError> {
         let purposes = client.purposes().await?.purposes.into_iter();
         let purposes = purposes.map(|purpose| (purpose.name.clone(), purpose));
         let listed = client.namespaces().await?;
@@ -156,17 +156,17 @@ impl Registry {
             .collect()
     }
 
-    pub fn plan(&self, file: &RegistryFile, prune: bool) -> Result<Vec<Step>, Failure> {
+    pub fn plan(&self, file: &RegistryFile, prune: bool) -> Result<Vec<Step>, CommandError> {
         let planner = Planner { registry: self, file, prune };
         let mut steps = Vec::new();
         for (name, entry) in &file.purpose {
-            let invalid = |error| Failure::data(format!("purpose `{name}`: {error}"));
+            let invalid = |error| CommandError::data(format!("purpose `{name}`: {error}"));
             steps.extend(planner.purpose(name, entry).map_err(invalid)?);
         }
         let added = file.namespace.keys().filter(|name| !self.namespaces.contains_key(*name));
         steps.extend(added.map(|name| Step::new(name, Action::AddNamespace)));
         for (name, entry) in &file.namespace {
-            let invalid = |error| Failure::data(format!("namespace `{name}`: {error}"));
+            let invalid = |error| CommandError::data(format!("namespace `{name}`: {error}"));
             steps.extend(planner.namespace(name, entry).map_err(invalid)?);
         }
         if prune {

@@ -255,11 +255,11 @@ impl Apply<'_> {
     pub fn rotate_wrapping_key(&mut self, rotate: &RotateWrappingKey) -> CommandOutcome {
         let evidence = &mut self.state.evidence;
         let remaining: u64 = rotate.retired.iter().map(|id| evidence.count_wrapped_by(*id)).sum();
-        let given_up = rotate.given_up.iter().filter(|revision| {
+        let abandoned = rotate.abandoned.iter().filter(|revision| {
             let entry = evidence.get(**revision);
             entry.is_some_and(|entry| rotate.retired.contains(&entry.key.under))
         });
-        if given_up.count() as u64 == remaining {
+        if abandoned.count() as u64 == remaining {
             for id in &rotate.retired {
                 evidence.retire(*id);
             }

@@ -92,7 +92,7 @@ impl Apply<'_> {
         gates.lease_ms = change.lease_ms.or(gates.lease_ms);
         gates.registered.retain(|id, gate| {
             gate.ending |= change.end.contains(id) || gate.lease_ms != lease_ms;
-            !(gate.ending && change.strike_off.contains(id))
+            !(gate.ending && change.evict.contains(id))
         });
         Ok(self.done())
     }

@@ -201,7 +201,8 @@ impl PartialReplica {
     fn may_have_records(&self, tokens: &[SubjectToken]) -> bool {
         let in_filter = |token: &[u8]| self.filter.contains_hash(fingerprint(token));
         tokens.iter().any(|subject| {
-            in_filter(&subject.token.bytes) || subject.above.is_some_and(|above| in_filter(&above))
+            in_filter(&subject.token.bytes)
+                || subject.parent_token.is_some_and(|parent_token| in_filter(&parent_token))
         })
     }
 

@@ -295,9 +295,9 @@ fn override_does_not_cover_impersonating_reporter() {
     let checked = allowed(&harness);
     harness.now += MINUTE;
     let during_override = harness.now;
-    let verdict = |harness: &StateHarness, proof, at, speaks_for_service| {
+    let verdict = |harness: &StateHarness, proof, at, can_act_as_service| {
         let report =
-            ProcessingReport { acts_for_service: speaks_for_service, ..processed(at, proof) };
+            ProcessingReport { acts_for_service: can_act_as_service, ..processed(at, proof) };
         match evaluate(harness, &report) {
             ReportVerdict::Violation { kind, .. } => Some(kind),
             _ => None,

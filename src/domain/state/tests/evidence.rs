@@ -130,7 +130,7 @@ fn rotate(harness: &mut StateHarness, abandoned: &[Revision]) {
         node_id: 0xFEED,
         since: harness.state.stale_evidence_keys(),
         retired: vec![sealer().id()],
-        given_up: abandoned.to_vec(),
+        abandoned: abandoned.to_vec(),
     });
     harness.send(body).unwrap();
 }

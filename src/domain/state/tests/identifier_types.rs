@@ -131,9 +131,9 @@ fn restore_to_an_earlier_point_keeps_a_later_alias() {
 fn extended_token_is_accepted_after_leaving_the_parent() {
     let mut harness = StateHarness::new();
     harness.add_namespace("company").unwrap();
-    let mut above = [0; 18];
-    above[1] = 1;
-    let tokens = vec![SubjectToken { above: Some(above), ..subject(1) }];
+    let mut parent_token = [0; 18];
+    parent_token[1] = 1;
+    let tokens = vec![SubjectToken { parent_token: Some(parent_token), ..subject(1) }];
     assert!(settings(&harness.state).own_parts(tokens.clone()).is_err());
     configure(&mut harness, None, Some("company"));
     approve(&mut harness, None, Some("-"));

@@ -502,7 +502,7 @@ fn link_in_parent_reaches_earlier_hash_in_child() {
 fn mismatched_token_gives_no_consent() {
     let mut family = Family::new();
     let mut set = family.request(Change::OptOut, "a", "bob@");
-    set.tokens[0].above = family.tokens("a", "ada@")[0].above;
+    set.tokens[0].parent_token = family.tokens("a", "ada@")[0].parent_token;
     family.send(Body::SetPreference(set)).unwrap();
     family.out("a", "ada@");
     family.opt_in("a", "bob@", 0);

@@ -53,15 +53,15 @@ fn company_at(level: u32) -> StateHarness {
 
 /// Returns the token of subject `n` in the parent namespace with the given ID.
 fn parent_token(n: u8, namespace_id: u8) -> [u8; 18] {
-    let mut above = [100 + n; 18];
-    above[..2].copy_from_slice(&[0, namespace_id]);
-    above
+    let mut parent_token = [100 + n; 18];
+    parent_token[..2].copy_from_slice(&[0, namespace_id]);
+    parent_token
 }
 
-/// Returns the token of subject `n` in the `brand` namespace, with `above` set to the same
+/// Returns the token of subject `n` in the `brand` namespace, with `parent_token` set to the same
 /// subject's token in the parent namespace.
 fn full_token(n: u8) -> SubjectToken {
-    SubjectToken { above: Some(parent_token(n, 1)), ..subject(n) }
+    SubjectToken { parent_token: Some(parent_token(n, 1)), ..subject(n) }
 }
 
 fn set(
@@ -87,7 +87,7 @@ fn parent_opt_out_applies_to_child_namespaces() {
     assert_eq!(reason(&harness), Reason::DefaultAllow);
     let bare = decide(&harness.state, "brand", &[subject(1)], "sale").unwrap_err();
     assert_eq!(bare.reason(), "TOKEN_INCOMPLETE");
-    let wrong_parent = SubjectToken { above: Some(parent_token(1, 0)), ..subject(1) };
+    let wrong_parent = SubjectToken { parent_token: Some(parent_token(1, 0)), ..subject(1) };
     let old = decide(&harness.state, "brand", &[wrong_parent], "sale").unwrap_err();
     assert_eq!(old.reason(), "TOKEN_INCOMPLETE");
     // Opt out using only the parent namespace's token.

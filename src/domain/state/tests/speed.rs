@@ -132,7 +132,7 @@ fn memory_of_links() {
             tokens[2].suffix = Some(Box::new(Suffix {
                 calling_code: 1,
                 token: spread(5 * person + 4).token.bytes,
-                above: None,
+                parent_token: None,
             }));
             tokens[3].role = TokenRole::Alternate;
             let body = match stage {

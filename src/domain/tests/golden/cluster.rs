@@ -29,12 +29,12 @@ fn membership_changes_match_golden() {
     create.purposes = initial_purposes(1);
     let create = Body::Create(create);
     let mut commands = vec![("create-founder", create)];
-    for (name, became) in [
+    for (name, change) in [
         ("add-learner", MembershipChange::Learner),
         ("make-voter", MembershipChange::Voter),
         ("remove", MembershipChange::Removed { forced: false }),
     ] {
-        commands.push((name, Body::RecordMembership(membership(0xFEED, became))));
+        commands.push((name, Body::RecordMembership(membership(0xFEED, change))));
     }
     let forced = membership(0xF00D, MembershipChange::Removed { forced: true });
     commands.push(("remove-by-force", Body::RecordMembership(forced)));
@@ -47,10 +47,10 @@ fn membership_changes_match_golden() {
         let file = format!("leaf-{name}");
         assert_round_trip(&file, event, &event.encode(), Event::decode);
     }
-    for (node_id, became) in
+    for (node_id, change) in
         [(0xCAFE, MembershipChange::Voter), (0xBEEF, MembershipChange::Learner)]
     {
-        let body = Body::RecordMembership(membership(node_id, became));
+        let body = Body::RecordMembership(membership(node_id, change));
         driven.send(body).unwrap();
     }
     // Skip the header, purpose and namespace chunks.
@@ -139,7 +139,7 @@ fn evidence_erasure_and_key_rotation_match_golden() {
                 node_id: 0xFEED,
                 since: 1,
                 retired: vec![WrappingId([9; 16])],
-                given_up: vec![3],
+                abandoned: vec![3],
             }),
         ),
         (
@@ -169,7 +169,7 @@ fn gate_changes_match_golden() {
         register: Some(7),
         service: Some(service("mailer")),
         end: vec![7],
-        strike_off: vec![9],
+        evict: vec![9],
         lease_ms: Some(500),
     };
     let command = driven.command(Body::ChangeGates(change));

@@ -216,7 +216,7 @@ impl Player {
                     },
                 })
             }
-            Step::Member { node, became } => Body::RecordMembership(membership(*node, *became)),
+            Step::Member { node, change } => Body::RecordMembership(membership(*node, *change)),
             Step::Thresholds { threshold: enough } => {
                 Body::ConfigureAnomalies(ConfigureAnomalies {
                     request_id: self.driven.next_request_id(),

@@ -14,7 +14,7 @@ fn address_and_number([address, number, alternate, digits]: [u8; 4]) -> Vec<Subj
     tokens[1].suffix = Some(Box::new(crate::token::Suffix {
         calling_code: 1,
         token: subject(digits).token.bytes,
-        above: None,
+        parent_token: None,
     }));
     tokens
 }

@@ -64,7 +64,7 @@ pub(super) fn bases() -> impl Strategy<Value = Basis> {
             reason,
             credential,
             max_minutes,
-            stood: baseline.map(Box::new),
+            previous: baseline.map(Box::new),
         },
     )
 }
@@ -123,14 +123,14 @@ fn wrapping_ids() -> impl Strategy<Value = WrappingId> {
 }
 
 pub(super) fn memberships() -> impl Strategy<Value = RecordMembership> {
-    let became = select(vec![
+    let change = select(vec![
         MembershipChange::Learner,
         MembershipChange::Voter,
         MembershipChange::Removed { forced: false },
         MembershipChange::Removed { forced: true },
     ]);
-    (any::<u64>(), addresses(), became).prop_map(|(node_id, peer_address, became)| {
-        RecordMembership { node_id, peer_address, became }
+    (any::<u64>(), addresses(), change).prop_map(|(node_id, peer_address, change)| {
+        RecordMembership { node_id, peer_address, change }
     })
 }
 
@@ -291,8 +291,8 @@ pub(super) fn later_bodies() -> impl Strategy<Value = Body> {
         (wrapping_ids(), vec((any::<u64>(), wrapped_keys()), 0..4))
             .prop_map(|(from, keys)| Body::RewrapEvidence(RewrapEvidence { from, keys })),
         (any::<[u64; 2]>(), vec(wrapping_ids(), 0..4), vec(any::<u64>(), 0..4)).prop_map(
-            |([node_id, since], retired, given_up)| {
-                Body::RotateWrappingKey(RotateWrappingKey { node_id, since, retired, given_up })
+            |([node_id, since], retired, abandoned)| {
+                Body::RotateWrappingKey(RotateWrappingKey { node_id, since, retired, abandoned })
             }
         ),
         violation_reports().prop_map(Body::ReportViolations),

@@ -101,7 +101,7 @@ pub(super) enum Step {
     /// Reads the evidence of the event `back` revisions ago.
     Read { tokens: Vec<u8>, back: u64 },
     /// Records a membership change for one of three nodes.
-    Member { node: u64, became: MembershipChange },
+    Member { node: u64, change: MembershipChange },
     /// Adds a namespace.
     Add { namespace: usize },
     /// Removes a purpose. Skipped below feature level 3.
@@ -268,6 +268,6 @@ fn governance() -> impl Strategy<Value = Step> {
                 MembershipChange::Removed { forced: false }
             ])
         )
-            .prop_map(|(node, became)| Step::Member { node, became }),
+            .prop_map(|(node, change)| Step::Member { node, change }),
     ]
 }

@@ -311,7 +311,7 @@ fn extra_commands(driven: &mut StateHarness) -> Vec<Body> {
             node_id: 1,
             since: 1,
             retired: vec![sealer().id()],
-            given_up: vec![1, 2],
+            abandoned: vec![1, 2],
         }),
         Body::RaiseFeatureLevel(RaiseFeatureLevel { level: FEATURE_LEVEL }),
         Body::SetSchemaFloor(SetSchemaFloor {

@@ -44,8 +44,8 @@ pub(super) fn subject_tokens() -> impl Strategy<Value = SubjectToken> {
         option::weighted(0.2, any::<[u8; 18]>()),
         prop_oneof![4 => Just(TokenRole::Primary), 1 => Just(TokenRole::Alternate)],
     )
-        .prop_map(|(identifier_type, generation, bytes, above, role)| SubjectToken {
-            above,
+        .prop_map(|(identifier_type, generation, bytes, parent_token, role)| SubjectToken {
+            parent_token,
             role,
             ..SubjectToken::new(identifier_type, Token { generation, bytes })
         })

@@ -3,7 +3,7 @@
 use refrain_domain::escaped;
 
 use crate::{
-    Cause, Effect, Question, Rule, ValueCount, Words,
+    Cause, Question, RowEffect, Rule, ValueCount, Words,
     cell::cell,
     mapping::{
         markers,
@@ -41,7 +41,7 @@ impl Watch {
                 .map(|value| ValueCount {
                     value: escaped(value).into_owned(),
                     rows: 0,
-                    effect: Effect::OptedOut,
+                    effect: RowEffect::OptedOut,
                 })
                 .collect(),
             seen: SeenValues::default(),
@@ -60,7 +60,7 @@ impl Watch {
             let rule = Rule {
                 column: name.to_owned(),
                 words: Some(Words::OptOutFlag),
-                other: Effect::NoEffect,
+                other: RowEffect::NoEffect,
                 ..Rule::default()
             };
             return Some(Self::for_rule(index, &rule));
@@ -88,7 +88,7 @@ impl Watch {
             Some(matcher) if self.is_applied => {
                 matcher.is_new_opt_out(text, purposes).then_some(text)
             }
-            Some(matcher) if matcher.effect(text) == Effect::OptedOut => Some(text),
+            Some(matcher) if matcher.effect(text) == RowEffect::OptedOut => Some(text),
             _ => markers::find(text, purposes),
         }
     }
@@ -100,7 +100,7 @@ impl Watch {
     }
 
     pub fn question(&self) -> Option<Question> {
-        let (values, hidden) = self.seen.counts(Effect::OptedOut);
+        let (values, hidden) = self.seen.counts(RowEffect::OptedOut);
         (!values.is_empty() || hidden > 0).then(|| Question::Rows {
             cause: Cause::Conflict,
             column: self.name.clone(),

@@ -22,7 +22,7 @@ use super::{
     event::{Event, Kind, Scope, items, rfc3339, text},
     interface::{Poll, Polling, Profile, Provider, Write},
     listing::{Listing, Page, rows},
-    webhook::{Delivery, Rejection, Request},
+    webhook::{Delivery, Request, WebhookRejection},
 };
 
 /// Number of contacts above which polls between full runs ask only for those that have opted out.
@@ -250,7 +250,7 @@ impl Provider for Ses {
         Ok(format!("https://email.{}.amazonaws.com", self.aws_region))
     }
 
-    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection> {
+    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, WebhookRejection> {
         let message = self.sns()?.receive(api, request).await?;
         // SES tests a topic with a sentence that is not JSON.
         let message = message.filter(|text| !text.starts_with("Successfully validated SNS topic"));

@@ -14,7 +14,7 @@ use x509_parser::pem::parse_x509_pem;
 use crate::provider::{
     api::{Api, check_status},
     event::text,
-    webhook::{BAD_SIGNATURE, Rejection, Request, require, unbase64},
+    webhook::{BAD_SIGNATURE, Request, WebhookRejection, require, unbase64},
 };
 
 const MAX_CACHED_KEYS: usize = 16;
@@ -34,16 +34,22 @@ pub struct Topic<'a> {
 
 impl Topic<'_> {
     /// Returns the text of an authenticated notification, or `None` for any other message.
-    pub async fn receive(&self, api: &Api, request: &Request) -> Result<Option<String>, Rejection> {
+    pub async fn receive(
+        &self,
+        api: &Api,
+        request: &Request,
+    ) -> Result<Option<String>, WebhookRejection> {
         require(
             request.header("x-amz-sns-rawdelivery") != "true",
-            Rejection::Malformed("raw message delivery has no signature; disable it"),
+            WebhookRejection::Malformed("raw message delivery has no signature; disable it"),
         )?;
         let message = request.json()?;
         // Any AWS customer can obtain valid signatures for a topic of their own.
         require(
             self.arn.is_some_and(|arn| message["TopicArn"] == arn),
-            Rejection::Unauthenticated("`TopicArn` does not match the connector's `topic_arn`"),
+            WebhookRejection::Unauthenticated(
+                "`TopicArn` does not match the connector's `topic_arn`",
+            ),
         )?;
         let origin = self.url.origin();
         let sns_url = |field: &str| {
@@ -54,15 +60,16 @@ impl Topic<'_> {
             public_key(api.secret(file)?.as_bytes())?
         } else {
             let url = sns_url("SigningCertURL").filter(is_certificate_url);
-            let url = url.ok_or(Rejection::Unauthenticated(
+            let url = url.ok_or(WebhookRejection::Unauthenticated(
                 "`SigningCertURL` is not an SNS certificate of this region",
             ));
             self.fetch_key(api, url?).await?
         };
         require(is_signed(&key, &message), BAD_SIGNATURE)?;
         if message["Type"] == "SubscriptionConfirmation" {
-            let url = sns_url("SubscribeURL")
-                .ok_or(Rejection::Malformed("`SubscribeURL` is not an SNS URL of this region"))?;
+            let url = sns_url("SubscribeURL").ok_or(WebhookRejection::Malformed(
+                "`SubscribeURL` is not an SNS URL of this region",
+            ))?;
             let response = api.send_external(reqwest::Request::new(Method::GET, url));
             check_status(response.await?.status).context("cannot confirm the subscription")?;
         }
@@ -76,7 +83,7 @@ impl Topic<'_> {
         Ok((message["Type"] == "Notification").then(|| text(&message["Message"])))
     }
 
-    async fn fetch_key(&self, api: &Api, url: Url) -> Result<Vec<u8>, Rejection> {
+    async fn fetch_key(&self, api: &Api, url: Url) -> Result<Vec<u8>, WebhookRejection> {
         if let Some(key) = self.keys.borrow().get(&url) {
             return Ok(key.clone());
         }

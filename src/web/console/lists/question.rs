@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use refrain_formats::labels::pluralize;
 use refrain_lists::{
-    Cause, DateOrder, Effect, Mapping, Part, Question, Rule, UncheckedColumn, parse_condition,
+    Cause, DateOrder, Mapping, Part, Question, RowEffect, Rule, UncheckedColumn, parse_condition,
 };
 
 use crate::{
@@ -104,7 +104,7 @@ fn choices(question: &Question) -> Markup {
                 @for count in values {
                     label.tick {
                         input type="checkbox" name="answer_value"
-                            checked[is_known && count.effect == Effect::OptedOut]
+                            checked[is_known && count.effect == RowEffect::OptedOut]
                             value=(format!("{column}={}", count.as_argument()));
                         span {
                             (with_code_spans(&count.label()))

@@ -67,7 +67,7 @@ impl Identifiers {
     }
 
     pub fn has_parent(&self) -> bool {
-        self.own.iter().any(|own| own.above.is_some())
+        self.own.iter().any(|own| own.parent_token.is_some())
     }
 
     pub fn linked_label(&self, subject: &SubjectToken) -> String {

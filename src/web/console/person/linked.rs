@@ -56,7 +56,7 @@ pub async fn load(
         @for (one, _) in &linked {
             @let name = format!("linked:{}", one.identifier_type);
             // An opt-in in a child needs the parent's token, which an unshared identifier lacks.
-            @if known.has_parent() && one.above.is_none() {
+            @if known.has_parent() && one.parent_token.is_none() {
                 label { "To include " (known.linked_label(one)) ", enter it"
                     input name=(name) maxlength="512" autocomplete="off"; }
             } @else {

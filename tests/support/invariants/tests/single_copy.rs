@@ -39,7 +39,7 @@ struct SingleCopy {
     clients: [Option<Sent>; CLIENTS],
     /// Calls that their clients abandoned but that may still arrive.
     stray: Vec<Call>,
-    given_up: Vec<Call>,
+    abandoned: Vec<Call>,
     closed: [Option<usize>; NODES],
 }
 
@@ -52,7 +52,7 @@ pub fn run(script: &[Step]) -> History {
         opted_out_at: BTreeMap::new(),
         clients: [const { None }; CLIENTS],
         stray: Vec::new(),
-        given_up: Vec::new(),
+        abandoned: Vec::new(),
         closed: [None; NODES],
     };
     for step in script {
@@ -89,7 +89,7 @@ impl SingleCopy {
                 if sent.response.is_none() {
                     self.stray.push(sent.call.clone());
                 }
-                self.given_up.push(sent.call);
+                self.abandoned.push(sent.call);
                 self.history.end(sent.begun, Outcome::Unknown, None);
             }
             (Some(sent), 12) if sent.response.is_none() => {
@@ -143,8 +143,8 @@ impl SingleCopy {
                 let request_id = id;
                 Call::Set { request_id, changes }
             }
-            6 if !self.given_up.is_empty() => {
-                self.given_up[(subject + purpose) % self.given_up.len()].clone()
+            6 if !self.abandoned.is_empty() => {
+                self.abandoned[(subject + purpose) % self.abandoned.len()].clone()
             }
             7 => Call::Preferences { namespace: "n".to_owned(), tokens: vec![token.to_owned()] },
             8 if subject % 8 == 7 => Call::Check {

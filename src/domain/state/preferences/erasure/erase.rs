@@ -28,10 +28,10 @@ impl State {
             .stored_tokens(namespace, tokens)
             .into_iter()
             .map(|token| Key::new(namespace, token));
-        let above = tokens
+        let in_parent = tokens
             .iter()
             .filter_map(|subject| Some(Key::new(parent?, subject.in_parent(parent?.0)?.token)));
-        own.chain(above).any(|key| self.erasures.get(&key).is_some())
+        own.chain(in_parent).any(|key| self.erasures.get(&key).is_some())
     }
 
     /// Returns whether a token was erased and has not opted in since.

@@ -100,7 +100,7 @@ impl Apply<'_> {
         let (state, records) = (&*self.state, &self.state.records);
         let owner = state.namespaces.owner(row.partition);
         let is_new = |subject: &SubjectToken| {
-            subject.above.is_none()
+            subject.parent_token.is_none()
                 && records.numbers(subject.token).next().is_none()
                 && records.region(&Key::new(owner, subject.token)).is_none()
                 && !state.is_stored(subject)

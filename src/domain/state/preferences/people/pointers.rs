@@ -111,7 +111,7 @@ impl State {
         };
         let parent = self.namespaces.parent(id);
         let in_parent =
-            parent.and_then(|id| Some((id, subject.in_parent(id.0)?.token, suffix.above?)));
+            parent.and_then(|id| Some((id, subject.in_parent(id.0)?.token, suffix.parent_token?)));
         let both = iter::once((id, subject.token, suffix.token)).chain(in_parent);
         let new = both.filter_map(|(id, token, bytes)| {
             let number = Number { token: token.bytes, calling_code: suffix.calling_code };
@@ -128,7 +128,7 @@ impl State {
     /// Stores the pointers that follow from the tokens of an applied event.
     pub fn fold_pointers(&mut self, event: &Event) {
         for subject in event.named_tokens() {
-            if subject.above.is_none()
+            if subject.parent_token.is_none()
                 && subject.suffix.is_none()
                 && self.records.numbers(subject.token).next().is_none()
             {

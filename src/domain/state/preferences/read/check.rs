@@ -130,7 +130,7 @@ impl State {
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
         let Some(parent) = self.namespaces.parent(namespace) else {
-            return if tokens.iter().all(|token| token.above.is_none()) {
+            return if tokens.iter().all(|token| token.parent_token.is_none()) {
                 Ok(())
             } else {
                 Err(Rejection::IdentifierInvalid {

@@ -127,7 +127,8 @@ impl State {
 
     /// Returns whether a token, or its counterpart in the parent, has any record or link.
     pub fn is_stored(&self, subject: &SubjectToken) -> bool {
-        let in_parent = subject.above.map(|[_, _, bytes @ ..]| Token { bytes, ..subject.token });
+        let in_parent =
+            subject.parent_token.map(|[_, _, bytes @ ..]| Token { bytes, ..subject.token });
         in_parent.into_iter().chain([subject.token]).any(|token| {
             self.records.of_token(token).next().is_some()
                 || self.records.linked_in(token).next().is_some()

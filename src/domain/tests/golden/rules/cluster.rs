@@ -59,7 +59,7 @@ impl Script {
             register: Some(self.below(4)).filter(|id| *id > 0),
             service: self.one_in(2).then(|| self.service()),
             end: vec![self.below(4)],
-            strike_off: vec![self.below(4)],
+            evict: vec![self.below(4)],
             lease_ms: self.one_in(3).then(|| self.pick(&[199, 200, 2_000])),
         }));
     }
@@ -214,19 +214,19 @@ impl Script {
         let from = wrapped_key(self.history.rotations).under;
         self.history.rotations += 1;
         let keys = self.state.evidence_keys(0).filter(|(_, key)| key.under == from);
-        let mut given_up: Vec<_> = keys.map(|(revision, _)| revision).collect();
+        let mut abandoned: Vec<_> = keys.map(|(revision, _)| revision).collect();
         if self.one_in(2) {
             let key = wrapped_key(self.history.rotations);
-            let keys = given_up.drain(..).map(|revision| (revision, key)).collect();
+            let keys = abandoned.drain(..).map(|revision| (revision, key)).collect();
             self.send(Body::RewrapEvidence(RewrapEvidence { from, keys }));
         } else if self.one_in(3) {
-            given_up.pop();
+            abandoned.pop();
         }
         self.send(Body::RotateWrappingKey(RotateWrappingKey {
             node_id: self.node(),
             since: self.state.stale_evidence_keys(),
             retired: vec![from],
-            given_up,
+            abandoned,
         }));
     }
 }

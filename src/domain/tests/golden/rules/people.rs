@@ -92,7 +92,7 @@ impl Script {
         let with_role = |identifier, role| {
             let mut subject = token(namespace, identifier);
             subject.role = role;
-            subject.above = parent.as_ref().map(|(index, parent)| {
+            subject.parent_token = parent.as_ref().map(|(index, parent)| {
                 let bytes = token(parent, identifier).token.bytes;
                 [&index.to_be_bytes()[..], &bytes].concat().try_into().unwrap()
             });
@@ -120,7 +120,7 @@ impl Script {
                 tokens[at - 1].suffix = Some(Box::new(crate::Suffix {
                     calling_code: self.pick(&[0, 1, 44]),
                     token: tokens[at].token.bytes,
-                    above: tokens[at].above.map(|[_, _, bytes @ ..]| bytes),
+                    parent_token: tokens[at].parent_token.map(|[_, _, bytes @ ..]| bytes),
                 }));
             }
         }

@@ -166,7 +166,7 @@ impl Cluster {
                 Box::new(crate::token::Suffix {
                     calling_code: 1,
                     token: digits.token.bytes,
-                    above: digits.above.map(|[_, _, bytes @ ..]| bytes),
+                    parent_token: digits.parent_token.map(|[_, _, bytes @ ..]| bytes),
                 })
             }),
             ..self.extended(space, *id)

@@ -9,7 +9,7 @@ use crate::Reason::{
 };
 
 /// The answers to a check before and after a step.
-pub struct Effect<'a> {
+pub struct StepEffect<'a> {
     pub step: &'a Step,
     pub check: &'a Check,
     pub before: Reason,
@@ -44,7 +44,7 @@ const FEATURES: [&str; 25] = [
     "erasure in another namespace",
 ];
 
-impl Effect<'_> {
+impl StepEffect<'_> {
     fn feature(&self) -> Option<&'static str> {
         let (denies, allows) = (self.after == OptedOut, self.before == OptedOut);
         // The passing of time can cause these changes in any step.
@@ -126,7 +126,7 @@ impl Coverage {
         }
     }
 
-    pub fn note(&mut self, effect: &Effect) {
+    pub fn note(&mut self, effect: &StepEffect) {
         self.missing_reasons.retain(|reason| *reason != effect.after);
         if effect.before != effect.after
             && let Some(feature) = effect.feature()

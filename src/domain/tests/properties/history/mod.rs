@@ -18,7 +18,7 @@ use std::ops::Range;
 use proptest::test_runner::contextualize_config;
 
 use self::cluster::Cluster;
-use self::coverage::{Coverage, Effect};
+use self::coverage::{Coverage, StepEffect};
 use self::model::Model;
 use self::steps::{Check, IDS, Id, Purpose, Region, SPACES, Step, history};
 use crate::{Decision, FEATURE_LEVEL, Reason};
@@ -106,7 +106,7 @@ fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> R
                     ));
                 }
                 let before = std::mem::replace(answer, after);
-                coverage.note(&Effect { step, check, before, after });
+                coverage.note(&StepEffect { step, check, before, after });
             }
         }
     }

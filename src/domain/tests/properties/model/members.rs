@@ -7,7 +7,7 @@ use crate::*;
 impl Model {
     /// Records a membership change. Creates an event only if the node's status changes.
     pub(super) fn record_membership(&mut self, done: &RecordMembership) -> CommandOutcome {
-        let status = match done.became {
+        let status = match done.change {
             MembershipChange::Removed { .. } => None,
             MembershipChange::Voter => Some((done.peer_address.clone(), true)),
             MembershipChange::Learner => Some((done.peer_address.clone(), false)),
