@@ -132,9 +132,17 @@ impl Comparison {
                 (_, Reason::Essential) => "the purpose is essential".to_owned(),
                 (Some(one), Reason::Overridden) => format!("overridden {}", describe(one)),
                 (Some(one), Reason::ConsentEnded) => format!("ended {}", describe(one)),
-                (Some(one), _) => describe(one),
-                _ if checked.event_id.is_empty() => "no preference is recorded".to_owned(),
-                _ => format!("decided by event {}", checked.event_id),
+                (
+                    Some(one),
+                    Reason::Unspecified
+                    | Reason::OptedOut
+                    | Reason::DefaultDeny
+                    | Reason::OptedIn
+                    | Reason::DefaultAllow
+                    | Reason::Unconfirmed,
+                ) => describe(one),
+                (None, _) if checked.event_id.is_empty() => "no preference is recorded".to_owned(),
+                (None, _) => format!("decided by event {}", checked.event_id),
             };
             details.push(format!("`{}`: {detail}", self.header[checked.column]));
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use clap::Args;
 use refrain::{
     client::Error,
-    proto::v1::{Change, Evidence, Preference, Reason, SetOptInRequest, Signal},
+    proto::v1::{Change, Evidence, Preference, SetOptInRequest, Signal},
 };
 use refrain_base::{clock::DAY_MS, purpose_tree::is_within};
 use refrain_lists::{
@@ -154,7 +154,7 @@ impl Loader {
                 one.change() == Change::OptIn && one.purpose == template.purpose && is_current(one)
             });
             let opt_outs = preferences.iter().filter(|one| {
-                checked.reason == Reason::OptedOut
+                checked.is_opted_out()
                     && one.change() == Change::OptOut
                     && !one.unconfirmed
                     && (one.purpose == "*" || is_within(&template.purpose, &one.purpose))

@@ -23,6 +23,23 @@ pub struct Checked {
     pub revision: u64,
 }
 
+impl Checked {
+    /// Returns whether a confirmed opt-out decided the check.
+    pub fn is_opted_out(&self) -> bool {
+        match self.reason {
+            Reason::OptedOut => true,
+            Reason::Unspecified
+            | Reason::DefaultDeny
+            | Reason::OptedIn
+            | Reason::DefaultAllow
+            | Reason::Essential
+            | Reason::Overridden
+            | Reason::Unconfirmed
+            | Reason::ConsentEnded => false,
+        }
+    }
+}
+
 #[derive(Clone)]
 pub struct Lookup {
     pub client: Client,

@@ -235,7 +235,9 @@ impl OptOut {
         let decisions = preferences(state, &record.namespace, spellings)?.decisions;
         let revoked = decisions.into_iter().filter(|(purpose, verdict)| {
             let is_allowed = verdict.decision == Decision::Allow;
-            is_allowed && verdict.reason != Reason::Essential && purpose.is_within(&record.purpose)
+            is_allowed
+                && depends_on_preferences(verdict.reason)
+                && purpose.is_within(&record.purpose)
         });
         let is_inherited = matches!(event.derivation, None | Some(Derivation::Inherited));
         Some(Self {
@@ -302,6 +304,20 @@ impl OptOut {
             // Only a browser's first signal counts.
             None => is_as_late || own.from_signal && stored.from_signal,
         }
+    }
+}
+
+/// Returns `false` if a decision with this reason is the same for every person.
+fn depends_on_preferences(reason: Reason) -> bool {
+    match reason {
+        Reason::Essential => false,
+        Reason::OptedOut
+        | Reason::DefaultDeny
+        | Reason::OptedIn
+        | Reason::DefaultAllow
+        | Reason::Overridden
+        | Reason::Unconfirmed
+        | Reason::ConsentEnded => true,
     }
 }
 

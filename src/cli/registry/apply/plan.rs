@@ -334,29 +334,36 @@ fn dependencies<'a>(name: &'a str, entry: &'a PurposeEntry) -> impl Iterator<Ite
 
 /// Completes an entry with the current values of the keys that it omits.
 fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validated<Purpose> {
+    let PurposeEntry {
+        description,
+        essential,
+        default_deny,
+        regions,
+        also_denied_by,
+        consent_text,
+    } = entry;
     let mut kept = current.map(PurposeEntry::from).unwrap_or_default();
-    let description = entry.description.clone().or(kept.description.take());
-    let essential = entry.essential.or(kept.essential) == Some(true);
+    let description = description.clone().or(kept.description.take());
+    let essential = essential.or(kept.essential) == Some(true);
     if essential {
-        if entry.default_deny.is_some() {
+        if default_deny.is_some() {
             return Err("an essential purpose has no `default_deny`; remove the key, or set \
                 `essential = false`"
                 .into());
         }
         kept = PurposeEntry::default();
     }
-    let regions = entry.regions.clone().or(kept.regions).into_iter().flatten();
-    let regions = regions.map(|(region, decision)| RegionalDefault {
-        region,
-        deny: decision == DefaultDecision::Deny,
-    });
-    let also_denied_by = entry.also_denied_by.clone().or(kept.also_denied_by);
-    let consent_text = entry.consent_text.clone().or(kept.consent_text);
+    let regions =
+        regions.clone().or(kept.regions).into_iter().flatten().map(|(region, decision)| {
+            RegionalDefault { region, deny: decision == DefaultDecision::Deny }
+        });
+    let also_denied_by = also_denied_by.clone().or(kept.also_denied_by);
+    let consent_text = consent_text.clone().or(kept.consent_text);
     Ok(Purpose {
         name: name.to_owned(),
         description: description.unwrap_or_default(),
         essential,
-        default_deny: entry.default_deny.or(kept.default_deny),
+        default_deny: default_deny.or(kept.default_deny),
         regions: regions.collect(),
         also_denied_by: also_denied_by.unwrap_or_default(),
         consent_text: consent_text.unwrap_or_default(),
@@ -366,43 +373,52 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
 
 /// Returns a separate update for each key of an entry.
 fn updates(entry: &NamespaceEntry) -> Vec<(&'static str, NamespaceSettings)> {
+    let NamespaceEntry {
+        parent,
+        phone_country,
+        gpc_purposes,
+        linked_types,
+        identifier_types,
+        type_aliases,
+        ask_again_after_days,
+    } = entry;
     let mut updates = Vec::new();
     let mut add = |key, set: &dyn Fn(&mut NamespaceSettings)| {
         let mut update = NamespaceSettings::default();
         set(&mut update);
         updates.push((key, update));
     };
-    if let Some(parent) = entry.parent.as_deref() {
+    if let Some(parent) = parent.as_deref() {
         let parent = if parent.is_empty() { "-" } else { parent };
         add("parent", &|update| update.parent = parent.into());
     }
-    if let Some(country) = &entry.phone_country {
+    if let Some(country) = phone_country {
         add("phone_country", &|update| {
             update.phone_country.clone_from(country);
         });
     }
-    if let Some(purposes) = &entry.gpc_purposes {
+    if let Some(purposes) = gpc_purposes {
         add("gpc_purposes", &|update| {
             update.gpc_purposes.clone_from(purposes);
         });
     }
-    if let Some(types) = &entry.linked_types {
+    if let Some(types) = linked_types {
         add("linked_types", &|update| {
             update.linked_types = list_or(types, NO_TYPES);
         });
     }
     // Aliases come first, so that checks with an alias do not fail between the two steps.
-    if let Some(aliases) = &entry.type_aliases {
+    if let Some(aliases) = type_aliases {
         add("type_aliases", &|update| {
             update.type_aliases = list_or(aliases, NO_TYPES);
         });
     }
-    if let Some(types) = &entry.identifier_types {
+    if let Some(types) = identifier_types {
         add("identifier_types", &|update| {
             update.identifier_types = list_or(types, ANY_TYPE);
         });
     }
-    if let days @ Some(_) = entry.ask_again_after_days {
+    if let days @ Some(_) = *ask_again_after_days {
         add("ask_again_after_days", &|update| {
             update.ask_again_after_days = days;
         });
