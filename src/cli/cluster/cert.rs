@@ -40,8 +40,8 @@ pub struct CertArgs {
     names: Vec<String>,
 
     /// Directory for the certificate and CA files
-    #[arg(long, default_value = ".", value_name = "DIR")]
-    folder: PathBuf,
+    #[arg(long = "folder", default_value = ".", value_name = "DIR")]
+    directory: PathBuf,
 
     /// Validity period of the certificate, in days
     #[arg(
@@ -58,8 +58,8 @@ impl CertArgs {
         let Some(first) = self.names.first() else {
             return Err(CommandError::usage("specify a host or client name"));
         };
-        let file = self.folder.join(format!("{}.pem", file_name(first)));
-        let ca_file = self.folder.join(CA_CERT_FILE);
+        let file = self.directory.join(format!("{}.pem", file_name(first)));
+        let ca_file = self.directory.join(CA_CERT_FILE);
         if file == ca_file {
             return Err(CommandError::usage(format!(
                 "{CA_CERT_FILE} is reserved for the CA certificate; choose another name"
@@ -67,7 +67,8 @@ impl CertArgs {
         }
         let names = self.names.iter().map(|name| san(name));
         let names: Vec<SanType> = names.collect::<Result<_, _>>()?;
-        fs::create_dir_all(&self.folder).map_err(CommandError::file("create", &self.folder))?;
+        fs::create_dir_all(&self.directory)
+            .map_err(CommandError::file("create", &self.directory))?;
         let issuer = self.issuer(output)?;
         let mut params = params(first, self.days);
         params.subject_alt_names = names;
@@ -108,7 +109,7 @@ impl CertArgs {
 
     /// Loads the CA from the directory, or creates one if none exists.
     fn issuer(&self, output: &Output) -> Result<Issuer<'static, KeyPair>, CommandError> {
-        let [certificate, key] = [CA_CERT_FILE, CA_KEY_FILE].map(|name| self.folder.join(name));
+        let [certificate, key] = [CA_CERT_FILE, CA_KEY_FILE].map(|name| self.directory.join(name));
         if certificate.exists() || key.exists() {
             let read =
                 |path: &Path| fs::read_to_string(path).map_err(CommandError::file("read", path));
@@ -118,7 +119,7 @@ impl CertArgs {
                 .map_err(|error| {
                     CommandError::data(format!(
                         "cannot load {CA_CERT_FILE} and {CA_KEY_FILE} from {}: {error}",
-                        self.folder.display()
+                        self.directory.display()
                     ))
                     .advise(
                         "restore the original files, or pass a different --folder to create a \

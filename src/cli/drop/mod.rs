@@ -25,8 +25,8 @@ const ABOUT: &str = "Process deletion lists from California's DROP platform\n\nD
 #[command(about = "Process deletion lists from California's DROP platform", long_about = ABOUT)]
 pub struct DropArgs {
     /// Directory that stores the deletion lists, your responses and the activity log
-    #[arg(long, global = true, value_name = "DIR", default_value = "drop")]
-    folder: PathBuf,
+    #[arg(long = "folder", global = true, value_name = "DIR", default_value = "drop")]
+    directory: PathBuf,
 
     #[command(subcommand)]
     command: DropCommand,
@@ -55,7 +55,8 @@ enum DropCommand {
 
 impl DropArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
-        let (dir, output) = (&*self.folder, &session.output);
+        let dir = &*self.directory;
+        let output = &session.output;
         match self.command {
             DropCommand::Download(args) => args.run(dir, output).await,
             DropCommand::Import(args) => args.run(dir, session).await,

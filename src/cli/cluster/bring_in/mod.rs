@@ -35,8 +35,8 @@ use crate::cli::shared::{CommandError, CommandResult, Session};
 #[derive(Debug, Args)]
 pub struct BringInArgs {
     /// Data directory of the stopped node, or a copy of it
-    #[arg(value_name = "DATA_DIR")]
-    folder: PathBuf,
+    #[arg(id = "folder", value_name = "DATA_DIR")]
+    directory: PathBuf,
 }
 
 impl BringInArgs {
@@ -49,10 +49,10 @@ impl BringInArgs {
         let spool = Spool::open(Arc::clone(&files))
             .map_err(|error| CommandError::other(error.summary()))?;
         if spool.is_damaged() {
-            report.damaged_files.push(self.folder.join(SPOOL_FILE));
+            report.damaged_files.push(self.directory.join(SPOOL_FILE));
         }
         let has_spooled = *spool.count().borrow() > 0;
-        if has_spooled || self.folder.join(replaced::REPLACED_DIR).exists() {
+        if has_spooled || self.directory.join(replaced::REPLACED_DIR).exists() {
             // Saved opt-outs need only the `opt_out` permission.
             let (state, (parents, shared)) = match history {
                 Some(history) => (target::state(client).await?, history),
@@ -62,23 +62,23 @@ impl BringInArgs {
             self.replay_spool(&spool, shared, &cluster, &mut report).await?;
             self.replay_replaced(files, &spool, &cluster, &mut report).await?;
         }
-        report.show(&self.folder, session)
+        report.show(&self.directory, session)
     }
 
     /// Opens and locks the data directory.
     fn open(&self) -> Result<Arc<dyn Files>, CommandError> {
         // A mistyped path must cause an error. If the directory does not exist, do not create it,
         // and do not treat it as a directory with no opt-outs.
-        std::fs::read_dir(&self.folder).map_err(CommandError::file("read", &self.folder))?;
+        std::fs::read_dir(&self.directory).map_err(CommandError::file("read", &self.directory))?;
         let saved = [SPOOL_FILE, DAMAGED_FILE, replaced::REPLACED_DIR];
         let mut names = saved.iter().chain(&StoppedNode::HISTORY);
-        if !names.any(|name| self.folder.join(name).exists()) {
-            let message = format!("{} is not a node's data directory", self.folder.display());
+        if !names.any(|name| self.directory.join(name).exists()) {
+            let message = format!("{} is not a node's data directory", self.directory.display());
             return Err(CommandError::usage(message)
                 .advise("pass the directory that was given to `refrain serve --data`"));
         }
-        let files =
-            DataDir::open(&self.folder).map_err(|error| CommandError::other(error.to_string()))?;
+        let files = DataDir::open(&self.directory)
+            .map_err(|error| CommandError::other(error.to_string()))?;
         Ok(Arc::new(files))
     }
 
@@ -89,7 +89,7 @@ impl BringInArgs {
         report: &mut ReplayReport,
     ) -> Result<Option<(Parents, Revision)>, CommandError> {
         let Some(head) = target::head(client).await? else {
-            if StoppedNode::HISTORY.iter().any(|name| self.folder.join(name).exists()) {
+            if StoppedNode::HISTORY.iter().any(|name| self.directory.join(name).exists()) {
                 report.unreadable.push(
                     "cannot compare the committed opt-outs with the cluster: run this command \
                      again with the permissions `backup`, `cluster`, `import` and `opt_out`"
@@ -101,8 +101,10 @@ impl BringInArgs {
         // Overwritten entries prove that this cluster has lost acknowledged writes.
         let overwritten = replaced::ReplacedEntries::new(Arc::clone(files)).paths();
         let trusts_raft = overwritten.is_ok_and(|paths| paths.is_empty());
-        let (files, folder) = (Arc::clone(files), self.folder.clone());
-        let mut node = refrain_base::off_thread(move || StoppedNode::read(files, &folder)).await?;
+        let files = Arc::clone(files);
+        let directory = self.directory.clone();
+        let mut node =
+            refrain_base::off_thread(move || StoppedNode::read(files, &directory)).await?;
         report.is_key_verified = self.check_key(&node, &head)?;
         let (shared, has_diverged) = target::shared_history(client, &mut node, &head).await?;
         let opt_outs = committed::find(&mut node, shared, report);
@@ -112,7 +114,7 @@ impl BringInArgs {
         } else if !node.errors.is_empty() && !has_diverged && trusts_raft {
             report.is_replicated = target::has_replicated(client, &node, &head).await?;
         }
-        let errors = node.errors.drain(..).map(|error| error.with_data_dir(&self.folder));
+        let errors = node.errors.drain(..).map(|error| error.with_data_dir(&self.directory));
         report.unreadable = errors.map(|error| error.summary()).collect();
         let parent = |child: &Namespace| Some((child.clone(), node.state.parent(child)?.1));
         let parents = node.state.namespaces().filter_map(parent).collect();
@@ -129,14 +131,14 @@ impl BringInArgs {
             return Ok(true);
         }
         let fingerprint = node.state.key_fingerprint().or_else(|| {
-            let key = SecretSource::File(self.folder.join("token.key")).resolve(&SystemEntropy);
+            let key = SecretSource::File(self.directory.join("token.key")).resolve(&SystemEntropy);
             Some(TokenKey::new(*key.ok()?.expose()).fingerprint())
         });
         if fingerprint.is_some_and(|own| own.0[..] != head.key_fingerprint[..]) {
             let message = format!(
                 "{} was written with a different token key, so its opt-outs would not match anyone \
                  in this cluster; nothing was sent",
-                self.folder.display()
+                self.directory.display()
             );
             return Err(CommandError::data(message).advise(
                 "keep the directory and check --endpoint. Subject tokens cannot be converted to \

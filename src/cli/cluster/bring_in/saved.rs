@@ -76,7 +76,7 @@ impl BringInArgs {
             }
             let settled = spool.settle(&accepted);
             result?;
-            settled.map_err(CommandError::file("write to", &self.folder))?;
+            settled.map_err(CommandError::file("write to", &self.directory))?;
         }
         Ok(())
     }
@@ -88,7 +88,7 @@ impl BringInArgs {
         cluster: &Cluster<'_>,
         report: &mut ReplayReport,
     ) -> Result<(), CommandError> {
-        let unreadable = CommandError::file("read", &self.folder);
+        let unreadable = CommandError::file("read", &self.directory);
         let mut salvaged = salvage_replaced(&files).map_err(&unreadable)?;
         let commands = StoppedNode::replaced_commands(&files).map_err(unreadable)?;
         let has_imports = report.reject_imports(commands, &mut salvaged.opt_outs);
@@ -97,7 +97,7 @@ impl BringInArgs {
         result?;
         if salvaged.damaged_files.is_empty() && report.unreadable.is_empty() && !has_imports {
             // Move the rejected opt-outs to the spool file, so that the next run retries them.
-            let unwritable = CommandError::file("write to", &self.folder);
+            let unwritable = CommandError::file("write to", &self.directory);
             let mut moved = true;
             for (body, accepted) in salvaged.opt_outs.into_iter().zip(accepted) {
                 moved &=
@@ -108,7 +108,7 @@ impl BringInArgs {
             }
         }
         let damaged = salvaged.damaged_files.iter();
-        report.damaged_files.extend(damaged.map(|file| self.folder.join(file)));
+        report.damaged_files.extend(damaged.map(|file| self.directory.join(file)));
         Ok(())
     }
 }
