@@ -20,6 +20,7 @@ mod monitor;
 mod preferences;
 mod probe;
 mod proof;
+mod rate_limit;
 mod registry;
 mod relay;
 mod scrub;

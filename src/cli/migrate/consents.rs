@@ -19,11 +19,12 @@ use super::{
     ExportArgs,
     compare::describe,
     findings::{Finding, Outcome},
-    lookup::{Checked, Lookup, within_rate_limit},
+    lookup::{Checked, Lookup},
 };
 use crate::cli::{
     import::mapping::date_order,
     preferences::change::JOINED_ACCOUNTS,
+    rate_limit::within_rate_limit,
     shared::{CommandError, CommandResult, Session, exit},
 };
 

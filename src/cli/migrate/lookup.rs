@@ -7,10 +7,9 @@ use refrain::{
     proto::v1::{CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason},
 };
 use refrain_lists::{migration::Row, partition::is_row_error};
-use tokio::time::{Instant, sleep};
 
 use super::findings::{Finding, Outcome};
-use crate::cli::scrub::RATE_LIMIT_TIMEOUT;
+use crate::cli::rate_limit::within_rate_limit;
 
 /// The decision about one identifier.
 pub struct Checked {
@@ -113,22 +112,5 @@ impl Lookup {
         };
         let response = within_rate_limit(|| self.client.preferences(request.clone()));
         Ok(response.await?.preferences)
-    }
-}
-
-/// Repeats a request for as long as the principal's rate limit rejects it, up to a timeout.
-pub async fn within_rate_limit<T, F: Future<Output = Result<T, Error>>>(
-    mut request: impl FnMut() -> F,
-) -> Result<T, Error> {
-    let started_at = Instant::now();
-    loop {
-        let error = match request().await {
-            Err(error) if error.reason() == "PRINCIPAL_LIMIT" => error,
-            result => return result,
-        };
-        match error.retry_after() {
-            Some(delay) if started_at.elapsed() + delay < RATE_LIMIT_TIMEOUT => sleep(delay).await,
-            _ => return Err(error),
-        }
     }
 }

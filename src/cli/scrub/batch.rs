@@ -10,8 +10,10 @@ use refrain_lists::{
 use tokio::{
     sync::mpsc,
     task::{JoinHandle, spawn_blocking},
-    time::{Instant, sleep},
+    time::Instant,
 };
+
+use crate::cli::rate_limit::wait_for_retry;
 
 /// Consecutive rows, and one check for each person among them.
 pub struct Batch {
@@ -42,8 +44,10 @@ impl Batch {
         form: RowFormat,
         max_delay: Duration,
     ) -> Result<PartitionedRows, Error> {
-        let (mut rows, mut sorted) = (self.rows.into_iter(), PartitionedRows::default());
-        let (count, started_at) = (rows.len(), Instant::now());
+        let mut rows = self.rows.into_iter();
+        let mut sorted = PartitionedRows::default();
+        let count = rows.len();
+        let deadline = Instant::now() + max_delay;
         while !self.checks.is_empty() {
             let checked = client.check_each(self.checks.clone(), |result| {
                 let decision = match result {
@@ -56,12 +60,11 @@ impl Batch {
                 Ok(())
             });
             let Err(error) = checked.await else { break };
-            let is_limited = error.reason() == "PRINCIPAL_LIMIT" && rows.len() == count;
-            let remaining = max_delay.saturating_sub(started_at.elapsed());
-            match error.retry_after() {
-                Some(delay) if is_limited && delay < remaining => sleep(delay).await,
-                _ => return Err(error),
+            // A retry would repeat the checks of the rows that are already partitioned.
+            if rows.len() < count {
+                return Err(error);
             }
+            wait_for_retry(error, deadline).await?;
         }
         sorted.add_rest(rows);
         Ok(sorted)

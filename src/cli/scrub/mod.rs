@@ -25,6 +25,7 @@ use refrain_lists::{
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
 use super::{
     import::report::RowReport,
+    rate_limit::RATE_LIMIT_TIMEOUT,
     shared::{
         CallerArgs, CommandError, CommandResult, Format, Output, PhoneCountry, Session, TableArgs,
         exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
@@ -33,9 +34,6 @@ use super::{
 
 /// Maximum number of concurrent batch checks.
 const MAX_IN_FLIGHT: usize = 4;
-
-/// Maximum time for which one request waits for the principal's rate limit.
-pub const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 const ABOUT: &str = "Filter a list, keeping only the people whose data may be used for a given \
     purpose\n\nRun this command each time you use a list, for example before an email campaign. \
