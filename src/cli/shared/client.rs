@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::{
     CommandError,
-    context_store::{self, Context},
+    context_store::{self, Context, Selection},
     output::{Format, print_warning, warn},
     time, token,
 };
@@ -143,7 +143,8 @@ impl ClientArgs {
         let disabled_by = if on_command_line("endpoint") {
             Some("--endpoint")
         } else {
-            (name.is_none() && !self.endpoint.is_empty()).then_some("REFRAIN_ENDPOINT")
+            let selection = Selection::new(name, !self.endpoint.is_empty());
+            (selection == Selection::Disabled).then_some("REFRAIN_ENDPOINT")
         };
         let found = context_store::find(name);
         if let Some(setting) = disabled_by {

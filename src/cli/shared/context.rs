@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{
     CommandError, CommandResult,
     client::ClientArgs,
-    context_store::{Context, SavedContexts, path, unknown},
+    context_store::{Context, SavedContexts, Selection, path, unknown},
     output::{Output, warn},
     paint::Tone::Plain,
     token,
@@ -120,10 +120,13 @@ impl ContextCommand {
 fn override_warning(saved: &SavedContexts) -> Option<String> {
     let current = saved.current.as_deref()?;
     let value = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let variable = match value("REFRAIN_CONTEXT") {
-        Some(name) if name != current => format!("REFRAIN_CONTEXT={name}"),
-        None if value("REFRAIN_ENDPOINT").is_some() => "REFRAIN_ENDPOINT".to_owned(),
-        _ => return saved.contexts.get(current)?.namespace_warning(current),
+    let name = value("REFRAIN_CONTEXT");
+    let variable = match Selection::new(name.as_deref(), value("REFRAIN_ENDPOINT").is_some()) {
+        Selection::Named(name) if name != current => format!("REFRAIN_CONTEXT={name}"),
+        Selection::Disabled => "REFRAIN_ENDPOINT".to_owned(),
+        Selection::Named(_) | Selection::Current => {
+            return saved.contexts.get(current)?.namespace_warning(current);
+        }
     };
     Some(format!("{variable} overrides the current context; unset it"))
 }

@@ -46,6 +46,26 @@ pub struct SavedContexts {
     pub contexts: BTreeMap<String, Context>,
 }
 
+/// The context for a command that has no `--endpoint` flag.
+#[derive(PartialEq, Eq)]
+pub enum Selection<'a> {
+    Named(&'a str),
+    Current,
+    /// `REFRAIN_ENDPOINT` replaces the current context.
+    Disabled,
+}
+
+impl<'a> Selection<'a> {
+    /// Applies the precedence: a context name, then `REFRAIN_ENDPOINT`, then the current context.
+    pub fn new(name: Option<&'a str>, has_endpoint: bool) -> Self {
+        match name {
+            Some(name) => Self::Named(name),
+            None if has_endpoint => Self::Disabled,
+            None => Self::Current,
+        }
+    }
+}
+
 /// Returns a context and its name. Without `name`, returns the current context, if there is one.
 pub fn find(name: Option<&str>) -> Result<Option<(String, Context)>, CommandError> {
     let Some(path) = path() else {
