@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use serde::Deserialize;
+use toml::de::{DeTable, Deserializer};
 
 use crate::{
     postfix::PostfixConfig,
@@ -94,14 +95,12 @@ impl File {
 }
 
 /// Returns whether any `[KIND.NAME]` section of a valid file lacks `namespace`.
-fn omits_namespace(text: &str) -> bool {
-    text.parse::<toml::Table>().is_ok_and(|file| {
-        file.values()
-            .filter_map(toml::Value::as_table)
-            .flat_map(toml::Table::values)
-            .filter_map(toml::Value::as_table)
-            .any(|section| !section.contains_key("namespace"))
-    })
+fn omits_namespace(file: &DeTable<'_>) -> bool {
+    file.values()
+        .filter_map(|kind| kind.get_ref().as_table())
+        .flat_map(DeTable::values)
+        .filter_map(|section| section.get_ref().as_table())
+        .any(|section| !section.contains_key("namespace"))
 }
 
 /// The connection to the cluster. Command-line flags take precedence.
@@ -132,12 +131,15 @@ impl Config {
 
     pub(crate) fn parse(text: &str, directory: &Path) -> Result<Self> {
         // The error's own text quotes the line, which may contain a password.
-        let file: File = toml::from_str(text).map_err(|error| {
+        let invalid = |error: toml::de::Error| {
             let before = error.span().and_then(|span| text.get(..span.start));
             let line = before.map_or(0, |before| before.matches('\n').count()) + 1;
             anyhow!("line {line}: {}", error.message())
-        })?;
-        let mut config = file.into_config(directory, omits_namespace(text));
+        };
+        let table = DeTable::parse(text).map_err(invalid)?;
+        let omits_namespace = omits_namespace(table.get_ref());
+        let file = File::deserialize(Deserializer::from(table)).map_err(invalid)?;
+        let mut config = file.into_config(directory, omits_namespace);
         config.check_names()?;
         config.check_providers()?;
         let cluster = &mut config.cluster;
