@@ -158,7 +158,7 @@ pub fn fields(entry: &impl Serialize) -> Fields {
     let mut fields = json!(entry).as_object().cloned().unwrap_or_default();
     fields.retain(|_, value| !value.is_null());
     for list in fields.values_mut().filter_map(Value::as_array_mut) {
-        list.sort_by_key(Value::to_string);
+        list.sort_unstable_by_key(Value::to_string);
         list.dedup();
     }
     fields

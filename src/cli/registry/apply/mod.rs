@@ -95,7 +95,7 @@ impl ApplyArgs {
             let removals = registry.removals(&file).into_iter();
             unlisted
                 .extend(removals.map(|step| format!("{} {}", step.action.labels().1, step.name)));
-            unlisted.sort();
+            unlisted.sort_unstable();
         }
 
         let mut results = Vec::new();
