@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use refrain::clock::Millis;
 use refrain_backup::{BackupSource, Destination, Progress, RestoreOptions, RestorePoint};
+use refrain_base::clock::Millis;
 use serde_json::json;
 
 use super::shared::{

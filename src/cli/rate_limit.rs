@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use refrain::client::Error;
+use refrain_client::Error;
 use tokio::time::{Instant, sleep};
 
 /// Maximum time for which one request waits for the principal's rate limit.

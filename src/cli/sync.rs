@@ -7,11 +7,9 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use refrain::{
-    client::Client,
-    proto::v1::{Connector, ConnectorStatus},
-};
+use refrain_client::Client;
 use refrain_domain::escaped;
+use refrain_proto::v1::{Connector, ConnectorStatus};
 use refrain_sync::{Action, Change, Config, Counts, Difference, Summary};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -290,7 +288,7 @@ fn connect(session: &Session) -> Result<Client, CommandError> {
 }
 
 fn failure(error: &anyhow::Error) -> CommandError {
-    match error.downcast_ref::<refrain::client::Error>() {
+    match error.downcast_ref::<refrain_client::Error>() {
         Some(cause) => CommandError::from(cause.clone()),
         None => CommandError::other(format!("{error:#}")),
     }

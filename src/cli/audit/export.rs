@@ -9,8 +9,8 @@ use std::{
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
 use prost_types::Timestamp;
-use refrain::proto::v1::{Event, ExportRequest, ExportResponse};
 use refrain_lists::events;
+use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
 use serde_json::json;
 
 use crate::cli::shared::{

@@ -9,10 +9,8 @@ use std::{
 };
 
 use clap::Args;
-use refrain::{
-    client::Client,
-    clock::{Clock as _, SystemClock},
-};
+use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_client::Client;
 use refrain_domain::ServiceName;
 use refrain_formats::site_audit::{SiteAudit, Verdict};
 use refrain_site_audit::{

@@ -16,7 +16,8 @@ use std::{
 use clap::{Args, value_parser};
 use hdrhistogram::CreationError;
 use indicatif::ProgressBar;
-use refrain::{client::Client, proto::v1::CheckRequest};
+use refrain_client::Client;
+use refrain_proto::v1::CheckRequest;
 use serde_json::json;
 use tokio::time::{Instant, interval};
 

@@ -181,7 +181,7 @@ fn ms(micros: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use refrain::client::{Client, Error};
+    use refrain_client::{Client, Error};
     use serde_json::{Value, json};
     use tokio::time::Instant;
 

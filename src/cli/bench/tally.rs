@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::{CreationError, Histogram};
-use refrain::client::Error;
+use refrain_client::Error;
 use tokio::time::Instant;
 
 use super::mix::CallKind;

@@ -6,11 +6,9 @@ use std::sync::{
 };
 
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
-use refrain::{
-    client::{Allowed, Client, Denied, Error, identifier},
-    proto::v1::{CheckRequest, Identifier, SetOptOutRequest},
-};
 use refrain_base::ignore_poison;
+use refrain_client::{Allowed, Client, Denied, Error, identifier};
+use refrain_proto::v1::{CheckRequest, Identifier, SetOptOutRequest};
 use tokio::time::Instant;
 
 use super::{

@@ -13,7 +13,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType, date_time_ymd,
 };
-use refrain::clock::{Clock as _, SystemClock};
+use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_cli_support::target::{Target, finish};
 use refrain_net::tls::certificate::check_issued;
 use serde_json::json;

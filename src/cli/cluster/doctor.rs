@@ -3,13 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use refrain::clock::{Clock as _, Millis, SystemClock};
-use refrain::proto::v1::{Connector, StatusResponse};
-use refrain_base::SITE_AUDIT_KIND;
+use refrain_base::{
+    SITE_AUDIT_KIND,
+    clock::{Clock as _, Millis, SystemClock},
+};
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
 use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
 use refrain_domain::escaped;
+use refrain_proto::v1::{Connector, StatusResponse};
 use serde_json::{Value, json};
 
 use super::verified;
@@ -149,7 +151,7 @@ fn as_text(
 
 #[cfg(test)]
 mod tests {
-    use refrain::proto::v1::ConnectorStatus;
+    use refrain_proto::v1::ConnectorStatus;
 
     use super::*;
 

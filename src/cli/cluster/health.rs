@@ -2,7 +2,7 @@
 //! checks.
 
 use clap::Args;
-use refrain::client::Client;
+use refrain_client::Client;
 use serde_json::json;
 
 use crate::cli::shared::{Bad, CommandError, CommandResult, Good, Session, exit};

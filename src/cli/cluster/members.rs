@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use futures::StreamExt as _;
-use refrain::client::Error;
-use refrain::proto::v1::{AddRequest, RemoveRequest};
+use refrain_client::Error;
+use refrain_proto::v1::{AddRequest, RemoveRequest};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 

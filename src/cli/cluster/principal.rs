@@ -8,8 +8,8 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Subcommand;
-use refrain::clock::{Entropy as _, SystemEntropy};
 use refrain_auth::{Permission, PrincipalEntry, Principals, TokenHash};
+use refrain_base::clock::{Entropy as _, SystemEntropy};
 use refrain_config::Config;
 use refrain_domain::{Namespace, Principal, ServiceName};
 use serde_json::json;

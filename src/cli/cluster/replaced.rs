@@ -1,7 +1,7 @@
 //! `refrain cluster replaced`: lists opt-outs that were committed on a node and later overwritten
 //! in that node's Raft log.
 
-use refrain::proto::v1::{ReplacedOptOut, ReplacedResponse, identifier::Form};
+use refrain_proto::v1::{ReplacedOptOut, ReplacedResponse, identifier::Form};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{CommandResult, Session, exit, json, pluralize, with, without};
@@ -68,7 +68,7 @@ fn as_json(response: &ReplacedResponse) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use refrain::client::identifier;
+    use refrain_client::identifier;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! `refrain cluster status`: prints active alarms and a table of members.
 
-use refrain::proto::v1::{Member, StatusResponse};
+use refrain_proto::v1::{Member, StatusResponse};
 use serde_json::{Value, json};
 
 use super::verified;

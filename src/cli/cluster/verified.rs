@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use refrain::{
-    client::{Client, Error},
-    proto::v1::StatusResponse,
-};
+use refrain_client::{Client, Error};
 use refrain_doctor::{TrialCheck, unready};
+use refrain_proto::v1::StatusResponse;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 

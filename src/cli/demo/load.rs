@@ -6,11 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use refrain::{
-    client::{Client, Error, identifier},
-    proto::v1::{CheckRequest, SetOptOutRequest, Signal},
-};
 use refrain_base::ignore_poison;
+use refrain_client::{Client, Error, identifier};
+use refrain_proto::v1::{CheckRequest, SetOptOutRequest, Signal};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

@@ -18,7 +18,7 @@ use std::{io, time::Duration};
 
 use clap::Args;
 use futures::future::select_all;
-use refrain::client::{Client, ClientBuilder};
+use refrain_client::{Client, ClientBuilder};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 

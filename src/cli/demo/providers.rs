@@ -5,10 +5,8 @@ use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::{Router, extract::State, routing::get};
-use refrain::{
-    client::{Client, identifier},
-    proto::v1::{CheckRequest, CheckResponse, LinkIdentifiersRequest, Reason},
-};
+use refrain_client::{Client, identifier};
+use refrain_proto::v1::{CheckRequest, CheckResponse, LinkIdentifiersRequest, Reason};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

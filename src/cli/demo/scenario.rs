@@ -7,14 +7,12 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use refrain::{
-    client::{Client, Error, identifier},
-    proto::v1::{
-        AddRequest, ConfigureNamespaceRequest, Evidence, ImportHeader, NamespaceSettings,
-        Processing, SetOptInRequest,
-    },
-};
+use refrain_client::{Client, Error, identifier};
 use refrain_lists::{Input, Mapping, Table};
+use refrain_proto::v1::{
+    AddRequest, ConfigureNamespaceRequest, Evidence, ImportHeader, NamespaceSettings, Processing,
+    SetOptInRequest,
+};
 
 use super::{
     DEMO_TIMEOUT, client_builder,

@@ -1,14 +1,12 @@
 //! Two simulated services that generate sample data for the web console. Each service reports that
 //! it sent an email to the same person, but only one of the services runs a check first.
 
-use refrain::{
-    client::{Client, identifier},
-    proto::v1::{
-        CheckRequest, ConnectorStatus, CreatePageLinkRequest, Processing, ReportProcessingRequest,
-    },
-};
 use refrain_base::limits::{MAX_PAGE_LINK_MINUTES, VIOLATION_GRACE_MS};
+use refrain_client::{Client, identifier};
 use refrain_lists::now;
+use refrain_proto::v1::{
+    CheckRequest, ConnectorStatus, CreatePageLinkRequest, Processing, ReportProcessingRequest,
+};
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use super::load::{PURPOSE, VISITOR, check_request};

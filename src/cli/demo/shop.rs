@@ -7,7 +7,8 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::jetstream;
 use futures::StreamExt as _;
-use refrain::{client::identifier, proto::v1::SetOptOutRequest};
+use refrain_client::identifier;
+use refrain_proto::v1::SetOptOutRequest;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

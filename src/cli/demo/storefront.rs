@@ -15,10 +15,8 @@ use axum::{
     response::Html,
     routing::{get, post},
 };
-use refrain::{
-    client::{Client, identifier},
-    proto::v1::CreatePageLinkRequest,
-};
+use refrain_client::{Client, identifier};
+use refrain_proto::v1::CreatePageLinkRequest;
 use tokio::net::TcpListener;
 
 /// The signed-in customer, who has not opted out of anything when the demo starts.

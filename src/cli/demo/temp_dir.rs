@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain::clock::{Entropy as _, SystemEntropy};
+use refrain_base::clock::{Entropy as _, SystemEntropy};
 
 /// Private (mode 0700) directory under the system temp directory. It is removed on drop unless
 /// `keep` is set.

@@ -8,16 +8,14 @@ use std::{convert::Infallible, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::Args;
 use futures::{FutureExt as _, stream};
-use refrain::{
-    client::{
-        Client, SeenWarnings,
-        gate::{Gate, GateOptions},
-    },
-    net::Listener,
-    proto::v1::IdentifierWarning,
-};
 use refrain_api::sidecar::Sidecar;
+use refrain_client::{
+    Client, SeenWarnings,
+    gate::{Gate, GateOptions},
+};
 use refrain_config::proxies;
+use refrain_net::Listener;
+use refrain_proto::v1::IdentifierWarning;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

@@ -6,7 +6,7 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use refrain::net::Connection;
+use refrain_net::Connection;
 use tokio::{
     net::{UnixListener, UnixStream},
     time::sleep,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use refrain::proto::v1::{Identifier, ImportRow, identifier::Form};
 use refrain_domain::TypeRules;
 use refrain_lists::{Question, Table, TableError, Warnings};
+use refrain_proto::v1::{Identifier, ImportRow, identifier::Form};
 use serde_json::json;
 
 use super::report::RowReport;

@@ -7,11 +7,9 @@ use std::{
 
 use clap::Args;
 use futures::{StreamExt as _, stream};
-use refrain::{
-    client::Error,
-    proto::v1::{LinkIdentifiersRequest, identifier::Form},
-};
+use refrain_client::Error;
 use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
+use refrain_proto::v1::{LinkIdentifiersRequest, identifier::Form};
 use serde_json::json;
 
 use super::{

@@ -1,7 +1,7 @@
 //! `refrain imports`: lists recent imports, with the start time of each import and the principal
 //! that ran it.
 
-use refrain::proto::v1::ListImportsRequest;
+use refrain_proto::v1::ListImportsRequest;
 
 use crate::cli::shared::{Bold, CommandResult, Plain, Session, group_digits, json, rfc3339};
 

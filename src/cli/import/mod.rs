@@ -20,11 +20,12 @@ use std::{
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget};
-use refrain::{client::Import, proto::v1::ImportHeader};
 use refrain_cli_support::target::is_same_file;
+use refrain_client::Import;
 use refrain_domain::Region;
 use refrain_drop::{FileName, List};
 use refrain_lists::{Mapping, Question, Table, TableError, list_name};
+use refrain_proto::v1::ImportHeader;
 
 use self::{
     mapping::MappingArgs,

@@ -209,7 +209,7 @@ fn resumed_region(
 }
 
 /// Converts the error of an attempt to resume, with advice if the import was undone.
-pub fn resume_failure(error: refrain::client::Error) -> CommandError {
+pub fn resume_failure(error: refrain_client::Error) -> CommandError {
     if error.reason() != "IMPORT_UNKNOWN" {
         return error.into();
     }

@@ -3,8 +3,8 @@
 
 use std::{fs::File, path::Path};
 
-use refrain::proto::v1::ImportRow;
 use refrain_lists::{Line, RejectedRow, Remark};
+use refrain_proto::v1::ImportRow;
 use serde_json::{Value, json};
 
 use crate::cli::shared::{CommandError, escape_formula, exit, pluralize};

@@ -7,8 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain::client::ImportStep;
 use refrain_base::atomic_file;
+use refrain_client::ImportStep;
 use refrain_lists::{RejectedRow, Tally};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};

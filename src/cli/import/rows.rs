@@ -7,11 +7,9 @@ use std::{
 };
 
 use futures::stream;
-use refrain::{
-    client::{Client, Error, Import, ImportStep, TaggedResult, TaggedRow},
-    proto::v1::ImportHeader,
-};
+use refrain_client::{Client, Error, Import, ImportStep, TaggedResult, TaggedRow};
 use refrain_lists::{Line, Question, RejectedRow, Table, TableError};
+use refrain_proto::v1::ImportHeader;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 

@@ -1,6 +1,6 @@
 //! The summary that `refrain import` prints when it finishes.
 
-use refrain::client::Import;
+use refrain_client::Import;
 use refrain_lists::Tally;
 use serde_json::json;
 

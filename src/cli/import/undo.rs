@@ -1,7 +1,7 @@
 //! `refrain import undo`.
 
 use clap::Args;
-use refrain::proto::v1::{UndoImport, pending_change::Change};
+use refrain_proto::v1::{UndoImport, pending_change::Change};
 
 use crate::cli::{
     registry::changes::ProposeArgs,

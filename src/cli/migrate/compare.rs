@@ -4,14 +4,12 @@ use std::{cell::Cell, sync::Arc};
 
 use clap::Args;
 use prost_types::Timestamp;
-use refrain::{
-    client::Error,
-    proto::v1::{Change, Preference, Reason},
-};
+use refrain_client::Error;
 use refrain_lists::{
     Mapping, Rule,
     migration::{DecidingColumns, millis},
 };
+use refrain_proto::v1::{Change, Preference, Reason};
 use serde_json::json;
 
 use super::{

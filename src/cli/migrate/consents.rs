@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use clap::Args;
-use refrain::{
-    client::Error,
-    proto::v1::{Change, Evidence, Preference, SetOptInRequest, Signal},
-};
 use refrain_base::{clock::DAY_MS, purpose_tree::is_within};
+use refrain_client::Error;
 use refrain_lists::{
     DateOrder, Mapping,
     migration::{Consent, ConsentColumns, millis},
     partition::is_row_error,
 };
+use refrain_proto::v1::{Change, Evidence, Preference, SetOptInRequest, Signal};
 use serde_json::json;
 
 use super::{

@@ -2,11 +2,9 @@
 
 use std::{mem, slice};
 
-use refrain::{
-    client::{Client, Error},
-    proto::v1::{CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason},
-};
+use refrain_client::{Client, Error};
 use refrain_lists::{migration::Row, partition::is_row_error};
+use refrain_proto::v1::{CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason};
 
 use super::findings::{Finding, Outcome};
 use crate::cli::rate_limit::within_rate_limit;

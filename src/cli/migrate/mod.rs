@@ -10,12 +10,13 @@ use std::{io, path::PathBuf, pin::pin};
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
-use refrain::{client::Error, proto::v1::CheckRequest};
+use refrain_client::Error;
 use refrain_lists::{
     Mapping, TableError,
     migration::{Columns, Export, Row},
     parse_condition,
 };
+use refrain_proto::v1::CheckRequest;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use self::{

@@ -1,7 +1,7 @@
 //! `refrain anomalies`: lists unusual activity and configures the detection thresholds.
 
 use clap::{Args, Subcommand};
-use refrain::proto::v1::{
+use refrain_proto::v1::{
     AnomalyKind, AnomalySettings, ConfigureAnomaliesRequest, Event, ListAnomaliesRequest,
 };
 use serde_json::json;

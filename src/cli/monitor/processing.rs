@@ -2,8 +2,8 @@
 //! the decision that each use relied on.
 
 use clap::Args;
-use refrain::proto::v1::{Event, ListProcessingRequest};
 use refrain_formats::labels;
+use refrain_proto::v1::{Event, ListProcessingRequest};
 
 use crate::cli::shared::{
     Bad, Bold, CommandResult, Good, Plain, Session, SubjectArgs, json, non_empty_or, pluralize,

@@ -7,11 +7,9 @@ use std::{
 };
 
 use clap::Args;
-use refrain::{
-    client::Outcome,
-    clock,
-    proto::v1::{Identifier, Processing, ReportProcessingRequest, identifier::Form},
-};
+use refrain_base::clock;
+use refrain_client::Outcome;
+use refrain_proto::v1::{Identifier, Processing, ReportProcessingRequest, identifier::Form};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use prost_types::Timestamp;
-use refrain::proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
 use refrain_formats::{labels, statistics};
 use refrain_lists::csv_line;
+use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
 
 use crate::cli::shared::{
     Bad, Bold, CommandResult, Paint, Plain, Session, exit, group_digits, json, non_empty_or,

@@ -1,7 +1,7 @@
 //! `refrain violations` and `refrain score`: show which services processed data without permission.
 
 use clap::Args;
-use refrain::proto::v1::{Event, GetScoresRequest, ListViolationsRequest, ServiceScore};
+use refrain_proto::v1::{Event, GetScoresRequest, ListViolationsRequest, ServiceScore};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{

@@ -4,10 +4,8 @@ use std::pin::pin;
 
 use clap::Args;
 use futures::StreamExt as _;
-use refrain::{
-    client::Seen,
-    proto::v1::{Standing, WatchRequest},
-};
+use refrain_client::Seen;
+use refrain_proto::v1::{Standing, WatchRequest};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use prost_types::Timestamp;
-use refrain::proto::v1::{
+use refrain_proto::v1::{
     Channel, Evidence, Receipt, SetOptInRequest, SetOptOutRequest, SetOptOutResponse, Signal,
 };
 

@@ -1,11 +1,9 @@
 //! `refrain check`: checks whether a person's data may be used for a purpose.
 
 use clap::Args;
-use refrain::{
-    client::{Allowed, Cause, Denied, Error},
-    proto::v1::{CheckRequest, CheckResponse},
-};
+use refrain_client::{Allowed, Cause, Denied, Error};
 use refrain_formats::labels::describe_reason;
+use refrain_proto::v1::{CheckRequest, CheckResponse};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{

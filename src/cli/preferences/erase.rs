@@ -3,9 +3,9 @@
 use std::{io::Write as _, path::PathBuf};
 
 use clap::Args;
-use refrain::proto::v1::{ErasePersonRequest, ErasePersonResponse};
 use refrain_cli_support::target::{self, Target};
 use refrain_formats::labels;
+use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
 
 use crate::cli::shared::{
     CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json,

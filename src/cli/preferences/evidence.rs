@@ -1,7 +1,7 @@
 //! `refrain evidence`: shows and erases the evidence for opt-ins.
 
 use clap::Subcommand;
-use refrain::proto::v1::{EraseEvidenceRequest, ReadEvidenceRequest};
+use refrain_proto::v1::{EraseEvidenceRequest, ReadEvidenceRequest};
 
 use crate::cli::shared::{
     CommandError, CommandResult, Session, SubjectArgs, group_digits, json, non_empty_or, pluralize,

@@ -1,10 +1,10 @@
 //! `refrain preferences` and `refrain history`: a person's current preferences and past events.
 
 use clap::Args;
-use refrain::proto::v1::{
+use refrain_formats::labels::describe_reason;
+use refrain_proto::v1::{
     Decision, GetPreferencesRequest, GetPreferencesResponse, LinkedIdentifiers, ListEventsRequest,
 };
-use refrain_formats::labels::describe_reason;
 use serde_json::{Value, json};
 
 use crate::cli::shared::{

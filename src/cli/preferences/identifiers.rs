@@ -1,7 +1,7 @@
 //! `refrain identifiers`: links and unlinks identifiers that belong to the same person.
 
 use clap::Subcommand;
-use refrain::proto::v1::{
+use refrain_proto::v1::{
     LinkIdentifiersRequest, UnlinkIdentifiers, UnlinkWithOptions, pending_change::Change,
 };
 use tonic::Code;

@@ -2,7 +2,7 @@
 //! preference center.
 
 use clap::Args;
-use refrain::proto::v1::{CreateLinkRequest, CreatePageLinkRequest};
+use refrain_proto::v1::{CreateLinkRequest, CreatePageLinkRequest};
 use serde_json::json;
 
 use crate::cli::shared::{CommandResult, Session, SubjectArgs, json, rfc3339, with};

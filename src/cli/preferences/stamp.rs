@@ -4,11 +4,9 @@ use std::io::Read as _;
 
 use clap::{Args, Subcommand};
 use prost_types::Timestamp;
-use refrain::{
-    client::Error,
-    proto::v1::{CheckResponse, VerifyStampRequest},
-    stamp::{Claims, Stamped},
-};
+use refrain_client::Error;
+use refrain_proto::v1::{CheckResponse, VerifyStampRequest};
+use refrain_stamp::{Claims, Stamped};
 use serde_json::{Value, json};
 
 use super::check::{as_json, as_text, split_decision, status};

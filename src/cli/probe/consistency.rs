@@ -10,10 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use refrain::{
-    client::Error,
-    proof::{Checkpoint, KnownKey, VerifierKeys},
-};
+use refrain_client::Error;
+use refrain_proof::{Checkpoint, KnownKey, VerifierKeys};
 use tokio::time::sleep;
 
 use super::{

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use refrain::proto::v1::Decision;
+use refrain_proto::v1::Decision;
 use tokio_util::sync::CancellationToken;
 
 use super::{

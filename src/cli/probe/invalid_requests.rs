@@ -3,11 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use refrain::{
-    client::Error,
-    proto::v1::{CheckRequest, SetOptInRequest, Signal, VerifyStampRequest},
-};
+use refrain_client::Error;
 use refrain_domain::Namespace;
+use refrain_proto::v1::{CheckRequest, SetOptInRequest, Signal, VerifyStampRequest};
 
 use super::{
     nodes::{ProbeNode, check_request, subject},

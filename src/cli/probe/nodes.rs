@@ -4,12 +4,10 @@
 use std::{sync::Arc, time::Instant};
 
 use futures::future::join_all;
-use refrain::{
-    client::{Client, identifier},
-    net::tls::Trust,
-    proto::v1::{CheckRequest, Identifier},
-};
+use refrain_client::{Client, identifier};
 use refrain_domain::Namespace;
+use refrain_net::tls::Trust;
+use refrain_proto::v1::{CheckRequest, Identifier};
 use zeroize::Zeroizing;
 
 use super::results::StepResult;

@@ -7,11 +7,11 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use refrain::{
-    client::{Error, Seen},
-    proto::v1::{Decision, Evidence, SetOptInRequest, SetOptOutRequest, Signal, WatchRequest},
-};
+use refrain_client::{Error, Seen};
 use refrain_domain::Namespace;
+use refrain_proto::v1::{
+    Decision, Evidence, SetOptInRequest, SetOptOutRequest, Signal, WatchRequest,
+};
 use tokio::time::timeout;
 
 use super::{

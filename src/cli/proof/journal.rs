@@ -4,9 +4,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use refrain::{proof::KnownKey, proto::v1::Receipt};
 use refrain_base::atomic_file;
 use refrain_formats::receipt;
+use refrain_proof::KnownKey;
+use refrain_proto::v1::Receipt;
 use serde_json::{Value, json};
 
 use crate::cli::shared::{CommandError, CommandResult, Output, Session, exit, json, revision};

@@ -1,11 +1,11 @@
 //! `refrain changes`: two-person approval for changes that can turn a DENY into an ALLOW.
 
 use clap::{Args, Subcommand};
-use refrain::proto::v1::{
+use refrain_formats::labels::{self, describe_identifier};
+use refrain_proto::v1::{
     ApproveChangeRequest, Pending, PendingChange, ProposeChangeRequest, WithdrawChangeRequest,
     pending_change::Change,
 };
-use refrain_formats::labels::{self, describe_identifier};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{
@@ -179,7 +179,7 @@ fn as_json(pending: &Pending) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use refrain::proto::v1::{NamespaceChange, NamespaceSettings};
+    use refrain_proto::v1::{NamespaceChange, NamespaceSettings};
 
     use super::*;
 

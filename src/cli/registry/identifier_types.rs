@@ -1,10 +1,8 @@
 //! Reads the identifier types that a cluster has seen.
 
-use refrain::{
-    client::{Client, Error},
-    proto::v1::NamespaceSettings,
-};
+use refrain_client::{Client, Error};
 use refrain_doctor::TypeReport;
+use refrain_proto::v1::NamespaceSettings;
 
 pub async fn report(client: &Client) -> Result<TypeReport, Error> {
     Ok(TypeReport {

@@ -1,12 +1,12 @@
 //! `refrain namespace`: manages namespaces (tenants) and their settings.
 
 use clap::{Args, Subcommand};
-use refrain::proto::v1::{
+use refrain_doctor::TypeReport;
+use refrain_formats::labels;
+use refrain_proto::v1::{
     ConfigureNamespaceRequest, ListNamespacesResponse, NamespaceChange, NamespaceSettings,
     RemoveNamespaceRequest, pending_change::Change,
 };
-use refrain_doctor::TypeReport;
-use refrain_formats::labels;
 
 use super::{changes::ProposeArgs, identifier_types};
 use crate::cli::shared::{

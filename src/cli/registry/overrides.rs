@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use prost_types::Timestamp;
-use refrain::{
-    clock::{Clock as _, SystemClock},
-    proto::v1::{
-        ApproveOverrideRequest, Identifier, ListOverridesResponse, Override, OverrideScope,
-        OverrideState, ProposeOverrideRequest, RevokeOverrideRequest, identifier::Form,
-    },
-};
+use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_formats::labels;
+use refrain_proto::v1::{
+    ApproveOverrideRequest, Identifier, ListOverridesResponse, Override, OverrideScope,
+    OverrideState, ProposeOverrideRequest, RevokeOverrideRequest, identifier::Form,
+};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{
@@ -246,7 +244,8 @@ fn as_json(response: &ListOverridesResponse) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use refrain::{client::identifier, proto::v1::ServiceCount};
+    use refrain_client::identifier;
+    use refrain_proto::v1::ServiceCount;
 
     use super::*;
 

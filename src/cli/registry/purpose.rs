@@ -1,11 +1,11 @@
 //! `refrain purpose`: manages purposes and their decision rules.
 
 use clap::{Args, Subcommand};
-use refrain::proto::v1::{
+use refrain_formats::labels::{describe_default, purpose_annotations};
+use refrain_proto::v1::{
     ListPurposesResponse, Purpose, PutPurposeRequest, RegionalDefault, RemovePurposeRequest,
     RenamePurposeRequest, Sibling, pending_change::Change,
 };
-use refrain_formats::labels::{describe_default, purpose_annotations};
 
 use super::changes::ProposeArgs;
 use crate::cli::shared::{

@@ -2,7 +2,7 @@
 //! callers use.
 
 use clap::{Args, Subcommand};
-use refrain::proto::v1::{
+use refrain_proto::v1::{
     SchemaFloor, ServiceSeen, SetSchemaFloorRequest, SetSchemaFloorResponse, pending_change::Change,
 };
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use std::{io, mem, time::Duration};
 
-use refrain::client::{Client, EncodedBatch, Error};
+use refrain_client::{Client, EncodedBatch, Error};
 use refrain_lists::{
     RowFormat, ScrubReader, ScrubRow, SuppressionList, UncheckedColumn,
     partition::{PartitionedRows, ROWS_PER_BATCH, is_row_error},

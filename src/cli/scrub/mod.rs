@@ -15,12 +15,12 @@ use std::{
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
-use refrain::proto::v1::CheckRequest;
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
     Mapping, ScrubReader, SuppressionList, TableError, UncheckedColumn,
     partition::{Counts, PartitionedRows, ROWS_PER_BATCH, WrongType},
 };
+use refrain_proto::v1::CheckRequest;
 
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
 use super::{

@@ -6,10 +6,8 @@ use clap::{
     Args,
     builder::{OsStringValueParser, TypedValueParser},
 };
-use refrain::{
-    client::{Client, ClientBuilder},
-    net::tls::Trust,
-};
+use refrain_client::{Client, ClientBuilder};
+use refrain_net::tls::Trust;
 use zeroize::Zeroizing;
 
 use super::{

@@ -1,6 +1,7 @@
 //! Formatting and pagination of events.
 
-use refrain::{client::Error, proto::v1::Event};
+use refrain_client::Error;
+use refrain_proto::v1::Event;
 use serde_json::{Value, json};
 
 pub use refrain_formats::json::event::{anomaly, as_json, kind, signal, violations};

@@ -6,7 +6,8 @@ use clap::{
 };
 use hex::FromHex as _;
 use prost_types::Timestamp;
-use refrain::{client::identifier, proto::v1::Identifier};
+use refrain_client::identifier;
+use refrain_proto::v1::Identifier;
 
 use super::{CommandError, session::Session, time};
 
@@ -164,7 +165,7 @@ pub fn one_of<T: Clone + Default + Send + Sync + 'static>(
 
 #[cfg(test)]
 mod tests {
-    use refrain::proto::v1::identifier::Form;
+    use refrain_proto::v1::identifier::Form;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ::http::{Method, StatusCode, Uri, header};
-use refrain::net::{http, tls::Trust};
+use refrain_net::{http, tls::Trust};
 use tokio::time::timeout;
 
 pub struct HttpEndpoint {

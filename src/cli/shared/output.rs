@@ -10,8 +10,9 @@ use std::{
 use clap::ValueEnum;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use prost::{Message, Name};
-use refrain::{client::SeenWarnings, proto::v1::IdentifierWarning};
+use refrain_client::SeenWarnings;
 use refrain_formats::json::{JsonStyle, value};
+use refrain_proto::v1::IdentifierWarning;
 use serde_json::Value;
 
 use super::{CommandError, CommandResult, exit, paint::Paint};

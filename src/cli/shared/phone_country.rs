@@ -1,6 +1,6 @@
 //! The namespace's phone country, which is the default for `--region` when a list is read.
 
-use refrain::client::{Client, Error};
+use refrain_client::{Client, Error};
 use refrain_domain::Region;
 use tonic::Code;
 

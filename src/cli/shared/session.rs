@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use refrain::client::{Client, reason};
+use refrain_client::{Client, reason};
 use refrain_config::closest_match;
 
 use super::{CommandError, client::ClientArgs, output::Output};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prost_types::Timestamp;
-use refrain::clock::{self, Clock as _, Millis, SystemClock};
+use refrain_base::clock::{self, Clock as _, Millis, SystemClock};
 
 /// Parses a timeout such as `500ms`, `5s` or `2m`. A bare number means seconds.
 pub fn parse_timeout(text: &str) -> Result<Duration, String> {

@@ -6,17 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
-use refrain::{
-    client::{Client, Error},
-    proto::v1::{AppendOptOutsRequest, ImportRow},
-};
 use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_client::{Client, Error};
 use refrain_consensus::StoppedNode;
 use refrain_domain::{
     Change, Decision, DecisionQuery, Derivation, Detail, Event, EventId, EventKind, ListName,
     Millis, Namespace, Preferences, PurposeName, Reason, RequestId, Revision, ServiceName, State,
     StoredPreference, SubjectToken, TokenRole,
 };
+use refrain_proto::v1::{AppendOptOutsRequest, ImportRow};
 use refrain_storage::OpenError;
 
 use super::{

@@ -10,14 +10,15 @@ mod target;
 use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
-use refrain::{client::Client, proto::v1};
 use refrain_base::clock::SystemEntropy;
+use refrain_client::Client;
 use refrain_config::SecretSource;
 use refrain_consensus::{
     StoppedNode,
     spool::{DAMAGED_FILE, SPOOL_FILE, Spool},
 };
 use refrain_domain::{Namespace, Revision, TokenKey};
+use refrain_proto::v1;
 use refrain_storage::{OpenError, data_dir::DataDir, files::Files, replaced};
 
 use self::{committed::Parents, report::ReplayReport, saved::Cluster};

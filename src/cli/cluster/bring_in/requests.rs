@@ -1,12 +1,10 @@
 //! Converts stored opt-outs to API requests, and classifies the responses.
 
-use refrain::{
-    client::{Client, Error, identifier},
-    clock::{Clock as _, SystemClock},
-    proto::v1::{self, Identifier, ReportSignalRequest, SetOptOutRequest},
-};
+use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_client::{Client, Error, identifier};
 use refrain_consensus::spool::Spool;
 use refrain_domain::{Body, Millis, Namespace, PurposeName, SubjectToken};
+use refrain_proto::v1::{self, Identifier, ReportSignalRequest, SetOptOutRequest};
 use tonic::Code;
 
 pub fn row(tokens: &[SubjectToken], purposes: &[PurposeName], at: Option<Millis>) -> v1::ImportRow {

@@ -1,13 +1,11 @@
 //! Reads the cluster that receives the opt-outs.
 
 use futures::TryStreamExt as _;
-use refrain::{
-    client::{Client, Error},
-    proto::v1::StateHead,
-};
+use refrain_client::{Client, Error};
 use refrain_consensus::StoppedNode;
 use refrain_domain::{Revision, State};
 use refrain_proof::tiles::entry_hash;
+use refrain_proto::v1::StateHead;
 use refrain_server::StoredState;
 use tonic::Code;
 

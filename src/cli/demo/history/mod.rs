@@ -13,13 +13,11 @@ use std::{
     time::Duration,
 };
 
-use refrain::{
-    client::Client,
-    clock::{Clock, DAY_MS, Millis, SystemClock, SystemEntropy},
-    net::{Connector, Listener},
-};
 use refrain_auth::{Permission, TokenHash};
+use refrain_base::clock::{Clock, DAY_MS, Millis, SystemClock, SystemEntropy};
+use refrain_client::Client;
 use refrain_config::{Config, ServeArgs};
+use refrain_net::{Connector, Listener};
 use refrain_server::{NodeDependencies, disk::Disk};
 use refrain_storage::data_dir::DataDir;
 use tokio::time::{Instant, sleep};

@@ -5,7 +5,10 @@ use std::{
     path::Path,
 };
 
-use refrain::proof::{
+use refrain_base::atomic_file;
+use refrain_base::limits;
+use refrain_domain::{Detail, Event};
+use refrain_proof::{
     Checkpoint, VerifierKey, VerifierKeys,
     growing::{Growing, Tile},
     merkle::Hash,
@@ -13,9 +16,6 @@ use refrain::proof::{
     tiles,
     tree::{consistency, extends, parts, range_root},
 };
-use refrain_base::atomic_file;
-use refrain_base::limits;
-use refrain_domain::{Detail, Event};
 use serde_json::json;
 
 use super::{VerifyArgs, fetch::TileClient};

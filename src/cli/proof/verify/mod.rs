@@ -7,7 +7,7 @@ mod receipt;
 use std::{fs::read_to_string, path::PathBuf};
 
 use clap::Args;
-use refrain::proof::{KnownKey, NoteInvalid, VerifierKey, VerifierKeys};
+use refrain_proof::{KnownKey, NoteInvalid, VerifierKey, VerifierKeys};
 
 use crate::cli::shared::{ClientArgs, CommandError, CommandResult, Output, exit};
 

@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use refrain::proof::VerifierKeys;
 use refrain_domain::{Change, Event, Signal};
 use refrain_formats::{
     receipt::VerifiedReceipt,
     signed_file::{self, Attachments, DOSSIER_PAGE, VerifiedFile},
 };
-use refrain_proof::document;
+use refrain_proof::{VerifierKeys, document};
 use serde_json::json;
 
 use crate::cli::shared::{CommandError, CommandResult, Good, Output, group_digits, pluralize};

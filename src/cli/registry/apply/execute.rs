@@ -1,11 +1,9 @@
 //! Executes the steps of a plan, and proposes those that need approval.
 
-use refrain::{
-    client::{Client, Error},
-    proto::v1::{
-        ConfigureNamespaceRequest, NamespaceChange, PendingChange, ProposeChangeRequest,
-        PutPurposeRequest, RemoveNamespaceRequest, RemovePurposeRequest, pending_change::Change,
-    },
+use refrain_client::{Client, Error};
+use refrain_proto::v1::{
+    ConfigureNamespaceRequest, NamespaceChange, PendingChange, ProposeChangeRequest,
+    PutPurposeRequest, RemoveNamespaceRequest, RemovePurposeRequest, pending_change::Change,
 };
 
 use super::{

@@ -7,7 +7,7 @@ mod plan;
 use std::path::PathBuf;
 
 use clap::Args;
-use refrain::proto::v1::{PutPurposeRequest, pending_change::Change};
+use refrain_proto::v1::{PutPurposeRequest, pending_change::Change};
 use serde_json::{Value, json};
 
 use self::{

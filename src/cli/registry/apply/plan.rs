@@ -5,12 +5,10 @@ use std::{
     error::Error,
 };
 
-use refrain::{
-    client::Client,
-    proto::v1::{NamespaceSettings, Purpose, RegionalDefault},
-};
 use refrain_api::convert::{self, responses};
+use refrain_client::Client;
 use refrain_domain::Namespace;
+use refrain_proto::v1::{NamespaceSettings, Purpose, RegionalDefault};
 
 use super::file::{
     ANY_TYPE, DefaultDecision, Fields, NO_TYPES, NamespaceEntry, PurposeEntry, RegistryFile,
