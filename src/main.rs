@@ -1,7 +1,5 @@
-//! Entry point of the `refrain` binary. The commands are implemented in `cli`, on top of
-//! `refrain::node::server` and `refrain::client`.
-
-mod cli;
+//! Entry point of the `refrain` binary. Cargo compiles a binary only after all libraries, so the
+//! commands are in `refrain_cli`.
 
 /// Use mimalloc, because glibc's allocator fragments the heap under a node's workload: many small
 /// strings and large messages, allocated across threads.
@@ -9,5 +7,5 @@ mod cli;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    cli::run()
+    refrain_cli::run()
 }

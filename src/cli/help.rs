@@ -114,7 +114,7 @@ fn hide_empty_defaults(command: Command) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::build_cli;
+    use crate::build_cli;
 
     #[test]
     fn every_command_is_in_one_group() {

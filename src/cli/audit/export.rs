@@ -13,7 +13,7 @@ use refrain_lists::events;
 use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
 use serde_json::json;
 
-use crate::cli::shared::{
+use crate::shared::{
     CommandError, CommandResult, EventArgs, Session, SubjectArgs, event, exit, group_digits,
     pluralize, revision, sanitize_line, time,
 };

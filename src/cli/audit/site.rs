@@ -19,7 +19,7 @@ use refrain_site_audit::{
 use serde_json::json;
 
 use super::summary;
-use crate::cli::shared::{
+use crate::shared::{
     ClientArgs, CommandError, CommandResult, Output, exit, print_stderr, shutdown_signal, spinner,
     time,
 };

@@ -3,7 +3,7 @@
 use refrain_formats::site_audit::Verdict;
 use refrain_site_audit::Report;
 
-use crate::cli::shared::{Bad, Bold, Dim, Good, Paint};
+use crate::shared::{Bad, Bold, Dim, Good, Paint};
 
 /// Maximum number of findings to print. The reports have all of them.
 const MAX_FINDINGS: usize = 20;

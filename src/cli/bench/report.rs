@@ -9,7 +9,7 @@ use super::{
     mix::{CallKind, CallMix},
     tally::{CallStats, Tally},
 };
-use crate::cli::shared::{Bad, Bold, Dim, Paint, Plain, format_duration, group_digits, pluralize};
+use crate::shared::{Bad, Bold, Dim, Paint, Plain, format_duration, group_digits, pluralize};
 
 /// Width of the longest histogram bar, in characters.
 const MAX_BAR_WIDTH: u64 = 40;

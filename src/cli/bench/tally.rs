@@ -7,7 +7,7 @@ use refrain_client::Error;
 use tokio::time::Instant;
 
 use super::mix::CallKind;
-use crate::cli::shared::code_name;
+use crate::shared::code_name;
 
 /// Precision of the latency histogram.
 const SIGNIFICANT_DIGITS: u8 = 3;

@@ -19,7 +19,7 @@ use refrain_net::tls::certificate::check_issued;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::cli::shared::{CommandError, CommandResult, Output, exit};
+use crate::shared::{CommandError, CommandResult, Output, exit};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const CA_CERT_FILE: &str = "ca.pem";

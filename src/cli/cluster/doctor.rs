@@ -15,7 +15,7 @@ use refrain_proto::v1::{Connector, StatusResponse};
 use serde_json::{Value, json};
 
 use super::verified;
-use crate::cli::{
+use crate::{
     registry::{identifier_types, namespace::unshared_links},
     shared::{Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize},
 };

@@ -5,7 +5,7 @@ use clap::Args;
 use refrain_client::Client;
 use serde_json::json;
 
-use crate::cli::shared::{Bad, CommandError, CommandResult, Good, Session, exit};
+use crate::shared::{Bad, CommandError, CommandResult, Good, Session, exit};
 
 #[derive(Debug, Args)]
 pub struct HealthArgs {

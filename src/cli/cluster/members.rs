@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{bring_in, replaced, status, verified};
-use crate::cli::shared::{
+use crate::shared::{
     CommandError, CommandResult, Good, Session, exit, group_digits, json, print_stderr,
     sanitize_line, spinner,
 };

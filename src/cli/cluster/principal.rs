@@ -15,7 +15,7 @@ use refrain_domain::{Namespace, Principal, ServiceName};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::cli::shared::{CommandError, CommandResult, Output, exit};
+use crate::shared::{CommandError, CommandResult, Output, exit};
 
 /// Shorthand for all permissions.
 const ALL: &str = "all";

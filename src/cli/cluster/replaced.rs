@@ -4,7 +4,7 @@
 use refrain_proto::v1::{ReplacedOptOut, ReplacedResponse, identifier::Form};
 use serde_json::{Value, json};
 
-use crate::cli::shared::{CommandResult, Session, exit, json, pluralize, with, without};
+use crate::shared::{CommandResult, Session, exit, json, pluralize, with, without};
 
 /// Lists the committed opt-outs that were later overwritten in the node's Raft log. If `send` is
 /// set, resubmits those opt-outs to the cluster.

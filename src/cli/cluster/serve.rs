@@ -6,7 +6,7 @@ use refrain_config::{Config, ConfigError, ServeArgs};
 use refrain_server as server;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::cli::shared::{CommandError, CommandResult, exit};
+use crate::shared::{CommandError, CommandResult, exit};
 
 /// Node settings, plus a hidden flag used by test harnesses.
 #[derive(Debug, Args)]

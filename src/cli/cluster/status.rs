@@ -4,7 +4,7 @@ use refrain_proto::v1::{Member, StatusResponse};
 use serde_json::{Value, json};
 
 use super::verified;
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandResult, Dim, Good, Paint, Plain, Session, exit, group_digits, json,
     pluralize, rfc3339, size, with, without,
 };

@@ -8,7 +8,7 @@ use refrain_proto::v1::StatusResponse;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use crate::cli::{
+use crate::{
     preferences::check::split_decision,
     shared::{CommandError, Session},
 };

@@ -114,10 +114,7 @@ impl DemoArgs {
         let mut nodes: Vec<DemoNode> =
             (1..=3).map(|number| DemoNode::new(number, dir.path(), &token_key)).collect();
 
-        std::fs::write(
-            dir.path().join(node::RULES_FILE),
-            include_str!("../../../deploy/proxies/rules.toml"),
-        )?;
+        std::fs::write(dir.path().join(node::RULES_FILE), include_str!("rules.toml"))?;
         let storefront = Storefront::bind().await?;
         let site = storefront.url.clone();
         let pages = format!(

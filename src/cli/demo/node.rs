@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::cli::shared::CommandError;
+use crate::shared::CommandError;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -10,7 +10,7 @@ use refrain_auth::Principals;
 use refrain_config::{Config, ServeArgs};
 
 use super::node::{PAGES_FILE, RULES_FILE, TOKEN_KEY_FILE};
-use crate::cli::cluster::serve::end_with_parent;
+use crate::cluster::serve::end_with_parent;
 
 /// The console's roles. The first is the default, and can review the sample history's proposal.
 const ROLES: [&str; 2] = ["privacy-officer", "support"];

@@ -23,7 +23,7 @@ use super::{
     node::{DemoNode, command},
     reporter::DemoReporter,
 };
-use crate::cli::shared::{CommandError, format_duration};
+use crate::shared::{CommandError, format_duration};
 
 const PHONE: &str = "+12025550101";
 const PURPOSE: &str = "marketing.email";

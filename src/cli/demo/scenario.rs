@@ -21,14 +21,14 @@ use super::{
     reporter::DemoReporter,
     services,
 };
-use crate::cli::{
+use crate::{
     import::{report::RowReport, rows},
     preferences::check::split_decision,
     shared::{CommandError, format_duration, group_digits},
 };
 
 /// Sample suppression list embedded in the binary.
-const SAMPLE_LIST: &[u8] = include_bytes!("../../../examples/suppression-list.csv");
+const SAMPLE_LIST: &[u8] = include_bytes!("suppression-list.csv");
 
 const LISTED_EMAIL: &str = "grace@example.com";
 

@@ -10,7 +10,7 @@ use refrain_proto::v1::{
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use super::load::{PURPOSE, VISITOR, check_request};
-use crate::cli::{preferences::check::split_decision, shared::CommandError};
+use crate::{preferences::check::split_decision, shared::CommandError};
 
 const NEWSLETTER: &str = "newsletter";
 

@@ -23,7 +23,7 @@ use super::{
     node::{DemoNode, command},
     reporter::DemoReporter,
 };
-use crate::cli::shared::{CommandError, format_duration};
+use crate::shared::{CommandError, format_duration};
 
 const OTHER_VISITOR: &str = "bob@example.com";
 const PURPOSE: &str = "personalization";
@@ -121,7 +121,7 @@ impl Shop {
             axum::serve(listener, axum::Router::new().fallback("Picked for you")).into_future(),
         );
         let (proxy, nats) = (listen().await?.0.to_string(), listen().await?.0);
-        let config = include_str!("../../../deploy/proxies/nginx.conf")
+        let config = include_str!("nginx.conf")
             .replace("127.0.0.1:7400", &node.client)
             .replace("127.0.0.1:8000", &pages.to_string())
             .replace("127.0.0.1:8080", &proxy);

@@ -6,7 +6,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use refrain_drop::{Agency, AgencyOptions, Progress, Server};
 
-use crate::cli::shared::{CommandError, time, token};
+use crate::shared::{CommandError, time, token};
 
 const KEY_VARIABLE: &str = "REFRAIN_DROP_KEY";
 

@@ -9,7 +9,7 @@ use refrain_drop::{AnswerOptions, AnswerOutcome, AnswerOutput, RowErrors, Status
 use serde_json::json;
 
 use super::tables::TablesArgs;
-use crate::cli::shared::{CommandResult, Output, exit, pluralize};
+use crate::shared::{CommandResult, Output, exit, pluralize};
 
 const ABOUT: &str = "Match your records against the deletion lists and write the answer \
     files\n\nCompares your consumer records with each DROP deletion list that you have not \

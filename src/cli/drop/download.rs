@@ -7,7 +7,7 @@ use refrain_drop::{Downloaded, download};
 use serde_json::{Value, json};
 
 use super::agency::AgencyArgs;
-use crate::cli::shared::{CommandResult, Output, pluralize};
+use crate::shared::{CommandResult, Output, pluralize};
 
 #[derive(Debug, Args)]
 pub struct DownloadArgs {

@@ -9,7 +9,7 @@ use clap::Args;
 use refrain_drop::{Import, ImportOptions, Imported, ImportedFile};
 use serde_json::json;
 
-use crate::cli::{
+use crate::{
     import::report::RowReport,
     shared::{CommandResult, Session, exit, group_digits, pluralize},
 };

@@ -8,7 +8,7 @@ use prost_types::Timestamp;
 use refrain_drop::status;
 use serde_json::json;
 
-use crate::cli::shared::{Bad, CommandResult, Good, Output, exit};
+use crate::shared::{Bad, CommandResult, Good, Output, exit};
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {

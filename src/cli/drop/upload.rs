@@ -8,7 +8,7 @@ use refrain_drop::{Uploaded, upload};
 use serde_json::json;
 
 use super::agency::AgencyArgs;
-use crate::cli::shared::{CommandResult, Output, exit};
+use crate::shared::{CommandResult, Output, exit};
 
 #[derive(Debug, Args)]
 pub struct UploadArgs {

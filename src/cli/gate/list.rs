@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use refrain_proto::v1::{ConfigureGatesRequest, GateStatus};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandResult, Plain, Session, format_duration, json, non_empty_or, rfc3339, time,
 };
 

@@ -8,7 +8,7 @@ use refrain_proto::v1::{Identifier, ImportRow, identifier::Form};
 use serde_json::json;
 
 use super::report::RowReport;
-use crate::cli::shared::{
+use crate::shared::{
     CommandError, CommandResult, Output, Session, group_digits, pluralize, print_warning,
 };
 

@@ -16,7 +16,7 @@ use super::{
     mapping::read_file,
     rows::{Read, spawn_reader},
 };
-use crate::cli::shared::{
+use crate::shared::{
     CommandError, CommandResult, PhoneCountry, Session, TableArgs, exit, list_failure, open_list,
     pluralize,
 };

@@ -3,7 +3,7 @@
 
 use refrain_proto::v1::ListImportsRequest;
 
-use crate::cli::shared::{Bold, CommandResult, Plain, Session, group_digits, json, rfc3339};
+use crate::shared::{Bold, CommandResult, Plain, Session, group_digits, json, rfc3339};
 
 pub async fn run(session: &Session) -> CommandResult {
     let response = session.client.imports(ListImportsRequest::default()).await?;

@@ -11,7 +11,7 @@ use refrain_base::{atomic_file, limits::MAX_MAPPING_BYTES};
 use refrain_lists::{DateOrder, Mapping, Rule, parse_condition};
 use sha2::{Digest as _, Sha256};
 
-use crate::cli::shared::{CommandError, TableArgs};
+use crate::shared::{CommandError, TableArgs};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Mapping")]

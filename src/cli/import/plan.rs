@@ -9,7 +9,7 @@ use super::{
     ImportArgs,
     resume::{self, PreviousRun, ResumeFile, ResumeHeader, StepRecord},
 };
-use crate::cli::shared::{CommandError, PhoneCountry, Session, group_digits, open_list};
+use crate::shared::{CommandError, PhoneCountry, Session, group_digits, open_list};
 
 /// Advice shown when the input file does not match the resume file.
 const MISMATCH_ADVICE: &str =

@@ -7,7 +7,7 @@ use refrain_lists::{Line, RejectedRow, Remark};
 use refrain_proto::v1::ImportRow;
 use serde_json::{Value, json};
 
-use crate::cli::shared::{CommandError, escape_formula, exit, pluralize};
+use crate::shared::{CommandError, escape_formula, exit, pluralize};
 
 const MAX_PRINTED_ROWS: usize = 20;
 

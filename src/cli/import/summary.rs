@@ -5,7 +5,7 @@ use refrain_lists::Tally;
 use serde_json::json;
 
 use super::{report::RowReport, resume::StepRecord, undo};
-use crate::cli::shared::{Bad, CommandResult, Good, Session, group_digits, pluralize};
+use crate::shared::{Bad, CommandResult, Good, Session, group_digits, pluralize};
 
 /// The results of all runs of an import.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use clap::Args;
 use refrain_proto::v1::{UndoImport, pending_change::Change};
 
-use crate::cli::{
+use crate::{
     registry::changes::ProposeArgs,
     shared::{CommandResult, RequestArgs, Session},
 };

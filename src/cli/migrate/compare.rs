@@ -17,7 +17,7 @@ use super::{
     findings::{Finding, Outcome},
     lookup::{Checked, Lookup},
 };
-use crate::cli::shared::{
+use crate::shared::{
     CommandError, CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time,
 };
 

@@ -19,7 +19,7 @@ use super::{
     findings::{Finding, Outcome},
     lookup::{Checked, Lookup},
 };
-use crate::cli::{
+use crate::{
     import::mapping::date_order,
     preferences::change::JOINED_ACCOUNTS,
     rate_limit::within_rate_limit,

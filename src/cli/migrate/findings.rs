@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use super::ExportArgs;
-use crate::cli::shared::{CommandError, Format, Output, group_digits, pluralize, print_stderr};
+use crate::shared::{CommandError, Format, Output, group_digits, pluralize, print_stderr};
 
 const ADDED_COLUMNS: [&str; 4] =
     ["refrain_line", "refrain_result", "refrain_reason", "refrain_detail"];

@@ -7,7 +7,7 @@ use refrain_lists::{migration::Row, partition::is_row_error};
 use refrain_proto::v1::{CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason};
 
 use super::findings::{Finding, Outcome};
-use crate::cli::rate_limit::within_rate_limit;
+use crate::rate_limit::within_rate_limit;
 
 /// The decision about one identifier.
 pub struct Checked {

@@ -6,7 +6,7 @@ use refrain_proto::v1::{
 };
 use serde_json::json;
 
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandResult, EventArgs, Paint, Plain, Session, event, group_digits, json, one_of,
     rfc3339, short_enum_name,
 };

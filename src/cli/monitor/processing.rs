@@ -5,7 +5,7 @@ use clap::Args;
 use refrain_formats::labels;
 use refrain_proto::v1::{Event, ListProcessingRequest};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandResult, Good, Plain, Session, SubjectArgs, json, non_empty_or, pluralize,
     rfc3339,
 };

@@ -13,7 +13,7 @@ use refrain_proto::v1::{Identifier, Processing, ReportProcessingRequest, identif
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::cli::shared::{
+use crate::shared::{
     CallerArgs, CommandError, CommandResult, Session, exit, pluralize, short_enum_name,
 };
 

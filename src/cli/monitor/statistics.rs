@@ -6,7 +6,7 @@ use refrain_formats::{labels, statistics};
 use refrain_lists::csv_line;
 use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandResult, Paint, Plain, Session, exit, group_digits, json, non_empty_or,
     one_of, rfc3339, time,
 };

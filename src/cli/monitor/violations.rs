@@ -4,7 +4,7 @@ use clap::Args;
 use refrain_proto::v1::{Event, GetScoresRequest, ListViolationsRequest, ServiceScore};
 use serde_json::{Value, json};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandResult, EventArgs, Good, Paint, Plain, Session, event, group_digits, json,
     non_empty_or, rfc3339, short_enum_name,
 };

@@ -8,7 +8,7 @@ use refrain_client::Seen;
 use refrain_proto::v1::{Standing, WatchRequest};
 use serde_json::{Value, json};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bold, CallerArgs, CommandError, CommandResult, Dim, Format, Paint, Session, event, exit,
     group_digits, json, revision, rfc3339, short_enum_name, without,
 };

@@ -8,7 +8,7 @@ use refrain_proto::v1::{
     Channel, Evidence, Receipt, SetOptInRequest, SetOptOutRequest, SetOptOutResponse, Signal,
 };
 
-use crate::cli::{
+use crate::{
     proof::journal,
     shared::{
         CallerArgs, CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, exit,

@@ -6,7 +6,7 @@ use refrain_formats::labels::describe_reason;
 use refrain_proto::v1::{CheckRequest, CheckResponse};
 use serde_json::{Value, json};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bad, CallerArgs, CommandResult, Good, Paint, Session, SubjectArgs, exit, group_digits, json,
     non_empty_or, revision, rfc3339, short_enum_name, with, without,
 };

@@ -7,7 +7,7 @@ use refrain_cli_support::target::{self, Target};
 use refrain_formats::labels;
 use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
 
-use crate::cli::shared::{
+use crate::shared::{
     CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json,
 };
 

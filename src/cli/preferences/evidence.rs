@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use refrain_proto::v1::{EraseEvidenceRequest, ReadEvidenceRequest};
 
-use crate::cli::shared::{
+use crate::shared::{
     CommandError, CommandResult, Session, SubjectArgs, group_digits, json, non_empty_or, pluralize,
     revision, sanitize_line,
 };

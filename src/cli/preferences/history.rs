@@ -7,7 +7,7 @@ use refrain_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CallerArgs, CommandResult, Dim, Good, Paint, Plain, Session, SubjectArgs, event,
     group_digits, json, revision, rfc3339, short_enum_name,
 };

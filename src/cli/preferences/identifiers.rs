@@ -6,7 +6,7 @@ use refrain_proto::v1::{
 };
 use tonic::Code;
 
-use crate::cli::{
+use crate::{
     import::links::LinkFileArgs,
     registry::changes::ProposeArgs,
     shared::{CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json},

@@ -10,7 +10,7 @@ use refrain_stamp::{Claims, Stamped};
 use serde_json::{Value, json};
 
 use super::check::{as_json, as_text, split_decision, status};
-use crate::cli::shared::{
+use crate::shared::{
     Bad, CallerArgs, CommandError, CommandResult, Session, SubjectArgs, exit, group_digits,
     non_empty_or, rfc3339,
 };

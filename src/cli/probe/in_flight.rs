@@ -11,7 +11,7 @@ use super::{
     nodes::{ProbeNode, check_request},
     results::{StepResult, WriteResult},
 };
-use crate::cli::preferences::check::split_decision;
+use crate::preferences::check::split_decision;
 
 /// Number of checks sent to each node after the write was acknowledged.
 const CHECKS_AFTER_ACK: usize = 5;

@@ -11,7 +11,7 @@ use refrain_proto::v1::{CheckRequest, Identifier};
 use zeroize::Zeroizing;
 
 use super::results::StepResult;
-use crate::cli::shared::{ClientArgs, CommandError, Session};
+use crate::shared::{ClientArgs, CommandError, Session};
 
 #[derive(Clone)]
 pub struct ProbeNode {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cli::shared::{Bad, Bold, Good, Paint, Plain, format_duration, pluralize};
+use crate::shared::{Bad, Bold, Good, Paint, Plain, format_duration, pluralize};
 
 pub struct WriteResult {
     pub event_id: String,

@@ -10,7 +10,7 @@ use refrain_proof::KnownKey;
 use refrain_proto::v1::Receipt;
 use serde_json::{Value, json};
 
-use crate::cli::shared::{CommandError, CommandResult, Output, Session, exit, json, revision};
+use crate::shared::{CommandError, CommandResult, Output, Session, exit, json, revision};
 
 #[derive(Debug, Args)]
 pub struct ReceiptArgs {

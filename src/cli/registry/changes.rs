@@ -8,7 +8,7 @@ use refrain_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bold, CommandError, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339,
     with,
 };

@@ -9,7 +9,7 @@ use refrain_proto::v1::{
 };
 
 use super::{changes::ProposeArgs, identifier_types};
-use crate::cli::shared::{
+use crate::shared::{
     Bold, CommandError, CommandResult, Plain, RequestArgs, Session, group_digits, json,
     non_empty_or,
 };

@@ -12,7 +12,7 @@ use refrain_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandResult, Dim, Paint, RequestArgs, Session, SubjectArgs, group_digits, json,
     non_empty_or, pluralize, rfc3339, sanitize_line, short_enum_name, time, with,
 };

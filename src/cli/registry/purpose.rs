@@ -8,7 +8,7 @@ use refrain_proto::v1::{
 };
 
 use super::changes::ProposeArgs;
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandError, CommandResult, Dim, Paint, Plain, RequestArgs, Session, group_digits,
     json,
 };

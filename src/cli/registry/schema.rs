@@ -8,7 +8,7 @@ use refrain_proto::v1::{
 use serde_json::json;
 
 use super::{changes::ProposeArgs, identifier_types};
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandResult, Paint, Plain, Session, group_digits, json, non_empty_or, rfc3339,
     with,
 };

@@ -13,7 +13,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::cli::rate_limit::wait_for_retry;
+use crate::rate_limit::wait_for_retry;
 
 /// Consecutive rows, and one check for each person among them.
 pub struct Batch {

@@ -4,7 +4,7 @@ use refrain_lists::{UncheckedColumn, partition::Counts};
 use serde_json::{Value, json};
 
 use super::targets::ScrubOutputs;
-use crate::cli::{
+use crate::{
     import::report::RowReport,
     shared::{
         Bad, CommandResult, Format, Good, Output, Paint, exit, group_digits, pluralize,

@@ -13,7 +13,7 @@ use refrain_lists::partition::PartitionedRows;
 use tokio::task::spawn_blocking;
 
 use super::ScrubArgs;
-use crate::cli::shared::CommandError;
+use crate::shared::CommandError;
 
 pub struct ScrubOutputs {
     pub allowed: Target,

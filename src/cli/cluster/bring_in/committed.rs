@@ -22,7 +22,7 @@ use super::{
     requests::{identifiers, rejection},
     target,
 };
-use crate::cli::shared::CommandError;
+use crate::shared::CommandError;
 
 /// The list for opt-outs that did not come from a list.
 pub const RECOVERED_LIST: &str = "recovered";

@@ -22,7 +22,7 @@ use refrain_proto::v1;
 use refrain_storage::{OpenError, data_dir::DataDir, files::Files, replaced};
 
 use self::{committed::Parents, report::ReplayReport, saved::Cluster};
-use crate::cli::shared::{CommandError, CommandResult, Session};
+use crate::shared::{CommandError, CommandResult, Session};
 
 /// Recover the opt-outs in a stopped node's data directory
 ///

@@ -8,7 +8,7 @@ use std::{
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::shared::{CommandResult, Session, exit, pluralize};
+use crate::shared::{CommandResult, Session, exit, pluralize};
 
 /// One identifier's opt-out that loses against an opt-in with a later date.
 #[derive(Serialize)]

@@ -18,7 +18,7 @@ use super::{
     report::{Outranked, ReplayReport},
     requests::{replay_in, row},
 };
-use crate::cli::shared::CommandError;
+use crate::shared::CommandError;
 
 /// Maximum number of requests in flight. Each request waits for a Raft commit and then for an
 /// acknowledgment from the gates (client-side replicas), so sending requests concurrently reduces

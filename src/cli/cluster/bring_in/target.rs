@@ -9,7 +9,7 @@ use refrain_proto::v1::StateHead;
 use refrain_server::StoredState;
 use tonic::Code;
 
-use crate::cli::shared::CommandError;
+use crate::shared::CommandError;
 
 pub fn failure(error: Error) -> CommandError {
     if error.code() != Code::PermissionDenied {

@@ -9,7 +9,7 @@ use refrain_base::clock::{Clock, DAY_MS, Millis};
 use refrain_client::{Client, Error, TaggedRow, identifier};
 use refrain_proto::v1::{self, Channel, Identifier, Signal, pending_change::Change};
 
-use crate::cli::{demo::scenario::declare_types, preferences::check::split_decision};
+use crate::{demo::scenario::declare_types, preferences::check::split_decision};
 
 /// The purposes of the requests. More popular ones are repeated.
 const PURPOSES: [&[&str]; 9] = [

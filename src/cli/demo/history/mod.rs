@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use self::activity::Activity;
 use super::{DEMO_TIMEOUT, node::DemoNode, reporter::DemoReporter};
-use crate::cli::shared::CommandError;
+use crate::shared::CommandError;
 
 /// The length of the history in days. It always covers the whole previous quarter.
 const DAYS: u64 = 190;

@@ -7,7 +7,7 @@ use refrain_base::limits;
 use refrain_proof::path;
 use zeroize::Zeroizing;
 
-use crate::cli::shared::{ClientArgs, CommandError, http::HttpEndpoint};
+use crate::shared::{ClientArgs, CommandError, http::HttpEndpoint};
 
 /// Client for a tile log served by a node or a mirror.
 pub struct TileClient {

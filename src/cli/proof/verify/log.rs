@@ -19,7 +19,7 @@ use refrain_proof::{
 use serde_json::json;
 
 use super::{VerifyArgs, fetch::TileClient};
-use crate::cli::shared::{
+use crate::shared::{
     ClientArgs, CommandError, CommandResult, Good, Output, exit, group_digits, pluralize,
 };
 

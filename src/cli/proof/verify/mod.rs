@@ -9,7 +9,7 @@ use std::{fs::read_to_string, path::PathBuf};
 use clap::Args;
 use refrain_proof::{KnownKey, NoteInvalid, VerifierKey, VerifierKeys};
 
-use crate::cli::shared::{ClientArgs, CommandError, CommandResult, Output, exit};
+use crate::shared::{ClientArgs, CommandError, CommandResult, Output, exit};
 
 /// Verify a receipt or confirmation offline, or a journal against an earlier checkpoint
 ///

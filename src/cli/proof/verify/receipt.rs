@@ -10,7 +10,7 @@ use refrain_formats::{
 use refrain_proof::{VerifierKeys, document};
 use serde_json::json;
 
-use crate::cli::shared::{CommandError, CommandResult, Good, Output, group_digits, pluralize};
+use crate::shared::{CommandError, CommandResult, Good, Output, group_digits, pluralize};
 
 /// Maximum size of a dossier after unpacking, in bytes.
 const UNPACKED_BYTES_MAX: u64 = 256 << 20;

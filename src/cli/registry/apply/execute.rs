@@ -10,7 +10,7 @@ use super::{
     file::RegistryFile,
     plan::{Action, Registry, Step},
 };
-use crate::cli::shared::{CommandError, exit};
+use crate::shared::{CommandError, exit};
 
 /// The rejections of a step that depends on a purpose whose change awaits approval.
 const UNMET_DEPENDENCY: [&str; 3] = ["PARENT_UNKNOWN", "PURPOSE_UNKNOWN", "ESSENTIAL_MISPLACED"];

@@ -6,7 +6,7 @@ use refrain_proto::v1::{NamespaceSettings, Purpose};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::cli::shared::CommandError;
+use crate::shared::CommandError;
 
 const MAX_FILE_BYTES: u64 = 32 << 20;
 

@@ -16,7 +16,7 @@ use self::{
     plan::{Action, Registry, Step},
 };
 use super::{identifier_types, purpose::uncovered_siblings};
-use crate::cli::shared::{
+use crate::shared::{
     Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize,
 };
 

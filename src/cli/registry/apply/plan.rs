@@ -14,7 +14,7 @@ use super::file::{
     ANY_TYPE, DefaultDecision, Fields, NO_TYPES, NamespaceEntry, PurposeEntry, RegistryFile,
     fields, list_or,
 };
-use crate::cli::shared::CommandError;
+use crate::shared::CommandError;
 
 type Validated<T> = Result<T, Box<dyn Error>>;
 

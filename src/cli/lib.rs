@@ -197,6 +197,7 @@ fn build_cli() -> clap::Command {
     help::apply(Cli::command())
 }
 
+/// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
     let parsed = build_cli().try_get_matches().and_then(|matches| {
         let cli = Cli::from_arg_matches(&matches)?;
