@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use refrain_backup::{BackupSource, Destination, Progress, RestoreOptions, RestorePoint};
 use refrain_base::clock::Millis;
-use serde_json::json;
-
-use super::shared::{
+use refrain_cli_shared::{
     ClientArgs, CommandError, CommandResult, Output, Session, exit, group_digits, pluralize,
     revision, time,
 };
+use serde_json::json;
 
 const ABOUT: &str = "Back up a running cluster\n\nA backup contains every event and the state at \
     the latest revision. The backup is encrypted with the recipients' public keys and verified as \

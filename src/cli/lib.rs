@@ -4,7 +4,7 @@
 //! rules, `monitor` for events and violations, `proof` for receipts and the journal, and `cluster`
 //! for nodes. `import`, `scrub`, `drop`, `backup`, `probe`, `relay`, `gate`, `sync`, `audit`,
 //! `bench` and `demo` each have their own module. Common flags, contexts, output and error handling
-//! are in `shared`.
+//! are in `refrain_cli_shared`.
 
 mod audit;
 mod backup;
@@ -12,8 +12,10 @@ mod bench;
 mod cluster;
 mod demo;
 mod drop;
+mod event;
 mod gate;
 mod help;
+mod http_endpoint;
 mod import;
 mod migrate;
 mod monitor;
@@ -24,7 +26,7 @@ mod rate_limit;
 mod registry;
 mod relay;
 mod scrub;
-mod shared;
+mod shell;
 mod sync;
 
 use std::{ffi::OsString, future::Future, io::Write as _, process::ExitCode};
@@ -33,7 +35,11 @@ use clap::{
     CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind,
     parser::ValueSource,
 };
-use futures::{FutureExt as _, future::LocalBoxFuture};
+use futures::FutureExt as _;
+use refrain_cli_shared::{
+    ClientArgs, CommandFuture, CommandResult, Format, Output, Paint, Session, block_on_with,
+    context, exit, print_stderr, sanitize_line,
+};
 use refrain_server as server;
 use serde_json::json;
 use tokio::runtime::Builder;
@@ -44,10 +50,6 @@ use self::{
     preferences::{change, check, erase, evidence, history, identifiers, link, stamp},
     proof::{journal, verify},
     registry::{apply, changes, namespace, overrides, purpose, schema},
-    shared::{
-        ClientArgs, CommandResult, Format, Output, Paint, Session, context, exit, print_stderr,
-        sanitize_line, shell,
-    },
 };
 
 /// Refrain, a self-hosted opt-out authority
@@ -188,10 +190,6 @@ enum ClientCommand {
     Probe(probe::ProbeArgs),
     Bench(bench::BenchArgs),
 }
-
-/// A running command. With a concrete type, each codegen unit that contains a part of Tokio's
-/// `block_on` would compile every command again.
-type CommandFuture<'a> = LocalBoxFuture<'a, CommandResult>;
 
 fn build_cli() -> clap::Command {
     help::apply(Cli::command())
@@ -358,14 +356,6 @@ impl ClientCommand {
 /// Runs a command on a single-threaded runtime.
 fn block_on(command: impl Future<Output = CommandResult>) -> CommandResult {
     block_on_with(Builder::new_current_thread(), Box::pin(command))
-}
-
-fn block_on_with(mut runtime: Builder, command: CommandFuture<'_>) -> CommandResult {
-    let runtime = runtime.enable_all().build()?;
-    let result = runtime.block_on(command);
-    // Do not wait for a thread that is blocked reading standard input.
-    runtime.shutdown_background();
-    result
 }
 
 /// Prints the error message for a failed check to standard output. The message contains `DENY`, so

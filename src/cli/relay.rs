@@ -4,16 +4,15 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use axum::{Router, http::StatusCode, routing::get};
 use clap::Args;
+use refrain_cli_shared::{
+    CallerArgs, CommandResult, Session, group_digits, print_stderr, serve_metrics, shutdown_signal,
+};
 use refrain_domain::IdentifierType;
 use refrain_relay::{
     Condition, IdentifierExtractor, Relay, RelayOptions, Route, Selector, parse_condition,
     parse_person, parse_selector,
 };
 use serde_json::json;
-
-use super::shared::{
-    CallerArgs, CommandResult, Session, group_digits, print_stderr, serve_metrics, shutdown_signal,
-};
 
 const SELECTOR_HELP: &str = "Selectors for --person, --order-by and --pass-through:
   json:customer.email   a field of a JSON body; in an array, that field of each item

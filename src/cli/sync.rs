@@ -7,17 +7,16 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use refrain_cli_shared::{
+    Bad, Bold, ClientArgs, CommandError, CommandResult, Format, Good, Output, Plain, Session, exit,
+    format_duration, group_digits, json, print_stderr, rfc3339, shutdown_signal,
+};
 use refrain_client::Client;
 use refrain_domain::escaped;
 use refrain_proto::v1::{Connector, ConnectorStatus};
 use refrain_sync::{Action, Change, Config, Counts, Difference, Summary};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
-
-use super::shared::{
-    Bad, Bold, ClientArgs, CommandError, CommandResult, Format, Good, Output, Plain, Session, exit,
-    format_duration, group_digits, json, print_stderr, rfc3339, shutdown_signal,
-};
 
 const DEFAULT_CONFIG: &str = "refrain-sync.toml";
 

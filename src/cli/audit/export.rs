@@ -9,14 +9,15 @@ use std::{
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
 use prost_types::Timestamp;
+use refrain_cli_shared::{
+    CommandError, CommandResult, EventArgs, Session, SubjectArgs, exit, group_digits, pluralize,
+    revision, sanitize_line, time,
+};
 use refrain_lists::events;
 use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
 use serde_json::json;
 
-use crate::shared::{
-    CommandError, CommandResult, EventArgs, Session, SubjectArgs, event, exit, group_digits,
-    pluralize, revision, sanitize_line, time,
-};
+use crate::event;
 
 /// Export all events in order, including administrative events
 #[derive(Debug, Args)]

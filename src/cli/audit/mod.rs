@@ -5,8 +5,7 @@ mod site;
 mod summary;
 
 use clap::Subcommand;
-
-use super::shared::{ClientArgs, CommandResult, Output, Session};
+use refrain_cli_shared::{ClientArgs, CommandResult, Output, Session};
 
 #[derive(Debug, Subcommand)]
 pub enum AuditCommand {

@@ -10,6 +10,10 @@ use std::{
 
 use clap::Args;
 use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_cli_shared::{
+    ClientArgs, CommandError, CommandResult, Output, exit, print_stderr, shutdown_signal, spinner,
+    time,
+};
 use refrain_client::Client;
 use refrain_domain::ServiceName;
 use refrain_formats::site_audit::{SiteAudit, Verdict};
@@ -19,10 +23,6 @@ use refrain_site_audit::{
 use serde_json::json;
 
 use super::summary;
-use crate::shared::{
-    ClientArgs, CommandError, CommandResult, Output, exit, print_stderr, shutdown_signal, spinner,
-    time,
-};
 
 const INSTALL_ADVICE: &str = "install one with `sudo apt install chromium`, `sudo dnf install \
     chromium` or `brew install --cask google-chrome`, or pass its path with --browser";

@@ -1,9 +1,8 @@
 //! The terminal summary of a site audit.
 
+use refrain_cli_shared::{Bad, Bold, Dim, Good, Paint};
 use refrain_formats::site_audit::Verdict;
 use refrain_site_audit::Report;
-
-use crate::shared::{Bad, Bold, Dim, Good, Paint};
 
 /// Maximum number of findings to print. The reports have all of them.
 const MAX_FINDINGS: usize = 20;

@@ -16,6 +16,10 @@ use std::{
 use clap::{Args, value_parser};
 use hdrhistogram::CreationError;
 use indicatif::ProgressBar;
+use refrain_cli_shared::{
+    CallerArgs, ClientArgs, CommandError, CommandResult, Session, exit, pluralize, shutdown_signal,
+    spinner, time,
+};
 use refrain_client::Client;
 use refrain_proto::v1::CheckRequest;
 use serde_json::json;
@@ -26,10 +30,6 @@ use self::{
     report::BenchReport,
     tally::Tally,
     workload::Workload,
-};
-use super::shared::{
-    CallerArgs, ClientArgs, CommandError, CommandResult, Session, exit, pluralize, shutdown_signal,
-    spinner, time,
 };
 
 /// Unmeasured period at the start of a run, during which connections open and the nodes' caches

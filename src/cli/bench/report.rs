@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::Histogram;
+use refrain_cli_shared::{Bad, Bold, Dim, Paint, Plain, format_duration, group_digits, pluralize};
 use serde::Serialize;
 
 use super::{
     mix::{CallKind, CallMix},
     tally::{CallStats, Tally},
 };
-use crate::shared::{Bad, Bold, Dim, Paint, Plain, format_duration, group_digits, pluralize};
 
 /// Width of the longest histogram bar, in characters.
 const MAX_BAR_WIDTH: u64 = 40;

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::{CreationError, Histogram};
+use refrain_cli_shared::code_name;
 use refrain_client::Error;
 use tokio::time::Instant;
 
 use super::mix::CallKind;
-use crate::shared::code_name;
 
 /// Precision of the latency histogram.
 const SIGNIFICANT_DIGITS: u8 = 3;

@@ -14,12 +14,11 @@ use rcgen::{
     KeyUsagePurpose, SanType, date_time_ymd,
 };
 use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_cli_shared::{CommandError, CommandResult, Output, exit};
 use refrain_cli_support::target::{Target, finish};
 use refrain_net::tls::certificate::check_issued;
 use serde_json::json;
 use zeroize::Zeroizing;
-
-use crate::shared::{CommandError, CommandResult, Output, exit};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const CA_CERT_FILE: &str = "ca.pem";

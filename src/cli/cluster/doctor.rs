@@ -7,6 +7,9 @@ use refrain_base::{
     SITE_AUDIT_KIND,
     clock::{Clock as _, Millis, SystemClock},
 };
+use refrain_cli_shared::{
+    Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize,
+};
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
 use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
@@ -15,10 +18,7 @@ use refrain_proto::v1::{Connector, StatusResponse};
 use serde_json::{Value, json};
 
 use super::verified;
-use crate::{
-    registry::{identifier_types, namespace::unshared_links},
-    shared::{Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize},
-};
+use crate::registry::{identifier_types, namespace::unshared_links};
 
 /// Diagnose settings, versions, keys, clocks, disks and identifier types
 ///

@@ -2,10 +2,9 @@
 //! checks.
 
 use clap::Args;
+use refrain_cli_shared::{Bad, CommandError, CommandResult, Good, Session, exit};
 use refrain_client::Client;
 use serde_json::json;
-
-use crate::shared::{Bad, CommandError, CommandResult, Good, Session, exit};
 
 #[derive(Debug, Args)]
 pub struct HealthArgs {

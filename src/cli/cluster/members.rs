@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use futures::StreamExt as _;
+use refrain_cli_shared::{
+    CommandError, CommandResult, Good, Session, exit, group_digits, json, print_stderr,
+    sanitize_line, spinner,
+};
 use refrain_client::Error;
 use refrain_proto::v1::{AddRequest, RemoveRequest};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{bring_in, replaced, status, verified};
-use crate::shared::{
-    CommandError, CommandResult, Good, Session, exit, group_digits, json, print_stderr,
-    sanitize_line, spinner,
-};
 
 /// Maximum time that `add` waits for the list of existing members.
 const PRIOR_STATUS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,10 +1,9 @@
 //! `refrain cluster replaced`: lists opt-outs that were committed on a node and later overwritten
 //! in that node's Raft log.
 
+use refrain_cli_shared::{CommandResult, Session, exit, json, pluralize, with, without};
 use refrain_proto::v1::{ReplacedOptOut, ReplacedResponse, identifier::Form};
 use serde_json::{Value, json};
-
-use crate::shared::{CommandResult, Session, exit, json, pluralize, with, without};
 
 /// Lists the committed opt-outs that were later overwritten in the node's Raft log. If `send` is
 /// set, resubmits those opt-outs to the cluster.

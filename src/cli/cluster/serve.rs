@@ -1,12 +1,11 @@
 //! `refrain serve`: runs a node.
 
 use clap::Args;
+use refrain_cli_shared::{CommandError, CommandResult, block_on_with, exit};
 use refrain_cli_support::with_causes;
 use refrain_config::{Config, ConfigError, ServeArgs};
 use refrain_server as server;
-use tokio::runtime::{Builder, Runtime};
-
-use crate::shared::{CommandError, CommandResult, exit};
+use tokio::runtime::Builder;
 
 /// Node settings, plus a hidden flag used by test harnesses.
 #[derive(Debug, Args)]
@@ -24,41 +23,39 @@ impl ServeCommand {
         if self.end_with_parent {
             end_with_parent()?;
         }
-        let config = Config::load(&self.settings);
-        let config = config.map_err(|error| CommandError::usage(error.to_string()))?;
+        let config =
+            Config::load(&self.settings).map_err(|error| CommandError::usage(error.to_string()))?;
         // The guard flushes the log when this function returns, so log output appears before any
         // error that the caller prints.
         let _logging = server::install_logging(&config.log, config.traces.collector.is_some())
             .map_err(|error| CommandError::other(format!("{error:#}")))?;
-        let runtime = runtime()?;
-        let result = runtime.block_on(server::run(config, self.settings.clone()));
-        // Do not wait for tasks that are still running.
-        runtime.shutdown_background();
-        match result {
-            Ok(()) => Ok(exit::OK),
-            Err(error) if error.is::<ConfigError>() => {
-                Err(CommandError::usage(with_causes(&*error)))
+        let node = async {
+            match server::run(config, self.settings.clone()).await {
+                Ok(()) => Ok(exit::OK),
+                Err(error) if error.is::<ConfigError>() => {
+                    Err(CommandError::usage(with_causes(&*error)))
+                }
+                Err(error) => Err(CommandError::other(with_causes(&*error))),
             }
-            Err(error) => Err(CommandError::other(with_causes(&*error))),
-        }
+        };
+        block_on_with(runtime(), Box::pin(node))
     }
 }
 
-/// Builds the node's runtime.
+/// Selects the node's runtime.
 ///
 /// On up to two cores, a single thread is faster: it batches the responses on each connection into
 /// one write and never wakes another worker. The second core serves the log and the blocking pool.
-fn runtime() -> std::io::Result<Runtime> {
+fn runtime() -> Builder {
     refrain_base::always_use_blocking_pool();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // Setting this variable selects the multi-thread runtime, which reads the value.
     let is_configured = std::env::var_os("TOKIO_WORKER_THREADS").is_some();
-    let mut builder = if cores > 2 || is_configured {
+    if cores > 2 || is_configured {
         Builder::new_multi_thread()
     } else {
         Builder::new_current_thread()
-    };
-    builder.enable_all().build()
+    }
 }
 
 /// Asks the kernel to send `SIGKILL` to this process when its parent exits.

@@ -1,13 +1,13 @@
 //! `refrain cluster status`: prints active alarms and a table of members.
 
+use refrain_cli_shared::{
+    Bad, Bold, CommandResult, Dim, Good, Paint, Plain, Session, exit, group_digits, json,
+    pluralize, rfc3339, size, with, without,
+};
 use refrain_proto::v1::{Member, StatusResponse};
 use serde_json::{Value, json};
 
 use super::verified;
-use crate::shared::{
-    Bad, Bold, CommandResult, Dim, Good, Paint, Plain, Session, exit, group_digits, json,
-    pluralize, rfc3339, size, with, without,
-};
 
 const HASH_PREFIX_LEN: usize = 12;
 

@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use refrain_cli_shared::{CommandError, Session};
 use refrain_client::{Client, Error};
 use refrain_doctor::{TrialCheck, unready};
 use refrain_proto::v1::StatusResponse;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
-use crate::{
-    preferences::check::split_decision,
-    shared::{CommandError, Session},
-};
+use crate::preferences::check::split_decision;
 
 /// Time to wait for a node that has just started or joined. A node updates its readiness
 /// periodically, so the status can lag behind a command that has just succeeded.

@@ -18,6 +18,7 @@ use std::{io, time::Duration};
 
 use clap::Args;
 use futures::future::select_all;
+use refrain_cli_shared::{Bold, CommandError, CommandResult, Dim, Format, Output, Paint, exit};
 use refrain_client::{Client, ClientBuilder};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -26,7 +27,6 @@ use self::{
     load::LoadResults, node::DemoNode, reporter::DemoReporter, storefront::Storefront,
     temp_dir::DemoDir,
 };
-use super::shared::{Bold, CommandError, CommandResult, Dim, Format, Output, Paint, exit};
 
 const DEMO_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -9,13 +9,12 @@ use std::{
     time::Duration,
 };
 
+use refrain_cli_shared::CommandError;
 use serde::Deserialize;
 use tokio::{
     process::{Child, Command},
     time::{Instant, sleep},
 };
-
-use crate::shared::CommandError;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -5,6 +5,7 @@ use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::{Router, extract::State, routing::get};
+use refrain_cli_shared::{CommandError, format_duration, serve_http};
 use refrain_client::{Client, identifier};
 use refrain_proto::v1::{CheckRequest, CheckResponse, LinkIdentifiersRequest, Reason};
 use serde_json::{Value, json};
@@ -23,7 +24,6 @@ use super::{
     node::{DemoNode, command},
     reporter::DemoReporter,
 };
-use crate::shared::{CommandError, format_duration};
 
 const PHONE: &str = "+12025550101";
 const PURPOSE: &str = "marketing.email";
@@ -59,7 +59,7 @@ async fn scenario(
     let (suppressions, mut suppressed) = watch::channel(Vec::new());
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let api = listener.local_addr()?;
-    let serve = axum::serve(listener, stand_ins(suppressions)).into_future();
+    let serve = serve_http(listener, stand_ins(suppressions));
     let _server = AbortOnDropHandle::new(tokio::spawn(serve));
     let (_connector, webhooks) = start_connector(nodes, dir, api).await?;
     shown(task.done("refrain sync started", "with local stand-ins for Twilio and SendGrid"))?;

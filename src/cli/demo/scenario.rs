@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::StreamExt as _;
+use refrain_cli_shared::{CommandError, format_duration, group_digits};
 use refrain_client::{Client, Error, identifier};
 use refrain_lists::{Input, Mapping, Table};
 use refrain_proto::v1::{
@@ -24,7 +25,6 @@ use super::{
 use crate::{
     import::{report::RowReport, rows},
     preferences::check::split_decision,
-    shared::{CommandError, format_duration, group_digits},
 };
 
 /// Sample suppression list embedded in the binary.

@@ -2,6 +2,7 @@
 //! it sent an email to the same person, but only one of the services runs a check first.
 
 use refrain_base::limits::{MAX_PAGE_LINK_MINUTES, VIOLATION_GRACE_MS};
+use refrain_cli_shared::CommandError;
 use refrain_client::{Client, identifier};
 use refrain_lists::now;
 use refrain_proto::v1::{
@@ -10,7 +11,7 @@ use refrain_proto::v1::{
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use super::load::{PURPOSE, VISITOR, check_request};
-use crate::{preferences::check::split_decision, shared::CommandError};
+use crate::preferences::check::split_decision;
 
 const NEWSLETTER: &str = "newsletter";
 

@@ -7,6 +7,7 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::jetstream;
 use futures::StreamExt as _;
+use refrain_cli_shared::{CommandError, format_duration, serve_http};
 use refrain_client::identifier;
 use refrain_proto::v1::SetOptOutRequest;
 use serde_json::{Value, json};
@@ -23,7 +24,6 @@ use super::{
     node::{DemoNode, command},
     reporter::DemoReporter,
 };
-use crate::shared::{CommandError, format_duration};
 
 const OTHER_VISITOR: &str = "bob@example.com";
 const PURPOSE: &str = "personalization";
@@ -117,9 +117,7 @@ impl Shop {
             anyhow::Ok((listener.local_addr()?, listener))
         };
         let (pages, listener) = listen().await?;
-        tokio::spawn(
-            axum::serve(listener, axum::Router::new().fallback("Picked for you")).into_future(),
-        );
+        tokio::spawn(serve_http(listener, axum::Router::new().fallback("Picked for you")));
         let (proxy, nats) = (listen().await?.0.to_string(), listen().await?.0);
         let config = include_str!("nginx.conf")
             .replace("127.0.0.1:7400", &node.client)

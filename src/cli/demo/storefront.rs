@@ -15,6 +15,7 @@ use axum::{
     response::Html,
     routing::{get, post},
 };
+use refrain_cli_shared::serve_http;
 use refrain_client::{Client, identifier};
 use refrain_proto::v1::CreatePageLinkRequest;
 use tokio::net::TcpListener;
@@ -64,6 +65,6 @@ impl Storefront {
             .route("/account", get(signed_in))
             .route("/tracker.js", get(tracker))
             .route("/requests", post(count).get(total));
-        tokio::spawn(axum::serve(self.listener, routes).into_future());
+        tokio::spawn(serve_http(self.listener, routes));
     }
 }

@@ -4,9 +4,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
+use refrain_cli_shared::{CommandError, time, token};
 use refrain_drop::{Agency, AgencyOptions, Progress, Server};
-
-use crate::shared::{CommandError, time, token};
 
 const KEY_VARIABLE: &str = "REFRAIN_DROP_KEY";
 

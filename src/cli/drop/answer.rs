@@ -4,12 +4,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use refrain_cli_shared::{CommandResult, Output, exit, pluralize};
 use refrain_cli_support::target::is_pipe;
 use refrain_drop::{AnswerOptions, AnswerOutcome, AnswerOutput, RowErrors, Status};
 use serde_json::json;
 
 use super::tables::TablesArgs;
-use crate::shared::{CommandResult, Output, exit, pluralize};
 
 const ABOUT: &str = "Match your records against the deletion lists and write the answer \
     files\n\nCompares your consumer records with each DROP deletion list that you have not \

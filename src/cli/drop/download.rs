@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use clap::Args;
+use refrain_cli_shared::{CommandResult, Output, pluralize};
 use refrain_drop::{Downloaded, download};
 use serde_json::{Value, json};
 
 use super::agency::AgencyArgs;
-use crate::shared::{CommandResult, Output, pluralize};
 
 #[derive(Debug, Args)]
 pub struct DownloadArgs {

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use prost_types::Timestamp;
+use refrain_cli_shared::{Bad, CommandResult, Good, Output, exit};
 use refrain_drop::status;
 use serde_json::json;
-
-use crate::shared::{Bad, CommandResult, Good, Output, exit};
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {

@@ -4,11 +4,11 @@
 use std::path::Path;
 
 use clap::Args;
+use refrain_cli_shared::{CommandResult, Output, exit};
 use refrain_drop::{Uploaded, upload};
 use serde_json::json;
 
 use super::agency::AgencyArgs;
-use crate::shared::{CommandResult, Output, exit};
 
 #[derive(Debug, Args)]
 pub struct UploadArgs {

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use refrain_proto::v1::{ConfigureGatesRequest, GateStatus};
-
-use crate::shared::{
+use refrain_cli_shared::{
     Bad, Bold, CommandResult, Plain, Session, format_duration, json, non_empty_or, rfc3339, time,
 };
+use refrain_proto::v1::{ConfigureGatesRequest, GateStatus};
 
 /// List the cluster's running gates, or set their lease duration
 ///

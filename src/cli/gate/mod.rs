@@ -9,6 +9,9 @@ use std::{convert::Infallible, net::SocketAddr, path::PathBuf, time::Duration};
 use clap::Args;
 use futures::{FutureExt as _, stream};
 use refrain_api::sidecar::Sidecar;
+use refrain_cli_shared::{
+    CommandError, CommandResult, Session, exit, print_stderr, shutdown_signal,
+};
 use refrain_client::{
     Client, SeenWarnings,
     gate::{Gate, GateOptions},
@@ -18,8 +21,6 @@ use refrain_net::Listener;
 use refrain_proto::v1::IdentifierWarning;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
-
-use super::shared::{CommandError, CommandResult, Session, exit, print_stderr, shutdown_signal};
 
 /// Time allowed for in-flight calls after a shutdown signal. A limit is needed because watch
 /// streams never end on their own.

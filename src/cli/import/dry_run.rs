@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use refrain_cli_shared::{
+    CommandError, CommandResult, Output, Session, group_digits, pluralize, print_warning,
+};
 use refrain_domain::TypeRules;
 use refrain_lists::{Question, Table, TableError, Warnings};
 use refrain_proto::v1::{Identifier, ImportRow, identifier::Form};
 use serde_json::json;
 
 use super::report::RowReport;
-use crate::shared::{
-    CommandError, CommandResult, Output, Session, group_digits, pluralize, print_warning,
-};
 
 const MAX_SAMPLE_ROWS: usize = 5;
 

@@ -7,6 +7,10 @@ use std::{
 
 use clap::Args;
 use futures::{StreamExt as _, stream};
+use refrain_cli_shared::{
+    CommandError, CommandResult, PhoneCountry, Session, TableArgs, exit, list_failure, open_list,
+    pluralize,
+};
 use refrain_client::Error;
 use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
 use refrain_proto::v1::{LinkIdentifiersRequest, identifier::Form};
@@ -15,10 +19,6 @@ use serde_json::json;
 use super::{
     mapping::read_file,
     rows::{Read, spawn_reader},
-};
-use crate::shared::{
-    CommandError, CommandResult, PhoneCountry, Session, TableArgs, exit, list_failure, open_list,
-    pluralize,
 };
 
 const CONCURRENCY: usize = 16;

@@ -1,9 +1,8 @@
 //! `refrain imports`: lists recent imports, with the start time of each import and the principal
 //! that ran it.
 
+use refrain_cli_shared::{Bold, CommandResult, Plain, Session, group_digits, json, rfc3339};
 use refrain_proto::v1::ListImportsRequest;
-
-use crate::shared::{Bold, CommandResult, Plain, Session, group_digits, json, rfc3339};
 
 pub async fn run(session: &Session) -> CommandResult {
     let response = session.client.imports(ListImportsRequest::default()).await?;

@@ -8,10 +8,9 @@ use std::{
 
 use clap::Args;
 use refrain_base::{atomic_file, limits::MAX_MAPPING_BYTES};
+use refrain_cli_shared::{CommandError, TableArgs};
 use refrain_lists::{DateOrder, Mapping, Rule, parse_condition};
 use sha2::{Digest as _, Sha256};
-
-use crate::shared::{CommandError, TableArgs};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Mapping")]

@@ -20,6 +20,9 @@ use std::{
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget};
+use refrain_cli_shared::{
+    CommandError, CommandResult, Session, group_digits, list_failure, open_list,
+};
 use refrain_cli_support::target::is_same_file;
 use refrain_client::Import;
 use refrain_domain::Region;
@@ -36,7 +39,6 @@ use self::{
     summary::ImportTotals,
     undo::UndoArgs,
 };
-use super::shared::{CommandError, CommandResult, Session, group_digits, list_failure, open_list};
 
 const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file. An import never \
     records an opt-in. If a row has an unsubscribe time and the person opted in after that time, \

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use refrain_cli_shared::{CommandError, PhoneCountry, Session, group_digits, open_list};
 use refrain_domain::Region;
 use refrain_lists::{Line, Mapping, Table};
 
@@ -9,7 +10,6 @@ use super::{
     ImportArgs,
     resume::{self, PreviousRun, ResumeFile, ResumeHeader, StepRecord},
 };
-use crate::shared::{CommandError, PhoneCountry, Session, group_digits, open_list};
 
 /// Advice shown when the input file does not match the resume file.
 const MISMATCH_ADVICE: &str =

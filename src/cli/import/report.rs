@@ -3,11 +3,10 @@
 
 use std::{fs::File, path::Path};
 
+use refrain_cli_shared::{CommandError, escape_formula, exit, pluralize};
 use refrain_lists::{Line, RejectedRow, Remark};
 use refrain_proto::v1::ImportRow;
 use serde_json::{Value, json};
-
-use crate::shared::{CommandError, escape_formula, exit, pluralize};
 
 const MAX_PRINTED_ROWS: usize = 20;
 

@@ -1,11 +1,11 @@
 //! The summary that `refrain import` prints when it finishes.
 
+use refrain_cli_shared::{Bad, CommandResult, Good, Session, group_digits, pluralize};
 use refrain_client::Import;
 use refrain_lists::Tally;
 use serde_json::json;
 
 use super::{report::RowReport, resume::StepRecord, undo};
-use crate::shared::{Bad, CommandResult, Good, Session, group_digits, pluralize};
 
 /// The results of all runs of an import.
 #[derive(Default)]

@@ -1,12 +1,8 @@
 //! `refrain import undo`.
 
 use clap::Args;
+use refrain_cli_shared::{CommandResult, ProposeArgs, RequestArgs, Session};
 use refrain_proto::v1::{UndoImport, pending_change::Change};
-
-use crate::{
-    registry::changes::ProposeArgs,
-    shared::{CommandResult, RequestArgs, Session},
-};
 
 #[derive(Debug, Args)]
 pub struct UndoArgs {

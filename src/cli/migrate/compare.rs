@@ -4,6 +4,9 @@ use std::{cell::Cell, sync::Arc};
 
 use clap::Args;
 use prost_types::Timestamp;
+use refrain_cli_shared::{
+    CommandError, CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time,
+};
 use refrain_client::Error;
 use refrain_lists::{
     Mapping, Rule,
@@ -16,9 +19,6 @@ use super::{
     ExportArgs,
     findings::{Finding, Outcome},
     lookup::{Checked, Lookup},
-};
-use crate::shared::{
-    CommandError, CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time,
 };
 
 /// List every row of another system's export on which Refrain disagrees, with the reason

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use refrain_base::{clock::DAY_MS, purpose_tree::is_within};
+use refrain_cli_shared::{CommandError, CommandResult, JOINED_ACCOUNTS, Session, exit};
 use refrain_client::Error;
 use refrain_lists::{
     DateOrder, Mapping,
@@ -19,12 +20,7 @@ use super::{
     findings::{Finding, Outcome},
     lookup::{Checked, Lookup},
 };
-use crate::{
-    import::mapping::date_order,
-    preferences::change::JOINED_ACCOUNTS,
-    rate_limit::within_rate_limit,
-    shared::{CommandError, CommandResult, Session, exit},
-};
+use crate::{import::mapping::date_order, rate_limit::within_rate_limit};
 
 /// Record the consents in a file as opt-ins, each with its original date and evidence
 ///

@@ -9,13 +9,13 @@ use std::{
 };
 
 use indicatif::ProgressBar;
+use refrain_cli_shared::{CommandError, Format, Output, group_digits, pluralize, print_stderr};
 use refrain_cli_support::target::{Target, finish, is_pipe, is_same_file};
 use refrain_lists::csv_line;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 
 use super::ExportArgs;
-use crate::shared::{CommandError, Format, Output, group_digits, pluralize, print_stderr};
 
 const ADDED_COLUMNS: [&str; 4] =
     ["refrain_line", "refrain_result", "refrain_reason", "refrain_detail"];

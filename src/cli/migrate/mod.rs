@@ -10,6 +10,10 @@ use std::{io, path::PathBuf, pin::pin};
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
+use refrain_cli_shared::{
+    CallerArgs, CommandError, CommandResult, PhoneCountry, Session, TableArgs, list_failure,
+    open_list, pluralize, shutdown_signal,
+};
 use refrain_client::Error;
 use refrain_lists::{
     Mapping, TableError,
@@ -22,10 +26,6 @@ use tokio::{sync::mpsc, task::spawn_blocking};
 use self::{
     findings::{Finding, Findings, Outcome},
     lookup::{Checked, Lookup},
-};
-use super::shared::{
-    CallerArgs, CommandError, CommandResult, PhoneCountry, Session, TableArgs, list_failure,
-    open_list, pluralize, shutdown_signal,
 };
 
 /// Maximum number of rows whose requests are in flight.

@@ -1,15 +1,16 @@
 //! `refrain anomalies`: lists unusual activity and configures the detection thresholds.
 
 use clap::{Args, Subcommand};
+use refrain_cli_shared::{
+    Bad, Bold, CommandResult, EventArgs, Paint, Plain, Session, group_digits, json, one_of,
+    rfc3339, short_enum_name,
+};
 use refrain_proto::v1::{
     AnomalyKind, AnomalySettings, ConfigureAnomaliesRequest, Event, ListAnomaliesRequest,
 };
 use serde_json::json;
 
-use crate::shared::{
-    Bad, Bold, CommandResult, EventArgs, Paint, Plain, Session, event, group_digits, json, one_of,
-    rfc3339, short_enum_name,
-};
+use crate::event;
 
 const KINDS: [(&str, &str); 6] = [
     ("flapping", "A person switched repeatedly between opt-out and opt-in"),

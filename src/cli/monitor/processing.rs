@@ -2,13 +2,12 @@
 //! the decision that each use relied on.
 
 use clap::Args;
-use refrain_formats::labels;
-use refrain_proto::v1::{Event, ListProcessingRequest};
-
-use crate::shared::{
+use refrain_cli_shared::{
     Bad, Bold, CommandResult, Good, Plain, Session, SubjectArgs, json, non_empty_or, pluralize,
     rfc3339,
 };
+use refrain_formats::labels;
+use refrain_proto::v1::{Event, ListProcessingRequest};
 
 #[derive(Debug, Args)]
 pub struct ProcessingArgs {

@@ -8,14 +8,13 @@ use std::{
 
 use clap::Args;
 use refrain_base::clock;
+use refrain_cli_shared::{
+    CallerArgs, CommandError, CommandResult, Session, exit, pluralize, short_enum_name,
+};
 use refrain_client::Outcome;
 use refrain_proto::v1::{Identifier, Processing, ReportProcessingRequest, identifier::Form};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-
-use crate::shared::{
-    CallerArgs, CommandError, CommandResult, Session, exit, pluralize, short_enum_name,
-};
 
 const BATCH: usize = 500;
 const LINE_BYTES_MAX: u64 = 64 << 10;

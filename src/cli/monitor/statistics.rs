@@ -2,14 +2,13 @@
 
 use clap::Args;
 use prost_types::Timestamp;
-use refrain_formats::{labels, statistics};
-use refrain_lists::csv_line;
-use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
-
-use crate::shared::{
+use refrain_cli_shared::{
     Bad, Bold, CommandResult, Paint, Plain, Session, exit, group_digits, json, non_empty_or,
     one_of, rfc3339, time,
 };
+use refrain_formats::{labels, statistics};
+use refrain_lists::csv_line;
+use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
 
 const SOURCES: [(&str, &str); 5] = [
     ("user", "A product's UI"),

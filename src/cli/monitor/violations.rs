@@ -1,13 +1,14 @@
 //! `refrain violations` and `refrain score`: show which services processed data without permission.
 
 use clap::Args;
+use refrain_cli_shared::{
+    Bad, Bold, CommandResult, EventArgs, Good, Paint, Plain, Session, group_digits, json,
+    non_empty_or, rfc3339, short_enum_name,
+};
 use refrain_proto::v1::{Event, GetScoresRequest, ListViolationsRequest, ServiceScore};
 use serde_json::{Value, json};
 
-use crate::shared::{
-    Bad, Bold, CommandResult, EventArgs, Good, Paint, Plain, Session, event, group_digits, json,
-    non_empty_or, rfc3339, short_enum_name,
-};
+use crate::event;
 
 #[derive(Debug, Args)]
 pub struct ViolationsArgs {

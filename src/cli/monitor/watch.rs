@@ -4,14 +4,15 @@ use std::pin::pin;
 
 use clap::Args;
 use futures::StreamExt as _;
+use refrain_cli_shared::{
+    Bold, CallerArgs, CommandError, CommandResult, Dim, Format, Paint, Session, exit, group_digits,
+    json, revision, rfc3339, short_enum_name, without,
+};
 use refrain_client::Seen;
 use refrain_proto::v1::{Standing, WatchRequest};
 use serde_json::{Value, json};
 
-use crate::shared::{
-    Bold, CallerArgs, CommandError, CommandResult, Dim, Format, Paint, Session, event, exit,
-    group_digits, json, revision, rfc3339, short_enum_name, without,
-};
+use crate::event;
 
 #[derive(Debug, Args)]
 pub struct WatchArgs {

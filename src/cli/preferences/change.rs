@@ -4,17 +4,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 use prost_types::Timestamp;
+use refrain_cli_shared::{
+    CallerArgs, CommandError, CommandResult, Good, JOINED_ACCOUNTS, RequestArgs, Session,
+    SubjectArgs, exit, group_digits, json, one_of, revision, rfc3339, time, without,
+};
 use refrain_proto::v1::{
     Channel, Evidence, Receipt, SetOptInRequest, SetOptOutRequest, SetOptOutResponse, Signal,
 };
 
-use crate::{
-    proof::journal,
-    shared::{
-        CallerArgs, CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, exit,
-        group_digits, json, one_of, revision, rfc3339, time, without,
-    },
-};
+use crate::proof::journal;
 
 /// Maximum size of an evidence statement, matching the cluster's limit.
 const STATEMENT_BYTES_MAX: u64 = 4_096;
@@ -312,11 +310,6 @@ impl OptInArgs {
         Ok(text.trim_end().to_owned())
     }
 }
-
-/// The warning for a response with `joined_accounts`.
-pub const JOINED_ACCOUNTS: &str = "warning: this linked two accounts that share a phone number or \
-    an email address, so an opt-out by either now applies to both; if they belong to different \
-    people, run `refrain identifiers unlink --together` with one person's identifiers";
 
 /// Prints the result of a change, and writes its receipt if one was requested.
 fn finish(

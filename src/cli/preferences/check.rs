@@ -1,15 +1,14 @@
 //! `refrain check`: checks whether a person's data may be used for a purpose.
 
 use clap::Args;
+use refrain_cli_shared::{
+    Bad, CallerArgs, CommandResult, Good, Paint, Session, SubjectArgs, exit, group_digits, json,
+    non_empty_or, revision, rfc3339, short_enum_name, with, without,
+};
 use refrain_client::{Allowed, Cause, Denied, Error};
 use refrain_formats::labels::describe_reason;
 use refrain_proto::v1::{CheckRequest, CheckResponse};
 use serde_json::{Value, json};
-
-use crate::shared::{
-    Bad, CallerArgs, CommandResult, Good, Paint, Session, SubjectArgs, exit, group_digits, json,
-    non_empty_or, revision, rfc3339, short_enum_name, with, without,
-};
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {

@@ -3,13 +3,12 @@
 use std::{io::Write as _, path::PathBuf};
 
 use clap::Args;
+use refrain_cli_shared::{
+    CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json,
+};
 use refrain_cli_support::target::{self, Target};
 use refrain_formats::labels;
 use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
-
-use crate::shared::{
-    CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json,
-};
 
 /// Permanently erase a person, and keep only an opt-out of all purposes
 ///

@@ -1,12 +1,11 @@
 //! `refrain evidence`: shows and erases the evidence for opt-ins.
 
 use clap::Subcommand;
-use refrain_proto::v1::{EraseEvidenceRequest, ReadEvidenceRequest};
-
-use crate::shared::{
+use refrain_cli_shared::{
     CommandError, CommandResult, Session, SubjectArgs, group_digits, json, non_empty_or, pluralize,
     revision, sanitize_line,
 };
+use refrain_proto::v1::{EraseEvidenceRequest, ReadEvidenceRequest};
 
 #[derive(Debug, Subcommand)]
 pub enum EvidenceCommand {

@@ -1,16 +1,17 @@
 //! `refrain preferences` and `refrain history`: a person's current preferences and past events.
 
 use clap::Args;
+use refrain_cli_shared::{
+    Bad, Bold, CallerArgs, CommandResult, Dim, Good, Paint, Plain, Session, SubjectArgs,
+    group_digits, json, revision, rfc3339, short_enum_name,
+};
 use refrain_formats::labels::describe_reason;
 use refrain_proto::v1::{
     Decision, GetPreferencesRequest, GetPreferencesResponse, LinkedIdentifiers, ListEventsRequest,
 };
 use serde_json::{Value, json};
 
-use crate::shared::{
-    Bad, Bold, CallerArgs, CommandResult, Dim, Good, Paint, Plain, Session, SubjectArgs, event,
-    group_digits, json, revision, rfc3339, short_enum_name,
-};
+use crate::event;
 
 #[derive(Debug, Args)]
 pub struct PreferencesArgs {

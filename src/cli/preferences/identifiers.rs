@@ -1,16 +1,16 @@
 //! `refrain identifiers`: links and unlinks identifiers that belong to the same person.
 
 use clap::Subcommand;
+use refrain_cli_shared::{
+    CommandResult, Good, JOINED_ACCOUNTS, ProposeArgs, RequestArgs, Session, SubjectArgs,
+    group_digits, json,
+};
 use refrain_proto::v1::{
     LinkIdentifiersRequest, UnlinkIdentifiers, UnlinkWithOptions, pending_change::Change,
 };
 use tonic::Code;
 
-use crate::{
-    import::links::LinkFileArgs,
-    registry::changes::ProposeArgs,
-    shared::{CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json},
-};
+use crate::import::links::LinkFileArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum IdentifiersCommand {
@@ -85,7 +85,7 @@ impl IdentifiersCommand {
                     "nothing changed: the identifiers are already linked".to_owned()
                 };
                 if response.joined_accounts {
-                    text = format!("{text}\n{}", super::change::JOINED_ACCOUNTS);
+                    text = format!("{text}\n{JOINED_ACCOUNTS}");
                 }
                 session.output.show(text, json(&response))
             }

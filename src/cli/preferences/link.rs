@@ -2,10 +2,9 @@
 //! preference center.
 
 use clap::Args;
+use refrain_cli_shared::{CommandResult, Session, SubjectArgs, json, rfc3339, with};
 use refrain_proto::v1::{CreateLinkRequest, CreatePageLinkRequest};
 use serde_json::json;
-
-use crate::shared::{CommandResult, Session, SubjectArgs, json, rfc3339, with};
 
 /// Line length above which email libraries fold a header (RFC 5322, section 2.1.1).
 const HEADER_FOLD_WIDTH: usize = 78;

@@ -4,16 +4,16 @@ use std::io::Read as _;
 
 use clap::{Args, Subcommand};
 use prost_types::Timestamp;
+use refrain_cli_shared::{
+    Bad, CallerArgs, CommandError, CommandResult, Session, SubjectArgs, exit, group_digits,
+    non_empty_or, rfc3339,
+};
 use refrain_client::Error;
 use refrain_proto::v1::{CheckResponse, VerifyStampRequest};
 use refrain_stamp::{Claims, Stamped};
 use serde_json::{Value, json};
 
 use super::check::{as_json, as_text, split_decision, status};
-use crate::shared::{
-    Bad, CallerArgs, CommandError, CommandResult, Session, SubjectArgs, exit, group_digits,
-    non_empty_or, rfc3339,
-};
 
 /// Maximum number of bytes read from standard input. Large enough for any stamp plus surrounding
 /// whitespace.

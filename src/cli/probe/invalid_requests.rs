@@ -11,7 +11,7 @@ use super::{
     nodes::{ProbeNode, check_request, subject},
     results::StepResult,
 };
-use crate::{preferences::check::split_decision, shared::http::HttpEndpoint};
+use crate::{http_endpoint::HttpEndpoint, preferences::check::split_decision};
 
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 

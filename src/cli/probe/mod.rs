@@ -12,6 +12,7 @@ mod results;
 use std::{net::SocketAddr, time::Duration};
 
 use clap::Args;
+use refrain_cli_shared::{CommandError, CommandResult, Session, exit, serve_metrics, time};
 use refrain_domain::Namespace;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -19,7 +20,6 @@ use tokio::{
 };
 
 use self::{metrics::ProbeMetrics, results::PassResult};
-use super::shared::{CommandError, CommandResult, Session, exit, serve_metrics, time};
 
 /// Test the cluster's guarantees end to end on every node
 ///

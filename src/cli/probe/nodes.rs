@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Instant};
 
 use futures::future::join_all;
+use refrain_cli_shared::{ClientArgs, CommandError, Session};
 use refrain_client::{Client, identifier};
 use refrain_domain::Namespace;
 use refrain_net::tls::Trust;
@@ -11,7 +12,6 @@ use refrain_proto::v1::{CheckRequest, Identifier};
 use zeroize::Zeroizing;
 
 use super::results::StepResult;
-use crate::shared::{ClientArgs, CommandError, Session};
 
 #[derive(Clone)]
 pub struct ProbeNode {

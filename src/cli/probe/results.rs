@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
+use refrain_cli_shared::{Bad, Bold, Good, Paint, Plain, format_duration, pluralize};
 use serde_json::{Value, json};
-
-use crate::shared::{Bad, Bold, Good, Paint, Plain, format_duration, pluralize};
 
 pub struct WriteResult {
     pub event_id: String,

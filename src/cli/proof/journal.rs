@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use refrain_base::atomic_file;
+use refrain_cli_shared::{CommandError, CommandResult, Output, Session, exit, json, revision};
 use refrain_formats::receipt;
 use refrain_proof::KnownKey;
 use refrain_proto::v1::Receipt;
 use serde_json::{Value, json};
-
-use crate::shared::{CommandError, CommandResult, Output, Session, exit, json, revision};
 
 #[derive(Debug, Args)]
 pub struct ReceiptArgs {

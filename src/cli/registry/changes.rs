@@ -1,17 +1,14 @@
 //! `refrain changes`: two-person approval for changes that can turn a DENY into an ALLOW.
 
 use clap::{Args, Subcommand};
+use refrain_cli_shared::{
+    Bold, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339, with,
+};
 use refrain_formats::labels::{self, describe_identifier};
 use refrain_proto::v1::{
-    ApproveChangeRequest, Pending, PendingChange, ProposeChangeRequest, WithdrawChangeRequest,
-    pending_change::Change,
+    ApproveChangeRequest, Pending, WithdrawChangeRequest, pending_change::Change,
 };
 use serde_json::{Value, json};
-
-use crate::shared::{
-    Bold, CommandError, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339,
-    with,
-};
 
 #[derive(Debug, Subcommand)]
 pub enum ChangesCommand {
@@ -33,45 +30,6 @@ pub struct ChangeArgs {
 
     #[command(flatten)]
     request: RequestArgs,
-}
-
-/// Flags for changes that may require approval by a second principal.
-#[derive(Debug, Args)]
-pub struct ProposeArgs {
-    /// Propose the change for another principal to approve; required if it can turn a DENY into an
-    /// ALLOW
-    #[arg(long)]
-    pub propose: bool,
-
-    #[command(flatten)]
-    pub request: RequestArgs,
-
-    /// Reason for the change, shown to the approver and auditors; must not contain personal data
-    #[arg(long, value_name = "TEXT", requires = "propose")]
-    pub reason: Option<String>,
-}
-
-impl ProposeArgs {
-    pub async fn propose(self, change: Change, session: &Session) -> CommandResult {
-        let request = ProposeChangeRequest {
-            request_id: self.request.id(session),
-            reason: self.reason.unwrap_or_default(),
-            change: Some(PendingChange { change: Some(change.clone()) }),
-        };
-        let response = match session.client.propose_change(request).await {
-            Err(error) if error.reason() == "CHANGE_REQUIRED" => {
-                return Err(CommandError::rejected("the node does not support this change")
-                    .advise("upgrade the cluster and try again"));
-            }
-            response => response?,
-        };
-        let mut lines = labels::change_effect(&change, response.unlink_effect.as_ref());
-        lines.push(format!(
-            "proposed; another principal must approve the change:\n  refrain changes approve {}",
-            response.change_id
-        ));
-        session.output.show(lines.join("\n"), json(&response))
-    }
 }
 
 impl ChangesCommand {
@@ -179,6 +137,7 @@ fn as_json(pending: &Pending) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use refrain_proto::v1::PendingChange;
     use refrain_proto::v1::{NamespaceChange, NamespaceSettings};
 
     use super::*;

@@ -1,6 +1,10 @@
 //! `refrain namespace`: manages namespaces (tenants) and their settings.
 
 use clap::{Args, Subcommand};
+use refrain_cli_shared::{
+    Bold, CommandError, CommandResult, Plain, ProposeArgs, RequestArgs, Session, group_digits,
+    json, non_empty_or,
+};
 use refrain_doctor::TypeReport;
 use refrain_formats::labels;
 use refrain_proto::v1::{
@@ -8,11 +12,7 @@ use refrain_proto::v1::{
     RemoveNamespaceRequest, pending_change::Change,
 };
 
-use super::{changes::ProposeArgs, identifier_types};
-use crate::shared::{
-    Bold, CommandError, CommandResult, Plain, RequestArgs, Session, group_digits, json,
-    non_empty_or,
-};
+use super::identifier_types;
 
 #[derive(Debug, Subcommand)]
 pub enum NamespaceCommand {

@@ -5,17 +5,16 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 use prost_types::Timestamp;
 use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_cli_shared::{
+    Bad, Bold, CommandResult, Dim, Paint, RequestArgs, Session, SubjectArgs, group_digits, json,
+    non_empty_or, pluralize, rfc3339, sanitize_line, short_enum_name, time, with,
+};
 use refrain_formats::labels;
 use refrain_proto::v1::{
     ApproveOverrideRequest, Identifier, ListOverridesResponse, Override, OverrideScope,
     OverrideState, ProposeOverrideRequest, RevokeOverrideRequest, identifier::Form,
 };
 use serde_json::{Value, json};
-
-use crate::shared::{
-    Bad, Bold, CommandResult, Dim, Paint, RequestArgs, Session, SubjectArgs, group_digits, json,
-    non_empty_or, pluralize, rfc3339, sanitize_line, short_enum_name, time, with,
-};
 
 #[derive(Debug, Subcommand)]
 pub enum OverrideCommand {

@@ -1,16 +1,14 @@
 //! `refrain purpose`: manages purposes and their decision rules.
 
 use clap::{Args, Subcommand};
+use refrain_cli_shared::{
+    Bad, Bold, CommandError, CommandResult, Dim, Paint, Plain, ProposeArgs, RequestArgs, Session,
+    group_digits, json,
+};
 use refrain_formats::labels::{describe_default, purpose_annotations};
 use refrain_proto::v1::{
     ListPurposesResponse, Purpose, PutPurposeRequest, RegionalDefault, RemovePurposeRequest,
     RenamePurposeRequest, Sibling, pending_change::Change,
-};
-
-use super::changes::ProposeArgs;
-use crate::shared::{
-    Bad, Bold, CommandError, CommandResult, Dim, Paint, Plain, RequestArgs, Session, group_digits,
-    json,
 };
 
 #[derive(Debug, Subcommand)]

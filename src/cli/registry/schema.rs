@@ -2,16 +2,16 @@
 //! callers use.
 
 use clap::{Args, Subcommand};
+use refrain_cli_shared::{
+    Bad, Bold, CommandResult, Paint, Plain, ProposeArgs, Session, group_digits, json, non_empty_or,
+    rfc3339, with,
+};
 use refrain_proto::v1::{
     SchemaFloor, ServiceSeen, SetSchemaFloorRequest, SetSchemaFloorResponse, pending_change::Change,
 };
 use serde_json::json;
 
-use super::{changes::ProposeArgs, identifier_types};
-use crate::shared::{
-    Bad, Bold, CommandResult, Paint, Plain, Session, group_digits, json, non_empty_or, rfc3339,
-    with,
-};
+use super::identifier_types;
 
 #[derive(Debug, Subcommand)]
 pub enum SchemaCommand {

@@ -15,6 +15,10 @@ use std::{
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
+use refrain_cli_shared::{
+    CallerArgs, CommandError, CommandResult, Format, Output, PhoneCountry, Session, TableArgs,
+    exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
+};
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
     Mapping, ScrubReader, SuppressionList, TableError, UncheckedColumn,
@@ -23,14 +27,7 @@ use refrain_lists::{
 use refrain_proto::v1::CheckRequest;
 
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
-use super::{
-    import::report::RowReport,
-    rate_limit::RATE_LIMIT_TIMEOUT,
-    shared::{
-        CallerArgs, CommandError, CommandResult, Format, Output, PhoneCountry, Session, TableArgs,
-        exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
-    },
-};
+use super::{import::report::RowReport, rate_limit::RATE_LIMIT_TIMEOUT};
 
 /// Maximum number of concurrent batch checks.
 const MAX_IN_FLIGHT: usize = 4;

@@ -1,16 +1,14 @@
 //! The summary that `refrain scrub` prints when it finishes.
 
+use refrain_cli_shared::{
+    Bad, CommandResult, Format, Good, Output, Paint, exit, group_digits, pluralize, print_stderr,
+    rfc3339,
+};
 use refrain_lists::{UncheckedColumn, partition::Counts};
 use serde_json::{Value, json};
 
 use super::targets::ScrubOutputs;
-use crate::{
-    import::report::RowReport,
-    shared::{
-        Bad, CommandResult, Format, Good, Output, Paint, exit, group_digits, pluralize,
-        print_stderr, rfc3339,
-    },
-};
+use crate::import::report::RowReport;
 
 pub struct ScrubSummary {
     text: String,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
 use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_cli_shared::CommandError;
 use refrain_client::{Client, Error};
 use refrain_consensus::StoppedNode;
 use refrain_domain::{
@@ -22,7 +23,6 @@ use super::{
     requests::{identifiers, rejection},
     target,
 };
-use crate::shared::CommandError;
 
 /// The list for opt-outs that did not come from a list.
 pub const RECOVERED_LIST: &str = "recovered";

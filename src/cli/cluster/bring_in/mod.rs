@@ -11,6 +11,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use refrain_base::clock::SystemEntropy;
+use refrain_cli_shared::{CommandError, CommandResult, Session};
 use refrain_client::Client;
 use refrain_config::SecretSource;
 use refrain_consensus::{
@@ -22,7 +23,6 @@ use refrain_proto::v1;
 use refrain_storage::{OpenError, data_dir::DataDir, files::Files, replaced};
 
 use self::{committed::Parents, report::ReplayReport, saved::Cluster};
-use crate::shared::{CommandError, CommandResult, Session};
 
 /// Recover the opt-outs in a stopped node's data directory
 ///

@@ -5,10 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use refrain_cli_shared::{CommandResult, Session, exit, pluralize};
 use serde::Serialize;
 use serde_json::json;
-
-use crate::shared::{CommandResult, Session, exit, pluralize};
 
 /// One identifier's opt-out that loses against an opt-in with a later date.
 #[derive(Serialize)]

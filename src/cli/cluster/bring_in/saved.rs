@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use futures::{StreamExt as _, stream};
 use refrain_base::limits::SPOOL_REPLAY_BATCH_SIZE;
+use refrain_cli_shared::CommandError;
 use refrain_client::{Client, Error};
 use refrain_consensus::{StoppedNode, salvage_replaced, spool::Spool};
 use refrain_domain::{
@@ -18,7 +19,6 @@ use super::{
     report::{Outranked, ReplayReport},
     requests::{replay_in, row},
 };
-use crate::shared::CommandError;
 
 /// Maximum number of requests in flight. Each request waits for a Raft commit and then for an
 /// acknowledgment from the gates (client-side replicas), so sending requests concurrently reduces

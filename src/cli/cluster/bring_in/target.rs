@@ -1,6 +1,7 @@
 //! Reads the cluster that receives the opt-outs.
 
 use futures::TryStreamExt as _;
+use refrain_cli_shared::CommandError;
 use refrain_client::{Client, Error};
 use refrain_consensus::StoppedNode;
 use refrain_domain::{Revision, State};
@@ -8,8 +9,6 @@ use refrain_proof::tiles::entry_hash;
 use refrain_proto::v1::StateHead;
 use refrain_server::StoredState;
 use tonic::Code;
-
-use crate::shared::CommandError;
 
 pub fn failure(error: Error) -> CommandError {
     if error.code() != Code::PermissionDenied {

@@ -15,6 +15,7 @@ use std::{
 
 use refrain_auth::{Permission, TokenHash};
 use refrain_base::clock::{Clock, DAY_MS, Millis, SystemClock, SystemEntropy};
+use refrain_cli_shared::CommandError;
 use refrain_client::Client;
 use refrain_config::{Config, ServeArgs};
 use refrain_net::{Connector, Listener};
@@ -24,7 +25,6 @@ use tokio::time::{Instant, sleep};
 
 use self::activity::Activity;
 use super::{DEMO_TIMEOUT, node::DemoNode, reporter::DemoReporter};
-use crate::shared::CommandError;
 
 /// The length of the history in days. It always covers the whole previous quarter.
 const DAYS: u64 = 190;

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use refrain_base::limits;
+use refrain_cli_shared::{ClientArgs, CommandError};
 use refrain_proof::path;
 use zeroize::Zeroizing;
 
-use crate::shared::{ClientArgs, CommandError, http::HttpEndpoint};
+use crate::http_endpoint::HttpEndpoint;
 
 /// Client for a tile log served by a node or a mirror.
 pub struct TileClient {

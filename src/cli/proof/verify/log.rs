@@ -7,6 +7,9 @@ use std::{
 
 use refrain_base::atomic_file;
 use refrain_base::limits;
+use refrain_cli_shared::{
+    ClientArgs, CommandError, CommandResult, Good, Output, exit, group_digits, pluralize,
+};
 use refrain_domain::{Detail, Event};
 use refrain_proof::{
     Checkpoint, VerifierKey, VerifierKeys,
@@ -19,9 +22,6 @@ use refrain_proof::{
 use serde_json::json;
 
 use super::{VerifyArgs, fetch::TileClient};
-use crate::shared::{
-    ClientArgs, CommandError, CommandResult, Good, Output, exit, group_digits, pluralize,
-};
 
 /// Maximum size of an entry bundle: 256 entries of the maximum size, each with a two-byte length
 /// prefix.

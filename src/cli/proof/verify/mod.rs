@@ -7,9 +7,8 @@ mod receipt;
 use std::{fs::read_to_string, path::PathBuf};
 
 use clap::Args;
+use refrain_cli_shared::{ClientArgs, CommandError, CommandResult, Output, exit};
 use refrain_proof::{KnownKey, NoteInvalid, VerifierKey, VerifierKeys};
-
-use crate::shared::{ClientArgs, CommandError, CommandResult, Output, exit};
 
 /// Verify a receipt or confirmation offline, or a journal against an earlier checkpoint
 ///

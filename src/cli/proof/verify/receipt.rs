@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use refrain_cli_shared::{CommandError, CommandResult, Good, Output, group_digits, pluralize};
 use refrain_domain::{Change, Event, Signal};
 use refrain_formats::{
     receipt::VerifiedReceipt,
@@ -9,8 +10,6 @@ use refrain_formats::{
 };
 use refrain_proof::{VerifierKeys, document};
 use serde_json::json;
-
-use crate::shared::{CommandError, CommandResult, Good, Output, group_digits, pluralize};
 
 /// Maximum size of a dossier after unpacking, in bytes.
 const UNPACKED_BYTES_MAX: u64 = 256 << 20;

@@ -1,5 +1,6 @@
 //! Executes the steps of a plan, and proposes those that need approval.
 
+use refrain_cli_shared::{CommandError, exit};
 use refrain_client::{Client, Error};
 use refrain_proto::v1::{
     ConfigureNamespaceRequest, NamespaceChange, PendingChange, ProposeChangeRequest,
@@ -10,7 +11,6 @@ use super::{
     file::RegistryFile,
     plan::{Action, Registry, Step},
 };
-use crate::shared::{CommandError, exit};
 
 /// The rejections of a step that depends on a purpose whose change awaits approval.
 const UNMET_DEPENDENCY: [&str; 3] = ["PARENT_UNKNOWN", "PURPOSE_UNKNOWN", "ESSENTIAL_MISPLACED"];

@@ -2,11 +2,10 @@
 
 use std::{collections::BTreeMap, fs, io, io::Read, path::Path};
 
+use refrain_cli_shared::CommandError;
 use refrain_proto::v1::{NamespaceSettings, Purpose};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-
-use crate::shared::CommandError;
 
 const MAX_FILE_BYTES: u64 = 32 << 20;
 

@@ -7,6 +7,9 @@ mod plan;
 use std::path::PathBuf;
 
 use clap::Args;
+use refrain_cli_shared::{
+    Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize,
+};
 use refrain_proto::v1::{PutPurposeRequest, pending_change::Change};
 use serde_json::{Value, json};
 
@@ -16,9 +19,6 @@ use self::{
     plan::{Action, Registry, Step},
 };
 use super::{identifier_types, purpose::uncovered_siblings};
-use crate::shared::{
-    Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize,
-};
 
 /// The most entries outside the file that the text output names.
 const MAX_NAMED: usize = 5;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use refrain_api::convert::{self, responses};
+use refrain_cli_shared::CommandError;
 use refrain_client::Client;
 use refrain_domain::Namespace;
 use refrain_proto::v1::{NamespaceSettings, Purpose, RegionalDefault};
@@ -14,7 +15,6 @@ use super::file::{
     ANY_TYPE, DefaultDecision, Fields, NO_TYPES, NamespaceEntry, PurposeEntry, RegistryFile,
     fields, list_or,
 };
-use crate::shared::CommandError;
 
 type Validated<T> = Result<T, Box<dyn Error>>;
 

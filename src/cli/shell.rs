@@ -4,8 +4,7 @@ use std::{fs, path::PathBuf};
 
 use clap::{Args, Command};
 use clap_complete::Shell;
-
-use super::{CommandResult, exit, output::Output};
+use refrain_cli_shared::{CommandResult, Output, exit};
 
 #[derive(Debug, Args)]
 pub struct CompletionsArgs {

@@ -3,16 +3,15 @@
 mod client;
 pub mod context;
 mod context_store;
-pub mod event;
 mod flags;
-pub mod http;
 mod list;
 mod metrics;
 mod output;
 mod paint;
 mod phone_country;
+mod propose;
+mod runtime;
 mod session;
-pub mod shell;
 mod shutdown;
 pub mod time;
 pub mod token;
@@ -28,14 +27,18 @@ pub use self::{
     client::ClientArgs,
     flags::{CallerArgs, EventArgs, RequestArgs, SubjectArgs, one_of, revision},
     list::{TableArgs, list_failure, open_list},
-    metrics::serve_metrics,
-    output::{Format, Output, json, print_stderr, print_warning, progress, spinner},
+    metrics::{serve_http, serve_metrics},
+    output::{
+        Format, JOINED_ACCOUNTS, Output, json, print_stderr, print_warning, progress, spinner,
+    },
     paint::{
-        Paint,
+        Column, Paint,
         Tone::{Bad, Bold, Dim, Good, Plain},
         format_duration, non_empty_or, sanitize_line,
     },
     phone_country::PhoneCountry,
+    propose::ProposeArgs,
+    runtime::{CommandFuture, block_on_with},
     session::Session,
     shutdown::shutdown_signal,
 };

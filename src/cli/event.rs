@@ -1,12 +1,11 @@
 //! Formatting and pagination of events.
 
+use refrain_cli_shared::{Column, CommandResult, Output, pluralize, short_enum_name};
 use refrain_client::Error;
 use refrain_proto::v1::Event;
 use serde_json::{Value, json};
 
 pub use refrain_formats::json::event::{anomaly, as_json, kind, signal, violations};
-
-use super::{CommandResult, output::Output, paint::Column, pluralize, short_enum_name};
 
 /// Maximum number of events per page.
 const PAGE_MAX: u32 = 1_000;

@@ -1,8 +1,9 @@
 //! Prometheus endpoint for long-running commands.
 
-use std::net::SocketAddr;
+use std::{io, net::SocketAddr};
 
 use axum::{Router, http::header, routing::get};
+use futures::future::BoxFuture;
 use refrain_telemetry::metrics::MetricsPage;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
@@ -11,6 +12,11 @@ use super::{
     CommandError,
     output::{Output, print_stderr},
 };
+
+/// Serves `routes` on `listener`. Boxed so that the HTTP server is compiled only in this crate.
+pub fn serve_http(listener: TcpListener, routes: Router) -> BoxFuture<'static, io::Result<()>> {
+    Box::pin(axum::serve(listener, routes).into_future())
+}
 
 /// Serves `/metrics` and `routes` at `address`, if given, until the returned handle is dropped.
 pub async fn serve_metrics(
@@ -22,7 +28,7 @@ pub async fn serve_metrics(
     let Some(address) = address else {
         return Ok(None);
     };
-    let bind_failed = |error: std::io::Error| {
+    let bind_failed = |error: io::Error| {
         CommandError::usage(format!("cannot listen on {address}: {error}"))
             .advise("choose another address with --metrics-listen")
     };
@@ -33,7 +39,7 @@ pub async fn serve_metrics(
     };
     let routes = routes.route("/metrics", get(page));
     Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
-        if let Err(error) = axum::serve(listener, routes).await {
+        if let Err(error) = serve_http(listener, routes).await {
             print_stderr(&format!("the metrics server stopped: {error}"));
         }
     }))))

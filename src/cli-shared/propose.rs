@@ -1,0 +1,46 @@
+//! Proposals for changes that need a second approver.
+
+use clap::Args;
+use refrain_formats::labels;
+use refrain_proto::v1::{PendingChange, ProposeChangeRequest, pending_change::Change};
+
+use super::{CommandError, CommandResult, RequestArgs, Session, json};
+
+/// Flags for changes that may require approval by a second principal.
+#[derive(Debug, Args)]
+pub struct ProposeArgs {
+    /// Propose the change for another principal to approve; required if it can turn a DENY into an
+    /// ALLOW
+    #[arg(long)]
+    pub propose: bool,
+
+    #[command(flatten)]
+    pub request: RequestArgs,
+
+    /// Reason for the change, shown to the approver and auditors; must not contain personal data
+    #[arg(long, value_name = "TEXT", requires = "propose")]
+    pub reason: Option<String>,
+}
+
+impl ProposeArgs {
+    pub async fn propose(self, change: Change, session: &Session) -> CommandResult {
+        let request = ProposeChangeRequest {
+            request_id: self.request.id(session),
+            reason: self.reason.unwrap_or_default(),
+            change: Some(PendingChange { change: Some(change.clone()) }),
+        };
+        let response = match session.client.propose_change(request).await {
+            Err(error) if error.reason() == "CHANGE_REQUIRED" => {
+                return Err(CommandError::rejected("the node does not support this change")
+                    .advise("upgrade the cluster and try again"));
+            }
+            response => response?,
+        };
+        let mut lines = labels::change_effect(&change, response.unlink_effect.as_ref());
+        lines.push(format!(
+            "proposed; another principal must approve the change:\n  refrain changes approve {}",
+            response.change_id
+        ));
+        session.output.show(lines.join("\n"), json(&response))
+    }
+}
