@@ -2,30 +2,25 @@
 //!
 //! Commands are grouped by topic: `preferences` for a single person, `registry` for the cluster's
 //! rules, `monitor` for events and violations, `proof` for receipts and the journal, and `cluster`
-//! for nodes. `import`, `scrub`, `drop`, `backup`, `probe`, `relay`, `gate`, `sync`, `audit`,
-//! `bench` and `demo` each have their own module. Common flags, contexts, output and error handling
-//! are in `refrain_cli_shared`.
+//! for nodes. `import`, `scrub`, `migrate`, `relay`, `gate` and `bench` are in `refrain_cli_bulk`,
+//! and the other commands each have their own module. Common flags, contexts, output and error
+//! handling are in `refrain_cli_shared`.
 
 mod audit;
 mod backup;
-mod bench;
 mod cluster;
 mod demo;
 mod drop;
 mod event;
-mod gate;
+mod gates;
 mod help;
 mod http_endpoint;
-mod import;
-mod migrate;
+mod imports;
 mod monitor;
 mod preferences;
 mod probe;
 mod proof;
-mod rate_limit;
 mod registry;
-mod relay;
-mod scrub;
 mod shell;
 mod sync;
 
@@ -36,6 +31,7 @@ use clap::{
     parser::ValueSource,
 };
 use futures::FutureExt as _;
+use refrain_cli_bulk::{bench, gate, import, migrate, relay, scrub};
 use refrain_cli_shared::{
     ClientArgs, CommandFuture, CommandResult, Format, Output, Paint, Session, block_on_with,
     context, exit, print_stderr, sanitize_line,
@@ -123,7 +119,7 @@ enum ClientCommand {
     Drop(drop::DropArgs),
     Relay(relay::RelayArgs),
     Gate(gate::GateArgs),
-    Gates(gate::list::GatesArgs),
+    Gates(gates::GatesArgs),
     /// Verify stamps (signed decisions attached to messages)
     #[command(subcommand)]
     Stamp(stamp::StampCommand),
@@ -315,19 +311,19 @@ impl ClientCommand {
             Self::Preferences(args) => args.run(session).boxed_local(),
             Self::History(args) => args.run(session).boxed_local(),
             Self::Identifiers(command) => command.run(session).boxed_local(),
-            Self::Import(args) => args.run(session).boxed_local(),
-            Self::Scrub(args) => args.run(session).boxed_local(),
-            Self::Migrate(command) => command.run(session).boxed_local(),
+            Self::Import(args) => args.run(session),
+            Self::Scrub(args) => args.run(session),
+            Self::Migrate(command) => command.run(session),
             Self::Drop(args) => args.run(session).boxed_local(),
-            Self::Relay(args) => args.run(session).boxed_local(),
-            Self::Gate(args) => args.run(session).boxed_local(),
+            Self::Relay(args) => args.run(session),
+            Self::Gate(args) => args.run(session),
             Self::Gates(args) => args.run(session).boxed_local(),
             Self::Stamp(command) => command.run(session).boxed_local(),
             Self::Erase(args) => args.run(session).boxed_local(),
             Self::Evidence(command) => command.run(session).boxed_local(),
             Self::Link(args) => args.run(session).boxed_local(),
             Self::PageLink(args) => args.run(session).boxed_local(),
-            Self::Imports => import::list::run(session).boxed_local(),
+            Self::Imports => imports::run(session).boxed_local(),
             Self::Purpose(command) => command.run(session).boxed_local(),
             Self::Namespace(command) => command.run(session).boxed_local(),
             Self::Apply(args) => args.run(session).boxed_local(),
@@ -348,7 +344,7 @@ impl ClientCommand {
             Self::Health(args) => args.run(session).boxed_local(),
             Self::Doctor(args) => args.run(session).boxed_local(),
             Self::Probe(args) => args.run(session).boxed_local(),
-            Self::Bench(args) => args.run(session).boxed_local(),
+            Self::Bench(args) => args.run(session),
         }
     }
 }

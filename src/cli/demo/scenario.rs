@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::StreamExt as _;
+use refrain_cli_bulk::import::{report::RowReport, rows};
 use refrain_cli_shared::{CommandError, format_duration, group_digits};
 use refrain_client::{Client, Error, identifier};
 use refrain_lists::{Input, Mapping, Table};
@@ -22,10 +23,7 @@ use super::{
     reporter::DemoReporter,
     services,
 };
-use crate::{
-    import::{report::RowReport, rows},
-    preferences::check::split_decision,
-};
+use crate::preferences::check::split_decision;
 
 /// Sample suppression list embedded in the binary.
 const SAMPLE_LIST: &[u8] = include_bytes!("suppression-list.csv");

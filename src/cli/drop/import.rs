@@ -6,11 +6,10 @@ use std::{
 };
 
 use clap::Args;
+use refrain_cli_bulk::import::report::RowReport;
 use refrain_cli_shared::{CommandResult, Session, exit, group_digits, pluralize};
 use refrain_drop::{Import, ImportOptions, Imported, ImportedFile};
 use serde_json::json;
-
-use crate::import::report::RowReport;
 
 const ABOUT: &str = "Import California's DROP deletion lists as opt-outs\n\nOpts everyone on the \
     deletion lists out of data sale and sharing. If no files are given, imports the lists that \

@@ -1,6 +1,7 @@
 //! `refrain identifiers`: links and unlinks identifiers that belong to the same person.
 
 use clap::Subcommand;
+use refrain_cli_bulk::import::links::LinkFileArgs;
 use refrain_cli_shared::{
     CommandResult, Good, JOINED_ACCOUNTS, ProposeArgs, RequestArgs, Session, SubjectArgs,
     group_digits, json,
@@ -9,8 +10,6 @@ use refrain_proto::v1::{
     LinkIdentifiersRequest, UnlinkIdentifiers, UnlinkWithOptions, pending_change::Change,
 };
 use tonic::Code;
-
-use crate::import::links::LinkFileArgs;
 
 #[derive(Debug, Subcommand)]
 pub enum IdentifiersCommand {

@@ -17,8 +17,8 @@ use clap::{Args, value_parser};
 use hdrhistogram::CreationError;
 use indicatif::ProgressBar;
 use refrain_cli_shared::{
-    CallerArgs, ClientArgs, CommandError, CommandResult, Session, exit, pluralize, shutdown_signal,
-    spinner, time,
+    CallerArgs, ClientArgs, CommandError, CommandFuture, CommandResult, Session, exit, pluralize,
+    shutdown_signal, spinner, time,
 };
 use refrain_client::Client;
 use refrain_proto::v1::CheckRequest;
@@ -109,7 +109,11 @@ pub struct BenchArgs {
 impl BenchArgs {
     /// Runs the benchmark. Do not call this on a worker thread that sends requests, because
     /// [`load::wait`] blocks the current thread.
-    pub async fn run(self, session: &Session) -> CommandResult {
+    pub fn run(self, session: &Session) -> CommandFuture<'_> {
+        Box::pin(self.execute(session))
+    }
+
+    async fn execute(self, session: &Session) -> CommandResult {
         self.check_writes_allowed(session)?;
         let template = CheckRequest {
             purpose: self.purpose.clone(),

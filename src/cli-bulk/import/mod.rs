@@ -2,8 +2,7 @@
 
 mod dry_run;
 pub mod links;
-pub mod list;
-pub mod mapping;
+pub(crate) mod mapping;
 mod plan;
 pub mod report;
 mod resume;
@@ -21,7 +20,7 @@ use std::{
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_cli_shared::{
-    CommandError, CommandResult, Session, group_digits, list_failure, open_list,
+    CommandError, CommandFuture, CommandResult, Session, group_digits, list_failure, open_list,
 };
 use refrain_cli_support::target::is_same_file;
 use refrain_client::Import;
@@ -121,7 +120,11 @@ pub struct ImportArgs {
 }
 
 impl ImportArgs {
-    pub async fn run(mut self, session: &Session) -> CommandResult {
+    pub fn run(self, session: &Session) -> CommandFuture<'_> {
+        Box::pin(self.execute(session))
+    }
+
+    async fn execute(mut self, session: &Session) -> CommandResult {
         if let Some(ImportCommand::Undo(undo)) = self.command.take() {
             return undo.run(session).await;
         }

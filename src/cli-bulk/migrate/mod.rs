@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_cli_shared::{
-    CallerArgs, CommandError, CommandResult, PhoneCountry, Session, TableArgs, list_failure,
+    CallerArgs, CommandError, CommandFuture, PhoneCountry, Session, TableArgs, list_failure,
     open_list, pluralize, shutdown_signal,
 };
 use refrain_client::Error;
@@ -41,10 +41,10 @@ pub enum MigrateCommand {
 }
 
 impl MigrateCommand {
-    pub async fn run(self, session: &Session) -> CommandResult {
+    pub fn run(self, session: &Session) -> CommandFuture<'_> {
         match self {
-            Self::Consents(args) => args.run(session).await,
-            Self::Compare(args) => args.run(session).await,
+            Self::Consents(args) => Box::pin(args.run(session)),
+            Self::Compare(args) => Box::pin(args.run(session)),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 mod batch;
 mod summary;
-pub mod targets;
+mod targets;
 
 use std::{
     io::{self, IsTerminal as _},
@@ -16,8 +16,8 @@ use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_cli_shared::{
-    CallerArgs, CommandError, CommandResult, Format, Output, PhoneCountry, Session, TableArgs,
-    exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
+    CallerArgs, CommandError, CommandFuture, CommandResult, Format, Output, PhoneCountry, Session,
+    TableArgs, exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
 };
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
@@ -101,7 +101,11 @@ pub struct ScrubArgs {
 }
 
 impl ScrubArgs {
-    pub async fn run(self, session: &Session) -> CommandResult {
+    pub fn run(self, session: &Session) -> CommandFuture<'_> {
+        Box::pin(self.execute(session))
+    }
+
+    async fn execute(self, session: &Session) -> CommandResult {
         let output = &session.output;
         let read_failure = CommandError::file("read", &self.file);
         let (input, bar) = open_list(&self.file, "scrubbing").map_err(&read_failure)?;

@@ -5,7 +5,8 @@ use std::{net::SocketAddr, path::PathBuf};
 use axum::{Router, http::StatusCode, routing::get};
 use clap::Args;
 use refrain_cli_shared::{
-    CallerArgs, CommandResult, Session, group_digits, print_stderr, serve_metrics, shutdown_signal,
+    CallerArgs, CommandFuture, CommandResult, Session, group_digits, print_stderr, serve_metrics,
+    shutdown_signal,
 };
 use refrain_domain::IdentifierType;
 use refrain_relay::{
@@ -134,7 +135,11 @@ struct PeopleArgs {
 }
 
 impl RelayArgs {
-    pub async fn run(self, session: &Session) -> CommandResult {
+    pub fn run(self, session: &Session) -> CommandFuture<'_> {
+        Box::pin(self.execute(session))
+    }
+
+    async fn execute(self, session: &Session) -> CommandResult {
         let options = RelayOptions {
             route: Route {
                 broker: self.route.broker,

@@ -8,8 +8,8 @@ use std::{
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use refrain_cli_shared::{
-    CommandError, CommandResult, PhoneCountry, Session, TableArgs, exit, list_failure, open_list,
-    pluralize,
+    CommandError, CommandFuture, CommandResult, PhoneCountry, Session, TableArgs, exit,
+    list_failure, open_list, pluralize,
 };
 use refrain_client::Error;
 use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
@@ -47,7 +47,11 @@ pub struct LinkFileArgs {
 }
 
 impl LinkFileArgs {
-    pub async fn run(&self, path: &Path, session: &Session) -> CommandResult {
+    pub fn run<'a>(&'a self, path: &'a Path, session: &'a Session) -> CommandFuture<'a> {
+        Box::pin(self.execute(path, session))
+    }
+
+    async fn execute(&self, path: &Path, session: &Session) -> CommandResult {
         let output = &session.output;
         let failure = |error| list_failure("identifiers link", path, &error);
         let from_file = self.mapping.as_deref().map(read_file).transpose()?;

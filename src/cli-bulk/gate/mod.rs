@@ -1,7 +1,5 @@
-//! The `refrain gate` and `refrain gates` commands. `refrain gate` runs a gate, which is a sidecar
-//! that serves checks from memory. `refrain gates` lists the registered gates.
+//! `refrain gate`: runs a gate, which is a sidecar that serves checks from memory.
 
-pub mod list;
 mod socket;
 
 use std::{convert::Infallible, net::SocketAddr, path::PathBuf, time::Duration};
@@ -10,7 +8,7 @@ use clap::Args;
 use futures::{FutureExt as _, stream};
 use refrain_api::sidecar::Sidecar;
 use refrain_cli_shared::{
-    CommandError, CommandResult, Session, exit, print_stderr, shutdown_signal,
+    CommandError, CommandFuture, CommandResult, Session, exit, print_stderr, shutdown_signal,
 };
 use refrain_client::{
     Client, SeenWarnings,
@@ -68,7 +66,11 @@ pub struct GateArgs {
 }
 
 impl GateArgs {
-    pub async fn run(self, session: &Session) -> CommandResult {
+    pub fn run(self, session: &Session) -> CommandFuture<'_> {
+        Box::pin(self.execute(session))
+    }
+
+    async fn execute(self, session: &Session) -> CommandResult {
         let rules = self
             .proxies
             .as_deref()
