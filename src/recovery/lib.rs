@@ -1,5 +1,5 @@
-//! `refrain cluster bring-in`: recovers opt-outs that exist only in a stopped node's data directory
-//! and sends them to the cluster.
+//! Recovers opt-outs that exist only in a stopped node's data directory, and sends them to the
+//! cluster.
 
 mod committed;
 mod report;
@@ -7,11 +7,11 @@ mod requests;
 mod saved;
 mod target;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{path::Path, sync::Arc};
 
-use clap::Args;
+use futures::future::LocalBoxFuture;
 use refrain_base::clock::SystemEntropy;
-use refrain_cli_shared::{CommandError, CommandResult, Session};
+use refrain_cli_support::CommandError;
 use refrain_client::Client;
 use refrain_config::SecretSource;
 use refrain_consensus::{
@@ -22,29 +22,28 @@ use refrain_domain::{Namespace, Revision, TokenKey};
 use refrain_proto::v1;
 use refrain_storage::{OpenError, data_dir::DataDir, files::Files, replaced};
 
-use self::{committed::Parents, report::ReplayReport, saved::Cluster};
+use self::{committed::Parents, saved::Cluster};
 
-/// Recover the opt-outs in a stopped node's data directory
-///
-/// Sends the opt-outs that the cluster lacks: those in the node's snapshot, Raft log and journal,
-/// those that it spooled, and those that were overwritten in its log. Later opt-ins stay in effect.
-/// The node must have used the cluster's token key. Requires the `backup`, `cluster`, `import` and
-/// `opt_out` permissions, and at least as much memory as a node.
-///
-/// If opt-outs may be lost in a damaged file or the cluster rejects one, the command sends the
-/// others and exits with status 65. Keep the directory until it exits with status 0.
-#[derive(Debug, Args)]
-pub struct BringInArgs {
-    /// Data directory of the stopped node, or a copy of it
-    #[arg(id = "folder", value_name = "DATA_DIR")]
-    directory: PathBuf,
+pub use self::report::{Outranked, ReplayReport};
+
+/// Sends the opt-outs in `directory` that the cluster lacks. Rejected opt-outs and damaged files
+/// are listed in the report, and are not errors.
+pub fn recover<'a>(
+    directory: &'a Path,
+    client: &'a Client,
+) -> LocalBoxFuture<'a, Result<ReplayReport, CommandError>> {
+    // Boxed so that calling crates do not compile the future's body again.
+    Box::pin(Recovery { directory }.run(client))
 }
 
-impl BringInArgs {
-    /// Sends the directory's opt-outs to the cluster. The exit status is 0 only if the cluster then
-    /// has all of them.
-    pub async fn run(self, session: &Session) -> CommandResult {
-        let (client, mut report) = (&session.client, ReplayReport::default());
+/// The recovery of one data directory.
+struct Recovery<'a> {
+    directory: &'a Path,
+}
+
+impl Recovery<'_> {
+    async fn run(self, client: &Client) -> Result<ReplayReport, CommandError> {
+        let mut report = ReplayReport::default();
         let files = self.open()?;
         let history = Box::pin(self.recover_committed(&files, client, &mut report)).await?;
         let spool = Spool::open(Arc::clone(&files))
@@ -63,14 +62,14 @@ impl BringInArgs {
             self.replay_spool(&spool, shared, &cluster, &mut report).await?;
             self.replay_replaced(files, &spool, &cluster, &mut report).await?;
         }
-        report.show(&self.directory, session)
+        Ok(report)
     }
 
     /// Opens and locks the data directory.
     fn open(&self) -> Result<Arc<dyn Files>, CommandError> {
         // A mistyped path must cause an error. If the directory does not exist, do not create it,
         // and do not treat it as a directory with no opt-outs.
-        std::fs::read_dir(&self.directory).map_err(CommandError::file("read", &self.directory))?;
+        std::fs::read_dir(self.directory).map_err(CommandError::file("read", self.directory))?;
         let saved = [SPOOL_FILE, DAMAGED_FILE, replaced::REPLACED_DIR];
         let mut names = saved.iter().chain(&StoppedNode::HISTORY);
         if !names.any(|name| self.directory.join(name).exists()) {
@@ -78,7 +77,7 @@ impl BringInArgs {
             return Err(CommandError::usage(message)
                 .advise("pass the directory that was given to `refrain serve --data`"));
         }
-        let files = DataDir::open(&self.directory)
+        let files = DataDir::open(self.directory)
             .map_err(|error| CommandError::other(error.to_string()))?;
         Ok(Arc::new(files))
     }
@@ -103,7 +102,7 @@ impl BringInArgs {
         let overwritten = replaced::ReplacedEntries::new(Arc::clone(files)).paths();
         let trusts_raft = overwritten.is_ok_and(|paths| paths.is_empty());
         let files = Arc::clone(files);
-        let directory = self.directory.clone();
+        let directory = self.directory.to_owned();
         let mut node =
             refrain_base::off_thread(move || StoppedNode::read(files, &directory)).await?;
         report.is_key_verified = self.check_key(&node, &head)?;
@@ -115,7 +114,7 @@ impl BringInArgs {
         } else if !node.errors.is_empty() && !has_diverged && trusts_raft {
             report.is_replicated = target::has_replicated(client, &node, &head).await?;
         }
-        let errors = node.errors.drain(..).map(|error| error.with_data_dir(&self.directory));
+        let errors = node.errors.drain(..).map(|error| error.with_data_dir(self.directory));
         report.unreadable = errors.map(|error| error.summary()).collect();
         let parent = |child: &Namespace| Some((child.clone(), node.state.parent(child)?.1));
         let parents = node.state.namespaces().filter_map(parent).collect();

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use futures::{StreamExt as _, stream};
 use refrain_base::limits::SPOOL_REPLAY_BATCH_SIZE;
-use refrain_cli_shared::CommandError;
+use refrain_cli_support::CommandError;
 use refrain_client::{Client, Error};
 use refrain_consensus::{StoppedNode, salvage_replaced, spool::Spool};
 use refrain_domain::{
@@ -14,7 +14,7 @@ use refrain_domain::{
 use refrain_storage::{files::Files, replaced::ReplacedEntries};
 
 use super::{
-    BringInArgs,
+    Recovery,
     committed::{self, Parents, RECOVERED_LIST},
     report::{Outranked, ReplayReport},
     requests::{replay_in, row},
@@ -46,7 +46,7 @@ impl From<Vec<String>> for Outcome {
     }
 }
 
-impl BringInArgs {
+impl Recovery<'_> {
     /// Replays the spool, whose opt-outs override the opt-ins up to revision `shared` regardless of
     /// the node's clock. A node replays its spool as soon as it is back in contact, so it received
     /// those opt-ins first, or would have overridden them itself.
@@ -76,7 +76,7 @@ impl BringInArgs {
             }
             let settled = spool.settle(&accepted);
             result?;
-            settled.map_err(CommandError::file("write to", &self.directory))?;
+            settled.map_err(CommandError::file("write to", self.directory))?;
         }
         Ok(())
     }
@@ -88,7 +88,7 @@ impl BringInArgs {
         cluster: &Cluster<'_>,
         report: &mut ReplayReport,
     ) -> Result<(), CommandError> {
-        let unreadable = CommandError::file("read", &self.directory);
+        let unreadable = CommandError::file("read", self.directory);
         let mut salvaged = salvage_replaced(&files).map_err(&unreadable)?;
         let commands = StoppedNode::replaced_commands(&files).map_err(unreadable)?;
         let has_imports = report.reject_imports(commands, &mut salvaged.opt_outs);
@@ -97,7 +97,7 @@ impl BringInArgs {
         result?;
         if salvaged.damaged_files.is_empty() && report.unreadable.is_empty() && !has_imports {
             // Move the rejected opt-outs to the spool file, so that the next run retries them.
-            let unwritable = CommandError::file("write to", &self.directory);
+            let unwritable = CommandError::file("write to", self.directory);
             let mut moved = true;
             for (body, accepted) in salvaged.opt_outs.into_iter().zip(accepted) {
                 moved &=

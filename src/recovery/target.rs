@@ -1,13 +1,14 @@
 //! Reads the cluster that receives the opt-outs.
 
+use std::{convert::Infallible, iter};
+
 use futures::TryStreamExt as _;
-use refrain_cli_shared::CommandError;
+use refrain_cli_support::CommandError;
 use refrain_client::{Client, Error};
 use refrain_consensus::StoppedNode;
 use refrain_domain::{Revision, State};
 use refrain_proof::tiles::entry_hash;
 use refrain_proto::v1::StateHead;
-use refrain_server::StoredState;
 use tonic::Code;
 
 pub fn failure(error: Error) -> CommandError {
@@ -34,7 +35,8 @@ pub async fn head(client: &Client) -> Result<Option<StateHead>, CommandError> {
 pub async fn state(client: &Client) -> Result<State, CommandError> {
     let (sender, mut chunks) = tokio::sync::mpsc::channel(4);
     let rebuild = tokio::task::spawn_blocking(move || {
-        StoredState::read(std::iter::from_fn(|| chunks.blocking_recv()))
+        let chunks = iter::from_fn(|| chunks.blocking_recv()).map(Ok::<_, Infallible>);
+        State::from_chunks(chunks).map_err(|error| error.to_string())
     });
     let mut parts = client.stored_state();
     while let Some(part) = parts.try_next().await? {
@@ -44,7 +46,7 @@ pub async fn state(client: &Client) -> Result<State, CommandError> {
     }
     drop(sender);
     let decoded = rebuild.await.unwrap_or_else(|error| Err(error.to_string()));
-    decoded.map(|stored| stored.0).map_err(|error| {
+    decoded.map_err(|error| {
         CommandError::unavailable(format!("cannot download the cluster's state: {error}"))
             .advise("run this command again")
     })

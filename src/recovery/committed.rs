@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_shared::CommandError;
+use refrain_cli_support::CommandError;
 use refrain_client::{Client, Error};
 use refrain_consensus::StoppedNode;
 use refrain_domain::{
