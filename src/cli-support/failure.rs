@@ -119,7 +119,7 @@ impl CommandError {
             "" => String::new(),
             reason => format!(" ({reason})"),
         };
-        let advice = self.advice.iter().map(|hint| format!("\n  {hint}")).collect::<String>();
+        let advice: String = self.advice.iter().flat_map(|hint| ["\n  ", hint]).collect();
         let mut message = self.message.clone();
         // Replace API field names with CLI flags. Skip errors about an unknown purpose or
         // namespace, because they quote a user-supplied name that could match a field name.

@@ -166,7 +166,7 @@ impl SiteArgs {
         };
         match (self.send(&client, &name, verdict, summary).await, verdict) {
             (Ok(()), _) => {
-                output.note(format_args!("Reported the result to the cluster as {name}."))
+                output.note(format_args!("Reported the result to the cluster as {name}."));
             }
             (Err(failure), Verdict::Pass) => return Err(failure),
             // The audit's own exit status is more important.
@@ -216,7 +216,7 @@ impl SiteArgs {
                     json["files"]["inventory"] = json!(default_path.to_string_lossy());
                 }
                 Err(error) => {
-                    print_stderr(&CommandError::file("write", &default_path)(error).text())
+                    print_stderr(&CommandError::file("write", &default_path)(error).text());
                 }
             }
         }

@@ -137,8 +137,7 @@ fn as_json(pending: &Pending) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use refrain_proto::v1::PendingChange;
-    use refrain_proto::v1::{NamespaceChange, NamespaceSettings};
+    use refrain_proto::v1::{NamespaceChange, NamespaceSettings, PendingChange};
 
     use super::*;
 

@@ -67,7 +67,7 @@ impl Activity {
             12 => self.recall().await?,
             3 => self.flap().await?,
             0 => {
-                drop(self.propose("sale", "data-export", "Finish a delayed partner export").await?)
+                drop(self.propose("sale", "data-export", "Finish a delayed partner export").await?);
             }
             _ => {}
         }
