@@ -1,4 +1,5 @@
-//! Browser tests of the console and the preference center, driven by the scripts in `tests/live`.
+//! Browser tests of the console and the preference center, driven by the scripts in
+//! `tests/browser`.
 
 use std::{
     ffi::OsString,
@@ -10,9 +11,9 @@ use std::{
 };
 
 use refrain::node::auth::Permission;
-use test_support::{Node, binary, eventually, expect, principal, skip, token_key};
+use test_support::{Node, binary, eventually, expect, principal, root, skip, token_key};
 
-use crate::python::{live, python};
+use crate::python::python;
 
 /// Returns the browser named by `TEST_CHROMIUM` (default `chromium`), if it can be run.
 pub fn chromium() -> Option<OsString> {
@@ -31,10 +32,10 @@ fn browser_python() -> Option<PathBuf> {
     python("import jwt, cryptography, playwright, axe_playwright_python")
 }
 
-/// Returns the command that runs a script. `tests/live/browser.py` describes the arguments.
+/// Returns the command that runs a script. `tests/browser/browser.py` describes the arguments.
 fn script_command(python: &Path, script: &str, url: &str, pid: u32, dir: &Path) -> Command {
     let mut command = Command::new(python);
-    command.arg("-B").arg(live(script));
+    command.arg("-B").arg(root().join("tests/browser").join(script));
     command.arg(url).arg(pid.to_string()).arg(dir);
     command.args(std::env::var_os("TEST_WRITE_PICTURES"));
     command

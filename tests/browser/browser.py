@@ -1,6 +1,6 @@
 """Shared setup for the browser tests. Run each test as:
 
-    python tests/live/NAME.py URL PID FOLDER [PICTURES]
+    python tests/browser/NAME.py URL PID FOLDER [PICTURES]
 
 URL is a node with the principals `ida` and `ole`, who have every permission, and `guest`, who may only check. Each
 uses its name as its access token. PID is the node's process, which is killed at the end. FOLDER contains its

@@ -13,7 +13,7 @@ from browser import call
 from tracker_banners import stand_in
 from website import Device, launch, new_account, prefer, reason, site_link, until
 
-VECTORS = json.loads((Path(__file__).parent.parent / "browser/choices.json").read_text())
+VECTORS = json.loads(Path(__file__).with_name("choices.json").read_text())
 PURPOSES = ["sale", "analytics", "profiling"]
 SIGNALED, DEFAULT_DENY = "sale", "profiling"
 BANNER = stand_in({purpose: purpose for purpose in PURPOSES})
