@@ -2,7 +2,7 @@
 
 Run it from the repository root, with the client installed:
 
-    REFRAIN_BIN=target/release/refrain PYTHONPATH=tests/python python clients/python/bench.py
+    REFRAIN_BIN=target/release/refrain PYTHONPATH=tests/support/python python clients/python/bench.py
 """
 
 import argparse

@@ -49,7 +49,7 @@ class Jobs:
                 *args,
                 *flags,
                 process_group=0,
-                PYTHONPATH=f"{Path(__file__).parent}:{ROOT}/tests/python",
+                PYTHONPATH=f"{Path(__file__).parent}:{ROOT}/tests/support/python",
                 CELERY_BROKER_URL=broker,
                 CELERY_RESULT_BACKEND=backend,
                 JOBS_FOLDER=str(self.directory),

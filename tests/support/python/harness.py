@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 
 T = TypeVar("T")
 Runtime = Literal["automatic", "current-thread", "multi-thread"]
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 TIMEOUT = 120
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("REFRAIN_", "CELERY_"))}
 
