@@ -7,8 +7,10 @@ use test_support::{
 };
 
 use super::{
-    cli::{command_for, run},
-    cli_apply::{apply, approve_all, run_as},
+    cli::{
+        apply::{apply, approve_all, run_as},
+        command_for, run,
+    },
     console::Browser,
     principals::ada_and_grace,
     support::Node,

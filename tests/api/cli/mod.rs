@@ -1,5 +1,10 @@
 //! CLI authentication, access token generation, error hints and exit codes.
 
+mod administration;
+pub mod apply;
+mod lists;
+mod questions;
+
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
 
 use refrain::node::{
@@ -9,7 +14,7 @@ use refrain::node::{
 use test_support::{assert_contains, isolated_command};
 use tokio::process::Command;
 
-use super::{
+use crate::{
     principals::{grant, mailer_and_root, with_principals},
     support::Node,
 };

@@ -7,10 +7,8 @@ use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use test_support::assert_contains;
 
-use super::{
-    cli::{command_for, run},
-    support::Node,
-};
+use super::{command_for, run};
+use crate::support::Node;
 
 const IMPORT: &str = "import list.csv --purpose marketing.email";
 

@@ -2,10 +2,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
-use super::{
-    cli::{status, stderr},
-    cli_drop::{Broker, assert_success, list},
-};
+use super::{Broker, assert_success, list};
+use crate::cli::{status, stderr};
 
 const MATCHES: &str = "answer --records customers.csv --consumer-column id --matches matches.csv";
 

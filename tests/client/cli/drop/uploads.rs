@@ -6,10 +6,8 @@ use std::fs;
 use test_support::agency::Fault;
 use tokio::net::TcpSocket;
 
-use super::{
-    cli::{status, stderr, stdout},
-    cli_drop::{Broker, assert_success, list},
-};
+use super::{Broker, assert_success, list};
+use crate::cli::{status, stderr, stdout};
 
 const EMAIL: &str = "20260312_4821_Email.csv";
 

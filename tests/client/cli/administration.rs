@@ -5,10 +5,8 @@ use serde_json::Value;
 use test_support::assert_contains;
 use tonic::Code;
 
-use super::{
-    cli::{json, run, status, stderr, stdout},
-    fake::{Fake, Fault, error_status, noon},
-};
+use super::{json, run, status, stderr, stdout};
+use crate::fake::{Fake, Fault, error_status, noon};
 
 /// Runs a command, asserts that it succeeds, and returns its JSON output.
 fn run_json(node: &Fake, line: &str) -> Value {

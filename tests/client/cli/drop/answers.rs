@@ -2,10 +2,8 @@
 
 use test_support::{agency::Fault, assert_contains};
 
-use super::{
-    cli::{status, stderr, stdout},
-    cli_drop::{Broker, assert_success, hash, list},
-};
+use super::{Broker, assert_success, hash, list};
+use crate::cli::{status, stderr, stdout};
 
 const EMAIL: &str = "20260312_4821_Email.csv";
 

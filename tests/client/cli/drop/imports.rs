@@ -9,9 +9,9 @@ use sha2::{Digest as _, Sha256};
 use test_support::assert_contains;
 use tonic::Code;
 
-use super::{
+use super::{Broker, assert_success, hash, list};
+use crate::{
     cli::{status, stderr, stdout},
-    cli_drop::{Broker, assert_success, hash, list},
     fake::{Fault, error_status},
 };
 

@@ -3,11 +3,8 @@
 use serde_json::Value;
 use test_support::assert_contains;
 
-use super::{
-    cli::{command_for, run},
-    principals::ada_and_grace,
-    support::Node,
-};
+use super::{command_for, run};
+use crate::{principals::ada_and_grace, support::Node};
 
 const BRANDS: &str = r#"
 [purpose."marketing.push"]

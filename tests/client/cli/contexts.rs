@@ -5,10 +5,8 @@ use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
 use test_support::assert_contains;
 use tonic::Code;
 
-use super::{
-    cli::{ADA, json, refrain_command, status, stderr, stdout},
-    fake::{Fake, Fault, error_status},
-};
+use super::{ADA, json, refrain_command, status, stderr, stdout};
+use crate::fake::{Fake, Fault, error_status};
 
 /// Runs the CLI with `home` as its configuration directory and without `REFRAIN_ENDPOINT`.
 fn run(home: &Path, node: &Fake, line: &str) -> Output {

@@ -8,8 +8,8 @@ use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use test_support::{assert_contains, builders::request_id};
 
-use super::{
-    cli::{command_for, run},
+use super::{command_for, run};
+use crate::{
     console_lists::post_file,
     principals::{grant, with_principals},
     support::Node,

@@ -5,10 +5,8 @@ use std::{io::Write as _, path::PathBuf, process::Stdio};
 use test_support::{assert_contains, root};
 use tonic::Code;
 
-use super::{
-    cli::{json, refrain_command, run, status, stderr, stdout},
-    fake::{Fake, Fault, error_status, permission_denied},
-};
+use super::{json, refrain_command, run, status, stderr, stdout};
+use crate::fake::{Fake, Fault, error_status, permission_denied};
 
 /// A CSV file in a temporary directory.
 struct Csv {

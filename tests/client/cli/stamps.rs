@@ -9,10 +9,8 @@ use refrain::stamp::{Claims, SigningKey, Stamped};
 use test_support::assert_contains;
 use tonic::Code;
 
-use super::{
-    cli::{ADA, json, refrain_command, run, status, stderr, stdout},
-    fake::{CLUSTER, Fake, Fault, error_status, key, noon},
-};
+use super::{ADA, json, refrain_command, run, status, stderr, stdout};
+use crate::fake::{CLUSTER, Fake, Fault, error_status, key, noon};
 
 fn stamp_signed_by(key: &SigningKey) -> String {
     let token = format!("1:{}", "0f".repeat(16));

@@ -9,10 +9,8 @@ use test_support::{
     assert_contains,
 };
 
-use super::{
-    cli::{status, stderr, stdout},
-    cli_drop::{Broker, assert_success, list},
-};
+use super::{Broker, assert_success, list};
+use crate::cli::{status, stderr, stdout};
 
 const EMAIL: &str = "20260312_4821_Email.csv";
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use refrain::proto::v1::{Member, Purpose};
 use serde_json::Value;
 
-use super::cli::{json, refrain_command};
-use super::fake::{Fake, Fault, Model};
+use super::{json, refrain_command};
+use crate::fake::{Fake, Fault, Model};
 
 /// Runs one probe pass against `nodes` and returns the JSON report.
 fn pass(nodes: &[&Fake]) -> Value {

@@ -5,11 +5,8 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 use test_support::assert_contains;
 
-use super::{
-    cli::{command_for, run},
-    principals::ada_and_grace,
-    support::Node,
-};
+use super::{command_for, run};
+use crate::{principals::ada_and_grace, support::Node};
 
 /// Runs a command as `principal`, asserts its exit code, and returns stdout, or stderr on failure.
 async fn run_as(node: &Node, principal: &str, line: &str, code: i32) -> String {

@@ -5,10 +5,8 @@ use std::time::{Duration, Instant};
 use test_support::assert_contains;
 use tonic::Code;
 
-use super::{
-    cli::{ADA, json, refrain_command, run, status, stderr, stdout},
-    fake::{Fake, Fault, error_status, error_status_with},
-};
+use super::{ADA, json, refrain_command, run, status, stderr, stdout};
+use crate::fake::{Fake, Fault, error_status, error_status_with};
 
 #[test]
 fn errors_map_to_exit_codes_and_json() {

@@ -1,5 +1,14 @@
 //! CLI client commands: exit codes, text output and JSON output.
 
+mod administration;
+mod contexts;
+mod drop;
+mod failures;
+mod imports;
+mod probe;
+mod scrub;
+mod stamps;
+
 use std::{
     io::Read as _,
     process::{Command, Output, Stdio},
@@ -9,7 +18,7 @@ use refrain::proto::v1::{Health, Member};
 use serde_json::Value;
 use test_support::{assert_contains, isolated_command};
 
-use super::fake::Fake;
+use crate::fake::Fake;
 
 /// Returns a `refrain` command that targets `node` and ignores inherited `REFRAIN_*` variables.
 pub fn refrain_command(node: &Fake) -> Command {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::cli_drop::{Broker, assert_success, list};
+use super::{Broker, assert_success, list};
 
 const EMAIL: &str = "20260312_4821_Email.csv";
 

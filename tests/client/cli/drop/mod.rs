@@ -1,5 +1,14 @@
 //! `refrain drop` against a fake agency: downloads, imports and deadlines.
 
+mod agency;
+mod amends;
+mod answers;
+mod imports;
+mod matches;
+mod records;
+mod retention;
+mod uploads;
+
 use std::{os::unix::fs::PermissionsExt as _, path::PathBuf, process::Output};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -10,10 +19,8 @@ use test_support::{
     assert_contains,
 };
 
-use super::{
-    cli::{json, refrain_command, status, stderr, stdout},
-    fake::Fake,
-};
+use super::{json, refrain_command, status, stderr, stdout};
+use crate::fake::Fake;
 
 /// Test fixture for a data broker: a working directory, a fake agency and a fake cluster.
 pub struct Broker {

@@ -17,8 +17,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use test_support::assert_contains;
 use tonic::Code;
 
-use super::{
-    cli::{json, refrain_command, run, status, stderr, stdout},
+use super::{json, refrain_command, run, status, stderr, stdout};
+use crate::{
     fake::{Fake, Fault, error_status, permission_denied},
     retries::retry_after,
 };

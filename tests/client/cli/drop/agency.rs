@@ -4,10 +4,8 @@ use std::net::TcpListener;
 
 use test_support::agency::{Agency, Fault, KEY};
 
-use super::{
-    cli::{refrain_command, status, stderr},
-    cli_drop::{Broker, assert_success},
-};
+use super::{Broker, assert_success};
+use crate::cli::{refrain_command, status, stderr};
 
 #[test]
 fn plain_http_bypasses_proxy_and_huge_retry_after_fails() {
