@@ -1,5 +1,5 @@
-//! A constant-rate load generator that expects every call to succeed. `CALLS=10` multiplies the
-//! rate by ten.
+//! A constant-rate load generator that expects every call to succeed. For measurements,
+//! `CALLS=10` multiplies the rate by ten and removes the limit on concurrent calls.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -31,6 +31,9 @@ struct Shared {
 impl Calls {
     /// Limits the concurrent calls of each kind, so that the load cannot saturate a slow machine.
     pub fn bounded(max_in_flight: usize) -> Self {
+        if std::env::var_os("CALLS").is_some() {
+            return Self::default();
+        }
         Self { max_in_flight: Some(max_in_flight), ..Self::default() }
     }
 

@@ -3,7 +3,7 @@
 mod balancers;
 mod calls;
 
-pub use calls::Calls;
+use calls::Calls;
 use refrain::client::{Client, identifier};
 use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
 use test_support::{Cluster, binary};
@@ -26,7 +26,7 @@ async fn restart_all(cluster: &mut Cluster, calls: &Calls) {
 
 /// Starts sending a continuous stream of checks and writes through a Rust client that has the
 /// endpoints of all nodes.
-pub async fn start_client_load(cluster: &Cluster, mut calls: Calls) -> Calls {
+pub async fn start_client_load(cluster: &Cluster) -> Calls {
     let endpoints = cluster.nodes.iter().map(|node| node.client.clone());
     let client = Client::builder().endpoints(endpoints).build().unwrap();
     let person = vec![identifier::email("gone@example.com")];
@@ -39,7 +39,8 @@ pub async fn start_client_load(cluster: &Cluster, mut calls: Calls) -> Calls {
     let checks = {
         let client = client.clone();
         move |_| {
-            let (client, identifiers) = (client.clone(), person.clone());
+            let client = client.clone();
+            let identifiers = person.clone();
             async move {
                 let request = CheckRequest {
                     identifiers,
@@ -65,6 +66,7 @@ pub async fn start_client_load(cluster: &Cluster, mut calls: Calls) -> Calls {
             done.map(drop).map_err(|error| error.to_string())
         }
     };
+    let mut calls = Calls::bounded(4);
     calls.start(checks);
     calls.start(changes);
     calls
@@ -73,7 +75,7 @@ pub async fn start_client_load(cluster: &Cluster, mut calls: Calls) -> Calls {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_survives_rolling_restart() {
     let mut cluster = Cluster::start(3, &DELAY).await;
-    let calls = start_client_load(&cluster, Calls::default()).await;
+    let calls = start_client_load(&cluster).await;
     restart_all(&mut cluster, &calls).await;
     calls.end().await;
 }
@@ -83,7 +85,7 @@ async fn client_survives_rolling_restart() {
 async fn client_survives_rolling_upgrade_and_downgrade() {
     let before = previous();
     let mut cluster = Cluster::start_as(&before, 3, &[]).await;
-    let calls = start_client_load(&cluster, Calls::default()).await;
+    let calls = start_client_load(&cluster).await;
     for program in [binary(), &before, binary()] {
         for node in &mut cluster.nodes {
             program.clone_into(&mut node.program);

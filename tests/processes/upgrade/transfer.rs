@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use test_support::{Cluster, binary, eventually, expect};
 
 use super::previous;
-use crate::restarts::{Calls, start_client_load};
+use crate::restarts::start_client_load;
 
 /// Election timeouts far above `TRANSFER_TIMEOUT`, so that an election cannot hide a failed
 /// transfer.
@@ -39,7 +39,7 @@ async fn transfers_between_versions_fail_no_call() {
         expect(&cluster.nodes[0].run(&["cluster", "add", &node.peer]), 0);
         node.until_ready().await;
     }
-    let calls = start_client_load(&cluster, Calls::bounded(4)).await;
+    let calls = start_client_load(&cluster).await;
     calls.wait_for_progress().await;
     let first_term = terms_under_leader(&cluster, 0).await[0];
 
