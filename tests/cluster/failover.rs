@@ -27,6 +27,9 @@ struct WriterState {
 
 /// Writes opt-outs in a loop. A failed request is retried on the next node with the same request
 /// ID.
+///
+/// The first timeout is short, so that a writer soon leaves a silent leader. It doubles after each
+/// slow attempt. Otherwise, a busy machine would spend all its time on attempts that expire.
 async fn write(addresses: Vec<String>, first: usize, state: Arc<WriterState>) {
     let clients: Vec<_> = addresses
         .iter()
@@ -36,14 +39,18 @@ async fn write(addresses: Vec<String>, first: usize, state: Arc<WriterState>) {
     while !state.stop.load(Ordering::Relaxed) {
         let subject = format!("s{}@example.com", state.next.fetch_add(1, Ordering::Relaxed));
         let request = retryable_opt_out(&subject);
+        let mut timeout = Duration::from_secs(1);
         let started = loop {
             let started = Instant::now();
             let mut request = tonic::Request::new(request.clone());
-            request.set_timeout(Duration::from_secs(1));
+            request.set_timeout(timeout);
             match clients[at % clients.len()].clone().set_opt_out(request).await {
                 Ok(_) => break started,
                 Err(_) if state.stop.load(Ordering::Relaxed) => return,
                 Err(_) => {
+                    if started.elapsed() > timeout / 2 {
+                        timeout *= 2;
+                    }
                     at += 1;
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
