@@ -18,7 +18,9 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from grpc_reflection.v1alpha import reflection_pb2
 
 SERVICES = ["Decision", "Preference", "Watch", "Registry", "Cluster"]
-DEADLINE = 15  # seconds, for each call
+# In seconds. The deadlines detect hangs and are not performance requirements.
+DEADLINE = 60
+STREAM_DEADLINE = 600  # for a stream of requests, which can have thousands
 
 ALLOW, DENY = "DECISION_ALLOW", "DECISION_DENY"
 
@@ -100,7 +102,7 @@ class Service:
     @staticmethod
     def _method(call, request, streams):
         def many(items):
-            return call((request(**fields) for fields in items), timeout=DEADLINE)
+            return call((request(**fields) for fields in items), timeout=STREAM_DEADLINE)
 
         def one(**fields):
             return call(request(**fields), timeout=DEADLINE)
@@ -188,6 +190,20 @@ def main(address):
     assert not repeat.changed and repeat.event_id == done.event_id and repeat.request_id, repeat
     step(f"SetOptOut: event {done.event_id} at revision {done.revision}; the retry and the repeat added none")
 
+    for item in feed:
+        kind = item.WhichOneof("item")
+        if kind == "heartbeat":
+            assert item.heartbeat.revision < done.revision, "the feed skipped the event"
+            continue
+        assert kind == "event", item
+        if item.event.revision == done.revision:
+            break
+        assert item.event.revision < done.revision, "the feed skipped the event"
+    assert item.event.id == done.event_id and list(item.event.purposes) == [purpose], item
+    assert email not in str(item), "an event contains a raw identifier"
+    feed.cancel()
+    step(f"Watch: received event {item.event.id}")
+
     for identifier in (ada, hashed):
         after = decisions.Check(identifiers=[identifier], purpose=purpose, min_revision=done.revision)
         assert name_of(after, "decision") == DENY and name_of(after, "reason") == "REASON_OPTED_OUT", after
@@ -227,26 +243,12 @@ def main(address):
         all_sent.set()
 
     stream = decisions.CheckStream(pipelined())
-    assert all_sent.wait(DEADLINE), "the node stopped accepting requests before any response was read"
+    assert all_sent.wait(STREAM_DEADLINE), "the node stopped accepting requests before any response was read"
     concurrent = decisions.Check(identifiers=[other], purpose=purpose)
     assert name_of(concurrent, "decision") == ALLOW, concurrent
     completed = {response.correlation_id for response in stream if name_of(response.ok, "decision") == ALLOW}
     assert len(completed) == count, f"{len(completed)} of {count} requests got a response"
     step(f"CheckStream: {count} requests sent before reading any response; all completed")
-
-    for item in feed:
-        kind = item.WhichOneof("item")
-        if kind == "heartbeat":
-            assert item.heartbeat.revision < done.revision, "the feed skipped the event"
-            continue
-        assert kind == "event", item
-        if item.event.revision == done.revision:
-            break
-        assert item.event.revision < done.revision, "the feed skipped the event"
-    assert item.event.id == done.event_id and list(item.event.purposes) == [purpose], item
-    assert email not in str(item), "an event contains a raw identifier"
-    feed.cancel()
-    step(f"Watch: received event {item.event.id}")
 
     history = preferences.ListEvents(identifiers=[ada])
     assert [event.id for event in history.events] == [done.event_id], history

@@ -49,7 +49,10 @@ async fn grpcio_client_works_through_reflection() {
         return;
     };
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start_single(&dir).await;
+    // Checks on a stream use the node's default deadline, and not the client's.
+    let flags = ["--deadline-default-ms", "60000"];
+    let node = Node::start(&dir.path().join("node"), &token_key(dir.path()), &flags).await;
+    node.until_ready().await;
     run(Command::new(python).arg(live("grpcio_client.py")).arg(&node.client), &node);
 }
 
