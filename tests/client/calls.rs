@@ -108,7 +108,7 @@ async fn batch_check_returns_one_result_per_item() {
 
     // If a result is missing, the results cannot be matched to the requests, so every item is
     // denied.
-    node.model().decision = Some(99);
+    node.model().omits_first_result = true;
     let results = client.batch_check(requests).await;
     assert_eq!(results.len(), 3);
     assert!(results.iter().all(Result::is_err));

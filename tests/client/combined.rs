@@ -147,9 +147,18 @@ async fn failed_batch_costs_an_attempt_only_if_the_endpoint_failed() {
 #[tokio::test]
 async fn miscounted_response_decides_nothing() {
     let node = Fake::start();
-    node.model().decision = Some(99);
     let client = builder(&[&node]).build().unwrap();
-    assert!(join_all(start_many::<4>(&client)).await.iter().all(Result::is_err));
+    let _first = hang(&node, &client).await;
+    let bob = "bob@example.com";
+    client.opt_out(opt_out(bob, PURPOSE)).await.unwrap();
+    // Matching the results by position would give Bob the other person's ALLOW.
+    node.model().omits_first_result = true;
+    let before = node.calls();
+    let (denied, allowed) =
+        tokio::join!(start(&client, check_request(bob, PURPOSE)), start(&client, request()));
+    assert!(denied.unwrap_err().answer().is_some());
+    allowed.unwrap();
+    assert_eq!(node.calls() - before, 3, "expected one batch, and then each check alone");
     assert_eq!(client.combined_checks(), 0);
 }
 

@@ -55,6 +55,8 @@ pub struct Model {
     pub last_caller: (String, String, u32),
     /// If set, overrides the decision of every check.
     pub decision: Option<i32>,
+    /// Removes the first result from each batch response.
+    pub omits_first_result: bool,
     pub revision_offset: i64,
 }
 

@@ -153,8 +153,8 @@ impl DecisionService for Api {
                 BatchCheckItem { result: Some(result) }
             });
             let mut results: Vec<_> = results.collect();
-            if model.decision == Some(99) {
-                results.pop();
+            if model.omits_first_result {
+                results.remove(0);
             }
             Ok(BatchCheckResponse { results, revision: model.revision() })
         })
