@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
+use refrain::client::Client;
 use test_support::{
-    Cluster, LaunchOptions, Node, assert_contains, binary, eventually, expect, free_port, skip,
-    token_key, write_key,
+    Cluster, LaunchOptions, Node, TEST_TIMEOUT, assert_contains, binary, eventually, expect,
+    free_port, http::get, skip, token_key, write_key,
 };
 
 use crate::interfaces::trio::{ADA, STEADY, Trio};
@@ -169,13 +170,17 @@ async fn loading_node_is_live_but_not_ready() {
         .arg(dir.path().join("data"))
         .env("REFRAIN_PAGES", pages);
     let _node = serve.kill_on_drop(true).spawn().unwrap();
-    let passes = |service| {
-        let mut health = Command::new(binary());
-        health.args(["health", "--endpoint", &address, "--service", service]);
-        health.output().unwrap().status.success()
-    };
-    eventually("the node is live", || async { passes("live").then_some(()) }).await;
-    assert!(!passes("links"));
+    let client = Client::builder().endpoint(&address).deadline(TEST_TIMEOUT).build().unwrap();
+    assert!(eventually("the node responds", || async { client.health("live").await.ok() }).await);
+    for service in ["", "links"] {
+        assert!(!client.health(service).await.unwrap(), "`{service}` is serving");
+    }
+    get(address.as_str(), "/livez").await.assert_status(200);
+    for path in ["/readyz", "/readyz/links"] {
+        let response = get(address.as_str(), path).await;
+        response.assert_status(503);
+        assert_eq!(response.json()["reason"], "starting");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
