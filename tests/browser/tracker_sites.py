@@ -192,6 +192,12 @@ def test_late_tags_get_load_events_once(browser):
         device.choose({"profiling": True})
         device.page.add_script_tag(url="/site.js")
         device.wait(f"calls.length >= {len(expected)}")
+        # Tags start in document order, and listeners run in the order of their registration. The last tag's event
+        # therefore follows any duplicate, whether from another delivery or from a copy of the tags.
+        last = "addEventListener('load', () => window.isDelivered = true)"
+        last_tag = f'<script type="text/plain" data-refrain="profiling" nonce="n">{last}</script>'
+        device.page.evaluate("html => document.body.insertAdjacentHTML('beforeend', html)", body + last_tag)
+        device.wait("window.isDelivered")
         assert sorted(device.page.evaluate("calls")) == expected
 
 
