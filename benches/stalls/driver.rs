@@ -32,8 +32,8 @@ impl Driver {
     /// Starts a node that accepts both TLS, which gates require, and plaintext.
     pub async fn start(options: Options) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir()?;
-        let folder = dir.path().display().to_string();
-        let certificate = ["cert", "localhost", "127.0.0.1", "--folder", &folder];
+        let directory = dir.path().display().to_string();
+        let certificate = ["cert", "localhost", "127.0.0.1", "--folder", &directory];
         test_support::expect(&test_support::refrain("", &certificate), 0);
         test_support::write_key(&dir.path().join("peer.key"), "6c");
         let principals =

@@ -1,9 +1,9 @@
 """Shared setup for the browser tests. Run each test as:
 
-    python tests/browser/NAME.py URL PID FOLDER [PICTURES]
+    python tests/browser/NAME.py URL PID DIRECTORY [PICTURES]
 
 URL is a node with the principals `ida` and `ole`, who have every permission, and `guest`, who may only check. Each
-uses its name as its access token. PID is the node's process, which is killed at the end. FOLDER contains its
+uses its name as its access token. PID is the node's process, which is killed at the end. DIRECTORY contains its
 configuration and receives a receipt. PICTURES receives screenshots for the manual. To review the layout, set
 `TEST_REVIEW_PICTURES` to a directory, which receives a screenshot of every checked page at each width.
 """
@@ -26,7 +26,7 @@ from pathlib import Path
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
-URL, PID, FOLDER = sys.argv[1], int(sys.argv[2]), Path(sys.argv[3])
+URL, PID, DIRECTORY = sys.argv[1], int(sys.argv[2]), Path(sys.argv[3])
 PICTURES = sys.argv[4] if len(sys.argv) > 4 else None
 ADA = "ada@example.com"
 SCREENS = [("light", 1200), ("dark", 360)]

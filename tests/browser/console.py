@@ -10,7 +10,7 @@ import time
 
 from browser import (
     ADA,
-    FOLDER,
+    DIRECTORY,
     PAGES,
     PID,
     URL,
@@ -64,7 +64,7 @@ def support(browser):
     assert "ada" not in ida.page.url
     ida.opt_out()
     ida.expect_text("The opt-out is now in effect")
-    (FOLDER / "receipt.json").write_bytes(ida.download("Download the receipt"))
+    (DIRECTORY / "receipt.json").write_bytes(ida.download("Download the receipt"))
     report_email("old-crm", after=10)
     expect(ida.timeline("old-crm")).to_contain_text("used the data after the opt-out")
     expect(ida.timeline("newsletter used")).to_contain_text("The service ran its check before the person opted out")

@@ -8,7 +8,7 @@ import time
 import zipfile
 from datetime import UTC, datetime, timedelta
 
-from browser import ADA, ALL_SCREENS, FOLDER, URL, XSS_PAYLOAD, Window, call, check_page, chromium, email, expect
+from browser import ADA, ALL_SCREENS, DIRECTORY, URL, XSS_PAYLOAD, Window, call, check_page, chromium, email, expect
 
 FORMULA = "=HYPERLINK(1) " + XSS_PAYLOAD
 REQUESTED = (datetime.now(UTC) - timedelta(days=3)).date().isoformat()
@@ -35,9 +35,9 @@ def read_csv(data):
 
 
 def check_document(window, name, data):
-    """Opens a downloaded document, and leaves it in the folder for offline verification."""
-    (FOLDER / name).write_bytes(data)
-    window.page.goto((FOLDER / name).as_uri())
+    """Opens a downloaded document, and leaves it in the directory for offline verification."""
+    (DIRECTORY / name).write_bytes(data)
+    window.page.goto((DIRECTORY / name).as_uri())
     for text in ("Example Shop", ADA):
         expect(window.page.locator("body")).to_contain_text(text)
     check(window, name)
@@ -57,7 +57,7 @@ def service_that_ignored_an_opt_out(ida):
 def what_to_show_ada(ida):
     ida.page.get_by_label("Look up a person's preferences").fill(ADA)
     ida.press("Look up")
-    (FOLDER / "confirmation.html").write_bytes(ida.download("Download confirmation", "button"))
+    (DIRECTORY / "confirmation.html").write_bytes(ida.download("Download confirmation", "button"))
 
 
 def questions(ida):
@@ -104,7 +104,7 @@ def staff_entry(ida):
     ida.press("Opt out of all")
     ida.expect_text(f"Opted out of all non-essential purposes for the email address {ADA}")
     receipt = ida.download("Download the receipt")
-    (FOLDER / "receipt.json").write_bytes(receipt)
+    (DIRECTORY / "receipt.json").write_bytes(receipt)
     event = json.loads(receipt)["refrain:event"]
     assert (event["signal"], event["channel"], event["expressed_at"][:10]) == ("operator", "letter", REQUESTED), event
     assert b"HYPERLINK" not in receipt

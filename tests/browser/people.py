@@ -12,7 +12,7 @@ from http.server import BaseHTTPRequestHandler
 
 from browser import (
     ADA,
-    FOLDER,
+    DIRECTORY,
     PID,
     URL,
     XSS_PAYLOAD,
@@ -83,7 +83,7 @@ def unsubscribe_link(ada):
     assert webhooks.qsize() == 2, "expected one failed webhook call and one successful call"
     headers, body = webhooks.get()
     signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
-    mac = hmac.digest(base64.b64decode((FOLDER / "mailer.secret").read_text()), signed, "sha256")
+    mac = hmac.digest(base64.b64decode((DIRECTORY / "mailer.secret").read_text()), signed, "sha256")
     assert headers["webhook-signature"] == "v1," + base64.b64encode(mac).decode()
     data = json.loads(body)["data"]
     assert data["identifiers"] == call("POST", "/v1/default/tokens", {"identifiers": email(ADA)})["tokens"]
@@ -107,7 +107,7 @@ def preference_center(ada):
     ada.press("Turn everything off")
     expect(ada.page.get_by_role("switch", checked=True)).to_have_count(0)
     receipt = ada.download("Download your receipt")
-    (FOLDER / "receipt.json").write_bytes(receipt)
+    (DIRECTORY / "receipt.json").write_bytes(receipt)
     ada.page.goto(ada.page.get_by_role("link", name="Verify a receipt").evaluate("link => link.href"))
     check_page(ada, "verifying")
     for file, expected in (
@@ -150,7 +150,7 @@ def double_opt_in(window):
 
 
 def preview(browser, anonymous, ida):
-    with (FOLDER / "refrain.toml").open("a") as file:
+    with (DIRECTORY / "refrain.toml").open("a") as file:
         file.write(
             f'[[principal]]\nname = "outlet"\ntoken_sha256 = "{hashlib.sha256(b"outlet").hexdigest()}"\n'
             '[[principal.grant]]\npermissions = ["check"]\nnamespaces = ["outlet"]\n'
@@ -158,7 +158,7 @@ def preview(browser, anonymous, ida):
     call("PUT", "/admin/v1/namespaces/outlet", {})
     weekly = {"description": "Every Friday.", "default_deny": True, "essential": False}
     call("PUT", "/admin/v1/purposes/marketing.email.recipes", weekly)
-    pages = FOLDER / "pages.toml"
+    pages = DIRECTORY / "pages.toml"
     shown = '[shown]\noutlet = ["marketing", "marketing.sms", "marketing.email", "analytics", "sael"]\noutlte = []\n'
     pages.write_text(pages.read_text() + shown)
     ida.open("/namespaces")
@@ -197,17 +197,17 @@ def reloaded_pages(window, ida):
 
     def swap(name, version, text):
         """Replaces a file through a symlink, as Kubernetes does."""
-        (FOLDER / version).write_text(text)
-        (FOLDER / "link").symlink_to(version)
-        (FOLDER / "link").replace(FOLDER / name)
+        (DIRECTORY / version).write_text(text)
+        (DIRECTORY / "link").symlink_to(version)
+        (DIRECTORY / "link").replace(DIRECTORY / name)
 
     window.page.goto(URL + "/u/")
     window.expect_text("Manage your privacy choices")
     check_page(window, "page without a link")
-    logo = (FOLDER / "logo.svg").read_text() + "<!-- new -->"
+    logo = (DIRECTORY / "logo.svg").read_text() + "<!-- new -->"
     swap("logo.svg", "new-logo", logo)
     reload_until(window, lambda html: base64.b64encode(logo.encode()).decode() in html)
-    valid = (FOLDER / "pages.toml").read_text()
+    valid = (DIRECTORY / "pages.toml").read_text()
     swap("pages.toml", "invalid", valid.replace("[mailer]", "[mailer]\nkey = 's3cr3t'"))
     reload_until(window, lambda _: "refrain_config_refused 1" in get("/metrics"))
     status = ida.page.goto(URL + "/console/cluster").text()

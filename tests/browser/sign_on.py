@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import jwt
-from browser import ADA, FOLDER, PID, TIMEOUT, URL, XSS_PAYLOAD, Window, assert_accessible, chromium, expect, serve
+from browser import ADA, DIRECTORY, PID, TIMEOUT, URL, XSS_PAYLOAD, Window, assert_accessible, chromium, expect, serve
 from cryptography.hazmat.primitives.asymmetric import ec
 
 KEY = ec.generate_private_key(ec.SECP256R1())
@@ -65,7 +65,7 @@ class Issuer(BaseHTTPRequestHandler):
 
 
 def configure_issuer():
-    with open(FOLDER / "refrain.toml", "a") as settings:
+    with open(DIRECTORY / "refrain.toml", "a") as settings:
         settings.write(
             f"""[[issuer]]
             url = "{ISSUER}"
@@ -96,7 +96,7 @@ def sso_login(window):
         window.expect_text(expected)
     window.look_up(ADA)
     window.opt_out()
-    (FOLDER / "receipt.json").write_bytes(window.download("Download the receipt"))
+    (DIRECTORY / "receipt.json").write_bytes(window.download("Download the receipt"))
     window.open("/audit?principal=una")
     window.expect_text("Opted out of all purposes")
     window.press("Sign out")

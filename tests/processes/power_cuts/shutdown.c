@@ -14,8 +14,8 @@ int main(int argc, char **argv) {
         return 2;
     }
     unsigned int flags = (unsigned int)atoi(argv[2]);
-    int folder = open(argv[1], O_RDONLY | O_DIRECTORY);
-    if (folder < 0 || ioctl(folder, FS_IOC_SHUTDOWN, &flags) != 0) {
+    int directory = open(argv[1], O_RDONLY | O_DIRECTORY);
+    if (directory < 0 || ioctl(directory, FS_IOC_SHUTDOWN, &flags) != 0) {
         fprintf(stderr, "%s: %s\n", argv[1], strerror(errno));
         return 1;
     }
