@@ -12,6 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::Runtime;
+use crate::TEST_TIMEOUT;
 use crate::binary;
 use crate::channel;
 use crate::check;
@@ -327,9 +328,10 @@ impl Cluster {
             cluster.spawn().await;
         }
         if let [first, others @ ..] = &cluster.nodes[..] {
-            expect(&first.run(&["cluster", "init"]), 0);
+            let timeout = format!("--timeout={}s", TEST_TIMEOUT.as_secs());
+            expect(&first.run(&["cluster", "init", &timeout]), 0);
             for node in others {
-                expect(&first.run(&["cluster", "add", &node.peer]), 0);
+                expect(&first.run(&["cluster", "add", &node.peer, &timeout]), 0);
             }
         }
         for node in &cluster.nodes {
