@@ -141,18 +141,6 @@ async fn faults_cause_no_loss_reordering_or_leak() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "benchmark: run in a release build on an idle machine"]
-async fn speed() {
-    speed::local::<Kafka>(300_000).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "benchmark: run in a release build on an idle machine"]
-async fn runs_of_ten() {
-    speed::runs::<Kafka>(100_000).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn kills_with_three_nodes() {
     scenarios::kills_with_three_nodes::<Kafka>().await;
 }

@@ -29,7 +29,7 @@ const USERS: &str = r#"authorization { users = [
 ] }
 "#;
 
-struct Nats {
+pub struct Nats {
     process: Option<Process>,
     dir: PathBuf,
     port: String,
@@ -172,12 +172,6 @@ async fn faults_cause_no_loss_reordering_or_leak() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "benchmark: run in a release build on an idle machine"]
-async fn speed() {
-    speed::local::<Nats>(300_000).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn gate_decides_while_cluster_is_down() {
     scenarios::gate_decides_while_cluster_is_down::<Nats>().await;
 }
@@ -249,12 +243,6 @@ async fn large_message_backlog_drains_without_disconnect() {
     .await;
     let largest = allowed.get_raw_message(601).await.unwrap();
     assert_eq!(largest.payload.len(), sizes[600]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "benchmark: run in a release build on an idle machine"]
-async fn runs_of_ten() {
-    speed::runs::<Nats>(100_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

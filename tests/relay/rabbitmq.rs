@@ -204,20 +204,8 @@ async fn faults_cause_no_loss_reordering_or_leak() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "benchmark: run in a release build on an idle machine"]
-async fn speed() {
-    speed::local::<Rabbit>(50_000).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn standby_relay_takes_over() {
     scenarios::standby_relay_takes_over::<Rabbit>().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "benchmark: run in a release build on an idle machine"]
-async fn runs_of_ten() {
-    speed::runs::<Rabbit>(30_000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,22 +17,70 @@ use crate::scenarios::{PASSED, ROUTE, TEST_LOCK, TestBroker, message, start_rela
 
 pub const ROUND_TRIP: Duration = Duration::from_millis(10);
 
+#[cfg(feature = "nats")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn nats_throughput() {
+    local::<crate::nats::Nats>(300_000).await;
+}
+
+#[cfg(feature = "nats")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn nats_runs_of_ten() {
+    runs::<crate::nats::Nats>(100_000).await;
+}
+
+#[cfg(feature = "rabbitmq")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn rabbitmq_throughput() {
+    local::<crate::rabbitmq::Rabbit>(50_000).await;
+}
+
+#[cfg(feature = "rabbitmq")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn rabbitmq_runs_of_ten() {
+    runs::<crate::rabbitmq::Rabbit>(30_000).await;
+}
+
+#[cfg(feature = "kafka")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn kafka_throughput() {
+    local::<crate::kafka::Kafka>(300_000).await;
+}
+
+#[cfg(feature = "kafka")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "benchmark: run in a release build on an idle machine"]
+async fn kafka_runs_of_ten() {
+    runs::<crate::kafka::Kafka>(100_000).await;
+}
+
 /// Prints the throughput with a different person in each message.
-pub async fn local<S: TestBroker>(count: u32) {
-    let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
-    let (broker, gated) = (S::start(dir.path()).await.unwrap(), Gated::start(3).await);
+async fn local<S: TestBroker>(count: u32) {
+    let _serial = TEST_LOCK.lock().await;
+    let dir = tempfile::tempdir().unwrap();
+    let broker = S::start(dir.path()).await.unwrap();
+    let gated = Gated::start(3).await;
     let rate = rate(&broker, &broker.url(), &gated, count, |number| number).await;
     println!("{rate:.0} messages per second");
 }
 
 /// Compares interleaved messages with runs of ten per person, with a distant broker.
-pub async fn runs<S: TestBroker>(count: u32) {
-    let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
-    let (broker, gated) = (S::start(dir.path()).await.unwrap(), Gated::start(3).await);
-    let (url, people) = (broker.distant_url().await, u64::from(count / 10));
+async fn runs<S: TestBroker>(count: u32) {
+    let _serial = TEST_LOCK.lock().await;
+    let dir = tempfile::tempdir().unwrap();
+    let broker = S::start(dir.path()).await.unwrap();
+    let gated = Gated::start(3).await;
+    let url = broker.distant_url().await;
+    let people = u64::from(count / 10);
     let mixed = rate(&broker, &url, &gated, count, |number| number % people).await;
     let runs = rate(&broker, &url, &gated, count, |number| number / 10).await;
     println!("interleaved: {mixed:.0}/s, runs of ten: {runs:.0}/s, ratio: {:.2}", runs / mixed);
+    assert!(runs > mixed / 2.0, "waiting messages hold up those of other people");
 }
 
 async fn rate(
