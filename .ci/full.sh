@@ -13,7 +13,7 @@ cluster_tests=(backup:: damage:: encryption:: power_cuts:: restarts::)
 full_tier_tests=("${cluster_tests[@]}" sync:: console:: site_audit:: rest_api_conforms_to_openapi_document)
 
 # Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
-baselines=(50119b6 d311e2d 8638c31e 4f7330b5)
+baselines=(50119b6 d311e2d 8638c31e 4f7330b5 2fd7a8cf)
 
 # Builds the binary of an earlier commit, unless it is cached, and exports its path as TEST_PREVIOUS_BIN.
 use_previous() {

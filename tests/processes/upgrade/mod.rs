@@ -199,7 +199,8 @@ async fn purge(cluster: &Cluster) {
 async fn rolling_upgrade_and_downgrade_lose_no_writes() {
     let mut up = Upgrade::start().await;
     let current = binary();
-    let (previous, level) = (up.previous.clone(), up.level);
+    let previous = up.previous.clone();
+    let level = up.level;
 
     // While the leader runs the previous release, upgrade a follower and add a new node that runs
     // the current build.
@@ -218,17 +219,20 @@ async fn rolling_upgrade_and_downgrade_lose_no_writes() {
     }
     up.upgrade(2).await;
 
-    // `cluster upgrade` is rejected while any node runs the previous release.
+    // `cluster upgrade` is rejected while any node runs a release with a lower feature level. If
+    // the levels are equal, it succeeds and must not prevent the downgrades below.
     up.lead(1).await;
+    let early = up.cluster.nodes[1].run(&["cluster", "upgrade"]);
     if level < FEATURE_LEVEL {
-        let rejected = up.cluster.nodes[1].run(&["cluster", "upgrade"]);
-        let output = String::from_utf8_lossy(&rejected.stderr).into_owned();
+        let output = String::from_utf8_lossy(&early.stderr);
         assert!(output.contains("FEATURE_LEVEL_TOO_LOW"), "{output}");
+    } else {
+        expect(&early, 0);
     }
     up.lead(0).await;
     up.upgrade(0).await;
 
-    // Every node can be downgraded until `cluster upgrade` is run.
+    // Every node can be downgraded until the feature level is raised.
     for index in [2, 1, 0] {
         up.downgrade(index).await;
     }
