@@ -43,7 +43,7 @@ fn main() -> anyhow::Result<()> {
                 return write(&dir, batch.context("--write requires a batch size")?.parse()?);
             }
             "--batch" => {
-                batches.push(arguments.next().context("--batch requires a number")?.parse()?)
+                batches.push(arguments.next().context("--batch requires a number")?.parse()?);
             }
             "--against" => {
                 builds.push(

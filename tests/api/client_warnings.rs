@@ -40,7 +40,7 @@ async fn call(client: &Client, name: &str, identifiers: Vec<Identifier>) {
     match name {
         "check" => send!(check, CheckRequest { identifiers, purpose }),
         "batch" => {
-            drop(client.batch_check(vec![v1::CheckRequest { identifiers, ..template }]).await)
+            drop(client.batch_check(vec![v1::CheckRequest { identifiers, ..template }]).await);
         }
         "encoded" => {
             let mut batch = client.batch_from_template(template);
@@ -61,7 +61,10 @@ async fn call(client: &Client, name: &str, identifiers: Vec<Identifier>) {
             ReportSignalRequest { identifiers, signal: v1::Signal::Gpc.into() }
         ),
         "append" => {
-            send!(append_opt_outs, AppendOptOutsRequest { list: "crm".to_owned(), rows: vec![row] })
+            send!(
+                append_opt_outs,
+                AppendOptOutsRequest { list: "crm".to_owned(), rows: vec![row] }
+            );
         }
         "import" => {
             let rows = futures::stream::iter([TaggedRow { tag: 1, row }]);

@@ -24,7 +24,7 @@ async fn import_batches_rows_and_reports_rejections() {
     let summary = node
         .client()
         .import(ImportHeader::default(), futures::stream::iter(rows(2_500)), |step| {
-            steps.push(step.clone())
+            steps.push(step.clone());
         })
         .await
         .unwrap();

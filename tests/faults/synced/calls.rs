@@ -81,7 +81,7 @@ fn end(calls: &mut Vec<Syscall>, began: usize, text: &str) {
     };
     match name(text) {
         "recvfrom" | "recvmsg" | "read" | "readv" => {
-            calls.push(Syscall::Received { descriptor, bytes: bytes() })
+            calls.push(Syscall::Received { descriptor, bytes: bytes() });
         }
         "sendto" | "sendmsg" | "write" | "writev" => {
             calls[began] = Syscall::Sends { descriptor, bytes: bytes() };
