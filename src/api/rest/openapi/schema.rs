@@ -68,6 +68,9 @@ const RESPONSE_SCHEMAS: [(&str, &str); 48] = [
     ("WithdrawChangeResponse", "Judged"),
 ];
 
+/// The schemas that contain the fields of `NamespaceSettings` next to the namespace's name.
+const FLATTENED_SETTINGS: [&str; 2] = ["NamedSettings", "Namespace"];
+
 /// Whether a message is part of a request or a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {
@@ -125,6 +128,9 @@ pub(super) fn message_ref(message: &MessageDescriptor, direction: Direction) -> 
 
 /// Generates the named schema from the corresponding message or enum.
 fn schema(name: &str) -> Value {
+    if FLATTENED_SETTINGS.contains(&name) {
+        return flattened_settings();
+    }
     let body = BODIES.iter().find(|(_, schema, _)| *schema == name);
     let response = RESPONSE_SCHEMAS.iter().find(|(_, schema)| *schema == name);
     let (message, direction) = match (body, response) {
@@ -180,6 +186,12 @@ fn schema(name: &str) -> Value {
         schema["additionalProperties"] = false.into();
     }
     schema
+}
+
+/// Generates the common part of [`FLATTENED_SETTINGS`]. `openapi.json` adds the name and the limits.
+fn flattened_settings() -> Value {
+    let settings = schema("NamespaceSettings");
+    json!({ "type": "object", "properties": settings["properties"] })
 }
 
 fn is_always_present(field: &FieldDescriptor) -> bool {
