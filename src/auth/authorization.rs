@@ -95,7 +95,7 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
         Body::AddNamespace(add) => Requirement::within(Registry, &add.namespace, AccessScope::Any),
         Body::RemoveNamespace(remove) => configure(&remove.namespace),
         Body::ConfigureNamespace(new) => {
-            return with_parents(&new.namespace, new.parent.as_ref(), None);
+            return settings(&new.settings, None);
         }
         Body::SetSchemaFloor(set) => floor(&set.floor),
         // Evidence is stored per opt-in, and an opt-in can cover any purpose, so require a grant
@@ -183,17 +183,10 @@ pub fn settings<'a>(
     new: &'a NamespaceSettings,
     current_parent: Option<&'a Namespace>,
 ) -> Requirements<'a> {
-    with_parents(&new.namespace, new.parent.as_ref(), current_parent)
-}
-
-fn with_parents<'a>(
-    namespace: &'a Namespace,
-    new: Option<&'a Parent>,
-    current: Option<&'a Namespace>,
-) -> Requirements<'a> {
-    let new = new.map_or(current, |Parent(parent)| parent.as_ref());
-    let affected = [new, current].into_iter().flatten().filter(|_| new != current);
-    Requirements::from(configure(namespace)).and(affected.map(configure))
+    let new_parent = new.parent.as_ref().map_or(current_parent, |Parent(parent)| parent.as_ref());
+    let affected =
+        if new_parent == current_parent { [None, None] } else { [new_parent, current_parent] };
+    Requirements::from(configure(&new.namespace)).and(affected.into_iter().flatten().map(configure))
 }
 
 /// Returns the permission required to change the registry. All namespaces share the same purposes,

@@ -10,22 +10,19 @@ use prost::Message as _;
 use refrain_proto::persisted;
 
 use super::anomaly::ConfigureAnomalies;
-use super::change::{
-    Approve, NamespaceSettings, Parent, Propose, ProposedChange, SchemaFloor, Withdraw,
-};
+use super::change::{Approve, NamespaceSettings, Propose, ProposedChange, SchemaFloor, Withdraw};
 use super::encoding::{self, DecodeError, Stored as _};
 use super::erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
 use super::evidence_access::{ExportEvidenceKeys, ReadEvidence};
 use super::feature::{FEATURE_LEVEL, Feature};
 use super::gate::ChangeGates;
-use super::identifier_types::{TypeLabel, TypeSettings};
+use super::identifier_types::TypeLabel;
 use super::ids::{EventId, Millis, OpaqueKey, RequestId, Revision};
 use super::member::{Member, RecordMembership};
 use super::monitor::ReportViolations;
-use super::names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
+use super::names::{ListName, Namespace, Principal, PurposeName, ServiceName};
 use super::person_erasure::{ErasePerson, Removal, RestateOptOuts};
 use super::purpose::{Purpose, default_purposes};
-use super::region::Region;
 use super::token::{KeyFingerprint, SubjectToken};
 use super::usage::ReportUsage;
 
@@ -174,7 +171,7 @@ impl Body {
     pub fn required_feature(&self) -> Option<Feature> {
         Some(match self {
             Self::SetPreference(set) => return set.required_feature(),
-            Self::ConfigureNamespace(configure) => return configure.settings().required_feature(),
+            Self::ConfigureNamespace(configure) => return configure.settings.required_feature(),
             Self::PutPurpose(put) => return put.purpose.required_feature(),
             Self::Propose(Propose { change: ProposedChange::Settings(settings), .. })
                 if !settings.types.is_empty() =>
@@ -406,31 +403,11 @@ pub struct RemoveNamespace {
     pub namespace: Namespace,
 }
 
-/// Updates the settings of a namespace. See [`NamespaceSettings`] for the fields.
+/// Updates the settings of a namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigureNamespace {
     pub request_id: RequestId,
-    pub namespace: Namespace,
-    pub gpc_purposes: Vec<PurposeName>,
-    pub linked_types: Vec<IdentifierType>,
-    pub ask_again_after_days: Option<u32>,
-    pub parent: Option<Parent>,
-    pub phone_country: Option<Region>,
-    pub types: TypeSettings,
-}
-
-impl ConfigureNamespace {
-    pub fn settings(&self) -> NamespaceSettings {
-        NamespaceSettings {
-            namespace: self.namespace.clone(),
-            gpc_purposes: self.gpc_purposes.clone(),
-            linked_types: self.linked_types.clone(),
-            ask_again_after_days: self.ask_again_after_days,
-            parent: self.parent.clone(),
-            phone_country: self.phone_country,
-            types: self.types.clone(),
-        }
-    }
+    pub settings: NamespaceSettings,
 }
 
 /// Raises a schema floor.

@@ -53,6 +53,19 @@ pub fn purpose(text: &str) -> Purpose {
     }
 }
 
+/// Returns an update that changes no setting.
+pub fn unchanged_settings(namespace: Namespace) -> NamespaceSettings {
+    NamespaceSettings {
+        namespace,
+        gpc_purposes: Vec::new(),
+        linked_types: Vec::new(),
+        ask_again_after_days: None,
+        parent: None,
+        phone_country: None,
+        types: TypeSettings::default(),
+    }
+}
+
 pub fn principal() -> Principal {
     Principal::parse("tester").unwrap()
 }

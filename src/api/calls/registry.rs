@@ -332,16 +332,7 @@ impl Api {
         let request_id = self.request_id(&request.request_id)?;
         let namespace = convert::namespace(&request.namespace)?;
         let settings = self.authorized_settings(&call, namespace, &settings).await?;
-        let configure = Body::ConfigureNamespace(ConfigureNamespace {
-            request_id,
-            namespace: settings.namespace,
-            gpc_purposes: settings.gpc_purposes,
-            linked_types: settings.linked_types,
-            ask_again_after_days: settings.ask_again_after_days,
-            phone_country: settings.phone_country,
-            parent: settings.parent,
-            types: settings.types,
-        });
+        let configure = Body::ConfigureNamespace(ConfigureNamespace { request_id, settings });
         Ok(self.write_registry(&call, request_id, configure).await?.into())
     }
 

@@ -27,7 +27,7 @@ impl Body {
             Self::ImportChunk(chunk) => check_rows(chunk.first_row, &chunk.rows),
             Self::AppendRows(append) => check_rows(0, &append.rows),
             Self::PutPurpose(put) => put.purpose.validate(),
-            Self::ConfigureNamespace(configure) => configure.settings().validate(),
+            Self::ConfigureNamespace(configure) => configure.settings.validate(),
             Self::SetSchemaFloor(set) => set.floor.validate(),
             Self::Propose(propose) if propose.reason.len() > limits::MAX_REASON_BYTES => {
                 Err(Rejection::ReasonRequired)

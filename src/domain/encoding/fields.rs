@@ -144,9 +144,8 @@ messages! {
     RenamePurpose = persisted::RenamePurpose { request_id, purpose, name }
     RemoveNamespace = persisted::AddNamespace { request_id, namespace }
     AddNamespace = persisted::AddNamespace { request_id, namespace }
-    ConfigureNamespace = persisted::ConfigureNamespace {
-        request_id, namespace, gpc_purposes, linked_types, ask_again_after_days, parent,
-        phone_country, types
+    NamespaceSettings = persisted::ConfigureNamespace {
+        namespace, gpc_purposes, linked_types, ask_again_after_days, parent, phone_country, types
     }
     SetSchemaFloor = persisted::SetSchemaFloor { request_id, floor }
     ConfigureAnomalies = persisted::ConfigureAnomalies { request_id, settings }
@@ -189,6 +188,20 @@ pairs! {
     (Revision, WrappedKey) = persisted::KeptKey { revision, key }
     (ServiceName, u64) = persisted::JudgedReports { service, count }
     (PurposeName, Revision) = persisted::DatedPurpose { name, since }
+}
+
+/// The stored message is flat: the settings are its own fields, next to the request ID.
+impl Stored<persisted::ConfigureNamespace> for ConfigureNamespace {
+    fn store(&self) -> persisted::ConfigureNamespace {
+        persisted::ConfigureNamespace {
+            request_id: self.request_id.store(),
+            ..self.settings.store()
+        }
+    }
+
+    fn load(stored: &persisted::ConfigureNamespace) -> Result<Self, DecodeError> {
+        Ok(Self { request_id: Stored::load(&stored.request_id)?, settings: Stored::load(stored)? })
+    }
 }
 
 // Snapshot rows.

@@ -6,8 +6,8 @@ use refrain_proto::v1::leaf;
 use refrain_sha256::Sha256;
 
 use crate::{
-    change::ChangeKind,
-    command::{Body, Command, ConfigureNamespace, SetPreference},
+    change::{ChangeKind, NamespaceSettings},
+    command::{Body, Command, SetPreference},
     encoding::encode,
     ids::{EventId, RequestId},
     names::{IdentifierType, ListName, Namespace, PurposeName},
@@ -68,15 +68,15 @@ impl PartHasher {
         parts.optional_part(&purpose.consent_text)
     }
 
-    fn settings(self, configure: &ConfigureNamespace) -> Self {
-        let parts = self.part(configure.namespace.as_str());
-        let parts = parts.purposes(&configure.gpc_purposes);
-        let types = configure.linked_types.iter().map(IdentifierType::as_str);
-        let days = configure.ask_again_after_days.map(|days| days.to_string());
-        let parent = configure.parent.as_ref().map(ToString::to_string);
-        let country = configure.phone_country.map(|country| country.to_string());
-        let declared = configure.types.declared_names().into_iter();
-        let aliases = configure.types.alias_names().into_iter();
+    fn settings(self, settings: &NamespaceSettings) -> Self {
+        let parts = self.part(settings.namespace.as_str());
+        let parts = parts.purposes(&settings.gpc_purposes);
+        let types = settings.linked_types.iter().map(IdentifierType::as_str);
+        let days = settings.ask_again_after_days.map(|days| days.to_string());
+        let parent = settings.parent.as_ref().map(ToString::to_string);
+        let country = settings.phone_country.map(|country| country.to_string());
+        let declared = settings.types.declared_names().into_iter();
+        let aliases = settings.types.alias_names().into_iter();
         types
             .fold(parts, Self::part)
             .optional_part(&days.unwrap_or_default())
@@ -111,7 +111,9 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
             let parts = parts(5).subject(&report.namespace, &report.tokens);
             (report.request_id, parts.part([report.signal as u8]))
         }
-        Body::ConfigureNamespace(configure) => (configure.request_id, parts(6).settings(configure)),
+        Body::ConfigureNamespace(configure) => {
+            (configure.request_id, parts(6).settings(&configure.settings))
+        }
         Body::SetSchemaFloor(set) => {
             let purpose = set.floor.purpose.as_ref().map_or("", PurposeName::as_str);
             let parts = parts(7).part(purpose);

@@ -32,7 +32,7 @@ impl SharedTable {
             Body::Propose(_) => Some(Self::Proposals),
             Body::ChangeGates(change) => change.register.map(|_| Self::Gates),
             Body::ImportChunk(_) => Some(Self::Imports),
-            Body::ConfigureNamespace(configure) if !configure.linked_types.is_empty() => {
+            Body::ConfigureNamespace(configure) if !configure.settings.linked_types.is_empty() => {
                 Some(Self::LinkedTypes)
             }
             Body::AddNamespace(_) => Some(Self::NamespaceSlots),
@@ -121,7 +121,7 @@ impl State {
                 table.check_owners(principal, recent.map(|(_, import)| &import.principal))
             }
             Body::ConfigureNamespace(configure) => {
-                self.check_type_share(&configure.linked_types, may_configure)
+                self.check_type_share(&configure.settings.linked_types, may_configure)
             }
             // A removed namespace keeps its slot but has no owner, so the slots of all namespaces
             // count as held.

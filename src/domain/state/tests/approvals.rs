@@ -237,13 +237,10 @@ fn outdated_proposal_is_rejected() {
         let request_id = harness.next_request_id();
         registry_event_id(&harness.send(Body::ConfigureNamespace(ConfigureNamespace {
             request_id,
-            namespace: Namespace::default_namespace(),
-            gpc_purposes: names(&["sale", "sharing", "advertising"]),
-            linked_types: Vec::new(),
-            ask_again_after_days: None,
-            parent: None,
-            phone_country: None,
-            types: crate::TypeSettings::default(),
+            settings: NamespaceSettings {
+                gpc_purposes: names(&["sale", "sharing", "advertising"]),
+                ..unchanged_settings(Namespace::default_namespace())
+            },
         })));
     };
     let less = NamespaceSettings {

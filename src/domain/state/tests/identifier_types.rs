@@ -23,13 +23,11 @@ fn update(
 ) -> ConfigureNamespace {
     ConfigureNamespace {
         request_id: harness.next_request_id(),
-        namespace: Namespace::default_namespace(),
-        gpc_purposes: Vec::new(),
-        linked_types: Vec::new(),
-        ask_again_after_days: None,
-        parent: parent.map(|name| Parent::parse(name).unwrap()),
-        phone_country: None,
-        types: TypeSettings::parse(&[], alias.map(str::to_owned).as_slice()).unwrap(),
+        settings: NamespaceSettings {
+            parent: parent.map(|name| Parent::parse(name).unwrap()),
+            types: TypeSettings::parse(&[], alias.map(str::to_owned).as_slice()).unwrap(),
+            ..unchanged_settings(Namespace::default_namespace())
+        },
     }
 }
 
@@ -39,7 +37,7 @@ fn configure(harness: &mut StateHarness, alias: Option<&str>, parent: Option<&st
 }
 
 fn approve(harness: &mut StateHarness, alias: Option<&str>, parent: Option<&str>) {
-    let change = ProposedChange::Settings(update(harness, alias, parent).settings());
+    let change = ProposedChange::Settings(update(harness, alias, parent).settings);
     let id = registry_event_id(&harness.propose("one", change));
     harness.approve("other", id, ChangeKind::Registry).unwrap();
 }

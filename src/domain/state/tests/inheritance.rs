@@ -42,19 +42,13 @@ impl Family {
         family
     }
 
-    fn configure(&mut self, name: &str, edit: impl Fn(&mut ConfigureNamespace)) {
+    fn configure(&mut self, name: &str, edit: impl Fn(&mut NamespaceSettings)) {
         let mut configure = ConfigureNamespace {
             request_id: self.0.next_request_id(),
-            namespace: ns(name),
-            gpc_purposes: Vec::new(),
-            linked_types: Vec::new(),
-            ask_again_after_days: None,
-            parent: None,
-            phone_country: None,
-            types: TypeSettings::default(),
+            settings: unchanged_settings(ns(name)),
         };
-        edit(&mut configure);
-        let change = ProposedChange::Settings(configure.settings());
+        edit(&mut configure.settings);
+        let change = ProposedChange::Settings(configure.settings.clone());
         if self.0.state.widens(&change).unwrap() {
             self.approve(change);
         } else {

@@ -8,15 +8,7 @@ fn namespace(text: &str) -> Namespace {
 }
 
 fn settings(text: &str) -> NamespaceSettings {
-    NamespaceSettings {
-        namespace: namespace(text),
-        gpc_purposes: Vec::new(),
-        linked_types: Vec::new(),
-        ask_again_after_days: None,
-        parent: None,
-        phone_country: None,
-        types: crate::TypeSettings::default(),
-    }
+    unchanged_settings(namespace(text))
 }
 
 fn child_settings(text: &str, parent: &str) -> NamespaceSettings {
@@ -25,16 +17,7 @@ fn child_settings(text: &str, parent: &str) -> NamespaceSettings {
 
 fn configure(harness: &mut StateHarness, settings: NamespaceSettings) -> Reply {
     let request_id = harness.next_request_id();
-    harness.send(Body::ConfigureNamespace(ConfigureNamespace {
-        request_id,
-        namespace: settings.namespace,
-        gpc_purposes: settings.gpc_purposes,
-        linked_types: settings.linked_types,
-        ask_again_after_days: settings.ask_again_after_days,
-        parent: settings.parent,
-        phone_country: None,
-        types: crate::TypeSettings::default(),
-    }))
+    harness.send(Body::ConfigureNamespace(ConfigureNamespace { request_id, settings }))
 }
 
 /// Returns a harness in which the namespace `brand` is a child of `company`.

@@ -70,13 +70,10 @@ fn referenced_purpose_cannot_be_removed() {
             let all = ["sale", "sharing", "advertising.targeted", "games"];
             let configure = ConfigureNamespace {
                 request_id,
-                namespace: Namespace::default_namespace(),
-                gpc_purposes: names(&all),
-                linked_types: Vec::new(),
-                ask_again_after_days: None,
-                parent: None,
-                phone_country: None,
-                types: crate::TypeSettings::default(),
+                settings: NamespaceSettings {
+                    gpc_purposes: names(&all),
+                    ..unchanged_settings(Namespace::default_namespace())
+                },
             };
             harness.send(Body::ConfigureNamespace(configure)).unwrap();
         }),

@@ -18,13 +18,10 @@ fn signal_opts_out_of_configured_purposes() {
     let configure = |harness: &mut StateHarness, purposes: &[&str]| {
         let body = Body::ConfigureNamespace(ConfigureNamespace {
             request_id: harness.next_request_id(),
-            namespace: Namespace::default_namespace(),
-            gpc_purposes: names(purposes),
-            linked_types: Vec::new(),
-            ask_again_after_days: None,
-            parent: None,
-            phone_country: None,
-            types: crate::TypeSettings::default(),
+            settings: NamespaceSettings {
+                gpc_purposes: names(purposes),
+                ..unchanged_settings(Namespace::default_namespace())
+            },
         });
         harness.send(body)
     };
@@ -145,17 +142,10 @@ fn narrowing_gpc_purposes_requires_approval() {
             types: crate::TypeSettings::default(),
         };
         let configure = |harness: &mut StateHarness, purposes: &[&str]| {
-            let NamespaceSettings { namespace, gpc_purposes, .. } = settings(purposes);
             let request_id = harness.next_request_id();
             harness.send(Body::ConfigureNamespace(ConfigureNamespace {
                 request_id,
-                namespace,
-                gpc_purposes,
-                linked_types: Vec::new(),
-                ask_again_after_days: None,
-                parent: None,
-                phone_country: None,
-                types: crate::TypeSettings::default(),
+                settings: settings(purposes),
             }))
         };
         let less = ["sale", "sharing"];
@@ -191,13 +181,10 @@ fn settings_with_essential_purpose_survive_snapshot() {
     let request_id = harness.next_request_id();
     let configure = Body::ConfigureNamespace(ConfigureNamespace {
         request_id,
-        namespace: Namespace::default_namespace(),
-        gpc_purposes: names(&["sale", "sharing", "advertising.targeted"]),
-        linked_types: Vec::new(),
-        ask_again_after_days: None,
-        parent: None,
-        phone_country: None,
-        types: crate::TypeSettings::default(),
+        settings: NamespaceSettings {
+            gpc_purposes: names(&["sale", "sharing", "advertising.targeted"]),
+            ..unchanged_settings(Namespace::default_namespace())
+        },
     });
     harness.send(configure).unwrap();
     let essential = Purpose { essential: true, ..purpose("sale") };

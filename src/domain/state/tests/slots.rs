@@ -182,13 +182,10 @@ fn row_is_rejected_without_effect_if_a_child_gets_no_slot() {
 fn adopt(harness: &mut StateHarness, child: &str, parent: &str) {
     let configure = ConfigureNamespace {
         request_id: harness.next_request_id(),
-        namespace: namespace(child),
-        gpc_purposes: Vec::new(),
-        linked_types: Vec::new(),
-        ask_again_after_days: None,
-        parent: Some(Parent::parse(parent).unwrap()),
-        phone_country: None,
-        types: crate::TypeSettings::default(),
+        settings: NamespaceSettings {
+            parent: Some(Parent::parse(parent).unwrap()),
+            ..unchanged_settings(namespace(child))
+        },
     };
     harness.send(Body::ConfigureNamespace(configure)).unwrap();
 }

@@ -15,7 +15,7 @@ fn cluster_with_admin_changes() -> StateHarness {
             _ => "ann",
         };
         if let Body::ConfigureNamespace(configure) = &body {
-            driven.state.clear_gpc_purposes(&configure.namespace);
+            driven.state.clear_gpc_purposes(&configure.settings.namespace);
         }
         driven.send_as(principal, body).unwrap();
     }
@@ -27,13 +27,10 @@ fn admin_commands(driven: &mut StateHarness) -> Vec<Body> {
     let namespace = Namespace::default_namespace();
     let configure = ConfigureNamespace {
         request_id: driven.next_request_id(),
-        namespace,
-        gpc_purposes: names(&["sale", "analytics"]),
-        linked_types: Vec::new(),
-        ask_again_after_days: None,
-        parent: None,
-        phone_country: None,
-        types: crate::TypeSettings::default(),
+        settings: NamespaceSettings {
+            gpc_purposes: names(&["sale", "analytics"]),
+            ..unchanged_settings(namespace)
+        },
     };
     let raise = SetSchemaFloor {
         request_id: driven.next_request_id(),

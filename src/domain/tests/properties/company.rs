@@ -337,15 +337,13 @@ impl Company {
         let configure = |text: &str, gpc_purposes, parent| {
             let configure = ConfigureNamespace {
                 request_id,
-                namespace: namespace(text),
-                gpc_purposes,
-                linked_types: Vec::new(),
-                ask_again_after_days: None,
-                parent,
-                phone_country: None,
-                types: crate::TypeSettings::default(),
+                settings: NamespaceSettings {
+                    gpc_purposes,
+                    parent,
+                    ..unchanged_settings(namespace(text))
+                },
             };
-            let change = ProposedChange::Settings(configure.settings());
+            let change = ProposedChange::Settings(configure.settings.clone());
             (Some(Body::ConfigureNamespace(configure)), Some(change))
         };
         match step {

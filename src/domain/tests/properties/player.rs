@@ -129,13 +129,10 @@ impl Player {
             }),
             Step::Configure { purposes } => Body::ConfigureNamespace(ConfigureNamespace {
                 request_id: self.driven.next_request_id(),
-                namespace: Namespace::default_namespace(),
-                gpc_purposes: purposes.iter().map(|at| name(PURPOSES[*at])).collect(),
-                linked_types: Vec::new(),
-                ask_again_after_days: None,
-                parent: None,
-                phone_country: None,
-                types: crate::TypeSettings::default(),
+                settings: NamespaceSettings {
+                    gpc_purposes: purposes.iter().map(|at| name(PURPOSES[*at])).collect(),
+                    ..unchanged_settings(Namespace::default_namespace())
+                },
             }),
             Step::Floor { purpose, version } => Body::SetSchemaFloor(SetSchemaFloor {
                 request_id: self.driven.next_request_id(),

@@ -219,16 +219,7 @@ pub(super) fn later_bodies() -> impl Strategy<Value = Body> {
     prop_oneof![
         signal,
         (request_ids(), settings()).prop_map(|(request_id, settings)| Body::ConfigureNamespace(
-            ConfigureNamespace {
-                types: crate::TypeSettings::default(),
-                request_id,
-                namespace: settings.namespace,
-                gpc_purposes: settings.gpc_purposes,
-                linked_types: settings.linked_types,
-                ask_again_after_days: settings.ask_again_after_days,
-                parent: settings.parent,
-                phone_country: None
-            }
+            ConfigureNamespace { request_id, settings }
         )),
         (request_ids(), floors()).prop_map(|(request_id, floor)| Body::SetSchemaFloor(
             SetSchemaFloor { request_id, floor }

@@ -342,13 +342,10 @@ fn extra_commands(driven: &mut StateHarness) -> Vec<Body> {
             }));
             bodies.push(Body::ConfigureNamespace(ConfigureNamespace {
                 request_id: id(),
-                namespace: Namespace::parse(namespace).unwrap(),
-                gpc_purposes: vec![name(text)],
-                linked_types: Vec::new(),
-                ask_again_after_days: None,
-                parent: None,
-                phone_country: None,
-                types: crate::TypeSettings::default(),
+                settings: NamespaceSettings {
+                    gpc_purposes: vec![name(text)],
+                    ..unchanged_settings(Namespace::parse(namespace).unwrap())
+                },
             }));
         }
     }

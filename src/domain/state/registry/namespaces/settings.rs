@@ -271,10 +271,10 @@ impl State {
 
 impl Apply<'_> {
     pub fn configure_namespace(&mut self, configure: &ConfigureNamespace) -> Reply {
-        let settings = configure.settings();
-        let event = match self.state.plan_settings(&settings)? {
+        let settings = &configure.settings;
+        let event = match self.state.plan_settings(settings)? {
             SettingsEffect::Unchanged => None,
-            SettingsEffect::Narrowing => Some(self.settings_event(settings)),
+            SettingsEffect::Narrowing => Some(self.settings_event(settings.clone())),
             SettingsEffect::Widening => {
                 let namespace = &settings.namespace;
                 let change = format!(

@@ -7,19 +7,6 @@ use crate::{fixtures::*, *};
 pub const PURPOSES: [&str; 7] =
     ["marketing", "marketing.email", "marketing.sms", "sale", "sharing", "profiling", "service"];
 
-fn unchanged_settings(request_id: RequestId, namespace: Namespace) -> ConfigureNamespace {
-    ConfigureNamespace {
-        request_id,
-        namespace,
-        gpc_purposes: Vec::new(),
-        linked_types: Vec::new(),
-        ask_again_after_days: None,
-        parent: None,
-        phone_country: None,
-        types: crate::TypeSettings::default(),
-    }
-}
-
 impl Script {
     /// Picks a purpose, and rarely one that is essential, renamed or registered later.
     pub fn purpose(&self) -> PurposeName {
@@ -128,15 +115,19 @@ impl Script {
         for brand in NAMESPACES[1..3].iter().map(|text| Namespace::parse(text).unwrap()) {
             if self.level >= 3 && self.state.parent(&brand).is_none() {
                 self.send(Body::ConfigureNamespace(ConfigureNamespace {
-                    parent: Some(Parent(Some(Namespace::default_namespace()))),
-                    ..unchanged_settings(self.request_id(), brand)
+                    request_id: self.request_id(),
+                    settings: NamespaceSettings {
+                        parent: Some(Parent(Some(Namespace::default_namespace()))),
+                        ..unchanged_settings(brand)
+                    },
                 }));
             }
         }
     }
 
     fn changed_settings(&self) -> ConfigureNamespace {
-        let mut new = unchanged_settings(self.request_id(), self.namespace.clone());
+        let request_id = self.request_id();
+        let mut new = unchanged_settings(self.namespace.clone());
         match self.below(8) {
             _ if self.since(16, 3) => {
                 let declared = self.pick(&["any", "email", "account"]).to_owned();
@@ -160,7 +151,7 @@ impl Script {
                 new.gpc_purposes = names(&purposes[..self.pick(&[1, 2, 3])]);
             }
         }
-        new
+        ConfigureNamespace { request_id, settings: new }
     }
 
     pub fn configure_namespace(&mut self) {
@@ -194,7 +185,7 @@ impl Script {
             }
             8 if self.level >= 4 => self.undo(),
             9..12 => ProposedChange::Purpose(self.changed_purpose()),
-            12 | 13 => ProposedChange::Settings(self.changed_settings().settings()),
+            12 | 13 => ProposedChange::Settings(self.changed_settings().settings),
             14 => ProposedChange::SchemaFloor(self.floor(0)),
             _ => ProposedChange::Override(OverrideTerms {
                 namespace,

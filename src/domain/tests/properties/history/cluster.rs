@@ -332,15 +332,13 @@ impl Cluster {
     fn set_parent(&mut self, space: Space, parent: &str) -> Result<(), Rejection> {
         let configure = ConfigureNamespace {
             request_id: self.harness.next_request_id(),
-            namespace: namespace(space),
-            gpc_purposes: names(&["marketing"]),
-            linked_types: Vec::new(),
-            ask_again_after_days: None,
-            parent: Some(Parent::parse(parent).unwrap()),
-            phone_country: None,
-            types: crate::TypeSettings::default(),
+            settings: NamespaceSettings {
+                gpc_purposes: names(&["marketing"]),
+                parent: Some(Parent::parse(parent).unwrap()),
+                ..unchanged_settings(namespace(space))
+            },
         };
-        let change = ProposedChange::Settings(configure.settings());
+        let change = ProposedChange::Settings(configure.settings.clone());
         match self.send(Body::ConfigureNamespace(configure)) {
             Err(Rejection::WidensAllow { .. }) => self.approve(change),
             result => result,

@@ -112,14 +112,14 @@ impl Model {
                 Ok(outcome)
             }
             Body::ConfigureNamespace(configure) => {
-                Self::check_list(&configure.gpc_purposes)?;
+                Self::check_list(&configure.settings.gpc_purposes)?;
                 self.apply_once(configure.request_id, command, |model| {
-                    if model.check_settings(&configure.gpc_purposes)? {
+                    if model.check_settings(&configure.settings.gpc_purposes)? {
                         return Err("WIDENS_ALLOW");
                     }
-                    let changed = model.gpc.as_ref() != Some(&configure.gpc_purposes);
+                    let changed = model.gpc.as_ref() != Some(&configure.settings.gpc_purposes);
                     if changed {
-                        model.put_settings(&configure.gpc_purposes);
+                        model.put_settings(&configure.settings.gpc_purposes);
                     }
                     Ok(model.registered(changed.then_some(command.event_id), None))
                 })
