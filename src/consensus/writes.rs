@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join};
 use openraft::errors::{ClientWriteError, RaftError};
 use refrain_domain::{
-    Body, CommandOutcome, EncodedProposal, ImportChunk, Proposal, RegisteredGate, Rejection,
-    decode_reply,
+    Body, CommandOutcome, EncodedProposal, ImportChunk, PreferenceWrite, Proposal, RegisteredGate,
+    Rejection, decode_reply,
 };
 use refrain_proto::peer::{ProposeRequest, propose_reply};
 use refrain_telemetry::traces;
@@ -156,9 +156,16 @@ impl Core {
         ack_level: AckLevel,
         proposal: &EncodedProposal,
     ) -> Result<CommandOutcome, WriteError> {
-        let (entry, reply) = match proposal.body() {
-            Body::ImportChunk(chunk) => Box::pin(self.commit_in_order(chunk, proposal)).await?,
-            _ => self.commit(proposal).await?,
+        let chunk = match proposal.body().preference_write() {
+            Some(PreferenceWrite::Import(chunk)) => Some(chunk),
+            Some(
+                PreferenceWrite::Set(_) | PreferenceWrite::Signal(_) | PreferenceWrite::Append(_),
+            )
+            | None => None,
+        };
+        let (entry, reply) = match chunk {
+            Some(chunk) => Box::pin(self.commit_in_order(chunk, proposal)).await?,
+            None => self.commit(proposal).await?,
         };
         // Gates follow any node, so every node must learn of the commit now.
         if self.with_state(|state| state.gates().next().is_some()) {
@@ -170,7 +177,7 @@ impl Core {
         if ack_level == AckLevel::Effective && proposal.body().waits_for_gates() {
             self.await_gates(term_and_index(&entry)).await;
         }
-        if ack_level == AckLevel::Committed && matches!(proposal.body(), Body::ImportChunk(_)) {
+        if ack_level == AckLevel::Committed && chunk.is_some() {
             self.await_backlogged(term_and_index(&entry)).await;
         }
         decode_outcome(&reply)

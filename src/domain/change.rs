@@ -291,12 +291,52 @@ impl SchemaFloor {
     }
 }
 
+impl Propose {
+    /// Returns the newest feature that the change or its reason needs.
+    pub(super) fn required_feature(&self) -> Option<Feature> {
+        let for_reason = (!self.reason.is_empty()).then_some(Feature::DetailedEvents);
+        self.change
+            .required_feature()
+            .into_iter()
+            .chain(for_reason)
+            .max_by_key(|feature| feature.level())
+    }
+}
+
 impl ProposedChange {
     /// Returns the parent that a change of settings names.
     pub fn parent(&self) -> Option<&Parent> {
         match self {
             Self::Settings(settings) => settings.parent.as_ref(),
-            _ => None,
+            Self::Override(_)
+            | Self::Purpose(_)
+            | Self::SchemaFloor(_)
+            | Self::Unlink(_)
+            | Self::UndoImport(_) => None,
+        }
+    }
+
+    /// Returns the namespace of the subject tokens that the change can contain.
+    pub(super) fn subject_namespace(&self) -> Option<&Namespace> {
+        match self {
+            Self::Override(terms) => Some(&terms.namespace),
+            Self::Unlink(unlink) => Some(&unlink.namespace),
+            Self::Purpose(_) | Self::SchemaFloor(_) | Self::Settings(_) | Self::UndoImport(_) => {
+                None
+            }
+        }
+    }
+
+    fn required_feature(&self) -> Option<Feature> {
+        match self {
+            Self::Purpose(purpose) => purpose.required_feature(),
+            Self::Settings(settings) => settings.required_feature(),
+            Self::Unlink(unlink) if unlink.keep_opt_outs || unlink.together => {
+                Some(Feature::Inheritance)
+            }
+            Self::Unlink(_) => Some(Feature::LinkedIdentifiers),
+            Self::UndoImport(_) => Some(Feature::Lists),
+            Self::Override(_) | Self::SchemaFloor(_) => None,
         }
     }
 

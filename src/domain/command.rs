@@ -1,6 +1,7 @@
 //! Commands: the writes that are proposed to the leader and replicated through the Raft log.
 
 mod preference;
+mod properties;
 mod proposal;
 mod split;
 mod validate;
@@ -10,11 +11,11 @@ use prost::Message as _;
 use refrain_proto::persisted;
 
 use super::anomaly::ConfigureAnomalies;
-use super::change::{Approve, NamespaceSettings, Propose, ProposedChange, SchemaFloor, Withdraw};
+use super::change::{Approve, NamespaceSettings, Propose, SchemaFloor, Withdraw};
 use super::encoding::{self, DecodeError, Stored as _};
 use super::erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
 use super::evidence_access::{ExportEvidenceKeys, ReadEvidence};
-use super::feature::{FEATURE_LEVEL, Feature};
+use super::feature::FEATURE_LEVEL;
 use super::gate::ChangeGates;
 use super::identifier_types::TypeLabel;
 use super::ids::{EventId, Millis, OpaqueKey, RequestId, Revision};
@@ -29,6 +30,7 @@ use super::usage::ReportUsage;
 pub use super::source::{Channel, Signal};
 pub use super::token::TokensByNamespace;
 pub use preference::SetPreference;
+pub use properties::PreferenceWrite;
 pub use proposal::EncodedProposal;
 
 /// The direction of a preference change.
@@ -114,103 +116,6 @@ pub enum Body {
     BackfillTypes(BackfillTypes),
     RestateOptOuts(RestateOptOuts),
     ResetTime(ResetTime),
-}
-
-impl Body {
-    /// Returns the hash of the caller's idempotency key. Returns `None` if that key is a `UUIDv7`,
-    /// which is used directly as the request ID.
-    pub fn opaque_key(&self) -> Option<OpaqueKey> {
-        match self {
-            Self::SetPreference(set) => set.opaque_key,
-            Self::ReportSignal(report) => report.opaque_key,
-            _ => None,
-        }
-    }
-
-    /// Returns the namespace of the subject tokens that a caller's request can contain.
-    pub fn subject_namespace(&self) -> Option<&Namespace> {
-        match self {
-            Self::SetPreference(SetPreference { namespace, .. })
-            | Self::ReportSignal(ReportSignal { namespace, .. })
-            | Self::ImportChunk(ImportChunk { namespace, .. })
-            | Self::AppendRows(AppendRows { namespace, .. })
-            | Self::LinkIdentifiers(LinkIdentifiers { namespace, .. })
-            | Self::EraseEvidence(EraseEvidence { namespace, .. })
-            | Self::ErasePerson(ErasePerson { namespace, .. })
-            | Self::ReadEvidence(ReadEvidence { namespace, .. }) => Some(namespace),
-            Self::Propose(propose) => match &propose.change {
-                ProposedChange::Unlink(unlink) => Some(&unlink.namespace),
-                ProposedChange::Override(terms) => Some(&terms.namespace),
-                _ => None,
-            },
-            _ => None,
-        }
-    }
-
-    /// Returns whether the response must wait for gates to apply this command. Only internal
-    /// bookkeeping commands skip the wait.
-    pub fn waits_for_gates(&self) -> bool {
-        match self {
-            // An empty `ChangeGates` is a no-op that is sent only to wait for the gates.
-            Self::ChangeGates(change) => *change == ChangeGates::default(),
-            Self::StampKey(_)
-            | Self::JournalKey(_)
-            | Self::RecordMembership(_)
-            | Self::ReportUsage(_)
-            | Self::ReportViolations(_)
-            | Self::ExportEvidenceKeys(_)
-            | Self::RemoveEvents(_)
-            | Self::RewrapEvidence(_)
-            | Self::RotateWrappingKey(_) => false,
-            _ => true,
-        }
-    }
-
-    /// Returns the newest feature that this command needs. A member without that feature would
-    /// misinterpret the command.
-    pub fn required_feature(&self) -> Option<Feature> {
-        Some(match self {
-            Self::SetPreference(set) => return set.required_feature(),
-            Self::ConfigureNamespace(configure) => return configure.settings.required_feature(),
-            Self::PutPurpose(put) => return put.purpose.required_feature(),
-            Self::Propose(Propose { change: ProposedChange::Settings(settings), .. })
-                if !settings.types.is_empty() =>
-            {
-                Feature::IdentifierTypes
-            }
-            Self::BackfillTypes(_) => Feature::IdentifierTypes,
-            Self::Propose(Propose { change: ProposedChange::Unlink(unlink), .. })
-                if unlink.keep_opt_outs || unlink.together =>
-            {
-                Feature::Inheritance
-            }
-            Self::Propose(propose) if !propose.reason.is_empty() => Feature::DetailedEvents,
-            Self::Propose(propose) => match &propose.change {
-                ProposedChange::Settings(settings) => return settings.required_feature(),
-                ProposedChange::Purpose(purpose) => return purpose.required_feature(),
-                ProposedChange::UndoImport(_) => Feature::Lists,
-                ProposedChange::Unlink(_) => Feature::LinkedIdentifiers,
-                _ => return None,
-            },
-            Self::ReportSignal(report) if report.opaque_key.is_some() => Feature::OpaqueKeys,
-            Self::ImportChunk(chunk) if chunk.list.is_some() => Feature::Lists,
-            Self::AppendRows(_) => Feature::AppendRows,
-            Self::ErasePerson(erase) if erase.several_accounts => Feature::Inheritance,
-            Self::RestateOptOuts(_) => Feature::Inheritance,
-            Self::ResetTime(_) => Feature::ClockRepair,
-            Self::ErasePerson(_) | Self::RemoveEvents(_) => Feature::Erasure,
-            Self::ExportEvidenceKeys(_) => Feature::KeyReplication,
-            Self::ChangeGates(_) => Feature::Gates,
-            Self::ReadEvidence(_) => Feature::EvidenceReads,
-            Self::CleanUpUndone(_) => Feature::Lists,
-            Self::LinkIdentifiers(_) | Self::BackfillLinks(_) => Feature::LinkedIdentifiers,
-            Self::RemoveNamespace(_) => Feature::NamespaceSettings,
-            Self::DatePurposes(_) | Self::RemovePurpose(_) | Self::RenamePurpose(_) => {
-                Feature::PurposeSettings
-            }
-            _ => return None,
-        })
-    }
 }
 
 /// Sets log time back to the leader's clock.

@@ -278,7 +278,10 @@ impl Event {
             Detail::Proposed(change) => match &**change {
                 ProposedChange::Override(terms) => terms.subject.as_slice(),
                 ProposedChange::Unlink(unlink) => &unlink.tokens,
-                _ => &[],
+                ProposedChange::Purpose(_)
+                | ProposedChange::SchemaFloor(_)
+                | ProposedChange::Settings(_)
+                | ProposedChange::UndoImport(_) => &[],
             },
             _ => &[],
         };

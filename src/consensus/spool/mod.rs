@@ -26,7 +26,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use refrain_base::ignore_poison;
-use refrain_domain::{Body, Millis, Proposal, RequestId};
+use refrain_domain::{
+    Body, Millis, PreferenceWrite, Proposal, ReportSignal, RequestId, SetPreference,
+};
 use refrain_storage::envelope::{Envelope, EnvelopeError};
 use refrain_storage::files::Files;
 use refrain_storage::open_error::{Cause, OpenError};
@@ -259,13 +261,19 @@ impl Content {
 
 /// Returns a hash of the proposal without its request ID, which identifies duplicate opt-outs.
 fn dedup_key(proposal: &Proposal) -> [u8; 32] {
-    let mut normalized = proposal.clone();
-    let none = RequestId::new(Millis(0), [0; 10]);
-    match &mut normalized.body {
-        Body::SetPreference(set) => set.request_id = none,
-        Body::ReportSignal(report) => report.request_id = none,
-        _ => {}
-    }
+    let request_id = RequestId::new(Millis(0), [0; 10]);
+    let body = match proposal.body.preference_write() {
+        Some(PreferenceWrite::Set(set)) => {
+            Body::SetPreference(SetPreference { request_id, ..set.clone() })
+        }
+        Some(PreferenceWrite::Signal(report)) => {
+            Body::ReportSignal(ReportSignal { request_id, ..report.clone() })
+        }
+        Some(PreferenceWrite::Import(_) | PreferenceWrite::Append(_)) | None => {
+            proposal.body.clone()
+        }
+    };
+    let normalized = Proposal { principal: proposal.principal.clone(), body };
     Sha256::digest(normalized.encode()).into()
 }
 

@@ -10,8 +10,8 @@ use futures::{StreamExt as _, stream};
 use openraft::EntryPayload;
 use refrain_base::off_thread;
 use refrain_domain::{
-    Body, Command, KeyFingerprint, Proposal, PurposeName, RejectionKind, ReportSignal,
-    SetPreference, State,
+    Body, Command, KeyFingerprint, PreferenceWrite, Proposal, PurposeName, RejectionKind,
+    ReportSignal, SetPreference, State,
 };
 use refrain_storage::log::Log;
 use tokio::sync::watch;
@@ -85,9 +85,18 @@ impl Core {
         }
         // The original write may have been committed even though this node got no response. If so,
         // do not replay the opt-out, because replaying it could undo a later opt-in.
-        if let Body::SetPreference(set) = &proposal.body
-            && self.with_state(|state| state.has_accepted(set.request_id))
-        {
+        let is_committed = match proposal.body.preference_write() {
+            Some(PreferenceWrite::Set(set)) => {
+                self.with_state(|state| state.has_accepted(set.request_id))
+            }
+            Some(
+                PreferenceWrite::Signal(_)
+                | PreferenceWrite::Import(_)
+                | PreferenceWrite::Append(_),
+            )
+            | None => false,
+        };
+        if is_committed {
             return true;
         }
         let rejection = match self.write_spooled(&proposal).await {
@@ -143,8 +152,8 @@ impl Core {
     /// Rebuilds the opt-out as a new request, dropping any purposes that are no longer valid.
     /// Returns `None` if no valid purpose remains.
     fn refresh_opt_out(&self, proposal: &Proposal) -> Option<Proposal> {
-        let body = match &proposal.body {
-            Body::SetPreference(set) => {
+        let body = match proposal.body.preference_write()? {
+            PreferenceWrite::Set(set) => {
                 let valid_purposes = |state: &State| {
                     let is_valid =
                         |name: &&PurposeName| state.preferable(std::slice::from_ref(*name)).is_ok();
@@ -157,12 +166,12 @@ impl Core {
                     ..set.clone()
                 })
             }
-            Body::ReportSignal(report) => Body::ReportSignal(ReportSignal {
+            PreferenceWrite::Signal(report) => Body::ReportSignal(ReportSignal {
                 request_id: self.new_request_id(),
                 schema_version: 0,
                 ..report.clone()
             }),
-            _ => return None,
+            PreferenceWrite::Import(_) | PreferenceWrite::Append(_) => return None,
         };
         let refreshed = Proposal { body, ..proposal.clone() };
         refreshed.validate().is_ok().then_some(refreshed)

@@ -4,8 +4,8 @@
 use std::io;
 
 use refrain_domain::{
-    Body, Command, CommandOutcome, ImportRow, Millis, Principal, Proposal, ReportSignal, RequestId,
-    SetPreference, Signal,
+    Body, Command, CommandOutcome, ImportRow, Millis, PreferenceWrite, Principal, Proposal,
+    ReportSignal, RequestId, SetPreference, Signal,
 };
 use tokio::time::Instant;
 
@@ -75,8 +75,8 @@ impl Core {
 
 /// Extracts the opt-outs from a command as new requests, dropping any opt-ins.
 pub fn opt_outs(command: &Command, mut new_request_id: impl FnMut() -> RequestId) -> Vec<Body> {
-    match &command.body {
-        Body::SetPreference(set) if set.has_opt_out() => {
+    match command.body.preference_write() {
+        Some(PreferenceWrite::Set(set)) if set.has_opt_out() => {
             vec![Body::SetPreference(SetPreference {
                 request_id: new_request_id(),
                 opt_in: Vec::new(),
@@ -89,13 +89,13 @@ pub fn opt_outs(command: &Command, mut new_request_id: impl FnMut() -> RequestId
                 ..set.clone()
             })]
         }
-        Body::ReportSignal(report) => vec![Body::ReportSignal(ReportSignal {
+        Some(PreferenceWrite::Signal(report)) => vec![Body::ReportSignal(ReportSignal {
             request_id: new_request_id(),
             schema_version: 0,
             ..report.clone()
         })],
-        Body::AppendRows(_) => vec![command.body.clone()],
-        Body::ImportChunk(chunk) => {
+        Some(PreferenceWrite::Append(_)) => vec![command.body.clone()],
+        Some(PreferenceWrite::Import(chunk)) => {
             let rows = chunk.rows.iter().filter_map(|row| match row {
                 ImportRow::OptOut { tokens, purposes, children, .. } => {
                     Some((tokens, purposes, children))
@@ -116,6 +116,6 @@ pub fn opt_outs(command: &Command, mut new_request_id: impl FnMut() -> RequestId
             })
             .collect()
         }
-        _ => Vec::new(),
+        Some(PreferenceWrite::Set(_)) | None => Vec::new(),
     }
 }

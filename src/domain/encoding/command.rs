@@ -34,13 +34,8 @@ impl Stored<persisted::Body> for Body {
 
     fn load(stored: &persisted::Body) -> Result<Self, DecodeError> {
         let body = Self::load(&stored.kind)?;
-        let level = match &body {
-            Self::Create(create) => create.feature_level,
-            Self::RaiseFeatureLevel(raise) => raise.level,
-            _ => 0,
-        };
         // This binary cannot apply the rules of a feature level above its own.
-        if level > FEATURE_LEVEL {
+        if body.new_level().is_some_and(|level| level > FEATURE_LEVEL) {
             return Err(DecodeError::UnknownCommand);
         }
         Ok(body)

@@ -5,7 +5,7 @@
 use super::requests::CachedReply;
 use super::{State, digest};
 use crate::{
-    command::{Body, Command},
+    command::{Body, Command, PreferenceWrite},
     event::{Detail, Event, EventKind},
     evidence::SealedEvidence,
     ids::EventId,
@@ -67,9 +67,14 @@ impl Apply<'_> {
             Some(Ok(cached)) if opts_out => self.handle_retry(cached),
             // Apply the opt-outs even if the request ID was rejected. An invalid or reused ID must
             // never block an opt-out.
-            Some(Err(rejection)) if opts_out => match &command.body {
-                Body::SetPreference(set) => self.apply_opt_outs_only(set, rejection),
-                _ => self.dispatch(),
+            Some(Err(rejection)) if opts_out => match command.body.preference_write() {
+                Some(PreferenceWrite::Set(set)) => self.apply_opt_outs_only(set, rejection),
+                Some(
+                    PreferenceWrite::Signal(_)
+                    | PreferenceWrite::Import(_)
+                    | PreferenceWrite::Append(_),
+                )
+                | None => self.dispatch(),
             },
             Some(cached) => cached,
         };

@@ -30,9 +30,16 @@ impl Apply<'_> {
     pub fn propose(&mut self, propose: &Propose) -> Reply {
         let state = &*self.state;
         state.check_proposed(&propose.change)?;
-        if let ProposedChange::Override(terms) = &propose.change {
-            self.check_expiry(terms, propose.max_minutes)?;
-            state.check_override(terms, propose.request_id.timestamp())?;
+        match &propose.change {
+            ProposedChange::Override(terms) => {
+                self.check_expiry(terms, propose.max_minutes)?;
+                state.check_override(terms, propose.request_id.timestamp())?;
+            }
+            ProposedChange::Purpose(_)
+            | ProposedChange::SchemaFloor(_)
+            | ProposedChange::Settings(_)
+            | ProposedChange::Unlink(_)
+            | ProposedChange::UndoImport(_) => {}
         }
         if state.pending_changes(state.log_time).count() >= limits::MAX_PENDING_CHANGES {
             return Err(Rejection::TooManyChanges {
@@ -80,7 +87,11 @@ impl Apply<'_> {
         };
         match pending.change.clone() {
             ProposedChange::Unlink(unlink) => self.unlink(&unlink, event),
-            _ => self.record_and_reply(Some(event)),
+            ProposedChange::Override(_)
+            | ProposedChange::Purpose(_)
+            | ProposedChange::SchemaFloor(_)
+            | ProposedChange::Settings(_)
+            | ProposedChange::UndoImport(_) => self.record_and_reply(Some(event)),
         }
     }
 

@@ -167,7 +167,25 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
             let parts = parts(22).part(rename.purpose.as_str());
             (rename.request_id, parts.part(rename.name.as_str()))
         }
-        _ => return None,
+        Body::Create(_)
+        | Body::ImportChunk(_)
+        | Body::StampKey(_)
+        | Body::JournalKey(_)
+        | Body::RecordMembership(_)
+        | Body::ReportUsage(_)
+        | Body::ReportViolations(_)
+        | Body::RewrapEvidence(_)
+        | Body::RotateWrappingKey(_)
+        | Body::RaiseFeatureLevel(_)
+        | Body::BackfillLinks(_)
+        | Body::DatePurposes(_)
+        | Body::CleanUpUndone(_)
+        | Body::ChangeGates(_)
+        | Body::AppendRows(_)
+        | Body::RemoveEvents(_)
+        | Body::BackfillTypes(_)
+        | Body::RestateOptOuts(_)
+        | Body::ResetTime(_) => return None,
     };
     Some((id, first_half(&parts.0.finish())))
 }

@@ -81,7 +81,11 @@ impl State {
         let proposed = self.pending_changes(self.log_time).any(|pending| {
             let denying = match &pending.change {
                 ProposedChange::Purpose(put) => &put.also_denied_by[..],
-                _ => &[],
+                ProposedChange::Override(_)
+                | ProposedChange::SchemaFloor(_)
+                | ProposedChange::Settings(_)
+                | ProposedChange::Unlink(_)
+                | ProposedChange::UndoImport(_) => &[],
             };
             named(&scope_of(&pending.change).1) || named(denying)
         });
