@@ -73,43 +73,71 @@ impl NamespaceSettings {
     }
 
     fn has_non_gpc_settings(&self) -> bool {
-        !self.linked_types.is_empty()
-            || self.ask_again_after_days.is_some()
-            || self.parent.is_some()
-            || self.phone_country.is_some()
-            || !self.types.is_empty()
+        let Self {
+            linked_types,
+            ask_again_after_days,
+            parent,
+            phone_country,
+            types,
+            namespace: _,
+            gpc_purposes: _,
+        } = self;
+        !linked_types.is_empty()
+            || ask_again_after_days.is_some()
+            || parent.is_some()
+            || phone_country.is_some()
+            || !types.is_empty()
     }
 
     /// Validates the update, using only the checks that do not depend on the registry.
     pub fn validate(&self) -> Result<(), Rejection> {
-        if !(self.has_non_gpc_settings() && self.gpc_purposes.is_empty()) {
-            check_signal_purposes(&self.gpc_purposes)?;
+        let Self {
+            namespace,
+            gpc_purposes,
+            linked_types,
+            ask_again_after_days,
+            parent,
+            phone_country,
+            types,
+        } = self;
+        if !(self.has_non_gpc_settings() && gpc_purposes.is_empty()) {
+            check_signal_purposes(gpc_purposes)?;
         }
-        let why = if self.linked_types.len() > limits::MAX_LINKED_TYPES {
+        let why = if linked_types.len() > limits::MAX_LINKED_TYPES {
             "`linked_types` must have at most 64 entries"
-        } else if has_duplicates(&self.linked_types, IdentifierType::as_str) {
+        } else if has_duplicates(linked_types, IdentifierType::as_str) {
             "`linked_types` contains a duplicate; list each identifier type once"
-        } else if self.ask_again_after_days > Some(limits::MAX_ASK_AGAIN_DAYS) {
+        } else if *ask_again_after_days > Some(limits::MAX_ASK_AGAIN_DAYS) {
             "`ask_again_after_days` must be at most 3,660 (ten years)"
-        } else if self.parent == Some(Parent(Some(self.namespace.clone()))) {
+        } else if *parent == Some(Parent(Some(namespace.clone()))) {
             "a namespace cannot be its own parent"
-        } else if self.phone_country.is_some_and(|region| !region.is_country()) {
+        } else if phone_country.is_some_and(|region| !region.is_country()) {
             "`phone_country` must be a two-letter country code, such as `US`"
         } else {
-            return self.types.validate();
+            return types.validate();
         };
         Err(Rejection::NamespaceSettingsInvalid { why })
     }
 
     /// Returns the newest feature that these settings need.
     pub fn required_feature(&self) -> Option<Feature> {
-        let basic = self.linked_types.is_empty()
-            && self.ask_again_after_days.is_none()
-            && self.parent.is_none();
-        match self.phone_country {
-            _ if !self.types.is_empty() => Some(Feature::IdentifierTypes),
-            Some(_) => Some(Feature::AlternateTokens),
-            None => (!basic).then_some(Feature::NamespaceSettings),
+        let Self {
+            linked_types,
+            ask_again_after_days,
+            parent,
+            phone_country,
+            types,
+            namespace: _,
+            gpc_purposes: _,
+        } = self;
+        if !types.is_empty() {
+            Some(Feature::IdentifierTypes)
+        } else if phone_country.is_some() {
+            Some(Feature::AlternateTokens)
+        } else if !linked_types.is_empty() || ask_again_after_days.is_some() || parent.is_some() {
+            Some(Feature::NamespaceSettings)
+        } else {
+            None
         }
     }
 }

@@ -50,7 +50,8 @@ pub(crate) fn decode<M: Message + Default, T: Stored<M>>(bytes: &[u8]) -> Result
 ///
 /// If a field has a different name in the message, list it after `;` as `field = message_field`. If
 /// a field is missing from old messages, give its default value in the `else` block. Message fields
-/// that are not listed are left empty.
+/// that are not listed are left empty. Every field of the struct must be listed, or `load` does not
+/// compile.
 macro_rules! messages {
     ($($type:ty = $message:path {
         $($same:ident),* $(; $($field:ident = $stored:ident),*)?

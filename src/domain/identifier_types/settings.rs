@@ -69,7 +69,8 @@ impl TypeSettings {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.declared.is_none() && self.aliases.is_none()
+        let Self { declared, aliases } = self;
+        declared.is_none() && aliases.is_none()
     }
 
     pub fn validate(&self) -> Result<(), Rejection> {

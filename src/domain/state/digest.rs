@@ -9,6 +9,7 @@ use crate::{
     change::{ChangeKind, NamespaceSettings},
     command::{Body, Command, SetPreference},
     encoding::encode,
+    identifier_types::TypeSettings,
     ids::{EventId, RequestId},
     names::{IdentifierType, ListName, Namespace, PurposeName},
     purpose::Purpose,
@@ -69,15 +70,24 @@ impl PartHasher {
     }
 
     fn settings(self, settings: &NamespaceSettings) -> Self {
-        let parts = self.part(settings.namespace.as_str());
-        let parts = parts.purposes(&settings.gpc_purposes);
-        let types = settings.linked_types.iter().map(IdentifierType::as_str);
-        let days = settings.ask_again_after_days.map(|days| days.to_string());
-        let parent = settings.parent.as_ref().map(ToString::to_string);
-        let country = settings.phone_country.map(|country| country.to_string());
-        let declared = settings.types.declared_names().into_iter();
-        let aliases = settings.types.alias_names().into_iter();
-        types
+        let NamespaceSettings {
+            namespace,
+            gpc_purposes,
+            linked_types,
+            ask_again_after_days,
+            parent,
+            phone_country,
+            types: types @ TypeSettings { declared: _, aliases: _ },
+        } = settings;
+        let parts = self.part(namespace.as_str()).purposes(gpc_purposes);
+        let days = ask_again_after_days.map(|days| days.to_string());
+        let parent = parent.as_ref().map(ToString::to_string);
+        let country = phone_country.map(|country| country.to_string());
+        let declared = types.declared_names().into_iter();
+        let aliases = types.alias_names().into_iter();
+        linked_types
+            .iter()
+            .map(IdentifierType::as_str)
             .fold(parts, Self::part)
             .optional_part(&days.unwrap_or_default())
             .optional_part(&parent.unwrap_or_default())

@@ -125,10 +125,25 @@ struct NamespaceRow {
 impl NamespaceRow {
     /// Returns whether any setting other than the GPC purposes is configured.
     fn has_non_gpc_settings(&self) -> bool {
-        self.linked.is_some()
-            || self.ask_again_after.is_some()
-            || self.parent.is_some()
-            || self.phone_country.is_some()
+        // Destructured, so that a new setting cannot be left out of snapshots and gate updates.
+        let Self {
+            linked,
+            ask_again_after,
+            parent,
+            phone_country,
+            // Read by `type_settings`.
+            types: _,
+            name: _,
+            gpc: _,
+            lists: _,
+            list: _,
+            history: _,
+            name_hash: _,
+        } = self;
+        linked.is_some()
+            || ask_again_after.is_some()
+            || parent.is_some()
+            || phone_country.is_some()
             || !self.type_settings().is_empty()
     }
 

@@ -10,7 +10,7 @@ use crate::{
     command::ConfigureNamespace,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
-    identifier_types::BUILT_IN,
+    identifier_types::{BUILT_IN, TypeSettings},
     limits,
     names::{Namespace, PurposeName},
     outcome::Reply,
@@ -89,29 +89,37 @@ impl State {
     /// Validates new settings, and determines whether they are more or less restrictive than the
     /// current ones.
     pub fn plan_settings(&self, settings: &NamespaceSettings) -> Result<SettingsEffect, Rejection> {
+        let NamespaceSettings {
+            namespace,
+            gpc_purposes,
+            linked_types,
+            ask_again_after_days,
+            parent,
+            phone_country,
+            types: TypeSettings { declared, aliases },
+        } = settings;
         let namespaces = &self.namespaces;
-        let id = namespaces.id(&settings.namespace)?;
-        let gpc = self.preferable(&settings.gpc_purposes)?;
+        let id = namespaces.id(namespace)?;
+        let gpc = self.preferable(gpc_purposes)?;
         let still_covered =
             |id: &PurposeId| self.registry.path(*id).any(|step| gpc.contains(&step));
         let fewer_signals = !gpc.is_empty() && !self.signal_settings(id).iter().all(still_covered);
-        let types = &settings.linked_types;
         let linked = namespaces.linked_types(id);
-        let fewer_links = !types.is_empty() && !linked.iter().all(|name| types.contains(name));
+        let fewer_links =
+            !linked_types.is_empty() && !linked.iter().all(|name| linked_types.contains(name));
         let current_parent = namespaces.parent(id);
-        let parent = match &settings.parent {
+        let parent = match parent {
             None => current_parent,
             Some(Parent(None)) => None,
             Some(Parent(Some(parent))) => Some(namespaces.check_parent(id, parent)?),
         };
-        let after = settings.ask_again_after_days;
         // After a change of the default country, existing opt-outs may no longer match, because a
         // phone number without a country code would then identify a different person.
-        let country = (settings.phone_country, namespaces.phone_country(id));
-        let other_country = matches!(country, (Some(new), Some(old)) if new != old);
+        let current_country = namespaces.phone_country(id);
+        let other_country = phone_country.zip(current_country).is_some_and(|(new, old)| new != old);
         let current = namespaces.types(id).cloned().unwrap_or_default();
-        let declared = settings.types.declared.as_ref().unwrap_or(&current.declared);
-        let aliases = settings.types.aliases.as_ref().unwrap_or(&current.aliases);
+        let declared = declared.as_ref().unwrap_or(&current.declared);
+        let aliases = aliases.as_ref().unwrap_or(&current.aliases);
         let fewer_aliases = !current.aliases.iter().all(|alias| aliases.contains(alias));
         let same_types = aliases.len() == current.aliases.len()
             && declared.len() == current.declared.len()
@@ -124,14 +132,12 @@ impl State {
                 || current_parent.is_some_and(|current| parent != Some(current))
             {
                 SettingsEffect::Widening
-            } else if settings
-                .phone_country
-                .is_none_or(|country| namespaces.phone_country(id) == Some(country))
+            } else if phone_country.is_none_or(|country| current_country == Some(country))
                 && (gpc.is_empty() || namespaces.gpc(id) == Some(&gpc))
-                && types.iter().all(|name| linked.contains(name))
+                && linked_types.iter().all(|name| linked.contains(name))
                 && parent == current_parent
                 && same_types
-                && after.is_none_or(|days| days == namespaces.ask_again_after(id))
+                && ask_again_after_days.is_none_or(|days| days == namespaces.ask_again_after(id))
             {
                 SettingsEffect::Unchanged
             } else {
@@ -188,22 +194,32 @@ impl State {
         settings: &NamespaceSettings,
         gpc: Vec<PurposeId>,
     ) -> Result<(), Rejection> {
-        let id = self.namespaces.id(&settings.namespace)?;
-        let parent = match &settings.parent {
+        // The caller resolves `gpc_purposes` to `gpc`.
+        let NamespaceSettings {
+            namespace,
+            linked_types,
+            ask_again_after_days,
+            parent,
+            phone_country,
+            types: TypeSettings { declared, aliases },
+            gpc_purposes: _,
+        } = settings;
+        let id = self.namespaces.id(namespace)?;
+        let parent_id = match parent {
             Some(Parent(Some(parent))) => Some(self.namespaces.check_parent(id, parent)?),
-            _ => None,
+            Some(Parent(None)) | None => None,
         };
         let namespaces = Arc::make_mut(&mut self.namespaces);
-        let linked = namespaces.intern_types(&settings.linked_types)?;
+        let linked = namespaces.intern_types(linked_types)?;
         let types = namespaces.types_mut(id);
-        if let Some(declared) = &settings.types.declared {
+        if let Some(declared) = declared {
             types.declared.clone_from(declared);
         }
-        if let Some(aliases) = &settings.types.aliases {
+        if let Some(aliases) = aliases {
             types.aliases.clone_from(aliases);
         }
         if !linked.is_empty() {
-            types.linked.clone_from(&settings.linked_types);
+            types.linked.clone_from(linked_types);
             types
                 .linked
                 .retain(|name| name.as_str() != "none" && !BUILT_IN.contains(&name.as_str()));
@@ -215,16 +231,15 @@ impl State {
         if !linked.is_empty() {
             row.linked = Some(linked);
         }
-        row.ask_again_after = settings.ask_again_after_days.or(row.ask_again_after);
-        row.phone_country = settings.phone_country.or(row.phone_country);
-        if settings.parent.is_some() {
-            let before = std::mem::replace(&mut row.parent, parent);
-            let before = before.and_then(|old_parent| namespaces.children.get_mut(&old_parent));
-            if let Some(children) = before {
+        row.ask_again_after = ask_again_after_days.or(row.ask_again_after);
+        row.phone_country = phone_country.or(row.phone_country);
+        if parent.is_some() {
+            let old_parent = std::mem::replace(&mut row.parent, parent_id);
+            if let Some(children) = old_parent.and_then(|old| namespaces.children.get_mut(&old)) {
                 children.retain(|child| *child != id);
             }
-            if let Some(parent) = parent {
-                namespaces.children.entry(parent).or_default().push(id);
+            if let Some(parent_id) = parent_id {
+                namespaces.children.entry(parent_id).or_default().push(id);
             }
         }
         Ok(())
