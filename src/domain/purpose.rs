@@ -51,37 +51,52 @@ pub struct Purpose {
 impl Purpose {
     /// Validates the purpose, using only the checks that do not depend on the registry.
     pub fn validate(&self) -> Result<(), Rejection> {
-        let why = if self.name.is_root() {
+        let Self {
+            name,
+            description,
+            essential,
+            schema_version,
+            also_denied_by,
+            since,
+            since_at,
+            former_names,
+            removed,
+            regions,
+            consent_text,
+            consent_since,
+            default_deny: _,
+        } = self;
+        let why = if name.is_root() {
             "the name `*` cannot be registered because it is reserved for the root purpose, which \
              covers all non-essential purposes"
-        } else if self.description.len() > limits::MAX_DESCRIPTION_BYTES {
+        } else if description.len() > limits::MAX_DESCRIPTION_BYTES {
             "`description` must be at most 1,024 bytes"
-        } else if self.schema_version != 0
-            || self.since != 0
-            || self.since_at != Millis(0)
-            || self.removed
-            || self.consent_since != 0
-            || !self.former_names.is_empty()
+        } else if *schema_version != 0
+            || *since != 0
+            || *since_at != Millis(0)
+            || *removed
+            || *consent_since != 0
+            || !former_names.is_empty()
         {
             "the schema version, last-changed date and former names are set by the server; omit \
              these fields"
-        } else if self.also_denied_by.len() > limits::MAX_ALSO_DENIED_BY {
+        } else if also_denied_by.len() > limits::MAX_ALSO_DENIED_BY {
             "`also_denied_by` must have at most 16 entries"
-        } else if self.essential && !self.also_denied_by.is_empty() {
+        } else if *essential && !also_denied_by.is_empty() {
             "opt-outs do not apply to an essential purpose; leave `also_denied_by` empty"
-        } else if self.also_denied_by.iter().any(|other| other.is_root() || *other == self.name) {
+        } else if also_denied_by.iter().any(|other| other.is_root() || other == name) {
             "`also_denied_by` must not contain `*` or the purpose itself, because an opt-out from \
              either one already applies to this purpose"
-        } else if has_duplicates(&self.also_denied_by, PurposeName::as_str) {
+        } else if has_duplicates(also_denied_by, PurposeName::as_str) {
             "`also_denied_by` contains a duplicate; list each purpose once"
-        } else if self.essential && !(self.regions.is_empty() && self.consent_text.is_empty()) {
+        } else if *essential && !(regions.is_empty() && consent_text.is_empty()) {
             "an essential purpose does not require consent; leave `regions` and `consent_text` \
              empty"
-        } else if self.regions.len() > limits::MAX_PURPOSE_REGIONS {
+        } else if regions.len() > limits::MAX_PURPOSE_REGIONS {
             "`regions` must have at most 64 entries"
-        } else if has_duplicates(&self.regions, |(region, _)| *region) {
+        } else if has_duplicates(regions, |(region, _)| *region) {
             "`regions` contains a duplicate; list each region once"
-        } else if !is_version_label(&self.consent_text) {
+        } else if !is_version_label(consent_text) {
             "`consent_text` must be a version label of at most 64 visible ASCII characters, not \
              the full consent text"
         } else {
@@ -92,9 +107,22 @@ impl Purpose {
 
     /// Returns the feature that is needed to register this definition.
     pub fn required_feature(&self) -> Option<Feature> {
-        let basic = self.also_denied_by.is_empty()
-            && self.regions.is_empty()
-            && self.consent_text.is_empty();
+        let Self {
+            also_denied_by,
+            regions,
+            consent_text,
+            name: _,
+            description: _,
+            default_deny: _,
+            essential: _,
+            schema_version: _,
+            since: _,
+            since_at: _,
+            former_names: _,
+            removed: _,
+            consent_since: _,
+        } = self;
+        let basic = also_denied_by.is_empty() && regions.is_empty() && consent_text.is_empty();
         (!basic).then_some(Feature::PurposeSettings)
     }
 

@@ -291,13 +291,27 @@ impl Registry {
         put: &Purpose,
         at: (Revision, Millis),
     ) -> Result<Option<PurposePlan>, Rejection> {
-        let name = || put.name.to_string();
-        if put.essential && !self.may_be_essential(put)? {
-            return Err(Rejection::EssentialMisplaced { purpose: name() });
+        let Purpose {
+            name,
+            description,
+            default_deny,
+            essential,
+            also_denied_by,
+            regions,
+            consent_text,
+            schema_version: _,
+            since: _,
+            since_at: _,
+            former_names: _,
+            removed: _,
+            consent_since: _,
+        } = put;
+        if *essential && !self.may_be_essential(put)? {
+            return Err(Rejection::EssentialMisplaced { purpose: name.to_string() });
         }
         let next_version = self.schema_version.saturating_add(1);
-        let Some(id) = self.id(&put.name) else {
-            self.parent_of(&put.name)?;
+        let Some(id) = self.id(name) else {
+            self.parent_of(name)?;
             if self.is_full() {
                 return Err(Rejection::RegistryFull {
                     what: "purposes",
@@ -310,12 +324,12 @@ impl Registry {
             // - The purpose is essential, so even an opt-out of `*` does not apply to it.
             // - The purpose is allowed by default, but an ancestor is denied by default.
             // - The purpose was removed earlier and is being registered again with looser rules.
-            let removed = self.removed(&put.name).cloned().map(|mut removed| {
+            let removed = self.removed(name).cloned().map(|mut removed| {
                 removed.also_denied_by.retain(|other| self.id(other).is_some());
                 removed
             });
             return Ok(Some(PurposePlan {
-                widens: put.essential
+                widens: *essential
                     || self.allows_more_than_ancestor(put)
                     || removed.is_some_and(|previous| allows_more(&previous, put)),
                 purpose: Purpose {
@@ -330,19 +344,19 @@ impl Registry {
             return Ok(None);
         };
         if current.essential
-            && !put.essential
+            && !*essential
             && let Some(child) = self.essential_child(id)
         {
             return Err(Rejection::EssentialMisplaced { purpose: child.name.to_string() });
         }
-        let same_meaning = current.default_deny == put.default_deny
-            && current.essential == put.essential
-            && current.regions == put.regions;
-        let same_text = current.consent_text == put.consent_text;
+        let same_meaning = current.default_deny == *default_deny
+            && current.essential == *essential
+            && current.regions == *regions;
+        let same_text = current.consent_text == *consent_text;
         if same_meaning
             && same_text
-            && current.description == put.description
-            && current.also_denied_by == put.also_denied_by
+            && current.description == *description
+            && current.also_denied_by == *also_denied_by
         {
             return Ok(None);
         }

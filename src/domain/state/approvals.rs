@@ -273,16 +273,27 @@ impl State {
             ProposedChange::Override(_)
             | ProposedChange::Unlink(_)
             | ProposedChange::UndoImport(_) => return None,
-            ProposedChange::Purpose(put) => ProposedChange::Purpose(Purpose {
-                // This value is computed again at approval time, to detect changes made since the
-                // proposal. Use fixed values for the name and history fields, so that they do not
-                // affect that comparison.
-                name: put.name.clone(),
-                former_names: Vec::new(),
-                since: 0,
-                since_at: Millis(0),
-                ..self.registry.get(&put.name)?.clone()
-            }),
+            ProposedChange::Purpose(put) => {
+                let current = self.registry.get(&put.name)?.clone();
+                ProposedChange::Purpose(Purpose {
+                    // This value is computed again at approval time, to detect changes made since
+                    // the proposal. Use fixed values for the name and history fields, so that they
+                    // do not affect that comparison.
+                    name: put.name.clone(),
+                    former_names: Vec::new(),
+                    since: 0,
+                    since_at: Millis(0),
+                    description: current.description,
+                    default_deny: current.default_deny,
+                    essential: current.essential,
+                    schema_version: current.schema_version,
+                    also_denied_by: current.also_denied_by,
+                    removed: current.removed,
+                    regions: current.regions,
+                    consent_text: current.consent_text,
+                    consent_since: current.consent_since,
+                })
+            }
             ProposedChange::SchemaFloor(floor) => {
                 let purpose = floor.purpose.clone();
                 let version = self.floors.at(self.floor_key(purpose.as_ref()).ok()?);

@@ -55,18 +55,31 @@ impl PartHasher {
     }
 
     fn definition(self, purpose: &Purpose) -> Self {
-        let flags = [purpose.default_deny, purpose.essential].map(u8::from);
-        let parts = self.part(purpose.name.as_str());
-        let parts = parts.part(&purpose.description).part(flags);
-        let parts = match &purpose.also_denied_by[..] {
+        let Purpose {
+            name,
+            description,
+            default_deny,
+            essential,
+            also_denied_by,
+            regions,
+            consent_text,
+            schema_version: _,
+            since: _,
+            since_at: _,
+            former_names: _,
+            removed: _,
+            consent_since: _,
+        } = purpose;
+        let flags = [*default_deny, *essential].map(u8::from);
+        let parts = self.part(name.as_str()).part(description).part(flags);
+        let parts = match &also_denied_by[..] {
             [] => parts,
             others => parts.purposes(others),
         };
-        let regions = purpose.regions.iter();
-        let parts = regions.fold(parts, |parts, (region, denies)| {
+        let parts = regions.iter().fold(parts, |parts, (region, denies)| {
             parts.part(region.as_str()).part([u8::from(*denies)])
         });
-        parts.optional_part(&purpose.consent_text)
+        parts.optional_part(consent_text)
     }
 
     fn settings(self, settings: &NamespaceSettings) -> Self {

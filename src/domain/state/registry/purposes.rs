@@ -135,23 +135,38 @@ impl State {
 
     pub fn hash_purposes(&self, sum: &mut Sum) {
         for (purpose, id) in self.registry.in_order().zip(1_u16..) {
+            let Purpose {
+                name,
+                description,
+                default_deny,
+                essential,
+                schema_version,
+                also_denied_by,
+                since,
+                former_names,
+                removed,
+                regions,
+                consent_text,
+                since_at: _,
+                consent_since: _,
+            } = purpose;
             let parts: [&[u8]; 6] = [
                 &id.to_be_bytes(),
-                &[purpose.default_deny, purpose.essential].map(u8::from),
-                &purpose.schema_version.to_be_bytes(),
-                purpose.name.as_str().as_bytes(),
+                &[*default_deny, *essential].map(u8::from),
+                &schema_version.to_be_bytes(),
+                name.as_str().as_bytes(),
                 // A zero byte is an unambiguous separator between the name and the description,
                 // because names cannot contain one.
                 &[0],
-                purpose.description.as_bytes(),
+                description.as_bytes(),
             ];
             sum.add_row(RowTag::Purpose, &parts);
-            let has_extended_fields = purpose.since > 0
-                || purpose.removed
-                || !purpose.also_denied_by.is_empty()
-                || !purpose.former_names.is_empty()
-                || !purpose.regions.is_empty()
-                || !purpose.consent_text.is_empty();
+            let has_extended_fields = *since > 0
+                || *removed
+                || !also_denied_by.is_empty()
+                || !former_names.is_empty()
+                || !regions.is_empty()
+                || !consent_text.is_empty();
             if has_extended_fields {
                 sum.add_stored::<leaf::Purpose>(RowTag::PurposeExtension, purpose);
             }
@@ -173,19 +188,32 @@ impl State {
 impl Apply<'_> {
     pub fn put_purpose(&mut self, put: &PutPurpose) -> Reply {
         let mut purpose = put.purpose.clone();
-        if !purpose.essential
-            && let Some(existing) = self.state.registry.get(&purpose.name)
-        {
+        let Purpose {
+            name,
+            essential,
+            also_denied_by,
+            regions,
+            consent_text,
+            description: _,
+            default_deny: _,
+            schema_version: _,
+            since: _,
+            since_at: _,
+            former_names: _,
+            removed: _,
+            consent_since: _,
+        } = &mut purpose;
+        if !*essential && let Some(existing) = self.state.registry.get(name) {
             // Treat an empty field as unchanged, so that an older client that does not send the
             // field cannot clear it by accident.
-            if purpose.also_denied_by.is_empty() {
-                purpose.also_denied_by.clone_from(&existing.also_denied_by);
+            if also_denied_by.is_empty() {
+                also_denied_by.clone_from(&existing.also_denied_by);
             }
-            if purpose.regions.is_empty() {
-                purpose.regions.clone_from(&existing.regions);
+            if regions.is_empty() {
+                regions.clone_from(&existing.regions);
             }
-            if purpose.consent_text.is_empty() {
-                purpose.consent_text.clone_from(&existing.consent_text);
+            if consent_text.is_empty() {
+                consent_text.clone_from(&existing.consent_text);
             }
         }
         let event = match self.state.plan_purpose(&purpose)? {

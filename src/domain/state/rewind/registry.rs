@@ -117,10 +117,28 @@ impl State {
     ///
     /// If the purpose did not exist at the restore point, it is added as a default-deny purpose.
     fn stricter_purpose(&self, later: &Purpose, event: &Event) -> Option<Purpose> {
+        let Purpose {
+            name,
+            essential,
+            schema_version,
+            also_denied_by,
+            since,
+            former_names,
+            consent_text,
+            consent_since,
+            description: _,
+            default_deny: _,
+            since_at: _,
+            removed: _,
+            regions: _,
+        } = later;
         let revision = self.revision + 1;
-        let known = later.also_denied_by.iter().filter_map(|name| self.registry.get(name));
-        let also_denied_by: Vec<PurposeName> = known.map(|other| other.name.clone()).collect();
-        let mut names = iter::once(&later.name).chain(later.former_names.iter().rev());
+        let also_denied_by: Vec<PurposeName> = also_denied_by
+            .iter()
+            .filter_map(|name| self.registry.get(name))
+            .map(|other| other.name.clone())
+            .collect();
+        let mut names = iter::once(name).chain(former_names.iter().rev());
         let Some(current) = names.find_map(|name| self.registry.get(name)) else {
             return Some(Purpose {
                 default_deny: true,
@@ -137,13 +155,13 @@ impl State {
         let mut stricter = current.clone();
         // Keep the higher schema version. Otherwise, services that were built for the newer schema
         // would have their checks rejected.
-        stricter.schema_version = later.schema_version.max(current.schema_version);
-        if later.name != current.name && later.former_names.contains(&current.name) {
-            stricter.name = later.name.clone();
-            stricter.former_names.retain(|name| *name != later.name);
+        stricter.schema_version = current.schema_version.max(*schema_version);
+        if *name != current.name && former_names.contains(&current.name) {
+            stricter.name = name.clone();
+            stricter.former_names.retain(|former| former != name);
             stricter.former_names.push(current.name.clone());
         }
-        if later.essential {
+        if *essential {
             return (stricter != *current).then_some(stricter);
         }
         if current.essential {
@@ -160,13 +178,13 @@ impl State {
         }
         // Update `since` if the purpose is no longer essential, or if it was redefined and is
         // denied by default. Earlier opt-ins for its ancestors then no longer cover the purpose.
-        if current.essential || later.since == event.revision && later.denies(None) {
+        if current.essential || *since == event.revision && later.denies(None) {
             (stricter.since, stricter.since_at) = (revision, event.received_at);
         }
-        if !later.consent_text.is_empty() {
-            stricter.consent_text.clone_from(&later.consent_text);
+        if !consent_text.is_empty() {
+            stricter.consent_text.clone_from(consent_text);
         }
-        if later.consent_since == event.revision {
+        if *consent_since == event.revision {
             stricter.consent_since = revision;
         }
         (stricter != *current).then_some(stricter)
