@@ -66,10 +66,6 @@ impl State {
     /// Applies the command at Raft log index `index`. If any gate is registered, also returns the
     /// changes for [`ChangeLog::record`].
     pub fn apply_at(&mut self, index: u64, command: &Command) -> (Applied, Option<GateDelta>) {
-        use EventKind::{
-            Anomaly, EventsRemoved, Linked, OptIn, OptOut, Preferences, Released, Repeated,
-            Violation,
-        };
         let version = self.namespaces.version();
         self.records.touched = self.has_gates().then(Vec::new);
         let applied = self.apply(command);
@@ -78,20 +74,7 @@ impl State {
         if !self.has_gates() {
             return (applied, None);
         }
-        let keeps_rules = applied.events.iter().all(|(event, _)| {
-            matches!(
-                event.kind,
-                OptOut
-                    | OptIn
-                    | Preferences
-                    | Released
-                    | Repeated
-                    | Linked
-                    | Violation
-                    | Anomaly
-                    | EventsRemoved
-            )
-        });
+        let changes_rules = applied.events.iter().any(|(event, _)| may_change_rules(event.kind));
         touched.sort_unstable();
         touched.dedup();
         let delta = GateDelta {
@@ -106,9 +89,48 @@ impl State {
                 .events
                 .last()
                 .is_some_and(|(event, _)| event.kind == EventKind::TimeReset),
-            changes_rules: !keeps_rules || version != self.namespaces.version(),
+            changes_rules: changes_rules || version != self.namespaces.version(),
         };
         (applied, Some(delta))
+    }
+}
+
+/// Returns whether gates must receive the configuration again after an event of this kind.
+fn may_change_rules(kind: EventKind) -> bool {
+    match kind {
+        EventKind::OptOut
+        | EventKind::OptIn
+        | EventKind::Preferences
+        | EventKind::Released
+        | EventKind::Repeated
+        | EventKind::Linked
+        | EventKind::Violation
+        | EventKind::Anomaly
+        | EventKind::EventsRemoved => false,
+        EventKind::Created
+        | EventKind::Purpose
+        | EventKind::Namespace
+        | EventKind::FeatureLevel
+        | EventKind::NamespaceSettings
+        | EventKind::SchemaFloor
+        | EventKind::ChangeProposed
+        | EventKind::ChangeWithdrawn
+        | EventKind::OverrideBegan
+        | EventKind::OverrideRevoked
+        | EventKind::OverrideEnded
+        | EventKind::StampKey
+        | EventKind::Membership
+        | EventKind::AnomalySettings
+        | EventKind::EvidenceErased
+        | EventKind::JournalKey
+        | EventKind::Unlinked
+        | EventKind::NamespaceRemoved
+        | EventKind::ImportUndone
+        | EventKind::Restored
+        | EventKind::EvidenceRead
+        | EventKind::EvidenceKeysExported
+        | EventKind::Region
+        | EventKind::TimeReset => true,
     }
 }
 

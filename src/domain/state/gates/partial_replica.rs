@@ -268,8 +268,15 @@ impl PartialReplica {
                 .any(|record| record.valid_until().is_some())
         };
         let verdict = exact.decide(query).ok()?;
-        let may_be_overridden =
-            self.overrides && matches!(verdict.reason, Reason::OptedOut | Reason::ConsentEnded);
+        let may_be_overridden = match verdict.reason {
+            Reason::OptedOut | Reason::ConsentEnded => self.overrides,
+            Reason::DefaultDeny
+            | Reason::OptedIn
+            | Reason::DefaultAllow
+            | Reason::Essential
+            | Reason::Overridden
+            | Reason::Unconfirmed => false,
+        };
         (!may_be_overridden && !query.tokens.iter().any(has_expiry)).then_some(verdict)
     }
 }
