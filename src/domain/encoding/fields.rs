@@ -39,7 +39,9 @@ use crate::{
 
 // Subjects, purposes, members, keys and evidence.
 messages! {
-    SubjectToken = leaf::SubjectToken { token, role, suffix; identifier_type = r#type, parent_token = above }
+    SubjectToken = leaf::SubjectToken {
+        token, role, suffix; identifier_type = r#type, parent_token = above
+    }
     Purpose = leaf::Purpose {
         name, description, default_deny, essential, schema_version, also_denied_by, since,
         removed, former_names, regions, consent_text, consent_since;
@@ -172,7 +174,9 @@ messages! {
     ReadEvidence = persisted::ReadEvidence { request_id, namespace, tokens, revision, reason }
     ExportEvidenceKeys = persisted::ExportEvidenceKeys { request_id }
     RewrapEvidence = persisted::RewrapEvidence { from, keys }
-    RotateWrappingKey = persisted::RotateWrappingKey { node_id, since, retired; abandoned = given_up }
+    RotateWrappingKey = persisted::RotateWrappingKey {
+        node_id, since, retired; abandoned = given_up
+    }
     ReportUsage = persisted::ReportUsage { node_id, start, number, services, lifted, mistakes }
     MistakeCount = persisted::MistakeCount { source, calls; last_seen = last_seen_ms }
     MistakeSource = persisted::MistakeSource { namespace, service, kind, label }

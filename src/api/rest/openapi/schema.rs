@@ -188,7 +188,7 @@ fn schema(name: &str) -> Value {
     schema
 }
 
-/// Generates the common part of [`FLATTENED_SETTINGS`]. `openapi.json` adds the name and the limits.
+/// Generates the common part of [`FLATTENED_SETTINGS`]. `openapi.json` adds names and limits.
 fn flattened_settings() -> Value {
     let settings = schema("NamespaceSettings");
     json!({ "type": "object", "properties": settings["properties"] })
