@@ -18,7 +18,10 @@ impl Apply<'_> {
         // Import number 0 makes an entry permanent, even if an import of the same list is undone.
         let list = ListRef { name: append.list.clone(), import_id: None, number: 0 };
         let capacity = self.state.check_list_capacity(namespace, &append.list, &append.rows);
-        let (mut changed, mut unchanged, mut refusals, mut plans) = (0, 0, Vec::new(), Vec::new());
+        let mut changed = 0;
+        let mut unchanged = 0;
+        let mut refusals = Vec::new();
+        let mut plans = Vec::new();
         for (number, row) in (0..).zip(&append.rows) {
             let Some(row) = self.resolve_row(number, row) else {
                 continue;

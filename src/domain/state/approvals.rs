@@ -176,9 +176,13 @@ impl Apply<'_> {
         let reported_by =
             |expired: Millis| expired.0.saturating_add(limits::OVERRIDE_REPORT_GRACE_MS);
         let now = self.state.log_time.0;
-        let expired = self.state.overrides.values();
-        let expired = expired.filter(|entry| reported_by(entry.ends_at()) <= now).cloned();
-        let expired: Vec<Override> = expired.collect();
+        let expired: Vec<Override> = self
+            .state
+            .overrides
+            .values()
+            .filter(|entry| reported_by(entry.ends_at()) <= now)
+            .cloned()
+            .collect();
         // Derive the event IDs from ordinals that count down from `u64::MAX`. Import rows use low
         // ordinals, so the IDs cannot collide.
         for (ordinal, ended) in (0..=u64::MAX).rev().zip(expired) {
@@ -218,8 +222,7 @@ impl State {
     /// Returns the unexpired changes that await a second approver, in proposal order.
     pub fn pending_changes(&self, at: Millis) -> impl Iterator<Item = &Pending> {
         let at = self.evaluation_time(at);
-        let pending = self.pending.values();
-        pending.filter(move |pending| !pending.has_expired(at))
+        self.pending.values().filter(move |pending| !pending.has_expired(at))
     }
 
     /// Returns the approved overrides that have no `OverrideEnded` event yet, in proposal order.
@@ -228,8 +231,8 @@ impl State {
     }
 
     fn pending_change(&self, id: EventId, kind: ChangeKind) -> Result<&Pending, Rejection> {
-        let pending = self.pending.get(&id);
-        pending
+        self.pending
+            .get(&id)
             .filter(|pending| !pending.has_expired(self.log_time) && pending.change.kind() == kind)
             .ok_or(Rejection::ChangeUnknown)
     }

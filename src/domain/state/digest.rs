@@ -50,8 +50,7 @@ impl PartHasher {
 
     fn purposes(self, purposes: &[PurposeName]) -> Self {
         let parts = self.count(purposes.len());
-        let names = purposes.iter().map(PurposeName::as_str);
-        names.fold(parts, PartHasher::part)
+        purposes.iter().map(PurposeName::as_str).fold(parts, PartHasher::part)
     }
 
     fn definition(self, purpose: &Purpose) -> Self {
@@ -76,10 +75,12 @@ impl PartHasher {
             [] => parts,
             others => parts.purposes(others),
         };
-        let parts = regions.iter().fold(parts, |parts, (region, denies)| {
-            parts.part(region.as_str()).part([u8::from(*denies)])
-        });
-        parts.optional_part(consent_text)
+        regions
+            .iter()
+            .fold(parts, |parts, (region, denies)| {
+                parts.part(region.as_str()).part([u8::from(*denies)])
+            })
+            .optional_part(consent_text)
     }
 
     fn settings(self, settings: &NamespaceSettings) -> Self {
@@ -169,8 +170,8 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
             (erase.request_id, parts.part(options))
         }
         Body::ReadEvidence(read) => {
-            let parts = parts(14).subject(&read.namespace, &read.tokens);
-            let parts = parts.part(read.revision.to_be_bytes());
+            let parts =
+                parts(14).subject(&read.namespace, &read.tokens).part(read.revision.to_be_bytes());
             (read.request_id, parts.part(&read.reason))
         }
         Body::ExportEvidenceKeys(export) => (export.request_id, parts(15)),

@@ -49,8 +49,10 @@ impl<E: Entry> IdempotencyTable<E> {
                      (check the client and cluster clocks, or omit the ID)",
             });
         }
-        let full = self.entries.len() >= self.capacity;
-        let Some(smallest) = self.entries.first_key().filter(|_| full) else {
+        if self.entries.len() < self.capacity {
+            return Ok(());
+        }
+        let Some(smallest) = self.entries.first_key() else {
             return Ok(());
         };
         // The table is full, so an insert evicts the smallest ID. If the new ID is smaller than all

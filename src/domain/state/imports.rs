@@ -47,8 +47,10 @@ impl Entry for Import {
 impl State {
     /// Returns the row at which an import resumes, or 0 if the ID is unknown in this namespace.
     pub fn import_next_row(&self, namespace: &Namespace, import_id: &RequestId) -> u64 {
-        let import = self.imports.get(*import_id);
-        import.filter(|import| import.namespace == *namespace).map_or(0, |import| import.next_row)
+        self.imports
+            .get(*import_id)
+            .filter(|import| import.namespace == *namespace)
+            .map_or(0, |import| import.next_row)
     }
 
     /// Returns the imports into a namespace, each with a flag that indicates whether the import was
@@ -58,9 +60,11 @@ impl State {
         namespace: &Namespace,
     ) -> Result<Vec<(RequestId, Import, bool)>, Rejection> {
         let namespace_id = self.namespaces.id(namespace)?;
-        let imports = self.imports.iter().filter(|(_, import)| import.namespace == *namespace);
-        let imports =
-            imports.map(|(id, import)| (id, import.clone(), self.is_undone(namespace_id, import)));
+        let imports = self
+            .imports
+            .iter()
+            .filter(|(_, import)| import.namespace == *namespace)
+            .map(|(id, import)| (id, import.clone(), self.is_undone(namespace_id, import)));
         Ok(imports.collect())
     }
 
@@ -88,8 +92,7 @@ impl State {
     /// Returns an import's target list and its sequence number within that list, unless the import
     /// was undone and the list has lost its slot.
     pub fn import_of_list(&self, namespace: &Namespace, id: RequestId) -> Option<(ListName, u32)> {
-        let import = self.imports.get(id);
-        let import = import.filter(|import| import.namespace == *namespace)?;
+        let import = self.imports.get(id).filter(|import| import.namespace == *namespace)?;
         import.list.clone().filter(|(_, number)| *number != UNDONE)
     }
 }
@@ -121,8 +124,11 @@ impl Apply<'_> {
         // The list gets its partition with the first valid row.
         let mut target: Option<(NamespaceId, ListRef)> = None;
         let mut plans = Vec::new();
-        let (mut changed, mut unchanged, mut skipped) = (0, 0, 0);
-        let (mut rejections, mut results) = (Vec::new(), Vec::new());
+        let mut changed = 0;
+        let mut unchanged = 0;
+        let mut skipped = 0;
+        let mut rejections = Vec::new();
+        let mut results = Vec::new();
         let has_results = self.state.supports(Feature::SideEffects);
         // Most rows produce one event.
         self.events.reserve(chunk.rows.len());
@@ -385,8 +391,8 @@ impl Imports {
     /// Clears the sequence numbers of all imports. If an import is resumed afterward, it gets a new
     /// number. Undoing that import then reverts only the rows sent after it was resumed.
     pub fn reset_numbers(&mut self) {
-        let all = self.iter().map(|(id, import)| (id, import.clone()));
-        let all: Vec<(RequestId, Import)> = all.collect();
+        let all: Vec<(RequestId, Import)> =
+            self.iter().map(|(id, import)| (id, import.clone())).collect();
         for (id, mut import) in all {
             if let Some((_, number)) = &mut import.list {
                 *number = 0;
@@ -397,12 +403,15 @@ impl Imports {
 
     /// Records which imports into `list` were undone, before the list loses its slot.
     pub fn keep_undone(&mut self, namespace: &Namespace, list: &ListInfo) {
-        let undone = self.iter().filter(|(_, import)| {
-            let target = import.list.as_ref().filter(|(name, _)| *name == list.name);
-            import.namespace == *namespace
-                && target.is_some_and(|(_, number)| list.undone.contains(number))
-        });
-        let undone: Vec<_> = undone.map(|(id, import)| (id, import.clone())).collect();
+        let undone: Vec<_> = self
+            .iter()
+            .filter(|(_, import)| {
+                let target = import.list.as_ref().filter(|(name, _)| *name == list.name);
+                import.namespace == *namespace
+                    && target.is_some_and(|(_, number)| list.undone.contains(number))
+            })
+            .map(|(id, import)| (id, import.clone()))
+            .collect();
         for (id, import) in undone {
             let list = Some((list.name.clone(), UNDONE));
             self.insert(id, Import { list, ..import });

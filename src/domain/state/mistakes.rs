@@ -75,18 +75,19 @@ impl State {
         for row in unreported {
             all.add(row.source, row.calls, now);
         }
-        let recent = all.rows().filter(|row| is_recent(row.last_seen, now));
-        let described = recent.filter_map(|MistakeCount { source, calls, last_seen }| {
-            self.namespaces.id(&source.namespace).ok()?;
-            let rules = self.read_settings(&source.namespace).types;
-            rules.still_applies(source.kind, &source.label).then(|| v1::IdentifierMistake {
-                namespace: source.namespace.to_string(),
-                service: source.service.to_string(),
-                warning: Some(rules.warning(source.kind, source.label.as_str())),
-                calls,
-                last_seen: Some(last_seen.timestamp()),
+        all.rows()
+            .filter(|row| is_recent(row.last_seen, now))
+            .filter_map(|MistakeCount { source, calls, last_seen }| {
+                self.namespaces.id(&source.namespace).ok()?;
+                let rules = self.read_settings(&source.namespace).types;
+                rules.still_applies(source.kind, &source.label).then(|| v1::IdentifierMistake {
+                    namespace: source.namespace.to_string(),
+                    service: source.service.to_string(),
+                    warning: Some(rules.warning(source.kind, source.label.as_str())),
+                    calls,
+                    last_seen: Some(last_seen.timestamp()),
+                })
             })
-        });
-        described.collect()
+            .collect()
     }
 }

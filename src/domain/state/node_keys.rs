@@ -141,8 +141,8 @@ impl State {
 
     pub fn restore_node_keys(&mut self, section: &RuleSection) -> Result<(), DecodeError> {
         for row in &section.stamp_keys {
-            let (added_at, ends_at) = (row.added_at_ms, row.accepted_until_ms);
-            let key = decode_key(Stored::load(&row.key)?, Millis(added_at), ends_at.map(Millis))?;
+            let ends_at = row.accepted_until_ms.map(Millis);
+            let key = decode_key(Stored::load(&row.key)?, Millis(row.added_at_ms), ends_at)?;
             self.stamp_keys.push(key);
         }
         for row in &section.journal_keys {
@@ -169,9 +169,8 @@ impl Apply<'_> {
 
     pub fn replace_journal_key(&mut self, new: ReplaceKey) -> Reply {
         let keys = &self.state.journal_keys;
-        let full = keys.len() >= limits::MAX_JOURNAL_KEYS;
-        let full =
-            full.then_some("the limit of 1,024 keys, including retired ones, has been reached");
+        let full = (keys.len() >= limits::MAX_JOURNAL_KEYS)
+            .then_some("the limit of 1,024 keys, including retired ones, has been reached");
         let changed = is_change(keys, new, full)
             .map_err(|reason| Rejection::JournalKeyInvalid { why: reason })?;
         self.record_and_reply(
@@ -181,8 +180,7 @@ impl Apply<'_> {
 }
 
 fn in_use<Point>(keys: &[NodeKey<Point>], node_id: u64) -> Option<&NodeKey<Point>> {
-    let mut keys = keys.iter();
-    keys.find(|key| key.node_id == node_id && key.is_in_use())
+    keys.iter().find(|key| key.node_id == node_id && key.is_in_use())
 }
 
 /// Returns whether applying `new` would change the key table. `full` is `None` if the table has

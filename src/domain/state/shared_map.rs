@@ -53,14 +53,17 @@ impl<K: Ord + Copy, V: Clone> SharedMap<K, V> {
     /// Returns the entries with keys at or after `from`, in key order.
     pub fn range(&self, from: K) -> impl Iterator<Item = (K, &V)> {
         let (chunk, _) = self.locate(from);
-        let entries = self.chunks.iter().skip(chunk).flat_map(|chunk| &**chunk);
-        entries.skip_while(move |(key, _)| *key < from).map(|(key, value)| (*key, value))
+        self.chunks
+            .iter()
+            .skip(chunk)
+            .flat_map(|chunk| &**chunk)
+            .skip_while(move |(key, _)| *key < from)
+            .map(|(key, value)| (*key, value))
     }
 
     /// Returns all entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (K, &V)> {
-        let entries = self.chunks.iter().flat_map(|chunk| &**chunk);
-        entries.map(|(key, value)| (*key, value))
+        self.chunks.iter().flat_map(|chunk| &**chunk).map(|(key, value)| (*key, value))
     }
 
     pub fn insert(&mut self, key: K, value: V) {

@@ -102,9 +102,12 @@ impl State {
         may_configure: impl Fn(&Namespace) -> bool,
         at: Millis,
     ) -> Result<(), Rejection> {
-        let Some(table) = SharedTable::of(body).filter(|_| !self.has_entry_for(body)) else {
+        let Some(table) = SharedTable::of(body) else {
             return Ok(());
         };
+        if self.has_entry_for(body) {
+            return Ok(());
+        }
         match body {
             Body::Propose(_) => {
                 let pending = self.pending_changes(at);
@@ -143,12 +146,15 @@ impl State {
     ) -> Result<(), Rejection> {
         let namespaces = &self.namespaces;
         let is_new = |name: &&IdentifierType| namespaces.type_index(name).is_none();
-        let own = self.namespaces().filter(|name| may_configure(name));
-        let own = own.filter_map(|name| namespaces.id(name).ok());
-        let own: BTreeSet<_> = own.flat_map(|id| namespaces.linked_types(id)).collect();
+        let own: BTreeSet<_> = self
+            .namespaces()
+            .filter(|name| may_configure(name))
+            .filter_map(|name| namespaces.id(name).ok())
+            .flat_map(|id| namespaces.linked_types(id))
+            .collect();
         let custom = namespaces.extra_types();
-        let held = custom.iter().filter(|name| own.contains(name.as_str()));
-        let (held, used) = (held.count(), custom.len());
+        let held = custom.iter().filter(|name| own.contains(name.as_str())).count();
+        let used = custom.len();
         (0..requested.iter().filter(is_new).count())
             .try_for_each(|added| SharedTable::LinkedTypes.check(held + added, used + added))
     }

@@ -135,8 +135,8 @@ impl State {
 
     /// Decodes the output of `rules` into a state without preference records.
     pub(super) fn from_rules(chunks: &[Vec<u8>]) -> Result<Self, DecodeError> {
-        let (mut state, mut cursor) =
-            (Self { records: Records::small(), ..Self::default() }, RestoreCursor::default());
+        let mut state = Self { records: Records::small(), ..Self::default() };
+        let mut cursor = RestoreCursor::default();
         chunks.iter().try_for_each(|chunk| state.restore(chunk, &mut cursor))?;
         state.restore_slots(&mut cursor)?;
         Ok(state)

@@ -47,8 +47,7 @@ impl LastReports {
     }
 
     pub fn rows(&self) -> impl Iterator<Item = (u64, u64, u64)> + '_ {
-        let reports = self.0.iter();
-        reports.map(|(node_id, (incarnation, number))| (*node_id, *incarnation, *number))
+        self.0.iter().map(|(node_id, (incarnation, number))| (*node_id, *incarnation, *number))
     }
 
     pub fn restore(
@@ -126,22 +125,23 @@ impl Usage {
     }
 
     fn override_counts(&self, id: EventId) -> impl Iterator<Item = (&ServiceName, u64)> {
-        let overridden = self.overridden.range((id, ServiceName::none())..);
-        overridden
+        self.overridden
+            .range((id, ServiceName::none())..)
             .take_while(move |((by, _), _)| *by == id)
             .map(|((_, service), count)| (service, *count))
     }
 
     pub fn reset_time(&mut self, now: Millis) {
         for seen in self.services.values_mut() {
-            (seen.first_seen, seen.last_seen) = (seen.first_seen.min(now), seen.last_seen.min(now));
+            seen.first_seen = seen.first_seen.min(now);
+            seen.last_seen = seen.last_seen.min(now);
         }
     }
 
     /// Removes and returns the number of decisions that an override allowed, by service.
     pub fn take_totals(&mut self, id: EventId) -> Vec<(ServiceName, u64)> {
-        let totals = self.override_counts(id);
-        let totals = totals.map(|(service, count)| (service.clone(), count)).collect();
+        let totals =
+            self.override_counts(id).map(|(service, count)| (service.clone(), count)).collect();
         self.overridden.retain(|(by, _), _| *by != id);
         totals
     }
@@ -152,13 +152,13 @@ impl Usage {
             OverrideUsage { override_id: *override_id, service: service.clone(), count: *count }
                 .store()
         });
-        let reports = self.reports.rows();
-        let reports = reports.map(|(node_id, incarnation, number)| persisted::ReportUsage {
-            node_id,
-            start: incarnation,
-            number,
-            ..persisted::ReportUsage::default()
-        });
+        let reports =
+            self.reports.rows().map(|(node_id, incarnation, number)| persisted::ReportUsage {
+                node_id,
+                start: incarnation,
+                number,
+                ..persisted::ReportUsage::default()
+            });
         unhashed_sections(services, |section| &mut section.services)
             .chain(unhashed_sections(overridden, |section| &mut section.lifted))
             .chain(unhashed_sections(reports, |section| &mut section.reports))

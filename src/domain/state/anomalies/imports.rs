@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::super::apply::Apply;
-use super::super::registry::NamespaceId;
 use crate::{
     anomaly::{Anomaly, AnomalyKind},
     feature::Feature,
     ids::{Millis, RequestId},
     limits,
     names::Principal,
+    state::{apply::Apply, registry::NamespaceId},
 };
 
 /// Row counts of running and recently finished imports.
@@ -67,7 +66,8 @@ impl Apply<'_> {
                 reported: false,
             }
         });
-        (size.rows, size.updated_at) = (size.rows.max(rows), updated_at);
+        size.rows = size.rows.max(rows);
+        size.updated_at = updated_at;
         let size = size.clone();
         if self.report_size_anomaly(&size, |rows, previous_rows| (rows, previous_rows))
             && let Some(size) = self.state.anomalies.imports.running.get_mut(&id)
@@ -85,7 +85,8 @@ impl Apply<'_> {
     /// Marks the principal's earlier imports in `namespace` as finished. Imports that received rows
     /// recently are assumed to be running concurrently and are skipped.
     fn end_previous_imports(&mut self, namespace: NamespaceId) {
-        let (now, caller) = (self.state.log_time.0, &self.command.principal);
+        let now = self.state.log_time.0;
+        let caller = &self.command.principal;
         let is_finished = |size: &ImportSize| {
             let idle = size.updated_at.0.saturating_add(limits::IMPORT_IDLE_BEFORE_NEXT_MS) <= now;
             idle && size.namespace == namespace && size.principal == *caller
@@ -134,8 +135,10 @@ impl Apply<'_> {
     ) -> bool {
         let settings = self.state.anomaly_settings();
         let factor = u64::from(settings.import_factor);
-        let Some(previous_rows) = size.previous_rows.filter(|_| !size.reported && factor > 0)
-        else {
+        if size.reported || factor == 0 {
+            return false;
+        }
+        let Some(previous_rows) = size.previous_rows else {
             return false;
         };
         let (longer, shorter) = order(size.rows, previous_rows);

@@ -151,10 +151,12 @@ impl Apply<'_> {
         namespace_id: NamespaceId,
         tokens: &[(SubjectToken, bool)],
     ) {
-        let (now, settings) = (self.log_time_secs(), self.state.anomaly_settings());
+        let now = self.log_time_secs();
+        let settings = self.state.anomaly_settings();
         let window_s = settings.subject_window_s;
         let tables = &mut self.state.anomalies;
-        let (mut flapping, mut many) = (None, None);
+        let mut flapping = None;
+        let mut many = None;
         for (subject, flipped) in tokens {
             let key = (namespace_id, subject.token);
             if *flipped {
@@ -165,7 +167,8 @@ impl Apply<'_> {
             many = many.or(changes.map(|count| (subject, count)));
         }
         let caller = &self.command.principal;
-        let (caller_s, caller_changes) = (settings.caller_window_s, settings.caller_changes);
+        let caller_s = settings.caller_window_s;
+        let caller_changes = settings.caller_changes;
         let burst = tables.callers.count(caller, now, caller_s, caller_changes);
 
         let subject_anomalies = [
@@ -207,8 +210,8 @@ impl Apply<'_> {
         subject: &SubjectToken,
         max: usize,
     ) {
-        let (now, window_s) =
-            (self.log_time_secs(), self.state.anomaly_settings().subject_window_s);
+        let now = self.log_time_secs();
+        let window_s = self.state.anomaly_settings().subject_window_s;
         let key = (namespace_id, subject.token);
         let shared = &mut self.state.anomalies.shared;
         if shared.count(&key, now, window_s, 1).is_some() {
@@ -232,8 +235,10 @@ impl Apply<'_> {
         subject: Option<&SubjectToken>,
         digest: &[u8; 16],
     ) {
-        let (now, settings) = (self.log_time_secs(), self.state.anomaly_settings());
-        let (window_s, expected) = (settings.repeat_window_s, settings.repeats);
+        let now = self.log_time_secs();
+        let settings = self.state.anomaly_settings();
+        let window_s = settings.repeat_window_s;
+        let expected = settings.repeats;
         let repeats = &mut self.state.anomalies.repeats;
         if let Some(count) = repeats.count(digest, now, window_s, expected) {
             let anomaly = Anomaly {

@@ -2,8 +2,6 @@
 
 use refrain_proto::persisted::{self, CountedSecond, RecentCount, RunningImport, UsageSection};
 
-use super::super::registry::NamespaceId;
-use super::super::snapshot::{append, unhashed_sections};
 use super::imports::ImportSize;
 use super::window_counter::{KeyCounts, Subject};
 use super::{Anomalies, AnomalyEntry};
@@ -11,6 +9,10 @@ use crate::{
     anomaly::AnomalyKind,
     encoding::{DecodeError, Stored},
     ids::{Millis, RequestId},
+    state::{
+        registry::NamespaceId,
+        snapshot::{append, unhashed_sections},
+    },
 };
 
 impl Anomalies {
@@ -120,8 +122,8 @@ impl Anomalies {
 }
 
 fn store_counts(kind: AnomalyKind, entry: &KeyCounts) -> RecentCount {
-    let seconds = entry.seconds.iter();
-    let seconds = seconds.map(|(at_s, count)| CountedSecond { at_s: *at_s, count: *count });
+    let seconds =
+        entry.seconds.iter().map(|(at_s, count)| CountedSecond { at_s: *at_s, count: *count });
     RecentCount {
         kind: kind.store(),
         seconds: seconds.collect(),

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use super::super::registry::NamespaceId;
-use crate::{names::Principal, token::Token};
+use crate::{names::Principal, state::registry::NamespaceId, token::Token};
 
 /// A key by which occurrences are counted.
 pub trait Key: Ord + Clone {

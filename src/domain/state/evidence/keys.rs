@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use refrain_proto::persisted::{self, Rotation, UsageSection};
 
-use super::super::push_bounded;
-use super::super::registry::NamespaceId;
-use super::super::shared_map::SharedMap;
-use super::super::snapshot::{append, unhashed_sections};
 use crate::{
     encoding::{DecodeError, Stored},
     evidence::{WrappedKey, WrappingId},
     ids::Revision,
     limits,
+    state::{
+        push_bounded,
+        registry::NamespaceId,
+        shared_map::SharedMap,
+        snapshot::{append, unhashed_sections},
+    },
     token::{SubjectToken, Token},
 };
 
@@ -98,10 +100,10 @@ impl EvidenceKeys {
     pub fn revisions_of(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> Vec<Revision> {
         let revisions_of_token = |subject: &SubjectToken| {
             let key = (namespace, subject.token);
-            let keys = self.by_token.range((namespace, subject.token, 0));
-            let own =
-                keys.take_while(move |((namespace, token, _), ())| (*namespace, *token) == key);
-            own.map(|((_, _, revision), ())| revision)
+            self.by_token
+                .range((namespace, subject.token, 0))
+                .take_while(move |((namespace, token, _), ())| (*namespace, *token) == key)
+                .map(|((_, _, revision), ())| revision)
         };
         let revisions: BTreeSet<Revision> = tokens.iter().flat_map(revisions_of_token).collect();
         revisions.into_iter().collect()
@@ -167,16 +169,16 @@ impl EvidenceKeys {
     }
 
     pub fn sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
-        let keys = self.by_revision.iter();
-        let keys = keys.map(|(revision, entry)| persisted::KeptKey {
+        let keys = self.by_revision.iter().map(|(revision, entry)| persisted::KeptKey {
             revision,
             key: Some(entry.key.store()),
             namespace: u32::from(entry.namespace.0),
             tokens: entry.tokens.iter().flat_map(|token| token.to_bytes()).collect(),
         });
-        let rotations = self.rotated.iter();
-        let rotations =
-            rotations.map(|(node_id, since)| Rotation { node_id: *node_id, since: *since });
+        let rotations = self
+            .rotated
+            .iter()
+            .map(|(node_id, since)| Rotation { node_id: *node_id, since: *since });
         let any = self.stale > 0 || self.stray || !self.retired.is_empty();
         let rest = any.then(|| UsageSection {
             retired_wrapping_keys: self.retired.iter().map(Stored::store).collect(),

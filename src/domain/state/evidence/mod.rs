@@ -56,8 +56,7 @@ impl State {
 
     /// Iterates over the evidence keys, starting at revision `from`.
     pub fn evidence_keys(&self, from: Revision) -> impl Iterator<Item = (Revision, WrappedKey)> {
-        let keys = self.evidence.iter_from(from);
-        keys.map(|(revision, entry)| (revision, entry.key))
+        self.evidence.iter_from(from).map(|(revision, entry)| (revision, entry.key))
     }
 
     /// Replaces the key of an event's evidence during a restore. Erased evidence stays erased.
@@ -256,8 +255,7 @@ impl Apply<'_> {
         let evidence = &mut self.state.evidence;
         let remaining: u64 = rotate.retired.iter().map(|id| evidence.count_wrapped_by(*id)).sum();
         let abandoned = rotate.abandoned.iter().filter(|revision| {
-            let entry = evidence.get(**revision);
-            entry.is_some_and(|entry| rotate.retired.contains(&entry.key.under))
+            evidence.get(**revision).is_some_and(|entry| rotate.retired.contains(&entry.key.under))
         });
         if abandoned.count() as u64 == remaining {
             for id in &rotate.retired {

@@ -6,8 +6,6 @@ use std::collections::VecDeque;
 use prost::Message as _;
 use refrain_proto::v1::{GateChanges, GatePosition};
 
-use super::super::State;
-use super::super::preferences::Key;
 use crate::{
     command::Command,
     event::EventKind,
@@ -15,6 +13,7 @@ use crate::{
     ids::{EventId, Revision},
     limits,
     outcome::Applied,
+    state::{State, preferences::Key},
 };
 
 /// Capacity of the change log, measured in 20-byte keys. The same unit is used for `ENTRY_OVERHEAD`
@@ -183,7 +182,9 @@ impl ChangeLog {
         position: &GatePosition,
     ) -> Option<GateChanges> {
         let mut later = self.entries.range(self.find(position)?..);
-        let (mut last, mut size, scope) = (later.next()?, 0, state.scope(subscription));
+        let mut last = later.next()?;
+        let mut size = 0;
+        let scope = state.scope(subscription);
         let mut changes =
             GateChanges { overrides: !state.overrides.is_empty(), ..GateChanges::default() };
         if self.rules_changed_at > position.index {
@@ -200,9 +201,11 @@ impl ChangeLog {
             for key in entry.touched.iter().chain(&entry.removed) {
                 scope.add(state, key, &mut changes);
             }
-            (last, size) = (entry, size + entry.size());
+            last = entry;
+            size += entry.size();
         }
-        (changes.position, changes.revision) = (Some(last.position()), last.revision);
+        changes.position = Some(last.position());
+        changes.revision = last.revision;
         (changes.encoded_len() < limits::MAX_PEER_MESSAGE_BYTES / 2).then_some(changes)
     }
 }

@@ -73,10 +73,8 @@ impl Apply<'_> {
             if gates.registered.len() >= limits::MAX_GATES {
                 return Err(Rejection::RegistryFull { what: "gates", limit: limits::MAX_GATES });
             }
-            let (principal, service) = (
-                self.command.principal.clone(),
-                change.service.clone().unwrap_or_else(ServiceName::none),
-            );
+            let principal = self.command.principal.clone();
+            let service = change.service.clone().unwrap_or_else(ServiceName::none);
             gates.registered.insert(
                 id,
                 RegisteredGate {

@@ -7,15 +7,17 @@ use fastbloom::BloomFilter;
 use hashbrown::HashMap;
 use refrain_proto::v1::{GateChanges, GatePosition};
 
-use super::super::State;
-use super::super::preferences::{DecisionQuery, Key, Reason, Records, Verdict, region_row};
-use super::super::registry::NamespaceId;
 use super::scope::{Scope, fingerprint, read_records};
 use crate::{
     command::Decision,
     gate::Subscription,
     ids::Millis,
     names::{Namespace, PurposeName, ServiceName},
+    state::{
+        State,
+        preferences::{DecisionQuery, Key, Reason, Records, Verdict, region_row},
+        registry::NamespaceId,
+    },
     token::{SubjectToken, TokenKey},
     tokenizer::{TokenSettings, Tokenizer},
 };
@@ -121,7 +123,8 @@ impl PartialReplica {
         for state in self.exact.iter_mut().chain([&mut self.rules]) {
             state.revision = changes.revision;
         }
-        (self.position, self.overrides) = (changes.position, changes.overrides);
+        self.position = changes.position;
+        self.overrides = changes.overrides;
         Some(())
     }
 
@@ -133,7 +136,8 @@ impl PartialReplica {
     fn apply_rules(&mut self, rules: State) -> Option<()> {
         // If an existing namespace or purpose has just become relevant to this gate, the gate never
         // received its older rows. Require a new snapshot in that case.
-        let (scope, before) = (rules.scope(&self.subscription), &self.rules);
+        let scope = rules.scope(&self.subscription);
+        let before = &self.rules;
         let mut new_partitions = scope.partitions.difference(&self.scope.partitions);
         let mut purposes = scope.purposes.difference(&self.scope.purposes);
         if self.position.is_some()
@@ -154,7 +158,8 @@ impl PartialReplica {
             let records = std::mem::replace(&mut exact.records, Records::small());
             *exact = State { records, ..rules.clone() };
         }
-        (self.rules, self.scope) = (rules, scope);
+        self.rules = rules;
+        self.scope = scope;
         Some(())
     }
 

@@ -5,11 +5,18 @@ use std::iter;
 
 use refrain_proto::v1::{GateChanges, GatePosition, GetGateSnapshotResponse};
 
-use super::super::State;
-use super::super::preferences::{Key, Record, record, region_row};
-use super::super::registry::NamespaceId;
-use super::super::snapshot::batches;
-use crate::{gate::Subscription, ids::Millis, registry::PurposeId, rejection::Rejection};
+use crate::{
+    gate::Subscription,
+    ids::Millis,
+    registry::PurposeId,
+    rejection::Rejection,
+    state::{
+        State,
+        preferences::{Key, Record, record, region_row},
+        registry::NamespaceId,
+        snapshot::batches,
+    },
+};
 
 /// Size of an encoded record: its row followed by an 8-byte timestamp.
 const RECORD_BYTES: usize = record::ROW_BYTES + 8;
@@ -77,7 +84,8 @@ impl State {
     }
 
     pub(super) fn scope(&self, subscription: &Subscription) -> Scope {
-        let (namespaces, registry) = (&self.namespaces, &self.registry);
+        let namespaces = &self.namespaces;
+        let registry = &self.registry;
         let own = subscription.namespaces.iter().filter_map(|name| namespaces.id(name).ok());
         let partitions = own
             .flat_map(|id| iter::once(id).chain(namespaces.parent(id)))

@@ -3,9 +3,6 @@
 
 use std::{collections::HashMap, iter};
 
-use super::super::State;
-use super::super::preferences::{MergedRecords, Record, Records};
-use super::super::registry::NamespaceId;
 use crate::{
     change::Override,
     event::Event,
@@ -16,6 +13,11 @@ use crate::{
     names::ListName,
     registry::PurposeId,
     rejection::Rejection,
+    state::{
+        State,
+        preferences::{MergedRecords, Record, Records},
+        registry::NamespaceId,
+    },
     token::SubjectToken,
 };
 
@@ -121,14 +123,17 @@ impl State {
         let parent = self.namespaces.parent(namespace);
         let in_parent = |subject: &SubjectToken| subject.in_parent(parent?.0);
         let inherited: Vec<_> = report.tokens.iter().filter_map(in_parent).collect();
-        let own = self.stored_tokens(namespace, &report.tokens).into_iter();
-        let own: Vec<_> =
-            own.map(|token| SubjectToken { token, ..report.tokens[0].clone() }).collect();
+        let own: Vec<_> = self
+            .stored_tokens(namespace, &report.tokens)
+            .into_iter()
+            .map(|token| SubjectToken { token, ..report.tokens[0].clone() })
+            .collect();
         let sources = iter::once((namespace, &own)).chain(parent.zip(Some(&inherited)));
         let changed = sources.clone().any(|(id, tokens)| {
-            let mut records =
-                tokens.iter().flat_map(|one| self.records_by_partition(id, one.token));
-            records.any(|(_, of)| of.iter().any(|record| record.received_at() > since))
+            tokens
+                .iter()
+                .flat_map(|one| self.records_by_partition(id, one.token))
+                .any(|(_, of)| of.iter().any(|record| record.received_at() > since))
         });
         let identifiers = SubjectToken::identifiers(&report.tokens);
         if !changed {
@@ -163,8 +168,8 @@ impl State {
         let then = fold(&events[..effective])?;
         let now = fold(&events[effective..processed.max(effective)])?;
         // Ignore opt-outs that were revoked during the grace period.
-        let in_effect = identifiers.zip(then.into_iter().zip(now));
-        let in_effect = in_effect
+        let in_effect = identifiers
+            .zip(then.into_iter().zip(now))
             .filter_map(|(token, (then, now))| now.and(then).map(|record| (&token[0], record)));
         Ok(Some(in_effect.collect()))
     }
@@ -193,8 +198,8 @@ impl State {
                 && self.suspends(candidate, opt_out)
         });
         let was_erased = |namespace| {
-            let mut identifiers = SubjectToken::identifiers(&report.tokens);
-            identifiers.any(|tokens| tokens[0] == *token && self.was_erased(namespace, tokens))
+            SubjectToken::identifiers(&report.tokens)
+                .any(|tokens| tokens[0] == *token && self.was_erased(namespace, tokens))
         };
         let namespace = self.namespaces.id(&report.namespace);
         if overridden && report.acts_for_service && !namespace.is_ok_and(was_erased) {
@@ -247,8 +252,8 @@ impl State {
         token: &SubjectToken,
         at: Millis,
     ) -> bool {
-        let mut overrides = self.overrides_of(report, token);
-        overrides.any(|(candidate, approved_at)| approved_at <= at && at < candidate.ends_at())
+        self.overrides_of(report, token)
+            .any(|(candidate, approved_at)| approved_at <= at && at < candidate.ends_at())
     }
 
     /// Returns the overrides, active or ended, that apply to `token` and to the report's namespace,
@@ -260,14 +265,14 @@ impl State {
     ) -> impl Iterator<Item = (&'a Override, Millis)> {
         let monitor = &self.monitor;
         let approved_at = |current: &Override| monitor.approved_at.get(&current.id).copied();
-        let active = self.overrides();
-        let active = active
+        let active = self
+            .overrides()
             .map(move |current| (current, approved_at(current).unwrap_or(current.proposed_at)));
         let ended = monitor.ended.iter().map(|ended| (&ended.definition, ended.approved_at));
         let known = active.chain(ended);
         // Overrides refer to purposes by their current names, but the report may use a former name.
-        let purpose = self.registry.get(&report.purpose);
-        let purpose = purpose.map_or(&report.purpose, |purpose| &purpose.name);
+        let purpose =
+            self.registry.get(&report.purpose).map_or(&report.purpose, |purpose| &purpose.name);
         known.filter(move |(candidate, _)| {
             candidate.covers(&report.namespace, token, purpose, &report.service)
         })
@@ -306,9 +311,10 @@ impl PastRecords {
     ) -> Result<(), Rejection> {
         let list = event.list.as_ref().map(|list| list.name.clone());
         let partition = *self.partitions.entry((owner, list)).or_insert_with(|| {
-            let mut slots = (0..=u16::MAX).map(NamespaceId);
-            let unused = slots.find(|slot| !self.owners.contains_key(slot));
-            unused.unwrap_or(owner)
+            (0..=u16::MAX)
+                .map(NamespaceId)
+                .find(|slot| !self.owners.contains_key(slot))
+                .unwrap_or(owner)
         });
         self.owners.insert(partition, owner);
         let is_named = |subject: &&SubjectToken| {

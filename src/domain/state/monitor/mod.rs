@@ -154,15 +154,16 @@ impl State {
         let now = self.evaluation_time(at).0 / HOUR_MS;
         let start = (now + 1).saturating_sub(hours);
         let previous_start = start.saturating_sub(hours);
-        let tallies = self.monitor.tallies.iter();
-        let tallies =
-            tallies.filter(|(_, tallies)| tallies.range(previous_start..).next().is_some());
-        let scores = tallies.map(|(service, tallies)| Score {
-            service: service.clone(),
-            tally: total(tallies, start..),
-            before: total(tallies, previous_start..start),
-        });
-        scores.collect()
+        self.monitor
+            .tallies
+            .iter()
+            .filter(|(_, tallies)| tallies.range(previous_start..).next().is_some())
+            .map(|(service, tallies)| Score {
+                service: service.clone(),
+                tally: total(tallies, start..),
+                before: total(tallies, previous_start..start),
+            })
+            .collect()
     }
 }
 
@@ -211,8 +212,7 @@ impl Monitor {
         // A service that is already tracked keeps its own entry, even at the limit.
         let known = self.tallies.contains_key(service) || names < limits::MAX_MONITORED_SERVICES;
         let name = if known { service.clone() } else { none };
-        let tallies = self.tallies.entry(name).or_default();
-        tallies.entry(hour).or_default()
+        self.tallies.entry(name).or_default().entry(hour).or_default()
     }
 
     pub fn reset_time(&mut self, now: Millis) {
@@ -275,11 +275,13 @@ impl Monitor {
     }
 
     pub fn sections(&self, registry: &Registry) -> impl Iterator<Item = UsageSection> {
-        let tallies = self.tallies.iter().flat_map(|(service, tallies)| {
-            let tallies = tallies.iter();
-            tallies.map(move |(hour, tally)| (*hour, service, tally))
-        });
-        let mut tallies: Vec<_> = tallies.collect();
+        let mut tallies: Vec<_> = self
+            .tallies
+            .iter()
+            .flat_map(|(service, tallies)| {
+                tallies.iter().map(move |(hour, tally)| (*hour, service, tally))
+            })
+            .collect();
         tallies.sort_unstable_by_key(|(hour, service, _)| (*hour, *service));
         let hours = tallies.into_iter().map(|(hour, service, tally)| MonitoredHour {
             hour,
@@ -287,13 +289,13 @@ impl Monitor {
             judged: tally.evaluated,
             found: tally.violations.to_vec(),
         });
-        let reports = self.reports.rows();
-        let reports = reports.map(|(node_id, start, number)| persisted::ReportViolations {
-            node_id,
-            start,
-            number,
-            ..persisted::ReportViolations::default()
-        });
+        let reports =
+            self.reports.rows().map(|(node_id, start, number)| persisted::ReportViolations {
+                node_id,
+                start,
+                number,
+                ..persisted::ReportViolations::default()
+            });
         let found = self.found.iter().map(|found| FoundViolations {
             revision: found.revision,
             namespace: found.namespace.to_string(),

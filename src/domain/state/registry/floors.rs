@@ -6,10 +6,6 @@ use std::sync::Arc;
 
 use refrain_proto::{persisted::RuleSection, v1};
 
-use super::super::State;
-use super::super::apply::Apply;
-use super::super::hash::{RowTag, Sum};
-use super::super::snapshot::rule_sections;
 use crate::{
     change::SchemaFloor,
     command::SetSchemaFloor,
@@ -20,6 +16,12 @@ use crate::{
     outcome::Reply,
     registry::{PurposeId, Registry},
     rejection::Rejection,
+    state::{
+        State,
+        apply::Apply,
+        hash::{RowTag, Sum},
+        snapshot::rule_sections,
+    },
 };
 
 /// The schema floor (minimum accepted schema version) of each purpose that has a nonzero floor. The
@@ -40,8 +42,7 @@ impl Floors {
         if self.0.is_empty() {
             return 0;
         }
-        let path = registry.path(id);
-        path.map(|step| self.at(step)).max().unwrap_or(0)
+        registry.path(id).map(|step| self.at(step)).max().unwrap_or(0)
     }
 
     /// Rejects a schema version that is below the floor of the purpose or of any ancestor.
@@ -66,8 +67,13 @@ impl Floors {
         id: PurposeId,
         caller_version: u32,
     ) -> Result<(), Rejection> {
-        let descendants = self.0.iter().filter(|(at, _)| registry.is_descendant(**at, id));
-        let descendants = descendants.map(|(_, version)| *version).max().unwrap_or(0);
+        let descendants = self
+            .0
+            .iter()
+            .filter(|(at, _)| registry.is_descendant(**at, id))
+            .map(|(_, version)| *version)
+            .max()
+            .unwrap_or(0);
         let needed = self.needed(registry, id).max(descendants);
         if caller_version >= needed {
             Ok(())
@@ -151,8 +157,7 @@ impl State {
     pub fn restore_floors(&mut self, rows: &[v1::SchemaFloor]) -> Result<(), DecodeError> {
         for row in rows {
             let floor = SchemaFloor::load(row)?;
-            let id = self.floor_key(floor.purpose.as_ref());
-            let id = id.map_err(|_| {
+            let id = self.floor_key(floor.purpose.as_ref()).map_err(|_| {
                 DecodeError::Damaged(
                     "a minimum schema version refers to an \
                     unknown purpose",

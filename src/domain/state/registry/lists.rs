@@ -5,9 +5,6 @@ use std::sync::Arc;
 
 use refrain_proto::persisted::{ImportedList, RuleSection};
 
-use super::super::State;
-use super::super::fold::inconsistent;
-use super::super::snapshot::rule_sections;
 use super::namespaces::{ListInfo, NamespaceId, Namespaces, UndoProgress};
 use crate::{
     encoding::{DecodeError, Stored},
@@ -16,6 +13,7 @@ use crate::{
     limits,
     names::{ListName, Namespace},
     rejection::Rejection,
+    state::{State, fold::inconsistent, snapshot::rule_sections},
 };
 
 impl Namespaces {
@@ -70,8 +68,11 @@ impl Namespaces {
             return Vec::new();
         };
         let qualified_name = name.qualified(namespace);
-        let others = self.children(id).map(|(child, _)| child).chain(self.parent(id));
-        let others = others.filter_map(|other| self.list(other, &qualified_name));
+        let others = self
+            .children(id)
+            .map(|(child, _)| child)
+            .chain(self.parent(id))
+            .filter_map(|other| self.list(other, &qualified_name));
         self.list(id, name).into_iter().chain(others).collect()
     }
 }
@@ -129,19 +130,20 @@ impl State {
     /// Returns the lists that have an import undo in progress. Each entry includes the last
     /// revision scanned so far and the revision at which the scan ends.
     pub fn undo_progress(&self) -> Vec<(Namespace, ListName, Revision, Revision)> {
-        let undo_progress = self.namespaces.all_lists().filter_map(|(_, list)| {
-            let namespace = self.namespaces.name(list.owner)?.clone();
-            let undo_progress = list.undo_progress?;
-            Some((namespace, list.name.clone(), undo_progress.scanned_to, undo_progress.until))
-        });
-        undo_progress.collect()
+        self.namespaces
+            .all_lists()
+            .filter_map(|(_, list)| {
+                let namespace = self.namespaces.name(list.owner)?.clone();
+                let undo_progress = list.undo_progress?;
+                Some((namespace, list.name.clone(), undo_progress.scanned_to, undo_progress.until))
+            })
+            .collect()
     }
 
     /// Returns whether the namespace or its parent has any imported lists.
     pub fn has_lists(&self, id: NamespaceId) -> bool {
         let parent = self.namespaces.parent(id);
-        let mut both = [Some(id), parent].into_iter().flatten();
-        both.any(|id| self.namespaces.has_lists(id))
+        [Some(id), parent].into_iter().flatten().any(|id| self.namespaces.has_lists(id))
     }
 
     /// Records the progress of an import undo: the journal has been scanned up to revision `to`.
@@ -187,8 +189,8 @@ impl State {
     pub fn restore_lists(&mut self, rows: &[ImportedList]) -> Result<(), DecodeError> {
         let namespaces = Arc::make_mut(&mut self.namespaces);
         for row in rows {
-            let info = namespaces.list_info_mut(NamespaceId::stored(row.place)?);
-            let info = info
+            let info = namespaces
+                .list_info_mut(NamespaceId::stored(row.place)?)
                 .ok_or(DecodeError::Damaged("the snapshot refers to an unknown imported list"))?;
             let undone_by: Option<EventId> = Stored::load(&row.undone_by)?;
             *info = ListInfo {

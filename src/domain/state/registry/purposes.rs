@@ -7,10 +7,6 @@ use std::sync::Arc;
 use prost::Message;
 use refrain_proto::{persisted::PurposeSection, v1::leaf};
 
-use super::super::State;
-use super::super::apply::Apply;
-use super::super::hash::{RowTag, Sum};
-use super::super::snapshot::batches;
 use crate::{
     command::{DatePurposes, PutPurpose, RenamePurpose},
     encoding::{DecodeError, Stored},
@@ -22,6 +18,12 @@ use crate::{
     purpose::Purpose,
     registry::{PurposeId, PurposePlan, Registry},
     rejection::Rejection,
+    state::{
+        State,
+        apply::Apply,
+        hash::{RowTag, Sum},
+        snapshot::batches,
+    },
 };
 
 /// Returns the revision and time to record when a purpose is created or redefined. Both are zero
@@ -67,8 +69,7 @@ impl State {
     }
 
     pub(crate) fn names(&self, ids: &[PurposeId]) -> Vec<PurposeName> {
-        let names = ids.iter().filter_map(|id| self.registry.name(*id));
-        names.collect()
+        ids.iter().filter_map(|id| self.registry.name(*id)).collect()
     }
 
     /// Computes the effect of creating or updating a purpose. Returns `None` if nothing would
@@ -107,10 +108,12 @@ impl State {
             sums[0] += opted_out;
             sums[1] += signaled;
         }
-        let siblings =
-            self.registry.purposes().filter(|purpose| !purpose.essential && purpose.name != *name);
-        let siblings = siblings.filter_map(|purpose| self.registry.id(&purpose.name));
-        let siblings = siblings.filter(|id| self.registry.path(*id).nth(1) == Some(parent));
+        let siblings = self
+            .registry
+            .purposes()
+            .filter(|purpose| !purpose.essential && purpose.name != *name)
+            .filter_map(|purpose| self.registry.id(&purpose.name))
+            .filter(|id| self.registry.path(*id).nth(1) == Some(parent));
         let with_counts =
             |id| Some((self.registry.name(id)?, opt_outs.get(&id).copied().unwrap_or_default()));
         Ok(iter::once(parent).chain(siblings).filter_map(with_counts).collect())
@@ -180,8 +183,9 @@ impl State {
 
     pub fn restore_purposes(&mut self, section: &PurposeSection) -> Result<(), DecodeError> {
         let purposes: Vec<Purpose> = Stored::load(&section.purposes)?;
-        let restored = Arc::make_mut(&mut self.registry).restore(purposes);
-        restored.map_err(|_| DecodeError::Damaged("invalid purpose"))
+        Arc::make_mut(&mut self.registry)
+            .restore(purposes)
+            .map_err(|_| DecodeError::Damaged("invalid purpose"))
     }
 }
 

@@ -1,9 +1,6 @@
 //! Removal of purposes and namespaces that were registered by mistake. Removal is only allowed
 //! while nothing refers to them.
 
-use super::super::State;
-use super::super::apply::Apply;
-use super::super::approvals::scope_of;
 use super::namespaces::NamespaceId;
 use crate::{
     change::ProposedChange,
@@ -14,6 +11,7 @@ use crate::{
     purpose::Purpose,
     registry::PurposeId,
     rejection::Rejection,
+    state::{State, apply::Apply, approvals::scope_of},
 };
 
 impl Apply<'_> {
@@ -47,8 +45,7 @@ impl State {
     /// kind of reference.
     fn uses_of_purpose(&self, id: PurposeId) -> Vec<String> {
         let named = |names: &[PurposeName]| {
-            let mut ids = names.iter().filter_map(|name| self.registry.id(name));
-            ids.any(|other| other == id)
+            names.iter().filter_map(|name| self.registry.id(name)).any(|other| other == id)
         };
         let purpose_counts = self.records.counts().filter(|(_, at, _)| *at == id);
         let recorded: u64 = purpose_counts.flat_map(|(.., counts)| counts).sum();
@@ -62,20 +59,23 @@ impl State {
         // An opt-out from any purpose in `also_denied_by` denies this purpose, and therefore also
         // denies this purpose's ancestors. While such an opt-out exists, this purpose cannot be
         // removed, because its ancestors would become allowed again.
-        let mut denying = self.registry.also_denied_by(id).iter();
-        let opted_out_of = denying.find(|other| {
-            let path: Vec<PurposeId> = self.registry.path(**other).collect();
-            let mut counts = self.records.counts();
-            counts.any(|(_, at, counts)| {
-                path.contains(&at) && counts[..4].iter().any(|count| *count > 0)
+        let opted_out_of = self
+            .registry
+            .also_denied_by(id)
+            .iter()
+            .find(|other| {
+                let path: Vec<PurposeId> = self.registry.path(**other).collect();
+                self.records.counts().any(|(_, at, counts)| {
+                    path.contains(&at) && counts[..4].iter().any(|count| *count > 0)
+                })
             })
-        });
-        let opted_out_of = opted_out_of.and_then(|other| self.names(&[*other]).pop());
+            .and_then(|other| self.names(&[*other]).pop());
         let mut namespaces = self.namespaces();
         let gpc_namespace = namespaces.find(|name| {
-            let settings =
-                self.namespaces.id(name).map(|namespace| self.signal_settings(namespace));
-            settings.is_ok_and(|settings| settings.contains(&id))
+            self.namespaces
+                .id(name)
+                .map(|namespace| self.signal_settings(namespace))
+                .is_ok_and(|settings| settings.contains(&id))
         });
         let overridden = self.overrides().any(|existing| named(&existing.terms.purposes));
         let proposed = self.pending_changes(self.log_time).any(|pending| {
@@ -118,8 +118,8 @@ impl State {
 
     /// Describes the references to a namespace for an error message.
     fn uses_of_namespace(&self, id: NamespaceId, name: &Namespace) -> Vec<String> {
-        let counts = self.records.counts();
-        let mut counts = counts.filter(|(partition, ..)| self.namespaces.owner(*partition) == id);
+        let mut counts =
+            self.records.counts().filter(|(partition, ..)| self.namespaces.owner(*partition) == id);
         let recorded = counts.any(|(.., counts)| counts.iter().any(|count| *count > 0));
         let mut proposed = self.pending_changes(self.log_time);
         let mut partitions = self.namespaces.partitions(id);
@@ -141,7 +141,9 @@ impl State {
                 "a proposed change refers to the namespace",
             ),
         ];
-        let uses = uses.into_iter().filter(|(applies, _)| *applies);
-        uses.map(|(_, description)| description.to_owned()).collect()
+        uses.into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, description)| description.to_owned())
+            .collect()
     }
 }

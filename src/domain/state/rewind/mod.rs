@@ -129,10 +129,12 @@ impl Rewind {
         event.revision = state.revision + 1;
         event.evidence_sha256 = None;
         event.decisions = Vec::new();
-        let tokens = event.tokens.iter().map(|token| token.subject.clone());
-        let tokens: Vec<SubjectToken> = tokens.collect();
+        let tokens: Vec<SubjectToken> =
+            event.tokens.iter().map(|token| token.subject.clone()).collect();
         let starts_history = event.is_erasure() && !event.from_parent;
-        if let Some(namespace) = event.namespace.as_ref().filter(|_| !starts_history) {
+        if let Some(namespace) = &event.namespace
+            && !starts_history
+        {
             for token in &mut event.tokens {
                 token.previous = state.last_revision(namespace, &token.subject.token);
             }

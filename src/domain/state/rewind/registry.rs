@@ -3,13 +3,13 @@
 
 use std::iter;
 
-use super::super::State;
 use crate::{
     change::{NamespaceSettings, Parent},
     event::{Detail, Event, EventKind},
     names::{Namespace, PurposeName},
     purpose::Purpose,
     rejection::Rejection,
+    state::State,
 };
 
 impl State {
@@ -90,8 +90,14 @@ impl State {
         let gpc_purposes = self.more_signal_purposes(&later.namespace, &later.gpc_purposes)?;
         let longer = |days: &u32| Some(*days) > current.ask_again_after_days;
         let mut aliases = current.types.aliases.unwrap_or_default();
-        let added = later.types.aliases.iter().flatten();
-        let added: Vec<_> = added.filter(|one| !aliases.contains(one)).cloned().collect();
+        let added: Vec<_> = later
+            .types
+            .aliases
+            .iter()
+            .flatten()
+            .filter(|one| !aliases.contains(one))
+            .cloned()
+            .collect();
         aliases.extend_from_slice(&added);
         // Keep the later declaration, or the services that use a newer type would be rejected.
         let declared = later.types.declared.clone();
@@ -104,8 +110,8 @@ impl State {
             gpc_purposes: gpc_purposes.unwrap_or_default(),
             linked_types,
             ask_again_after_days: later.ask_again_after_days.filter(longer),
-            parent: parent.filter(|_| current.parent.is_none()),
-            phone_country: later.phone_country.filter(|_| current.phone_country.is_none()),
+            parent: if current.parent.is_none() { parent } else { None },
+            phone_country: if current.phone_country.is_none() { later.phone_country } else { None },
         };
         let is_empty = stricter.gpc_purposes.is_empty() && stricter.required_feature().is_none();
         Ok((!is_empty).then_some(stricter))
@@ -179,7 +185,8 @@ impl State {
         // Update `since` if the purpose is no longer essential, or if it was redefined and is
         // denied by default. Earlier opt-ins for its ancestors then no longer cover the purpose.
         if current.essential || *since == event.revision && later.denies(None) {
-            (stricter.since, stricter.since_at) = (revision, event.received_at);
+            stricter.since = revision;
+            stricter.since_at = event.received_at;
         }
         if !consent_text.is_empty() {
             stricter.consent_text.clone_from(consent_text);

@@ -10,11 +10,6 @@ use std::sync::{Arc, OnceLock};
 use hashbrown::HashMap;
 use refrain_proto::{persisted::NamespaceSection, v1::leaf};
 
-use super::super::State;
-use super::super::apply::Apply;
-use super::super::fold::inconsistent;
-use super::super::hash::{RowTag, Sum};
-use super::super::snapshot::batches;
 use crate::{
     change::{NamespaceSettings, Parent},
     command::AddNamespace,
@@ -29,6 +24,13 @@ use crate::{
     region::Region,
     registry::PurposeId,
     rejection::Rejection,
+    state::{
+        State,
+        apply::Apply,
+        fold::inconsistent,
+        hash::{RowTag, Sum},
+        snapshot::batches,
+    },
     tokenizer::TokenSettings,
 };
 
@@ -46,8 +48,8 @@ pub struct NamespaceId(pub u16);
 impl NamespaceId {
     /// Decodes an ID from a snapshot.
     pub fn stored(slot: u32) -> Result<Self, DecodeError> {
-        let slot = u16::try_from(slot);
-        slot.map_or(Err(DecodeError::Damaged("namespace ID is out of range")), |id| Ok(Self(id)))
+        u16::try_from(slot)
+            .map_or(Err(DecodeError::Damaged("namespace ID is out of range")), |id| Ok(Self(id)))
     }
 }
 
@@ -158,8 +160,10 @@ impl NamespaceRow {
 
 impl Namespaces {
     pub fn id(&self, name: &Namespace) -> Result<NamespaceId, Rejection> {
-        let id = self.by_name.get(name).copied();
-        id.ok_or_else(|| Rejection::NamespaceUnknown { namespace: name.to_string() })
+        self.by_name
+            .get(name)
+            .copied()
+            .ok_or_else(|| Rejection::NamespaceUnknown { namespace: name.to_string() })
     }
 
     /// Returns the name of a namespace. If `id` refers to an imported list, returns the name of the
@@ -187,8 +191,7 @@ impl Namespaces {
 
     /// Returns the IDs of a namespace's imported lists.
     pub fn lists(&self, id: NamespaceId) -> impl Iterator<Item = NamespaceId> + '_ {
-        let lists = self.row(id).map(|row| row.lists.values());
-        lists.into_iter().flatten().copied()
+        self.row(id).map(|row| row.lists.values()).into_iter().flatten().copied()
     }
 
     pub fn list(&self, id: NamespaceId, name: &ListName) -> Option<NamespaceId> {
@@ -200,8 +203,10 @@ impl Namespaces {
     }
 
     pub fn all_lists(&self) -> impl Iterator<Item = (NamespaceId, &ListInfo)> {
-        let rows = (0..=u16::MAX).map(NamespaceId).zip(&self.rows);
-        rows.filter_map(|(id, row)| Some((id, row.list.as_deref()?)))
+        (0..=u16::MAX)
+            .map(NamespaceId)
+            .zip(&self.rows)
+            .filter_map(|(id, row)| Some((id, row.list.as_deref()?)))
     }
 
     /// Returns the name of a row as used in snapshots and the state hash: `namespace`,
@@ -236,15 +241,17 @@ impl Namespaces {
     }
 
     pub fn children(&self, parent: NamespaceId) -> impl Iterator<Item = (NamespaceId, &Namespace)> {
-        let children = self.children.get(&parent).into_iter().flatten();
-        children.filter_map(|id| Some((*id, self.name(*id)?)))
+        self.children
+            .get(&parent)
+            .into_iter()
+            .flatten()
+            .filter_map(|id| Some((*id, self.name(*id)?)))
     }
 
     /// Returns the number of days to wait after an opt-out before asking the person to opt in
     /// again.
     pub fn ask_again_after(&self, id: NamespaceId) -> u32 {
-        let configured = self.row(id).and_then(|row| row.ask_again_after);
-        configured.unwrap_or(limits::DEFAULT_ASK_AGAIN_DAYS)
+        self.row(id).and_then(|row| row.ask_again_after).unwrap_or(limits::DEFAULT_ASK_AGAIN_DAYS)
     }
 
     /// Returns the default country for phone numbers without a country code.
@@ -263,8 +270,7 @@ impl Namespaces {
             configured.map_or(is_default, |numbers| numbers.contains(&number)).then_some(number)
         };
         linked(name).or_else(|| {
-            let rules = self.type_rules(id, false);
-            rules.other_names(name.as_str()).into_iter().find_map(linked)
+            self.type_rules(id, false).other_names(name.as_str()).into_iter().find_map(linked)
         })
     }
 
@@ -292,8 +298,8 @@ impl Namespaces {
 
     /// Returns the numeric IDs of the given identifier types, assigning IDs to new types.
     fn intern_types(&mut self, names: &[IdentifierType]) -> Result<Vec<u8>, Rejection> {
-        let new = names.iter().filter(|name| self.type_index(name).is_none());
-        let new: Vec<IdentifierType> = new.cloned().collect();
+        let new: Vec<IdentifierType> =
+            names.iter().filter(|name| self.type_index(name).is_none()).cloned().collect();
         if self.extra_types.len() + new.len() > limits::MAX_LINKED_TYPES {
             return Err(Rejection::RegistryFull {
                 what: "linked identifier types",
@@ -316,8 +322,7 @@ impl Namespaces {
 
     /// Returns whether the namespace has explicit settings or child namespaces.
     pub fn is_configured(&self, id: NamespaceId) -> bool {
-        let own = self.row(id);
-        own.is_some_and(NamespaceRow::is_configured) || self.children(id).next().is_some()
+        self.row(id).is_some_and(NamespaceRow::is_configured) || self.children(id).next().is_some()
     }
 
     /// Returns a namespace's explicitly configured settings, without defaults.
@@ -353,8 +358,8 @@ impl Namespaces {
                 RowTag::Namespace.hash(&[&id.to_be_bytes(), name.as_bytes()])
             }));
             if let Some(gpc) = &row.gpc {
-                let purposes = gpc.iter().flat_map(|purpose| purpose.0.to_be_bytes());
-                let purposes: Vec<u8> = purposes.collect();
+                let purposes: Vec<u8> =
+                    gpc.iter().flat_map(|purpose| purpose.0.to_be_bytes()).collect();
                 sum.add_row(RowTag::Settings, &[&id.to_be_bytes(), &purposes]);
             }
             if row.has_non_gpc_settings()
@@ -424,10 +429,12 @@ impl State {
     /// Returns the settings that determine the tokens of a write. An unknown namespace has the
     /// default settings.
     pub fn token_settings(&self, namespace: &Namespace) -> TokenSettings {
-        let (namespaces, mut settings) = (&self.namespaces, self.read_settings(namespace));
+        let namespaces = &self.namespaces;
+        let mut settings = self.read_settings(namespace);
         let ids = settings.index.into_iter().map(NamespaceId);
-        let children = ids.flat_map(|id| namespaces.children(id));
-        let children = children.map(|(id, name)| (name.clone(), namespaces.phone_country(id)));
+        let children = ids
+            .flat_map(|id| namespaces.children(id))
+            .map(|(id, name)| (name.clone(), namespaces.phone_country(id)));
         settings.children.extend(children);
         settings.children.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         settings
@@ -455,9 +462,13 @@ impl State {
 
     /// Returns the child namespaces of `namespace`.
     pub fn children(&self, namespace: &Namespace) -> Vec<Namespace> {
-        let id = self.namespaces.id(namespace).ok();
-        let children = id.into_iter().flat_map(|id| self.namespaces.children(id));
-        children.map(|(_, name)| name.clone()).collect()
+        self.namespaces
+            .id(namespace)
+            .ok()
+            .into_iter()
+            .flat_map(|id| self.namespaces.children(id))
+            .map(|(_, name)| name.clone())
+            .collect()
     }
 
     pub fn fold_namespace(&mut self, name: Option<&Namespace>) -> Result<(), Rejection> {

@@ -82,8 +82,11 @@ impl State {
         if let Some(gpc) = self.namespaces.gpc(namespace) {
             return gpc.to_vec();
         }
-        let defaults = GPC_PURPOSES.iter().filter_map(|text| PurposeName::parse(text).ok());
-        defaults.filter_map(|name| self.registry.id(&name)).collect()
+        GPC_PURPOSES
+            .iter()
+            .filter_map(|text| PurposeName::parse(text).ok())
+            .filter_map(|name| self.registry.id(&name))
+            .collect()
     }
 
     /// Validates new settings, and determines whether they are more or less restrictive than the
@@ -153,8 +156,8 @@ impl State {
         namespace: &Namespace,
     ) -> Result<NamespaceSettings, Rejection> {
         let id = self.namespaces.id(namespace)?;
-        let parent = self.namespaces.parent(id);
-        let parent = parent.and_then(|parent| self.namespaces.name(parent).cloned());
+        let parent =
+            self.namespaces.parent(id).and_then(|parent| self.namespaces.name(parent).cloned());
         Ok(NamespaceSettings {
             namespace: namespace.clone(),
             gpc_purposes: self.signal_purposes(id),
@@ -269,8 +272,12 @@ impl State {
             // Do not reject essential purposes here. A purpose may have been marked essential after
             // it was added to `gpc_purposes`, the purposes that the Global Privacy Control signal
             // covers.
-            let gpc = settings.gpc_purposes.iter().map(|name| self.purpose_id(name));
-            let gpc = gpc.collect::<Result<_, _>>().map_err(invalid)?;
+            let gpc = settings
+                .gpc_purposes
+                .iter()
+                .map(|name| self.purpose_id(name))
+                .collect::<Result<_, _>>()
+                .map_err(invalid)?;
             self.configure(&settings, gpc).map_err(invalid)?;
         }
         Ok(())

@@ -67,9 +67,10 @@ impl Namespaces {
     /// Returns the namespace that owned a slot at `revision`.
     pub fn owner_at(&self, slot: NamespaceId, revision: Revision) -> NamespaceId {
         let history = self.row(slot).and_then(|row| row.history.as_deref());
-        let former = history.map_or(&[][..], |history| &history.former_owners);
-        let former = former.get(former.partition_point(|(until, _)| *until <= revision));
-        former.map_or_else(|| self.owner(slot), |(_, owner)| *owner)
+        let owners = history.map_or(&[][..], |history| &history.former_owners);
+        owners
+            .get(owners.partition_point(|(until, _)| *until <= revision))
+            .map_or_else(|| self.owner(slot), |(_, owner)| *owner)
     }
 
     pub(super) fn check_new_namespace(&self, name: &Namespace) -> Result<(), Rejection> {
@@ -94,7 +95,9 @@ impl Namespaces {
     pub(super) fn put_list(&mut self, slot: NamespaceId, mut list: ListInfo) {
         let owner = self.row_mut(list.owner);
         owner.lists.insert(list.name.clone(), slot);
-        if let Some(history) = owner.history.as_ref().filter(|_| !list.name.is_qualified()) {
+        if let Some(history) = &owner.history
+            && !list.name.is_qualified()
+        {
             list.imports = history.last_import;
         }
         self.row_mut(slot).list = Some(Box::new(list));
@@ -120,16 +123,17 @@ impl Namespaces {
     }
 
     fn unused_slot(&self) -> Option<NamespaceId> {
-        let next = u16::try_from(self.rows.len()).ok().map(NamespaceId);
-        next.filter(|_| self.unused_slots() > 0)
+        let next = u16::try_from(self.rows.len()).ok()?;
+        (self.unused_slots() > 0).then_some(NamespaceId(next))
     }
 
     pub fn history_sections(&self) -> impl Iterator<Item = RuleSection> + '_ {
         let rows = (0..).zip(&self.rows).filter_map(|(slot, row)| {
             let history = row.history.as_deref()?;
-            let former = history.former_owners.iter();
-            let former =
-                former.map(|(until, owner)| FormerOwner { owner: owner.0.into(), until: *until });
+            let former = history
+                .former_owners
+                .iter()
+                .map(|(until, owner)| FormerOwner { owner: owner.0.into(), until: *until });
             Some(persisted::SlotHistory {
                 slot,
                 last_import: history.last_import,
@@ -144,8 +148,10 @@ impl Namespaces {
         if self.row(slot).is_none() {
             return Err(DecodeError::Damaged("a history refers to an unknown slot"));
         }
-        let former = row.former_owners.iter();
-        let former = former.map(|former| Ok((former.until, NamespaceId::stored(former.owner)?)));
+        let former = row
+            .former_owners
+            .iter()
+            .map(|former| Ok((former.until, NamespaceId::stored(former.owner)?)));
         *self.history_mut(slot) = SlotHistory {
             last_import: row.last_import.min(limits::MAX_IMPORTS_PER_LIST),
             former_owners: former.collect::<Result<_, DecodeError>>()?,
@@ -165,8 +171,11 @@ impl State {
     /// Adds a namespace. The state is unchanged on error.
     pub fn add_namespace(&mut self, name: Namespace) -> Result<(), Rejection> {
         self.namespaces.check_new_namespace(&name)?;
-        let slot = self.namespaces.unused_slot().or_else(|| self.vacant_slots().next());
-        let slot = slot.ok_or(SLOTS_FULL)?;
+        let slot = self
+            .namespaces
+            .unused_slot()
+            .or_else(|| self.vacant_slots().next())
+            .ok_or(SLOTS_FULL)?;
         self.evict_list(slot, slot);
         Arc::make_mut(&mut self.namespaces).put_namespace(slot, name);
         Ok(())
@@ -202,8 +211,11 @@ impl State {
                 None => return Err(LISTS_FULL),
             }
         }
-        let slot = self.namespaces.unused_slot().or_else(|| first_vacant(&mut lists.clone()));
-        slot.or_else(|| self.vacant_slots().next()).ok_or(SLOTS_FULL)
+        self.namespaces
+            .unused_slot()
+            .or_else(|| first_vacant(&mut lists.clone()))
+            .or_else(|| self.vacant_slots().next())
+            .ok_or(SLOTS_FULL)
     }
 
     /// Checks that there is a slot for `list` in the namespace, and in every child namespace for
@@ -222,12 +234,14 @@ impl State {
             return Ok(());
         }
         let id = self.namespaces.id(namespace)?;
-        let children = rows.iter().flat_map(|row| match row {
-            ImportRow::OptOut { children, .. } => &children[..],
-            ImportRow::Refused => &[],
-        });
-        let children = children.filter_map(|(child, _)| self.child(id, child));
-        let children: BTreeSet<NamespaceId> = children.collect();
+        let children: BTreeSet<NamespaceId> = rows
+            .iter()
+            .flat_map(|row| match row {
+                ImportRow::OptOut { children, .. } => &children[..],
+                ImportRow::Refused => &[],
+            })
+            .filter_map(|(child, _)| self.child(id, child))
+            .collect();
         let qualified = list.qualified(namespace);
         let own = self.namespaces.list(id, list);
         let lists = self.namespaces.row(id).into_iter().flat_map(|row| &row.lists);
@@ -255,8 +269,10 @@ impl State {
     }
 
     pub fn vacant_slots(&self) -> impl Iterator<Item = NamespaceId> + '_ {
-        let slots = (0..=u16::MAX).take(self.namespaces.slot_count());
-        slots.map(NamespaceId).filter(|slot| self.is_vacant(*slot))
+        (0..=u16::MAX)
+            .take(self.namespaces.slot_count())
+            .map(NamespaceId)
+            .filter(|slot| self.is_vacant(*slot))
     }
 
     /// Removes the list in `slot`, if there is one, so that `new_owner` can use the slot from the

@@ -32,9 +32,10 @@ impl Event {
         };
         let tokens = self.tokens.iter().map(|token| &token.subject).chain(linked.iter().flatten());
         // Other tokens can have the name of an alias that no caller uses.
-        let tokens = tokens.filter(|subject| subject.role == TokenRole::Primary);
-        let names = tokens.map(|subject| subject.identifier_type.as_str());
-        names.filter(|name| *name != IdentifierType::PLACEHOLDER.as_str())
+        tokens
+            .filter(|subject| subject.role == TokenRole::Primary)
+            .map(|subject| subject.identifier_type.as_str())
+            .filter(|name| *name != IdentifierType::PLACEHOLDER.as_str())
     }
 
     /// Returns whether the event may take a namespace from its parent, which needs approval.
@@ -89,14 +90,14 @@ impl State {
 
     /// Returns the written types of each namespace that has any, once all of them are known.
     pub fn written_types(&self) -> Vec<v1::WrittenTypes> {
-        let all = self.type_histories();
-        let all = all.filter(|history| self.knows_all_types() && !history.written.is_empty());
-        let all = all.map(|history| v1::WrittenTypes {
-            namespace: history.namespace.to_string(),
-            types: history.written.store(),
-            similar: self.read_settings(&history.namespace).types.missing_aliases(),
-        });
-        all.collect()
+        self.type_histories()
+            .filter(|history| self.knows_all_types() && !history.written.is_empty())
+            .map(|history| v1::WrittenTypes {
+                namespace: history.namespace.to_string(),
+                types: history.written.store(),
+                similar: self.read_settings(&history.namespace).types.missing_aliases(),
+            })
+            .collect()
     }
 
     fn type_histories(&self) -> impl Iterator<Item = TypeHistory> + '_ {
@@ -151,8 +152,10 @@ impl State {
         row: &persisted::TypeHistory,
     ) -> Result<(), DecodeError> {
         let history = TypeHistory::load(row)?;
-        let id = self.namespaces.id(&history.namespace);
-        let id = id.or(Err(DecodeError::Damaged("identifier types of an unknown namespace")))?;
+        let id = self
+            .namespaces
+            .id(&history.namespace)
+            .or(Err(DecodeError::Damaged("identifier types of an unknown namespace")))?;
         let types = Arc::make_mut(&mut self.namespaces).types_mut(id);
         types.has_left_parent = history.has_left_parent;
         history.written.into_iter().for_each(|label| types.insert(label));
