@@ -103,7 +103,7 @@ impl SubjectToken {
             let last = tokens.last_mut().filter(|token| token.parent_token.is_none());
             match (role, last) {
                 (None, Some(last)) => {
-                    last.parent_token = Some(from_hex(digits).ok_or(invalid.clone())?)
+                    last.parent_token = Some(from_hex(digits).ok_or(invalid.clone())?);
                 }
                 (Some(role), _) => tokens.push(Self {
                     role,

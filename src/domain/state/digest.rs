@@ -140,28 +140,24 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
         }
         Body::SetSchemaFloor(set) => {
             let purpose = set.floor.purpose.as_ref().map_or("", PurposeName::as_str);
-            let parts = parts(7).part(purpose);
-            (set.request_id, parts.part(set.floor.version.to_be_bytes()))
+            (set.request_id, parts(7).part(purpose).part(set.floor.version.to_be_bytes()))
         }
         Body::Propose(propose) => {
             let change = encode::<leaf::ProposedChange>(&propose.change);
             (propose.request_id, parts(8).part(change))
         }
         Body::Approve(approve) => {
-            let parts = parts(9).reference(approve.change_id, approve.kind);
-            (approve.request_id, parts)
+            (approve.request_id, parts(9).reference(approve.change_id, approve.kind))
         }
         Body::Withdraw(withdraw) => {
-            let parts = parts(10).reference(withdraw.change_id, withdraw.kind);
-            (withdraw.request_id, parts)
+            (withdraw.request_id, parts(10).reference(withdraw.change_id, withdraw.kind))
         }
         Body::ConfigureAnomalies(configure) => {
             let settings = configure.settings.encode_to_vec();
             (configure.request_id, parts(11).part(settings))
         }
         Body::EraseEvidence(erase) => {
-            let parts = parts(12).subject(&erase.namespace, &erase.tokens);
-            (erase.request_id, parts)
+            (erase.request_id, parts(12).subject(&erase.namespace, &erase.tokens))
         }
         Body::ErasePerson(erase) => {
             let parts = parts(23).subject(&erase.namespace, &erase.tokens);
@@ -170,26 +166,19 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
             (erase.request_id, parts.part(options))
         }
         Body::ReadEvidence(read) => {
-            let parts =
-                parts(14).subject(&read.namespace, &read.tokens).part(read.revision.to_be_bytes());
-            (read.request_id, parts.part(&read.reason))
+            let parts = parts(14).subject(&read.namespace, &read.tokens);
+            (read.request_id, parts.part(read.revision.to_be_bytes()).part(&read.reason))
         }
         Body::ExportEvidenceKeys(export) => (export.request_id, parts(15)),
         Body::LinkIdentifiers(link) => {
-            let parts = parts(13).subject(&link.namespace, &link.tokens);
-            (link.request_id, parts)
+            (link.request_id, parts(13).subject(&link.namespace, &link.tokens))
         }
-        Body::RemovePurpose(remove) => {
-            let parts = parts(20).part(remove.purpose.as_str());
-            (remove.request_id, parts)
-        }
+        Body::RemovePurpose(remove) => (remove.request_id, parts(20).part(remove.purpose.as_str())),
         Body::RemoveNamespace(remove) => {
-            let parts = parts(21).part(remove.namespace.as_str());
-            (remove.request_id, parts)
+            (remove.request_id, parts(21).part(remove.namespace.as_str()))
         }
         Body::RenamePurpose(rename) => {
-            let parts = parts(22).part(rename.purpose.as_str());
-            (rename.request_id, parts.part(rename.name.as_str()))
+            (rename.request_id, parts(22).part(rename.purpose.as_str()).part(rename.name.as_str()))
         }
         Body::Create(_)
         | Body::ImportChunk(_)

@@ -143,7 +143,7 @@ pub fn token_in(state: &State, namespace: &Namespace, person: u8) -> SubjectToke
         let bytes = [&index.to_be_bytes()[..], &token(&parent, person).token.bytes].concat();
         bytes.try_into().unwrap()
     });
-    SubjectToken { parent_token: parent_token, ..token(namespace, person) }
+    SubjectToken { parent_token, ..token(namespace, person) }
 }
 
 /// The namespace, person, purpose and region of a consent check.

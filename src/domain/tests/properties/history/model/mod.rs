@@ -173,7 +173,7 @@ impl Model {
             }
             Action::Link => return Err("LINK_INVALID"),
             Action::Unlink { keep_opt_outs, together } => {
-                self.unlink(request, keep_opt_outs, together)?
+                self.unlink(request, keep_opt_outs, together)?;
             }
             Action::Import(list, purpose, ago)
             | Action::Append(list, purpose, ago)
