@@ -324,7 +324,7 @@ def metric_definitions(source: str) -> Iterator[tuple[str, str, list[str], str]]
         yield row[1], "gauge", [], row[2]
     # Calls of `MetricsPage` methods. The help text and the labels may be in preceding variables.
     calls = list(re.finditer(rf'page\.(gauge|counter|info)(s?)\(\s*"(\w+)",\s*(?:{STRING}|help),\s*"?(\w*)', source))
-    labeled = list(re.finditer(rf'(?s)page\.labeled_gauges\(\s*"(\w+)",\s*{STRING},.*?labels = \[(.*?)\];', source))
+    labeled = list(re.finditer(rf'(?s)page\.labeled_gauges\(\s*"(\w+)",\s*{STRING},.*?labels =\s*\[(.*?)\];', source))
     require(len(calls) + len(labeled) == len(re.findall(r'page\.\w+\(\s*"', source)), "cannot parse every metric")
     for call in labeled:
         yield call[1], "gauge", re.findall(r'\("(\w+)", ', call[3]), call[2]
