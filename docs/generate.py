@@ -220,10 +220,26 @@ def cli(binary: Path, command: str = "refrain") -> Iterator[str]:
             yield from sections
 
 
+@cache
+def rpcs() -> dict[str, tuple[list[str], list[tuple[str, str, str]]]]:
+    """Returns the permissions and REST routes (operation ID, method, path) of each `Service.Method`, in table order."""
+    protos = "".join(read(path) for path in (ROOT / "proto/refrain/v1").glob("*.proto"))
+    names = {
+        rpc[2]: f"{service[1]}.{rpc[1]}"
+        for service in find(r"^service (\w+) \{\n((?:.*\n)*?)\}", protos)
+        for rpc in find(r"^ *rpc (\w+)\(\s*(?:stream )?(\w+)", service[2])
+    }
+    source = rust("src/api/rpcs.rs").partition("\nrpcs! {")[2]
+    rows = {}
+    for row in find(r"(?s)^    (\w+): \w+ \w+ \w+ (?:\[(.*?)\]|PUBLIC)(.*?)(?=^    \w|^\})", source):
+        routes = re.findall(r'\brest\((\w+): "(\w+) +(/[^ ?"]*)', row[3])
+        require(len(routes) == len(re.findall(r"\brest\(", row[3])), f"cannot parse every REST route of {row[1]}")
+        rows[names[row[1]]] = (row[2].split(", ") if row[2] else [], routes)
+    require(len(rows) == len(names), "cannot find every RPC in src/api/rpcs.rs")
+    return rows
+
+
 def api() -> Iterator[str]:
-    source = rust("src/api/rest/mod.rs")
-    routes = find(r'(\w+): "(\w+) +(/[^ ?"]*)[^"]*",\s*"(\w+/\w+)" =>', source)
-    require(len(routes) == len(find(r"=> (api|own)\(", source)), "cannot parse every REST route")
     yield API
     for path in sorted((ROOT / "proto/refrain/v1").glob("*.proto")):
         source = read(path)
@@ -233,11 +249,9 @@ def api() -> Iterator[str]:
             for rpc in find(r"((?:^ *//.*\n)*) *(rpc (\w+)\([^;{]*)", service[3]):
                 yield f"### {service[2]}.{rpc[3]}\n\n```proto\n{' '.join(rpc[2].split())}\n```"
                 yield prose(uncomment(rpc[1]))
-                mapped = [route for route in routes if route[4] == f"{service[2]}/{rpc[3]}"]
-                routes = [route for route in routes if route not in mapped]
-                lines = [f"- REST: `{route[2]} {route[3]}` (operation `{route[1]}`)" for route in mapped]
+                _, routes = rpcs()[f"{service[2]}.{rpc[3]}"]
+                lines = [f"- REST: `{method} {route}` (operation `{name}`)" for name, method, route in routes]
                 yield re.sub(r"=[\w.]+}", "}", "\n".join(lines))
-    require(not routes, f"REST routes without an RPC: {[route[4] for route in routes]}")
     paths = json.loads(read("src/api/rest/openapi/openapi.json"))["paths"]
     rows = [
         (f"`{method.upper()} {path}`", f"`{operation['operationId']}`", prose(operation["summary"]))
@@ -293,17 +307,16 @@ def settings(binary: Path) -> Iterator[str]:
 def permissions() -> Iterator[str]:
     source, access = rust("src/auth/permission.rs"), rust("src/api/middleware/access.rs")
     calls = {"Metrics": ["GET /metrics"], "Audit": ["GET /tile/{path}"]}
-    policies = rust("src/api/middleware/policy.rs")
-    for row in reversed(find(r'^ +b"(\w+)/(\w+)"[\w ]+&\[(.*)\];', policies)):
-        for variant in row[3].split(", "):
-            calls.setdefault(variant, []).insert(0, f"{row[1]}.{row[2]}")
+    for rpc, (variants, _) in reversed(rpcs().items()):
+        for variant in variants:
+            calls.setdefault(variant, []).insert(0, rpc)
     yield PERMISSIONS
     for name in find(r'Self::(\w+) => "(\w+)"', source):
         yield f"## {name[2]}\n\n" + prose(uncomment(find(rf"((?:^ *///.*\n)+) *{name[1]},", source)[0][1]))
         yield "\n".join(f"- `{call}`" for call in calls[name[1]])
     lists = find(r"(?s)const OPEN_(PATHS|PREFIXES):.*?= \[(.*?)\];", access)
     paths = [path[1] + "*" * (kind[1] == "PREFIXES") for kind in lists for path in find(STRING, kind[2])]
-    paths += [f"/refrain.v1.{row[1]}" for row in find(r'^ +b"(.*)"[\w ]+ PUBLIC;', policies)]
+    paths += [f"/refrain.v1.{rpc.replace('.', '/')}" for rpc, (variants, _) in rpcs().items() if not variants]
     yield "## Paths that require no permission"
     yield "The console has its own sign-in. The public pages under `/u/` use signed links for authentication."
     yield "\n".join(f"- `{path}`" for path in sorted(paths))

@@ -6,6 +6,7 @@
 //! 1. [`middleware`] authenticates the caller, checks its permission for this kind of call, and
 //!    enforces limits.
 //! 2. `grpc` or `rest` decodes the message and passes it to the [`Api`] method of the same name.
+//!    [`rpcs`] lists the policy, the method and the routes of each call.
 //! 3. [`calls`] implements these methods. Each converts the message ([`convert`]), reads or writes
 //!    through `authority`, and converts the result. For an example, see `calls/check`.
 //! 4. [`status`] maps a [`Failure`] to a gRPC or HTTP status.
@@ -26,6 +27,7 @@ pub mod middleware;
 mod offload;
 mod proxy;
 mod rest;
+pub mod rpcs;
 mod server;
 pub mod sidecar;
 pub mod signed;

@@ -6,7 +6,7 @@ pub mod deadline;
 mod long_lived;
 mod metrics;
 mod placement;
-mod policy;
+pub(crate) mod policy;
 pub(crate) mod read_ahead;
 pub mod trace;
 
@@ -45,7 +45,7 @@ use self::{
 use super::{
     ingress::{Ingress, is_probe},
     offload::Offloads,
-    proxy,
+    proxy, rpcs,
     status::{Failure, Transport},
 };
 use crate::limits;
@@ -136,7 +136,7 @@ where
     fn call(&mut self, mut request: Request<Body>) -> ResponseFuture {
         proxy::http::isolate_visitor_headers(&mut request);
         let grpc = is_grpc(request.headers());
-        let policy = CallPolicy::for_path(request.uri().path());
+        let policy = rpcs::policy(request.uri().path());
         let span = trace::begin(&request, grpc, policy);
         if span.is_none() {
             return self.handle(request, grpc, policy);
@@ -344,10 +344,10 @@ impl Shared {
     }
 }
 
-/// Returns the pool and streaming mode for a path that has no row in the table of RPCs.
+/// Returns the pool and streaming mode for a path that is not the gRPC path of an RPC.
 fn classify_route(path: &str) -> (PoolKind, Streaming) {
-    if path.starts_with("/v1/") && path.ends_with("/changes") {
-        (PoolKind::Watches, Streaming::Feed)
+    if let Some(policy) = rpcs::streaming_route(path) {
+        (policy.pool, policy.streaming)
     } else if path == EXPORT_PATH {
         (PoolKind::Streams, Streaming::Feed)
     } else {

@@ -79,7 +79,7 @@ mod tests {
         ] {
             let request = Request::builder().method(method).uri(path);
             let request = request.body(Body::new(" ".repeat(bytes))).unwrap();
-            let policy = CallPolicy::for_path(path);
+            let policy = crate::rpcs::policy(path);
             assert_eq!(is_offloaded(&request, policy), expected, "{method} {path}");
         }
     }

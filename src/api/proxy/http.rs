@@ -8,12 +8,10 @@ use axum::{
     response::{AppendHeaders, IntoResponse as _, Response},
     routing::get,
 };
+use refrain_proto::v1::CheckRequest;
 
 use super::{Decider, ProxiedRequest, authorize};
-use crate::{
-    Api, Call,
-    middleware::access::{CallPolicy, is_proxy_header},
-};
+use crate::{Api, Call, middleware::access::is_proxy_header, rpcs::ApiRequest as _};
 
 /// The headers of the end user's original request to the proxy.
 #[derive(Clone)]
@@ -43,7 +41,7 @@ pub fn isolate_visitor_headers<T>(request: &mut Request<T>) {
 }
 
 pub fn routes(api: Api) -> Router {
-    let handler = const { CallPolicy::of("DecisionService/Check") }.guard(get(handle_on_node));
+    let handler = CheckRequest::POLICY.guard(get(handle_on_node));
     Router::new().route("/authorize/{rule}", handler).with_state(api)
 }
 

@@ -27,7 +27,7 @@ use crate::limits::{EVENT_SOURCE_RETRY, MAX_PROBLEM_BYTES};
 /// latest revision, and `problem` if the feed fails.
 ///
 /// The SSE `id` is the revision, so an `EventSource` resumes automatically after reconnecting.
-pub(super) async fn watch(
+pub async fn watch(
     api: Api,
     call: Call,
     request: v1::WatchRequest,

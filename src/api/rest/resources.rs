@@ -8,16 +8,16 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::get,
 };
+use refrain_proto::v1::GetReceiptRequest;
 use refrain_telemetry::metrics::MetricsPage;
 use serde_json::{Value, json};
 
-use super::{
-    super::{
-        Api, Call,
-        access::CallPolicy,
-        status::{Failure, Transport},
-    },
-    responses::Json,
+use super::responses::Json;
+use crate::{
+    Api, Call,
+    access::CallPolicy,
+    rpcs::ApiRequest as _,
+    status::{Failure, Transport},
 };
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -27,7 +27,7 @@ const NO_STORE: &str = "no-store";
 const GPC_LAST_UPDATE: &str = "2026-12-30";
 
 pub(super) fn routes() -> Router<Api> {
-    let tiles = CallPolicy::of("JournalService/GetReceipt");
+    let tiles = GetReceiptRequest::POLICY;
     let metrics = CallPolicy::METRICS;
     Router::new()
         .route("/checkpoint", get(checkpoint))

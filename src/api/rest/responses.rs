@@ -43,7 +43,7 @@ pub fn message_response<M: Message + Name>(message: &M) -> Json<json::Json> {
     Json(json::Json::new(message, JsonStyle::Rest))
 }
 
-pub(super) async fn batch_check(
+pub async fn batch_check(
     api: Api,
     call: Call,
     request: v1::BatchCheckRequest,
@@ -60,7 +60,7 @@ pub fn batch_response(body: &v1::BatchCheckResponse) -> Json<Value> {
     Json(body)
 }
 
-pub(super) async fn report_processing(
+pub async fn report_processing(
     api: Api,
     call: Call,
     request: v1::ReportProcessingRequest,
@@ -87,7 +87,7 @@ fn with_http_errors(mut body: Value, items: &str) -> Json<Value> {
     Json(body)
 }
 
-pub(super) async fn set_preferences(
+pub async fn set_preferences(
     api: Api,
     call: Call,
     request: v1::SetPreferencesRequest,
@@ -104,7 +104,7 @@ pub(super) async fn set_preferences(
 
 /// Records a browser privacy signal. Browsers do not retry, so if the signal cannot be committed,
 /// the node queues it on disk and returns 202.
-pub(super) async fn report_signal(
+pub async fn report_signal(
     api: Api,
     call: Call,
     request: v1::ReportSignalRequest,
@@ -121,7 +121,7 @@ pub(super) async fn report_signal(
 
 /// Returns a subject's preferences. The `ETag` is the revision of the subject's last change, which
 /// a client can send back in `If-Match`.
-pub(super) async fn get_preferences(
+pub async fn get_preferences(
     api: Api,
     call: Call,
     request: v1::GetPreferencesRequest,
@@ -131,7 +131,7 @@ pub(super) async fn get_preferences(
     Ok(([(header::ETAG, tag)], message_response(&response)))
 }
 
-pub(super) async fn get_receipt(
+pub async fn get_receipt(
     api: Api,
     call: Call,
     request: v1::GetReceiptRequest,
@@ -147,7 +147,7 @@ fn receipt_json(message: &v1::Receipt) -> Result<Value, Failure> {
     })
 }
 
-pub(super) async fn list_namespaces(
+pub async fn list_namespaces(
     api: Api,
     call: Call,
     request: v1::ListNamespacesRequest,
@@ -164,7 +164,7 @@ pub(super) async fn list_namespaces(
 }
 
 /// Adds a namespace and applies the settings in the request body, if any.
-pub(super) async fn put_namespace(
+pub async fn put_namespace(
     api: Api,
     call: Call,
     request: v1::ConfigureNamespaceRequest,
@@ -176,7 +176,7 @@ pub(super) async fn put_namespace(
 }
 
 /// Lists the schema floors that are set, starting with the cluster-wide floor.
-pub(super) async fn list_floors(
+pub async fn list_floors(
     api: Api,
     call: Call,
     request: v1::ListPurposesRequest,

@@ -13,12 +13,17 @@ use prost::Name;
 use prost_reflect::MessageDescriptor;
 use refrain_proto::{Rpc, descriptors};
 
-use super::{
-    super::{Api, Call, access::CallPolicy, handler::ErasedHandler, status::Failure},
-    builder::MessageBuilder,
-    request,
-    route_spec::RouteSpec,
-};
+use super::{builder::MessageBuilder, request, route_spec::RouteSpec};
+use crate::{Api, Call, access::CallPolicy, handler::ErasedHandler, status::Failure};
+
+/// The methods of routes, in the order in which the `Allow` header lists them.
+const METHODS: [(&str, MethodFilter); 5] = [
+    ("GET", MethodFilter::GET),
+    ("POST", MethodFilter::POST),
+    ("PUT", MethodFilter::PUT),
+    ("PATCH", MethodFilter::PATCH),
+    ("DELETE", MethodFilter::DELETE),
+];
 
 /// The route metadata needed to generate the `OpenAPI` document.
 pub(super) struct Route {
@@ -31,24 +36,21 @@ pub(super) struct Route {
     pub(super) message: MessageDescriptor,
 }
 
-/// A router together with the metadata of its routes.
+/// The routes of all API calls, each with its policy and handler.
 #[derive(Default)]
-pub(super) struct Routes {
-    pub(super) router: Router<Api>,
-    pub(super) described: Vec<Arc<Route>>,
-}
+pub struct Routes(Vec<(Arc<Route>, CallPolicy, ErasedHandler<Api>)>);
 
 impl Route {
     async fn read(&self, api: &Api, request: Request) -> Result<(Call, MessageBuilder), Failure> {
         let call = api.call(request.headers(), request.extensions())?;
-        let (message, deadline) = (self.message.clone(), call.deadline.step());
-        Ok((call, request::read(&self.spec, message, request, deadline).await?))
+        let deadline = call.deadline.step();
+        Ok((call, request::read(&self.spec, self.message.clone(), request, deadline).await?))
     }
 }
 
 impl Routes {
     /// Adds a route that enforces `policy` and then calls `respond` with the decoded request.
-    pub(super) fn with<Q, A, F>(
+    pub fn with<Q, A, F>(
         self,
         spec: &'static str,
         policy: CallPolicy,
@@ -81,16 +83,24 @@ impl Routes {
     }
 
     fn add(mut self, route: Arc<Route>, policy: CallPolicy, handler: ErasedHandler<Api>) -> Self {
-        let method = match route.spec.method {
-            "DELETE" => MethodFilter::DELETE,
-            "PATCH" => MethodFilter::PATCH,
-            "POST" => MethodFilter::POST,
-            "PUT" => MethodFilter::PUT,
-            _ => MethodFilter::GET,
-        };
-        let handlers = policy.guard(on(method, handler));
-        self.router = self.router.route(&route.spec.path, handlers);
-        self.described.push(route);
+        self.0.push((route, policy, handler));
         self
+    }
+
+    pub(super) fn router(&self) -> Router<Api> {
+        let mut router = Router::new();
+        for (method, filter) in METHODS {
+            for (route, policy, handler) in &self.0 {
+                if route.spec.method == method {
+                    let handlers = policy.guard(on(filter, handler.clone()));
+                    router = router.route(&route.spec.path, handlers);
+                }
+            }
+        }
+        router
+    }
+
+    pub(super) fn described(self) -> Vec<Arc<Route>> {
+        self.0.into_iter().map(|(route, ..)| route).collect()
     }
 }

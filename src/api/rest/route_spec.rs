@@ -58,3 +58,26 @@ impl RouteSpec {
         }
     }
 }
+
+/// Returns the parts of a route's path before its first parameter and after its last one. Both are
+/// the whole path if it has no parameters.
+pub const fn path_affixes(spec: &str) -> (&str, &str) {
+    let (_, target) = spec.split_at(position(spec, b'/'));
+    let (target, _body) = target.split_at(position(target, b' '));
+    let (path, _query) = target.split_at(position(target, b'?'));
+    let (prefix, _) = path.split_at(position(path, b'{'));
+    let mut suffix = path;
+    while position(suffix, b'}') < suffix.len() {
+        suffix = suffix.split_at(position(suffix, b'}') + 1).1;
+    }
+    (prefix, suffix)
+}
+
+/// Returns the index of the first `byte` in `text`, or its length. `str::find` is not `const`.
+const fn position(text: &str, byte: u8) -> usize {
+    let mut at = 0;
+    while at < text.len() && text.as_bytes()[at] != byte {
+        at += 1;
+    }
+    at
+}

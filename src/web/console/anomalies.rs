@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_auth::Permission::Audit;
 use refrain_formats::labels;
 use refrain_proto::v1::{Event, ListAnomaliesRequest};
@@ -21,8 +21,6 @@ pub const NAV_ITEM: NavItem = NavItem {
     permissions: &[Audit],
     equivalents: &["refrain anomalies", "refrain anomalies settings", "GET /admin/v1/anomalies"],
 };
-
-const LIST: CallPolicy = CallPolicy::of("MonitorService/ListAnomalies");
 
 pub async fn show(visitor: Visitor) -> Response {
     let content = newest(&visitor, 100).await.map(|anomalies| {
@@ -58,8 +56,7 @@ fn by_day(newest_first: &[Event]) -> Vec<(String, u64)> {
 
 pub async fn newest(visitor: &Visitor, limit: u32) -> Result<Vec<Event>, Failure> {
     let request = ListAnomaliesRequest { limit, ..Default::default() };
-    let response = visitor.web.list_anomalies(visitor.call(LIST)?, request);
-    Ok(response.await?.events)
+    Ok(visitor.send(request).await?.events)
 }
 
 fn list(events: &[Event]) -> Markup {

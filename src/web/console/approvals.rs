@@ -3,7 +3,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_auth::Permission::{Audit, Override, Registry};
 use refrain_formats::labels;
 use refrain_proto::v1::{
@@ -34,12 +34,6 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-const LIST: CallPolicy = CallPolicy::of("RegistryService/ListPendingChanges");
-const APPROVE: CallPolicy = CallPolicy::of("RegistryService/ApproveChange");
-const WITHDRAW: CallPolicy = CallPolicy::of("RegistryService/WithdrawChange");
-const APPROVE_OVERRIDE: CallPolicy = CallPolicy::of("OverrideService/ApproveOverride");
-const REVOKE_OVERRIDE: CallPolicy = CallPolicy::of("OverrideService/RevokeOverride");
-
 pub async fn show(visitor: Visitor) -> Response {
     render(&visitor, &Notice::None).await
 }
@@ -61,7 +55,7 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
         p.soft { "Changes that permit additional use of personal data must be approved by a \
             second person. Proposals expire after 24 hours." }
         @if !visitor.caller().is_authenticated() { (setup_steps()) }
-        @if !visitor.has_permission(LIST.permissions) {
+        @if !visitor.may::<ListPendingChangesRequest>() {
             p.soft { "Only proposed overrides are shown. To see other proposals, you need the "
                 code { (Registry) } " permission." }
         }
@@ -98,11 +92,11 @@ fn setup_steps() -> Markup {
 
 /// Returns the pending changes and proposed overrides that the current user is permitted to see.
 pub async fn list_pending(visitor: &Visitor) -> Result<(Vec<Pending>, Vec<v1::Override>), Failure> {
-    let (mut changes, mut proposed) = (Vec::new(), Vec::new());
-    if visitor.has_permission(LIST.permissions) {
-        let response =
-            visitor.web.list_pending_changes(visitor.call(LIST)?, ListPendingChangesRequest {});
-        changes = if_permitted(response.await)?.unwrap_or_default().changes;
+    let mut changes = Vec::new();
+    let mut proposed = Vec::new();
+    if visitor.may::<ListPendingChangesRequest>() {
+        let response = visitor.send(ListPendingChangesRequest {}).await;
+        changes = if_permitted(response)?.unwrap_or_default().changes;
     }
     if overrides::can_list(visitor) {
         proposed = overrides::list(visitor).await?;
@@ -244,33 +238,24 @@ fn card(
 }
 
 pub async fn decide(visitor: Visitor, fields: Fields) -> Response {
-    let (web, id) = (&visitor.web, fields.get("id").to_owned());
+    let id = fields.get("id").to_owned();
     let request_id = String::new();
     let result = async {
         let message = match fields.get("what") {
             "approve-change" => {
-                let change_id = id;
-                let request = ApproveChangeRequest { request_id, change_id };
-                web.approve_change(visitor.call(APPROVE)?, request).await?;
+                visitor.send(ApproveChangeRequest { request_id, change_id: id }).await?;
                 "Change approved and applied."
             }
             "approve-override" => {
-                let override_id = id;
-                let request = ApproveOverrideRequest { request_id, override_id };
-                let call = visitor.call(APPROVE_OVERRIDE)?;
-                web.approve_override(call, request).await?;
+                visitor.send(ApproveOverrideRequest { request_id, override_id: id }).await?;
                 "Override approved and active."
             }
             "withdraw-override" => {
-                let override_id = id;
-                let request = RevokeOverrideRequest { request_id, override_id };
-                web.revoke_override(visitor.call(REVOKE_OVERRIDE)?, request).await?;
+                visitor.send(RevokeOverrideRequest { request_id, override_id: id }).await?;
                 "Override withdrawn."
             }
             _ => {
-                let change_id = id;
-                let request = WithdrawChangeRequest { request_id, change_id };
-                web.withdraw_change(visitor.call(WITHDRAW)?, request).await?;
+                visitor.send(WithdrawChangeRequest { request_id, change_id: id }).await?;
                 "Change withdrawn."
             }
         };

@@ -4,7 +4,7 @@
 use maud::{Markup, html};
 use refrain_api::{
     convert::{self, responses},
-    middleware::access::CallPolicy,
+    rpcs::ApiRequest as _,
     status::Failure,
 };
 use refrain_auth::{AccessScope, Permission, Requirement};
@@ -22,8 +22,6 @@ use super::{
     visitor::Visitor,
 };
 use crate::fields::Fields;
-
-pub const PROPOSE: CallPolicy = CallPolicy::of("RegistryService/ProposeChange");
 
 /// The `parent` value that means "no parent".
 pub const NO_PARENT: &str = "-";
@@ -59,7 +57,7 @@ where
         return propose(visitor, fields, change).await.map(FormOutcome::Submitted);
     }
     let effect = effect(visitor, &change, &Titles::new(visitor)).await?;
-    if visitor.web.needs_approval(visitor.call(PROPOSE)?, change).await? {
+    if visitor.web.needs_approval(visitor.call(ProposeChangeRequest::POLICY)?, change).await? {
         return Ok(FormOutcome::NeedsApproval(html! {
             p { "Nothing has changed yet. This change permits additional use of personal data, so \
                 a second person must approve it. To continue, "
@@ -127,7 +125,7 @@ pub async fn propose(
         change: Some(PendingChange { change: Some(change.clone()) }),
         reason: fields.get("reason").to_owned(),
     };
-    let response = visitor.web.propose_change(visitor.call(PROPOSE)?, request).await?;
+    let response = visitor.send(request).await?;
     Ok(html! {
         p { "Approval requested. The change takes effect once someone else approves it." }
         @for line in labels::change_effect(&change, response.unlink_effect.as_ref()) {
@@ -234,10 +232,10 @@ pub async fn read_current<T>(
     namespace: &str,
     read: impl FnOnce(&State, &Namespace) -> Option<T>,
 ) -> Result<Option<T>, Failure> {
-    let (namespace, call) = (convert::namespace(namespace)?, visitor.call(PROPOSE)?);
+    let namespace = convert::namespace(namespace)?;
+    let call = visitor.call(ProposeChangeRequest::POLICY)?;
     let need = Requirement::within(Permission::Registry, &namespace, AccessScope::Any);
-    let result = visitor.web.read(&call, need, |state, _| Ok(read(state, &namespace)));
-    result.await
+    visitor.web.read(&call, need, |state, _| Ok(read(state, &namespace))).await
 }
 
 async fn settings_effect(

@@ -2,7 +2,10 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::{
+    rpcs::{ApiRequest as _, UnaryRequest as _},
+    status::Failure,
+};
 use refrain_auth::Permission::Cluster;
 use refrain_doctor::{Severity, TrialCheck, examine, unready};
 use refrain_domain::{Namespace, Rejection};
@@ -29,11 +32,6 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-const STATUS: CallPolicy = CallPolicy::of("ClusterService/Status");
-const EVENTS: CallPolicy = CallPolicy::of("PreferenceService/ListEvents");
-const PURPOSES: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
-const CHECK: CallPolicy = CallPolicy::of("DecisionService/Check");
-
 pub async fn show(visitor: Visitor) -> Response {
     let (status, trial, probe) =
         tokio::join!(status(&visitor), try_check(&visitor), probe(&visitor));
@@ -49,8 +47,7 @@ pub async fn show(visitor: Visitor) -> Response {
 }
 
 pub async fn status(visitor: &Visitor) -> Result<StatusResponse, Failure> {
-    let call = visitor.call(STATUS)?;
-    let mut status = visitor.web.status(call, StatusRequest {}).await?;
+    let mut status = visitor.send(StatusRequest {}).await?;
     status.alarms.extend(unready(&status));
     Ok(status)
 }
@@ -60,12 +57,12 @@ async fn try_check(visitor: &Visitor) -> Result<TrialCheck, Failure> {
     if !visitor.web.authority().health().borrow().ready {
         return Ok(TrialCheck::Skipped("this node is not ready".to_owned()));
     }
-    let purposes = visitor.web.list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
-    let request = match TrialCheck::request(&purposes.await?) {
+    let purposes = visitor.send(ListPurposesRequest {}).await?;
+    let request = match TrialCheck::request(&purposes) {
         Ok(request) => request,
         Err(skipped) => return Ok(skipped),
     };
-    visitor.web.check(visitor.call(CHECK)?, request).await?;
+    visitor.send(request).await?;
     Ok(TrialCheck::Passed)
 }
 
@@ -125,10 +122,10 @@ async fn probe(visitor: &Visitor) -> Markup {
     // Skip this section if the node is not ready. Without a quorum, the read would block, and
     // operators need this page to load quickly in order to diagnose the outage.
     let is_ready = visitor.web.authority().health().borrow().ready;
-    let (true, Ok(call)) = (is_ready, visitor.call(EVENTS)) else {
+    let (true, Ok(call)) = (is_ready, visitor.call(ListEventsRequest::POLICY)) else {
         return html! {};
     };
-    let last = match visitor.web.list_events(call, request).await {
+    let last = match request.serve(&visitor.web, call).await {
         Ok(mut page) => page.events.pop(),
         Err(Failure::Rejected(Rejection::NamespaceUnknown { .. })) => None,
         Err(Failure::Denied(_)) => return html! {},

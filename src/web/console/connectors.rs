@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_auth::Permission::{Cluster, Watch};
 use refrain_formats::labels::{group_digits, pluralize};
 use refrain_proto::v1::{Connector, ConnectorStatus, ListConnectorsRequest};
@@ -20,8 +20,6 @@ pub const NAV_ITEM: NavItem = NavItem {
     permissions: &[Watch, Cluster],
     equivalents: &["refrain sync status", "refrain.v1.SyncService/ListConnectors"],
 };
-
-const LIST: CallPolicy = CallPolicy::of("SyncService/ListConnectors");
 
 /// The wait after which the review of a text reply is overdue. The alert rule has the same limit.
 pub const REVIEW_DAYS: u64 = 3;
@@ -47,9 +45,7 @@ pub async fn show(visitor: Visitor) -> Response {
 
 /// Returns the site audits and the connectors that the visitor may see, the unhealthy ones first.
 pub async fn list(visitor: &Visitor) -> Result<(Vec<Connector>, Vec<Connector>), Failure> {
-    let call = visitor.call(LIST)?;
-    let response = visitor.web.list_connectors(call, ListConnectorsRequest {});
-    let mut connectors = response.await?.connectors;
+    let mut connectors = visitor.send(ListConnectorsRequest {}).await?.connectors;
     connectors.sort_by_key(|connector| connector.healthy);
     let is_audit = |report: &Connector| site_audits::of(report).is_some();
     Ok(connectors.into_iter().partition(is_audit))

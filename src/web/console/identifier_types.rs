@@ -1,7 +1,7 @@
 //! Findings about identifier types, which several pages show.
 
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_doctor::{Severity, TypeReport};
 use refrain_proto::v1::{ListNamespacesRequest, ListServicesRequest, NamespaceSettings};
 
@@ -10,15 +10,10 @@ use super::{
     visitor::Visitor,
 };
 
-const SERVICES: CallPolicy = CallPolicy::of("RegistryService/ListServices");
-const NAMESPACES: CallPolicy = CallPolicy::of("RegistryService/ListNamespaces");
-
 pub async fn type_report(visitor: &Visitor) -> Result<TypeReport, Failure> {
-    let web = &visitor.web;
-    let services = web.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
-    let namespaces =
-        async { web.list_namespaces(visitor.call(NAMESPACES)?, ListNamespacesRequest {}).await };
-    Ok(TypeReport { services: services.await?, namespaces: namespaces.await.unwrap_or_default() })
+    let services = visitor.send(ListServicesRequest {}).await?;
+    let namespaces = visitor.send(ListNamespacesRequest {}).await.unwrap_or_default();
+    Ok(TypeReport { services, namespaces })
 }
 
 /// Renders a warning if the types that `update` declares omit one that has been written.

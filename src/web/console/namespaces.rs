@@ -4,7 +4,7 @@ use axum::{extract::Path, response::Response};
 use maud::{Markup, html};
 use refrain_api::{
     convert::{self, responses},
-    middleware::access::CallPolicy,
+    rpcs::ApiRequest as _,
     status::Failure,
 };
 use refrain_auth::{
@@ -48,13 +48,8 @@ pub const PREVIEW_PATH: &str = "/console/namespaces/{namespace}/preview";
 /// The form fields that can be emptied once their setting has a value.
 const CLEARABLE: [&str; 3] = ["parent", "identifier_types", "type_aliases"];
 
-const LIST: CallPolicy = CallPolicy::of("RegistryService/ListNamespaces");
-const ADD: CallPolicy = CallPolicy::of("RegistryService/AddNamespace");
-const CONFIGURE: CallPolicy = CallPolicy::of("RegistryService/ConfigureNamespace");
-
 async fn list_all(visitor: &Visitor) -> Result<Vec<(String, NamespaceSettings)>, Failure> {
-    let response =
-        visitor.web.list_namespaces(visitor.call(LIST)?, ListNamespacesRequest {}).await?;
+    let response = visitor.send(ListNamespacesRequest {}).await?;
     Ok(response.namespaces.into_iter().zip(response.settings).collect())
 }
 
@@ -106,7 +101,8 @@ pub async fn preview(visitor: Visitor, ctx: PageContext, Path(name): Path<String
 
 /// Checks that the visitor has the `check` permission in the namespace, and that it exists.
 async fn authorize_preview(visitor: &Visitor, name: &str) -> Result<(), Failure> {
-    let (call, namespace) = (visitor.call(LIST)?, convert::namespace(name)?);
+    let call = visitor.call(ListNamespacesRequest::POLICY)?;
+    let namespace = convert::namespace(name)?;
     let need = Requirement::within(Check, &namespace, AccessScope::Any);
     visitor
         .web
@@ -173,7 +169,7 @@ async fn content(
             opt-out recorded in a namespace also applies to all of its child namespaces." }
         (unknown_names(visitor, &namespaces))
         section { (table("Namespaces", &["Namespace", "Settings", "Preference center"], rows)) }
-        @if visitor.has_permission(ADD.permissions) {
+        @if visitor.may::<AddNamespaceRequest>() {
             @if let Some((name, settings)) = selected_name {
                 (edit_form(visitor, fields, name, settings, needs_approval))
             }
@@ -245,7 +241,7 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
             request_id: String::new(),
             namespace: fields.get("new").to_owned(),
         };
-        let response = visitor.web.add_namespace(visitor.call(ADD)?, request).await?;
+        let response = visitor.send(request).await?;
         let message = if response.changed { " was added." } else { " already exists." };
         return Ok(FormOutcome::Submitted(html! { p { (names([fields.get("new")])) (message) } }));
     }
@@ -286,7 +282,7 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
         }
         let omitted = omitted_types(visitor, &namespace, settings.as_ref()).await;
         let request = ConfigureNamespaceRequest { request_id: String::new(), namespace, settings };
-        visitor.web.configure_namespace(visitor.call(CONFIGURE)?, request).await?;
+        visitor.send(request).await?;
         Ok(html! { p { "Settings saved." } p { (omitted) } })
     };
     changes::submit(visitor, fields, change, apply).await

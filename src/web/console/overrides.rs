@@ -4,15 +4,15 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use refrain_api::{
-    middleware::access::CallPolicy,
+    rpcs::ApiRequest as _,
     status::{Failure, Input},
 };
 use refrain_auth::Permission::{Audit, Override as MayOverride};
 use refrain_base::limits;
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    ListOverridesRequest, Override, OverrideScope, OverrideState, ProposeOverrideRequest,
-    RevokeOverrideRequest,
+    ExportRequest, ListOverridesRequest, ListPurposesRequest, Override, OverrideScope,
+    OverrideState, ProposeOverrideRequest, RevokeOverrideRequest,
 };
 
 use super::{
@@ -39,12 +39,6 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-const LIST: CallPolicy = CallPolicy::of("OverrideService/ListOverrides");
-const AUDIT: CallPolicy = CallPolicy::of("AuditService/Export");
-const PURPOSES: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
-const PROPOSE: CallPolicy = CallPolicy::of("OverrideService/ProposeOverride");
-const REVOKE: CallPolicy = CallPolicy::of("OverrideService/RevokeOverride");
-
 pub const HIDDEN_NOTICE: &str =
     "To view overrides, you need a permission that covers all namespaces and purposes.";
 
@@ -62,9 +56,9 @@ async fn render(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Response
 async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
     // Users who may propose overrides but not list them see only the form. Auditors see only the
     // list.
-    let can_change = visitor.has_permission(PROPOSE.permissions);
+    let can_change = visitor.may::<ProposeOverrideRequest>();
     if !can_change {
-        visitor.call(AUDIT)?;
+        visitor.call(ExportRequest::POLICY)?;
     }
     let overrides = if_permitted(list_decided(visitor).await)?;
     let titles = Titles::new(visitor);
@@ -103,7 +97,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
 /// Returns whether the user has the `override` permission in the override's namespace.
 pub fn can_revoke(visitor: &Visitor, entry: &Override) -> bool {
     let scope = entry.scope.as_ref();
-    scope.is_some_and(|scope| visitor.has_permission_in(REVOKE.permissions, &scope.namespace))
+    scope.is_some_and(|scope| visitor.may_in::<RevokeOverrideRequest>(&scope.namespace))
 }
 
 /// Returns whether the user may read the list of overrides.
@@ -113,11 +107,11 @@ pub fn can_list(visitor: &Visitor) -> bool {
 
 /// Returns all overrides, oldest first.
 pub async fn list(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
+    // No RPC lists overrides for auditors, so they use the policy of the audit export.
     let response = if visitor.has_global_permission(Audit) {
-        visitor.web.audit_overrides(visitor.call(AUDIT)?).await
+        visitor.web.audit_overrides(visitor.call(ExportRequest::POLICY)?).await
     } else {
-        let call = visitor.call(LIST)?;
-        visitor.web.list_overrides(call, ListOverridesRequest {}).await
+        visitor.send(ListOverridesRequest {}).await
     };
     Ok(response?.overrides)
 }
@@ -191,9 +185,10 @@ fn unseen_warning(services: &[String]) -> Markup {
 
 /// Renders a checkbox per purpose, or a text input if the user is not permitted to list purposes.
 fn purposes_input(visitor: &Visitor, fields: &Fields, titles: &Titles) -> Markup {
-    let (registry, selected) = (visitor.web.authority().registry(), selected_purposes(fields));
+    let registry = visitor.web.authority().registry();
+    let selected = selected_purposes(fields);
     html! {
-        @if visitor.has_permission(PURPOSES.permissions) {
+        @if visitor.may::<ListPurposesRequest>() {
             fieldset.choices {
                 legend { "Purposes " small { "Child purposes are included." } }
                 @for purpose in registry.purposes().filter(|purpose| !purpose.essential) {
@@ -265,8 +260,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
                 request_id: String::new(),
                 override_id: fields.get("id").to_owned(),
             };
-            let call = visitor.call(REVOKE)?;
-            visitor.web.revoke_override(call, request).await?;
+            visitor.send(request).await?;
             return Ok(html! { p { "Override revoked. Opt-outs apply again." } });
         }
         let hours = fields.optional_number("hours")?.ok_or(Input::NumberInvalid)?;
@@ -281,8 +275,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             reason: fields.get("reason").to_owned(),
             expires_at: Some(unix_timestamp(visitor.now() + i64::from(hours) * 3_600)),
         };
-        let call = visitor.call(PROPOSE)?;
-        let response = visitor.web.propose_override(call, request).await?;
+        let response = visitor.send(request).await?;
         Ok(html! {
             p { "Approval requested. The override takes effect once someone else approves it." }
             (unseen_warning(&response.unseen_services))

@@ -1,7 +1,7 @@
 //! Receipt downloads.
 
 use axum::{extract::Path, response::Response};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_formats::receipt;
 use refrain_proto::v1::GetReceiptRequest;
 
@@ -12,13 +12,10 @@ use super::{
 };
 use crate::fields::Fields;
 
-const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
-
 pub async fn download(visitor: Visitor, Path(revision): Path<u64>, fields: Fields) -> Response {
     let result = async {
         let request = GetReceiptRequest { revision, namespace: fields.get("namespace").to_owned() };
-        let result = visitor.web.get_receipt(visitor.call(RECEIPT)?, request);
-        let receipt = result.await?.receipt.ok_or(Failure::Panicked)?;
+        let receipt = visitor.send(request).await?.receipt.ok_or(Failure::Panicked)?;
         receipt::to_json(&receipt).map_err(|_| Failure::Panicked)
     };
     match result.await {

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_auth::Permission::Audit;
 use refrain_formats::labels;
 use refrain_proto::v1::{
@@ -36,9 +36,6 @@ pub const NAV_ITEM: NavItem = NavItem {
         "GET /admin/v1/violations",
     ],
 };
-
-const SCORES: CallPolicy = CallPolicy::of("MonitorService/GetScores");
-const VIOLATIONS: CallPolicy = CallPolicy::of("MonitorService/ListViolations");
 
 /// The scoring window. One week is the maximum that the API accepts.
 const SCORE_WINDOW_HOURS: u32 = 168;
@@ -145,15 +142,13 @@ fn service_row(seen: &ServiceSeen, assessed: Option<&ServiceScore>) -> Vec<Marku
 async fn violations(visitor: &Visitor, service: &str, limit: u32) -> Result<Vec<Event>, Failure> {
     let request =
         ListViolationsRequest { service: service.to_owned(), limit, ..Default::default() };
-    let response = visitor.web.list_violations(visitor.call(VIOLATIONS)?, request);
-    Ok(response.await?.events)
+    Ok(visitor.send(request).await?.events)
 }
 
 /// Returns each service's score for the last week.
 pub async fn scores(visitor: &Visitor) -> Result<Vec<ServiceScore>, Failure> {
     let request = GetScoresRequest { service: String::new(), hours: SCORE_WINDOW_HOURS };
-    let response = visitor.web.get_scores(visitor.call(SCORES)?, request);
-    Ok(response.await?.scores)
+    Ok(visitor.send(request).await?.scores)
 }
 
 /// Returns the number of violations that ignored an opt-out, and the number of all violations.

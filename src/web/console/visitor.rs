@@ -9,6 +9,7 @@ use axum::{
 use refrain_api::{
     Call, convert,
     middleware::access::{self, CallPolicy},
+    rpcs::{ApiRequest, UnaryRequest},
     status::{Failure, Transport},
 };
 use refrain_auth::{AccessScope, AuthenticationError, Bearer, Caller, Permission, Requirement};
@@ -33,18 +34,23 @@ pub struct Visitor {
 }
 
 impl Visitor {
-    /// Returns whether the visitor has any of these permissions in any scope. For an action in one
-    /// namespace, use [`Self::has_permission_in`].
-    pub fn has_permission(&self, permissions: &[Permission]) -> bool {
-        access::require_any_permission(self.call.caller(), permissions).is_ok()
+    /// Returns whether the visitor has a permission for the call `Q` in any scope. For an action in
+    /// one namespace, use [`Self::may_in`].
+    pub fn may<Q: ApiRequest>(&self) -> bool {
+        self.has_permission(Q::POLICY.permissions)
     }
 
-    /// Returns whether the visitor has any of these permissions in `namespace`, for at least one
-    /// purpose.
-    pub fn has_permission_in(&self, permissions: &[Permission], namespace: &str) -> bool {
-        let caller = self.call.caller();
-        convert::namespace(namespace)
-            .is_ok_and(|namespace| caller.authorize_namespace(permissions, &namespace).is_ok())
+    /// Returns whether the visitor has a permission for the call `Q` in `namespace`, for at least
+    /// one purpose.
+    pub fn may_in<Q: ApiRequest>(&self, namespace: &str) -> bool {
+        convert::namespace(namespace).is_ok_and(|namespace| {
+            self.caller().authorize_namespace(Q::POLICY.permissions, &namespace).is_ok()
+        })
+    }
+
+    /// Returns whether the visitor has any of these permissions in any scope.
+    pub fn has_permission(&self, permissions: &[Permission]) -> bool {
+        access::require_any_permission(self.call.caller(), permissions).is_ok()
     }
 
     /// Checks that the visitor has `permission` for all purposes in `namespace`.
@@ -107,10 +113,16 @@ impl Visitor {
         Ok(is_valid.then_some(()).ok_or(Transport::PrincipalChanged)?)
     }
 
-    /// Authorizes and rate-limits an API call in the same way as for gRPC and REST.
-    pub fn call(&self, row: CallPolicy) -> Result<Call, Failure> {
+    /// Makes an API call under its own policy.
+    pub async fn send<Q: UnaryRequest>(&self, request: Q) -> Result<Q::Response, Failure> {
+        request.serve(&self.web, self.call(Q::POLICY)?).await
+    }
+
+    /// Authorizes and rate-limits an API call in the same way as for gRPC and REST. Use
+    /// [`Self::send`] instead if the page makes a single call to an RPC.
+    pub fn call(&self, policy: CallPolicy) -> Result<Call, Failure> {
         self.ensure_valid()?;
-        access::require_any_permission(self.call.caller(), row.permissions)?;
+        access::require_any_permission(self.call.caller(), policy.permissions)?;
         self.call.charge_call()?;
         Ok(self.call.clone())
     }

@@ -7,12 +7,13 @@ use axum::{body::Body, response::Response};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use maud::{Markup, html};
 use refrain_api::{
-    middleware::access::CallPolicy,
+    rpcs::ApiRequest as _,
     status::{Failure, Transport},
 };
 use refrain_auth::{Permission::Audit, StreamKind};
 use refrain_formats::json;
 use refrain_lists::events::{readable_header, readable_line};
+use refrain_proto::v1::ExportRequest;
 use tokio::task::yield_now;
 
 use self::{
@@ -39,8 +40,6 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-const EXPORT: CallPolicy = CallPolicy::of("AuditService/Export");
-
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
     let (notice, results) = match results(&visitor, &fields).await {
         Ok(results) => (Notice::None, results),
@@ -61,7 +60,7 @@ async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
     let (request, before) = (filter.request.clone(), fields.number("before"));
     let mut rows = Rows::new(fields.get("fold") != "no");
     let accept = |event| !filter.matches(&event) || rows.push(event);
-    let search = visitor.web.search(visitor.call(EXPORT)?, request, before, accept);
+    let search = visitor.web.search(visitor.call(ExportRequest::POLICY)?, request, before, accept);
     let before = search.await?;
     let older = before.to_string();
     let criteria = fields.pairs().filter(|field| field.0 != "before");
@@ -93,7 +92,7 @@ async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
 pub async fn export(visitor: Visitor, fields: Fields) -> Response {
     let chunks = async {
         let filter = AuditFilter::from_fields(&visitor, &fields)?;
-        let call = visitor.call(EXPORT)?;
+        let call = visitor.call(ExportRequest::POLICY)?;
         let permit =
             call.rate_limiter().map(|limiter| limiter.open(StreamKind::Stream)).transpose()?;
         let mut outdated =

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::{rpcs::ApiRequest as _, status::Failure};
 use refrain_auth::{Permission, Requirements};
 use refrain_base::limits;
 use refrain_domain::{PurposeName, TypeRules};
@@ -15,7 +15,8 @@ use refrain_lists::{
     list_name,
 };
 use refrain_proto::v1::{
-    ImportHeader, ImportOptOutsResponse, ImportRefusal, ImportRow, ImportRows, identifier::Form,
+    ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow,
+    ImportRows, identifier::Form,
 };
 
 use super::{
@@ -30,7 +31,6 @@ use crate::console::{
 };
 
 pub const PATH: &str = "/console/lists/import";
-pub const IMPORT: CallPolicy = CallPolicy::of("PreferenceService/ImportOptOuts");
 
 /// Number of rows shown in the preview.
 const PREVIEW_ROWS: usize = 5;
@@ -42,7 +42,8 @@ const BATCH_PURPOSES: usize = 4_000;
 const BATCH_BYTES: usize = 4 << 20;
 
 pub async fn handle(visitor: Visitor, request: Request) -> Response {
-    upload::handle(visitor, (IMPORT, Permission::Import), request, process).await
+    upload::handle(visitor, (ImportOptOutsRequest::POLICY, Permission::Import), request, process)
+        .await
 }
 
 /// The result of the validation pass over a file.

@@ -16,13 +16,13 @@ mod upload;
 use axum::response::Response;
 use futures::FutureExt as _;
 use maud::{Markup, html};
-use refrain_api::{
-    middleware::access::CallPolicy,
-    status::{Failure, Transport},
-};
+use refrain_api::status::{Failure, Transport};
 use refrain_auth::Permission::{Check, Import};
 use refrain_base::limits;
-use refrain_proto::v1::{ListPurposesRequest, Purpose, UndoImport, pending_change::Change};
+use refrain_proto::v1::{
+    BatchCheckRequest, ImportOptOutsRequest, ListPurposesRequest, Purpose, UndoImport,
+    pending_change::Change,
+};
 
 use super::{
     changes,
@@ -47,8 +47,6 @@ pub const NAV_ITEM: NavItem = NavItem {
         "GET /v1/{namespace}/imports",
     ],
 };
-
-const PURPOSES: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
     visitor.page(&NAV_ITEM, &Notice::None, content(&visitor, &fields).await)
@@ -75,9 +73,8 @@ pub async fn undo(visitor: Visitor, fields: Fields) -> Response {
 async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
     let namespace = namespaces::selected_name(fields);
     let namespace_input = namespaces::selector(visitor, &namespace).await;
-    let response =
-        async { visitor.web.list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {}).await };
-    let purposes = if_permitted(response.await)?.unwrap_or_default().purposes;
+    let response = visitor.send(ListPurposesRequest {}).await;
+    let purposes = if_permitted(response)?.unwrap_or_default().purposes;
     let titles = Titles::new(visitor);
     let recent_imports = recent::render(visitor, &namespace, &namespace_input).await?;
     Ok(html! {
@@ -86,7 +83,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
             "Upload a CSV, Excel (.xlsx) or JSON export, optionally as .gz or .zip, of up to " (limits::MAX_UPLOAD_BYTES >> 20)
             " MiB. The file is not stored."
         }
-        @if visitor.has_permission(import::IMPORT.permissions) {
+        @if visitor.may::<ImportOptOutsRequest>() {
             section aria-labelledby="import" {
                 h2 #import { "Import opt-outs" }
                 form method="post" enctype="multipart/form-data" action=(import::PATH) {
@@ -118,7 +115,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
                 }
             }
         }
-        @if visitor.has_permission(scrub::CHECK.permissions) {
+        @if visitor.may::<BatchCheckRequest>() {
             section aria-labelledby="scrub" {
                 h2 #scrub { "Scrub a list" }
                 form method="post" enctype="multipart/form-data" action=(scrub::PATH) {

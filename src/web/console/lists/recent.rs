@@ -2,7 +2,7 @@
 //! lists.
 
 use maud::{Markup, html};
-use refrain_api::{convert, middleware::access::CallPolicy, status::Failure};
+use refrain_api::{convert, status::Failure};
 use refrain_auth::{Permission, Requirement};
 use refrain_base::limits;
 use refrain_formats::labels::{day, group_digits, pluralize};
@@ -18,8 +18,6 @@ use crate::console::{
     visitor::Visitor,
 };
 
-const LIST: CallPolicy = CallPolicy::of("PreferenceService/ListImports");
-
 const MAX_ROWS: usize = 30;
 
 /// Renders the import history and the DROP deadline. `namespace_input` is the form control for
@@ -29,12 +27,11 @@ pub async fn render(
     namespace: &str,
     namespace_input: &Markup,
 ) -> Result<Markup, Failure> {
-    if !visitor.has_permission(LIST.permissions) {
+    if !visitor.may::<ListImportsRequest>() {
         return Ok(html! {});
     }
     let request = ListImportsRequest { namespace: namespace.to_owned() };
-    let response = visitor.web.list_imports(visitor.call(LIST)?, request).await;
-    let response = if_permitted(response)?;
+    let response = if_permitted(visitor.send(request).await)?;
     let is_permitted = response.is_some();
     let imports = response.unwrap_or_default().imports;
     let parsed = convert::namespace(namespace)?;

@@ -3,9 +3,7 @@
 
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
-use refrain_api::{
-    calls::check::RawChecks, convert, middleware::access::CallPolicy, status::Failure,
-};
+use refrain_api::{calls::check::RawChecks, convert, rpcs::ApiRequest as _, status::Failure};
 use refrain_auth::Permission;
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
@@ -13,7 +11,7 @@ use refrain_lists::{
     Mapping, Question, ScrubReader, ScrubRow, Warnings,
     partition::{PartitionedRows, ROWS_PER_BATCH, RowDecision, is_row_error},
 };
-use refrain_proto::v1::{CheckRequest, CheckResponse, Decision};
+use refrain_proto::v1::{BatchCheckRequest, CheckRequest, CheckResponse, Decision};
 
 use super::{
     question,
@@ -31,10 +29,9 @@ use crate::{
 };
 
 pub const PATH: &str = "/console/lists/scrub";
-pub const CHECK: CallPolicy = CallPolicy::of("DecisionService/BatchCheck");
 
 pub async fn handle(visitor: Visitor, request: Request) -> Response {
-    upload::handle(visitor, (CHECK, Permission::Check), request, process).await
+    upload::handle(visitor, (BatchCheckRequest::POLICY, Permission::Check), request, process).await
 }
 
 async fn process(mut upload: Upload) -> Result<Markup, UploadError> {

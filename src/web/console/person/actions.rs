@@ -4,7 +4,7 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use prost_types::Timestamp;
-use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Input};
+use refrain_api::{convert::responses, status::Input};
 use refrain_base::{clock, limits};
 use refrain_domain::Feature;
 use refrain_formats::{labels, receipt};
@@ -24,11 +24,6 @@ use crate::{
     download::download,
     fields::Fields,
 };
-
-pub const OPT_OUT: CallPolicy = CallPolicy::of("PreferenceService/SetOptOut");
-pub const OPT_IN: CallPolicy = CallPolicy::of("PreferenceService/SetOptIn");
-pub const READ: CallPolicy = CallPolicy::of("PreferenceService/ReadEvidence");
-const ERASE: CallPolicy = CallPolicy::of("PreferenceService/EraseEvidence");
 
 /// Renders a download link for the receipt of a change.
 fn receipt_link(revision: u64, receipt: Option<&Receipt>) -> Markup {
@@ -229,7 +224,7 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
             receipt: true,
             ..Default::default()
         };
-        visitor.web.set_opt_out(visitor.call(OPT_OUT)?, request).await
+        visitor.send(request).await
     };
     let notice = Notice::from_result(response.await, |response| {
         html! {
@@ -280,7 +275,7 @@ pub async fn submit_opt_in(visitor: Visitor, fields: Fields) -> Response {
             ..Default::default()
         };
         linked::include(&visitor, &fields, &mut request).await?;
-        visitor.web.set_opt_in(visitor.call(OPT_IN)?, request).await
+        visitor.send(request).await
     };
     let notice = Notice::from_result(response.await, |response| {
         html! {
@@ -306,7 +301,7 @@ pub async fn read_evidence(visitor: Visitor, fields: Fields) -> Response {
             revision: fields.number("revision"),
             reason: fields.get("reason").to_owned(),
         };
-        visitor.web.read_evidence(visitor.call(READ)?, request).await
+        visitor.send(request).await
     };
     let notice = Notice::from_result(response.await, |response| {
         html! {
@@ -342,7 +337,7 @@ pub async fn erase_evidence(visitor: Visitor, fields: Fields) -> Response {
                     identifiers: identifiers.clone(),
                     ..Default::default()
                 };
-                let response = visitor.web.erase_evidence(visitor.call(ERASE)?, request).await?;
+                let response = visitor.send(request).await?;
                 erased += response.erased;
                 if response.remaining == 0 || response.erased == 0 {
                     break;

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_auth::Permission;
 use refrain_formats::labels;
 use refrain_proto::v1::{Decision, GetPreferencesResponse, LinkIdentifiersRequest, Reason};
@@ -30,7 +30,6 @@ use crate::{
 };
 
 pub const PATH: &str = "/console/person/address";
-const LINK: CallPolicy = CallPolicy::of("PreferenceService/LinkIdentifiers");
 
 /// Renders the form, with the values in `entered` if there are any.
 pub fn form(person: &PersonQuery, entered: Option<&Fields>) -> Markup {
@@ -256,8 +255,7 @@ impl AddressChange<'_> {
             namespace: old.namespace.clone(),
             identifiers: [old.identifiers(), new.identifiers()].concat(),
         };
-        let call = visitor.call(LINK)?;
-        let response = visitor.web.link_identifiers(call, request).await?;
+        let response = visitor.send(request).await?;
         let carried_over = self.verify().await.unwrap_or_else(|_| {
             html! { p { strong { "The opt-outs could not be verified. Look up both addresses." } } }
         });

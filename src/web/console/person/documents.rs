@@ -12,7 +12,7 @@ use axum::response::Response;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use refrain_api::{
     convert,
-    middleware::access::CallPolicy,
+    rpcs::{ApiRequest as _, UnaryRequest as _},
     status::{Failure, Input},
 };
 use refrain_auth::{
@@ -31,9 +31,9 @@ use refrain_proto::v1::{
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::{
-    LOOK_UP, PersonQuery, actions::READ, active_overrides, decisions::Choice,
-    identifiers::Identifiers, lookup::kind_noun, override_notices, render, reports,
-    request_dates::RequestDates, timeline::list_events,
+    LOOK_UP, PersonQuery, active_overrides, decisions::Choice, identifiers::Identifiers,
+    lookup::kind_noun, override_notices, render, reports, request_dates::RequestDates,
+    timeline::list_events,
 };
 use crate::{
     console::{
@@ -52,8 +52,6 @@ pub const DOSSIER_PATH: &str = "/console/person/dossier";
 
 /// Maximum length of a company name that the user enters.
 const MAX_NAME_CHARS: usize = 80;
-
-const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
 
 /// Renders the choice of a confirmation's language, among those of the preference center.
 pub fn language_selector(visitor: &Visitor, chosen: &str) -> Markup {
@@ -380,13 +378,13 @@ async fn dossier_files(
         identifiers.report_labels(visitor, person, &processing, MAX_DOSSIER_ENTRIES).await?;
     let titles = Titles::new(visitor);
     // The dossier counts as one call toward the user's rate limit.
-    let call = visitor.call(RECEIPT)?;
+    let call = visitor.call(GetReceiptRequest::POLICY)?;
     let (mut receipts, mut rows) = (Vec::new(), Vec::new());
     for event in &history.events {
         visitor.ensure_valid()?;
         let request =
             GetReceiptRequest { revision: event.revision, namespace: event.namespace.clone() };
-        let receipt = web.get_receipt(call.clone(), request).await?.receipt;
+        let receipt = request.serve(web, call.clone()).await?.receipt;
         let receipt = receipt.and_then(|receipt| receipt::to_json(&receipt).ok());
         let name = signed_file::receipt_name(event.revision);
         let evidence = match (event.evidence_sha256.is_empty(), reason) {
@@ -459,7 +457,7 @@ async fn evidence(visitor: &Visitor, event: &Event, reason: &str) -> Result<Mark
         revision: event.revision,
         reason: reason.to_owned(),
     };
-    match visitor.web.read_evidence(visitor.call(READ)?, request).await {
+    match visitor.send(request).await {
         Ok(response) => Ok(super::actions::evidence_text(&response.evidence.unwrap_or_default())),
         Err(failure) if failure.info().reason == Rejection::EvidenceUnknown.reason() => {
             Ok(html! { small.more { "The evidence has been erased." } })

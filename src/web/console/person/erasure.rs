@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::middleware::access::CallPolicy;
+use refrain_api::rpcs::ApiRequest as _;
 use refrain_formats::labels;
 use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
 
@@ -14,7 +14,6 @@ use crate::{
 };
 
 pub const PATH: &str = "/console/person/erasure";
-const ERASE: CallPolicy = CallPolicy::of("PreferenceService/ErasePerson");
 
 /// The names and labels of the checkboxes that widen an erasure.
 const OPTIONS: [(&str, &str); 3] = [
@@ -102,10 +101,8 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
         scope: fields.get("scope").to_owned(),
     };
     let erased = async {
-        visitor
-            .web
-            .erase_person_in_language(visitor.call(ERASE)?, request, fields.get("language"))
-            .await
+        let call = visitor.call(ErasePersonRequest::POLICY)?;
+        visitor.web.erase_person_in_language(call, request, fields.get("language")).await
     };
     let notice = match erased.await {
         Ok(erasure) if is_preview => Notice::Preview(preview(&visitor, &person, &fields, &erasure)),

@@ -48,8 +48,7 @@ impl PersonQuery {
     pub async fn linked(&self, visitor: &Visitor) -> Result<Vec<Identifier>, Failure> {
         let request =
             GetPreferencesRequest { linked: true, ..self.preferences_request(visitor).await? };
-        let response = async { visitor.web.get_preferences(visitor.call(LOOK_UP)?, request).await };
-        let persons = if_permitted(response.await)?.unwrap_or_default().linked;
+        let persons = if_permitted(visitor.send(request).await)?.unwrap_or_default().linked;
         let tokens = persons.into_iter().flat_map(|person| person.tokens);
         Ok(tokens
             .map(|linked| Identifier {

@@ -24,6 +24,7 @@ use refrain_api::{
     convert::{self, responses},
     handler::erased,
     middleware::access::CallPolicy,
+    rpcs::ApiRequest as _,
     status::Failure,
 };
 use refrain_auth::{
@@ -32,10 +33,13 @@ use refrain_auth::{
 };
 use refrain_domain::{OverrideTerms, SubjectToken};
 use refrain_formats::labels;
-use refrain_proto::v1::{Decision, GetPreferencesResponse, ListPurposesRequest, Reason};
+use refrain_proto::v1::{
+    Decision, GetPreferencesRequest, GetPreferencesResponse, ListPurposesRequest, Reason,
+    SetOptInRequest, SetOptOutRequest,
+};
 
 use self::{
-    actions::{OPT_IN, OPT_OUT, erase_form, opt_in_form, opt_out_form},
+    actions::{erase_form, opt_in_form, opt_out_form},
     decisions::{Choice, has_record, is_below, topmost},
     lookup::{kind_label, kind_noun, looks_like_name, search_form, type_question},
     timeline::Timeline,
@@ -69,8 +73,8 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-const LOOK_UP: CallPolicy = CallPolicy::of("PreferenceService/GetPreferences");
-const PURPOSES: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
+/// The policy under which the page reads a person's state.
+const LOOK_UP: CallPolicy = GetPreferencesRequest::POLICY;
 
 /// Returns the page's routes. A GET request to an action URL shows the lookup page.
 pub fn routes() -> Router<WebState> {
@@ -150,8 +154,7 @@ async fn lookup_result(
     keep_input: bool,
 ) -> Result<Markup, Failure> {
     let (preferences, choices) = person.preferences(visitor).await?;
-    let purposes = visitor.web.list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
-    let purposes = purposes.await?.purposes;
+    let purposes = visitor.send(ListPurposesRequest {}).await?.purposes;
     // If one of the following sections fails to load, show the error in its place. The rest of the
     // page, including the opt-out form, remains usable.
     let or_error_notice = |lookup_result| {
@@ -172,7 +175,8 @@ async fn lookup_result(
         ..Default::default()
     });
     let has_record = has_record(&preferences) || !linked.is_empty();
-    let can = |policy: CallPolicy| visitor.has_permission_in(policy.permissions, &person.namespace);
+    let can_opt_out = visitor.may_in::<SetOptOutRequest>(&person.namespace);
+    let can_opt_in = visitor.may_in::<SetOptInRequest>(&person.namespace);
     let can_link = visitor.has_all_purposes(OptOut, &person.namespace);
     let can_unlink = visitor.has_all_purposes(Registry, &person.namespace);
     let can_erase = visitor.has_all_purposes(Erase, &person.namespace);
@@ -189,14 +193,14 @@ async fn lookup_result(
         }
         div.columns.person {
             (or_error_notice(timeline))
-            @if can(OPT_OUT) { (opt_out_form(visitor, person, keep_input.then_some(fields))) }
+            @if can_opt_out { (opt_out_form(visitor, person, keep_input.then_some(fields))) }
         }
-        (decisions::render(&preferences, &purposes, can(OPT_OUT), &titles))
-        @if can_link || can_unlink || can(OPT_IN) || can_erase || can_erase_person {
+        (decisions::render(&preferences, &purposes, can_opt_out, &titles))
+        @if can_link || can_unlink || can_opt_in || can_erase || can_erase_person {
             section aria-labelledby="more" {
                 h2 #more { "Other actions" }
                 @if can_link { (address::form(person, keep_input.then_some(fields))) }
-                @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes, &others)) }
+                @if can_opt_in { (opt_in_form(visitor, person, &preferences, &purposes, &others)) }
                 @if can_unlink { (unlink::form(visitor, person)) }
                 @if can_erase { (erase_form(person)) }
                 @if can_erase_person { (erasure::form(person)) }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::{rpcs::ApiRequest as _, status::Failure};
 use refrain_formats::labels;
 use refrain_proto::v1::{
     Decision, GetPreferencesResponse, ListProcessingRequest, ListProcessingResponse, Reason,
@@ -19,8 +19,6 @@ use crate::console::{
     visitor::Visitor,
 };
 
-const LIST: CallPolicy = CallPolicy::of("MonitorService/ListProcessing");
-
 /// Returns up to `limit` stored reports, and the violations in the journal, as one list.
 pub async fn load(
     visitor: &Visitor,
@@ -31,7 +29,7 @@ pub async fn load(
         namespace: person.namespace.clone(),
         identifiers: person.identifiers(),
     };
-    let call = visitor.call(LIST)?;
+    let call = visitor.call(ListProcessingRequest::POLICY)?;
     let mut response = visitor.web.list_latest_processing(call, request, limit).await?;
     let reports = &mut response.reports;
     if reports.len() >= limit {

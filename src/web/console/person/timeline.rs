@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use prost_types::Timestamp;
-use refrain_api::{EXPORT_PATH, middleware::access::CallPolicy, status::Failure};
+use refrain_api::{EXPORT_PATH, rpcs::ApiRequest as _, status::Failure};
 use refrain_auth::Permission;
 use refrain_base::limits;
 use refrain_proto::v1::{
@@ -21,8 +21,6 @@ use crate::console::{
     visitor::{SERVICE, Visitor},
 };
 
-const EVENTS: CallPolicy = CallPolicy::of("PreferenceService/ListEvents");
-
 /// Number of events per page.
 const PAGE_SIZE: usize = 20;
 
@@ -38,7 +36,7 @@ pub async fn list_events(
     limit: usize,
 ) -> Result<ListEventsResponse, Failure> {
     let request = request(visitor, person, before, limit).await?;
-    visitor.web.list_events(visitor.call(EVENTS)?, request).await
+    visitor.send(request).await
 }
 
 async fn request(
@@ -88,7 +86,7 @@ impl Timeline {
         let mut history = list_events(visitor, person, before, PAGE_SIZE).await?;
         let request = request(visitor, person, before, PAGE_SIZE).await?;
         let erasures = visitor.web.list_evidence_erasures(
-            visitor.call(EVENTS)?,
+            visitor.call(ListEventsRequest::POLICY)?,
             request,
             history.next_before_revision,
         );

@@ -1,10 +1,7 @@
 //! The collapsed section for engineers, which shows and sets schema floors.
 
 use maud::{Markup, html};
-use refrain_api::{
-    middleware::access::CallPolicy,
-    status::{Failure, Input},
-};
+use refrain_api::status::{Failure, Input};
 use refrain_proto::v1::{
     ListPurposesResponse, SchemaFloor, SetSchemaFloorRequest, pending_change::Change,
 };
@@ -18,8 +15,6 @@ use crate::{
     },
     fields::Fields,
 };
-
-const FLOOR: CallPolicy = CallPolicy::of("RegistryService/SetSchemaFloor");
 
 pub fn render(
     visitor: &Visitor,
@@ -88,7 +83,7 @@ async fn set_floor(
     dry_run: bool,
 ) -> Result<Markup, Failure> {
     let request = SetSchemaFloorRequest { request_id: String::new(), floor: Some(floor), dry_run };
-    let response = visitor.web.set_schema_floor(visitor.call(FLOOR)?, request).await?;
+    let response = visitor.send(request).await?;
     Ok(html! {
         @if !dry_run {
             p {

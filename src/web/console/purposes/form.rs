@@ -1,7 +1,7 @@
 //! The form for adding or editing a purpose.
 
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_domain::Rejection;
 use refrain_formats::labels;
 use refrain_proto::v1::{Purpose, PutPurposeRequest, RegionalDefault, pending_change::Change};
@@ -18,8 +18,6 @@ use crate::{
     fields::Fields,
     sanitize,
 };
-
-const PUT: CallPolicy = CallPolicy::of("RegistryService/PutPurpose");
 
 const RULES: [(&str, &str); 3] = [
     ("deny", "Denied until the person opts in"),
@@ -251,7 +249,7 @@ async fn sibling_warning(visitor: &Visitor, purpose: &Purpose) -> Result<Markup,
         purpose: Some(purpose.clone()),
         dry_run: true,
     };
-    let response = visitor.web.put_purpose(visitor.call(PUT)?, request).await?;
+    let response = visitor.send(request).await?;
     // The response also lists the parent, whose opt-outs do apply.
     let depth = purpose.name.matches('.').count();
     let siblings: Vec<&str> = response
@@ -296,7 +294,7 @@ async fn put(
     };
     let request =
         PutPurposeRequest { request_id: String::new(), purpose: Some(purpose.clone()), dry_run };
-    let response = visitor.web.put_purpose(visitor.call(PUT)?, request).await?;
+    let response = visitor.send(request).await?;
     let titles = Titles::new(visitor);
     if !dry_run {
         return Ok(html! {

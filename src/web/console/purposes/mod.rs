@@ -5,7 +5,7 @@ mod form;
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_auth::Permission::Check;
 use refrain_formats::labels;
 use refrain_proto::v1::{ListPurposesRequest, ListPurposesResponse, Purpose};
@@ -32,15 +32,12 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-const LIST: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
-
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
     visitor.page(&NAV_ITEM, &Notice::None, content(&visitor, &fields, false).await)
 }
 
 async fn list(visitor: &Visitor) -> Result<ListPurposesResponse, Failure> {
-    let call = visitor.call(LIST)?;
-    visitor.web.list_purposes(call, ListPurposesRequest {}).await
+    visitor.send(ListPurposesRequest {}).await
 }
 
 /// Returns the purpose that the form names, by its current or a former name.

@@ -5,7 +5,7 @@ mod period;
 
 use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
-use refrain_api::{handler::erased, middleware::access::CallPolicy, status::Failure};
+use refrain_api::{handler::erased, status::Failure};
 use refrain_auth::Permission::Audit;
 use refrain_formats::labels::{self, day, group_digits};
 use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
@@ -32,8 +32,6 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-const STATISTICS: CallPolicy = CallPolicy::of("AuditService/GetStatistics");
-
 /// The fields that filter a report, apart from its period.
 const FILTERS: [&str; 3] = ["purpose", "source", "namespace"];
 
@@ -48,8 +46,7 @@ pub async fn statistics(
     visitor: &Visitor,
     request: GetStatisticsRequest,
 ) -> Result<GetStatisticsResponse, Failure> {
-    let call = visitor.call(STATISTICS)?;
-    visitor.web.get_statistics(call, request).await
+    visitor.send(request).await
 }
 
 fn request(fields: &Fields, period: Period) -> GetStatisticsRequest {
