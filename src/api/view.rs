@@ -75,8 +75,8 @@ impl View {
     ) -> bool {
         let namespace = namespace.map_or(AccessScope::Any, AccessScope::One);
         self.permissions.iter().any(|permission| {
-            let need = Requirement { permission: *permission, namespace, purpose };
-            self.caller.authorize(&need.into(), registry).is_ok()
+            let requirement = Requirement { permission: *permission, namespace, purpose };
+            self.caller.authorize(&requirement.into(), registry).is_ok()
         })
     }
 
@@ -139,7 +139,8 @@ impl Api {
             event
         };
         let mut event = responses::event(event);
-        let may = |need: Requirement<'_>| view.caller.authorize(&need.into(), None).is_ok();
+        let may =
+            |requirement: Requirement<'_>| view.caller.authorize(&requirement.into(), None).is_ok();
         // Hide peer addresses unless the caller has the `cluster` permission.
         if let Some(membership) = &mut event.membership
             && !may(Requirement::everywhere(Permission::Cluster))

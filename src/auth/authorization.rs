@@ -104,11 +104,11 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
             Requirement::within(Erase, &erase.namespace, AccessScope::All)
         }
         Body::ErasePerson(erase) => {
-            let need = |namespace| {
+            let requirement = |namespace| {
                 Requirement::within(Permission::ErasePerson, namespace, AccessScope::All)
             };
-            let related = erase.related.iter().map(|(namespace, _)| need(namespace));
-            return Requirements::from(need(&erase.namespace)).and(related);
+            let related = erase.related.iter().map(|(namespace, _)| requirement(namespace));
+            return Requirements::from(requirement(&erase.namespace)).and(related);
         }
         Body::ReadEvidence(read) => {
             Requirement::within(Permission::Evidence, &read.namespace, AccessScope::All)

@@ -126,14 +126,14 @@ impl Caller {
         permissions: &[Permission],
         namespace: &Namespace,
     ) -> Result<(), PermissionDenied> {
-        let need = |permission| Requirement::within(permission, namespace, AccessScope::Any);
+        let requirement = |permission| Requirement::within(permission, namespace, AccessScope::Any);
         let mut candidates = permissions.iter().copied();
-        if candidates.clone().any(|permission| self.is_granted(&need(permission), None)) {
+        if candidates.clone().any(|permission| self.is_granted(&requirement(permission), None)) {
             return Ok(());
         }
         let missing = candidates.find(|permission| self.has_permission(*permission));
         let missing = missing.or(permissions.first().copied());
-        let missing = need(missing.unwrap_or(Permission::Cluster));
+        let missing = requirement(missing.unwrap_or(Permission::Cluster));
         Err(PermissionDenied::new(self.principal().clone(), &missing))
     }
 

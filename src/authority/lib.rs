@@ -224,9 +224,9 @@ impl Authority {
     pub fn authorize(
         &self,
         caller: &Caller,
-        needs: &Requirements<'_>,
+        requirements: &Requirements<'_>,
     ) -> Result<(), PermissionDenied> {
-        self.with_purpose_aliases(|registry| caller.authorize(needs, registry))
+        self.with_purpose_aliases(|registry| caller.authorize(requirements, registry))
     }
 
     /// Runs an authorization check with the purpose names exactly as given. If the check fails,
@@ -296,11 +296,11 @@ impl Authority {
     pub async fn read<'a, T>(
         &self,
         caller: &Caller,
-        needs: impl Into<Requirements<'a>>,
+        requirements: impl Into<Requirements<'a>>,
         deadline: Instant,
         query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
     ) -> Result<T, AccessError> {
-        let at = self.prepare_read(caller, &needs.into(), deadline).await?;
+        let at = self.prepare_read(caller, &requirements.into(), deadline).await?;
         self.query(at, query)
     }
 
@@ -308,10 +308,10 @@ impl Authority {
     async fn prepare_read(
         &self,
         caller: &Caller,
-        needs: &Requirements<'_>,
+        requirements: &Requirements<'_>,
         deadline: Instant,
     ) -> Result<Millis, AccessError> {
-        let authorize = |registry: Option<&Registry>| caller.authorize(needs, registry);
+        let authorize = |registry: Option<&Registry>| caller.authorize(requirements, registry);
         self.authorize_current(caller, deadline, authorize).await?;
         self.linearize(deadline).await
     }
@@ -362,7 +362,7 @@ impl Authority {
     }
 
     /// Returns this node's current gauge values. Requires the `metrics` permission.
-    pub fn readings(&self, caller: &Caller) -> Result<NodeStats, PermissionDenied> {
+    pub fn stats(&self, caller: &Caller) -> Result<NodeStats, PermissionDenied> {
         caller.authorize(&Requirement::everywhere(Permission::Metrics).into(), None)?;
         Ok(self.consensus.stats())
     }
@@ -375,11 +375,11 @@ impl Authority {
     pub async fn report_violations<'a>(
         &self,
         caller: &Caller,
-        needs: impl Into<Requirements<'a>>,
+        requirements: impl Into<Requirements<'a>>,
         (service, evaluated, found): (&ServiceName, u64, Vec<Violations>),
         deadline: Instant,
     ) -> Result<(), AccessError> {
-        self.authorize(caller, &needs.into())?;
+        self.authorize(caller, &requirements.into())?;
         let reported = self.consensus.record_violations(service, evaluated, found, deadline);
         reported.await.map_err(|error| match error {
             Unavailable::Deadline => AccessError::Unknown(error),
@@ -474,8 +474,8 @@ impl Authority {
         read_at: Revision,
         deadline: Instant,
     ) -> Result<Option<Evidence>, AccessError> {
-        let need = Requirement::within(Permission::Evidence, namespace, AccessScope::All);
-        self.authorize(caller, &need.into())?;
+        let requirement = Requirement::within(Permission::Evidence, namespace, AccessScope::All);
+        self.authorize(caller, &requirement.into())?;
         Ok(self.consensus.open_evidence(read_at, deadline).await?)
     }
 

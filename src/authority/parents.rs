@@ -22,8 +22,8 @@ impl Authority {
         let Some(Parent(named)) = &settings.parent else {
             return Ok(settings);
         };
-        let need = refrain_auth::configure(&settings.namespace);
-        let current = self.read(caller, need, deadline, |state, _| {
+        let requirement = refrain_auth::configure(&settings.namespace);
+        let current = self.read(caller, requirement, deadline, |state, _| {
             Ok(state.parent(&settings.namespace).map(|(_, name)| name))
         });
         let current = current.await?;

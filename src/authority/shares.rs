@@ -48,7 +48,8 @@ impl Authority {
         body: &Body,
         deadline: Instant,
     ) -> Result<Option<OwnedSemaphorePermit>, AccessError> {
-        let is_granted = |need: Requirement<'_>| caller.authorize(&need.into(), None).is_ok();
+        let is_granted =
+            |requirement: Requirement<'_>| caller.authorize(&requirement.into(), None).is_ok();
         // Without authentication, there is no second principal. The registry's tables are at the
         // disposal of the principals that administer all of it.
         let is_exempt = !caller.is_authenticated()

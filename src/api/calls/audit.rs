@@ -111,10 +111,10 @@ impl Api {
             return Err(Input::SpanEmpty.into());
         }
         let service = convert::optional_service(&request.service)?;
-        let need = Requirement::over(Permission::Audit, namespace.as_ref());
+        let requirement = Requirement::over(Permission::Audit, namespace.as_ref());
         // The deadline applies only to starting the stream.
         let deadline = call.deadline.long_call_step();
-        let newest = self.read_with_deadline(call, deadline, need, |state, _| {
+        let newest = self.read_with_deadline(call, deadline, requirement, |state, _| {
             if let Some(namespace) = &namespace {
                 let mut named = Vec::new();
                 if !identifiers.is_empty() {

@@ -28,9 +28,10 @@ impl Api {
     ) -> Result<impl Stream<Item = Result<GetStateResponse, Failure>> + Send + use<>, Failure> {
         // The deadline applies only to starting the stream.
         let deadline = call.deadline.long_call_step();
-        let need = Requirement::everywhere(Permission::Backup);
+        let requirement = Requirement::everywhere(Permission::Backup);
         // Cloning is cheap because the state uses structural sharing.
-        let state = self.read_with_deadline(call, deadline, need, |state, _| Ok(state.clone()));
+        let state =
+            self.read_with_deadline(call, deadline, requirement, |state, _| Ok(state.clone()));
         let state = state.await?;
         let scan = async_stream::stream! {
             yield GetStateResponse {
@@ -75,15 +76,16 @@ impl Api {
     ) -> Result<impl Stream<Item = Result<GetEventsResponse, Failure>> + Send + use<>, Failure>
     {
         let deadline = call.deadline.long_call_step();
-        let need = Requirement::everywhere(Permission::Backup);
+        let requirement = Requirement::everywhere(Permission::Backup);
         let requested = request.from_revision.max(1);
-        let reached =
-            self.read_with_deadline(&call, deadline, need, |state, _| match state.revision() {
-                reached if requested > reached + 1 => {
-                    Err(Rejection::RevisionAhead { asked: requested, reached })
-                }
-                _ => Ok(()),
-            });
+        let reached = self.read_with_deadline(&call, deadline, requirement, |state, _| match state
+            .revision()
+        {
+            reached if requested > reached + 1 => {
+                Err(Rejection::RevisionAhead { asked: requested, reached })
+            }
+            _ => Ok(()),
+        });
         reached.await?;
         // Get the signer before reading the journal head, because getting the signer may register a
         // new key. The checkpoint must cover the event that registers the key, so that the export

@@ -48,8 +48,8 @@ impl Api {
     /// Returns whether a change needs two-person approval, or an error if the change is invalid.
     pub async fn needs_approval(&self, call: Call, change: Change) -> Result<bool, Failure> {
         let (change, _) = self.convert_change(&call, change).await?;
-        let needs = refrain_auth::change(&change, None);
-        self.read(&call, needs, |state, _| state.widens(&change)).await
+        let requirements = refrain_auth::change(&change, None);
+        self.read(&call, requirements, |state, _| state.widens(&change)).await
     }
 
     /// Converts a change. If it has tokens, also returns the digest of their settings.
@@ -129,8 +129,8 @@ impl Api {
         call: &Call,
         only: Option<EventId>,
     ) -> Result<ListPendingChangesResponse, Failure> {
-        let need = Requirement::anywhere(Permission::Registry);
-        let read = self.read(call, need, |state, at| {
+        let requirement = Requirement::anywhere(Permission::Registry);
+        let read = self.read(call, requirement, |state, at| {
             let mut changes: Vec<_> = state.pending_changes(at).cloned().collect();
             changes.retain(|one| {
                 only.is_none_or(|id| id == one.id) && may_propose(call, &one.change, state)
@@ -144,8 +144,8 @@ impl Api {
             let caller = call.caller.clone();
             run_blocking(move || {
                 let is_visible = |name: &Namespace| {
-                    let need = Requirement::over(Permission::Registry, Some(name)).into();
-                    caller.authorize(&need, Some(state.registry())).is_ok()
+                    let requirement = Requirement::over(Permission::Registry, Some(name)).into();
+                    caller.authorize(&requirement, Some(state.registry())).is_ok()
                 };
                 let convert = |one| pending(one, state.preview_unlink(one, at, &is_visible));
                 changes.iter().filter_map(convert).collect()
@@ -228,11 +228,11 @@ impl Api {
         id: EventId,
         kind: ChangeKind,
     ) -> Result<(), Failure> {
-        let need = Requirement::anywhere(match kind {
+        let requirement = Requirement::anywhere(match kind {
             ChangeKind::Override => Permission::Override,
             ChangeKind::Registry => Permission::Registry,
         });
-        self.read(call, need, |state, at| {
+        self.read(call, requirement, |state, at| {
             let mut proposal = state.pending_changes(at);
             let proposal =
                 proposal.find(|pending| pending.id == id).map(|pending| pending.change.clone());
@@ -257,8 +257,8 @@ fn may_propose(call: &Call, change: &ProposedChange, state: &State) -> bool {
         ProposedChange::Settings(settings) => state.parent(&settings.namespace),
         _ => None,
     };
-    let needs = refrain_auth::change(change, parent.as_ref().map(|(_, name)| name));
-    call.caller.authorize(&needs, Some(state.registry())).is_ok()
+    let requirements = refrain_auth::change(change, parent.as_ref().map(|(_, name)| name));
+    call.caller.authorize(&requirements, Some(state.registry())).is_ok()
 }
 
 /// Converts a pending registry change to its API message. Returns `None` for overrides, which are

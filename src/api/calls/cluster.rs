@@ -121,9 +121,9 @@ impl Api {
         request: v1::ResetTimeRequest,
     ) -> Result<v1::ResetTimeResponse, Failure> {
         let (authority, deadline) = (self.authority(), call.deadline.step());
-        let needs = Requirement::everywhere(Permission::Cluster);
+        let requirement = Requirement::everywhere(Permission::Cluster);
         let (from, to, skewed_since) = authority
-            .read(&call.caller, needs, deadline, |state, _| {
+            .read(&call.caller, requirement, deadline, |state, _| {
                 Ok((
                     state.time_resets().last().copied().unwrap_or(1),
                     state.revision(),

@@ -25,7 +25,7 @@ use crate::{
     status::Failure,
 };
 
-fn need(namespace: &Namespace) -> Requirement<'_> {
+fn requirement(namespace: &Namespace) -> Requirement<'_> {
     Requirement::within(Permission::ErasePerson, namespace, AccessScope::All)
 }
 
@@ -130,11 +130,12 @@ impl Api {
                 .ok_or(Rejection::ErasureScopeChanged)?,
         };
         let deadline = call.deadline.step();
-        let settings = self.read_with_deadline(&call, deadline, need(&namespace), |state, _| {
-            super::check_namespace(state, &namespace)?;
-            state.check_erasure_support()?;
-            Ok((state.token_settings(&namespace), related(state, &namespace)))
-        });
+        let settings =
+            self.read_with_deadline(&call, deadline, requirement(&namespace), |state, _| {
+                super::check_namespace(state, &namespace)?;
+                state.check_erasure_support()?;
+                Ok((state.token_settings(&namespace), related(state, &namespace)))
+            });
         let (settings, mut others) = settings.await?;
         let covered =
             if request.related_namespaces { std::mem::take(&mut others) } else { Vec::new() };
@@ -210,7 +211,7 @@ impl Api {
         }
         let tokens = namespaces.into_iter().map(|settings| {
             let namespace = settings.namespace.clone();
-            self.authority().authorize(&call.caller, &need(&namespace).into())?;
+            self.authority().authorize(&call.caller, &requirement(&namespace).into())?;
             let tokens =
                 convert::writable_tokens(self.converter(settings).tokens(identifiers)?, true);
             Ok((namespace, tokens))
@@ -226,29 +227,30 @@ impl Api {
         is_preview: bool,
         deadline: Instant,
     ) -> Result<(ErasePersonResponse, Arc<State>), Failure> {
-        let read = self.read_with_deadline(call, deadline, need(&erase.namespace), |state, at| {
-            let scope = state.erasure_scope(erase)?;
-            let whole = state.erasure_scope(&ErasePerson { linked: true, ..erase.clone() })?;
-            let others = scope.0.iter().zip(&whole.0).map(|((_, covered), (_, all))| {
-                types(all).len().saturating_sub(types(covered).len())
-            });
-            let heads = scope.0.iter().map(|(namespace, tokens)| {
-                let heads = tokens.iter().map(|subject| Head {
-                    token: subject.token,
-                    revision: state.last_revision(namespace, &subject.token),
+        let read =
+            self.read_with_deadline(call, deadline, requirement(&erase.namespace), |state, at| {
+                let scope = state.erasure_scope(erase)?;
+                let whole = state.erasure_scope(&ErasePerson { linked: true, ..erase.clone() })?;
+                let others = scope.0.iter().zip(&whole.0).map(|((_, covered), (_, all))| {
+                    types(all).len().saturating_sub(types(covered).len())
                 });
-                heads.collect()
+                let heads = scope.0.iter().map(|(namespace, tokens)| {
+                    let heads = tokens.iter().map(|subject| Head {
+                        token: subject.token,
+                        revision: state.last_revision(namespace, &subject.token),
+                    });
+                    heads.collect()
+                });
+                let preview = ErasePersonResponse {
+                    other_identifiers: count(others.max().unwrap_or(0)),
+                    scope: format!("{:016x}", scope.digest()),
+                    removed_by: Some(responses::timestamp(self.removal_due_at(at))),
+                    needs_several_accounts: state.evidence_of_others(erase, &scope)
+                        == Err(Rejection::SeveralAccounts),
+                    ..ErasePersonResponse::default()
+                };
+                Ok((preview, heads.collect(), scope.0, Arc::new(state.clone())))
             });
-            let preview = ErasePersonResponse {
-                other_identifiers: count(others.max().unwrap_or(0)),
-                scope: format!("{:016x}", scope.digest()),
-                removed_by: Some(responses::timestamp(self.removal_due_at(at))),
-                needs_several_accounts: state.evidence_of_others(erase, &scope)
-                    == Err(Rejection::SeveralAccounts),
-                ..ErasePersonResponse::default()
-            };
-            Ok((preview, heads.collect(), scope.0, Arc::new(state.clone())))
-        });
         let (mut preview, heads, scope, state) = read.await?;
         let (erased, scanned) = (state.erased_subjects(), Arc::clone(&state));
         // Describing the scope can scan all records, so a real erasure does that only afterward.
@@ -323,8 +325,8 @@ impl Api {
         let identifiers = RawIdentifiers(request.identifiers);
         let namespace = convert::namespace(&request.namespace)?;
         let deadline = call.deadline.step();
-        let need = Requirement::within(Permission::Audit, &namespace, AccessScope::All);
-        let read = self.read_with_deadline(&call, deadline, need, |state, _| {
+        let requirement = Requirement::within(Permission::Audit, &namespace, AccessScope::All);
+        let read = self.read_with_deadline(&call, deadline, requirement, |state, _| {
             let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             let (tokens, _) = resolve_tokens(state, &namespace, &tokens, request.linked)?;
             let tokens: Vec<_> = tokens.iter().map(|subject| subject.token).collect();

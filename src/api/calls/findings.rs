@@ -128,8 +128,8 @@ impl Api {
         page: &PageQuery,
         find: impl FnOnce(&State) -> Result<Vec<Revision>, Rejection>,
     ) -> Result<(Vec<v1::Event>, Revision), Failure> {
-        let need = Requirement::over(Permission::Audit, page.namespace.as_ref());
-        let mut revisions = self.read(call, need, |state, _| find(state)).await?;
+        let requirement = Requirement::over(Permission::Audit, page.namespace.as_ref());
+        let mut revisions = self.read(call, requirement, |state, _| find(state)).await?;
         let more = revisions.len() > page.limit;
         revisions.truncate(page.limit);
         let oldest = revisions.last().copied().filter(|_| more);
@@ -151,8 +151,8 @@ impl Api {
             _ => return Err(Input::SpanInvalid.into()),
         };
         let service = convert::optional_service(&request.service)?;
-        let need = Requirement::everywhere(Permission::Audit);
-        let scores = self.read(&call, need, |state, at| Ok(state.scores(hours, at)));
+        let requirement = Requirement::everywhere(Permission::Audit);
+        let scores = self.read(&call, requirement, |state, at| Ok(state.scores(hours, at)));
         let scores = scores.await?.into_iter();
         let scores =
             scores.filter(|score| service.as_ref().is_none_or(|wanted| score.service == *wanted));

@@ -71,8 +71,8 @@ impl Api {
     /// Fails if a committed link is incomplete. The state machine links the identifiers that fit
     /// within the limit, and skips the others.
     async fn verify_link(&self, call: &Call, link: &LinkIdentifiers) -> Result<(), Failure> {
-        let need = Requirement::over(Permission::OptOut, Some(&link.namespace));
-        let verified = self.read(call, need, |state, _| {
+        let requirement = Requirement::over(Permission::OptOut, Some(&link.namespace));
+        let verified = self.read(call, requirement, |state, _| {
             if state.limit_blocks(link)? {
                 return Err(Rejection::LinkInvalid {
                     why: "the person would have more than the maximum of 16 identifiers in this \

@@ -113,8 +113,9 @@ impl Api {
         request: v1::ListImportsRequest,
     ) -> Result<v1::ListImportsResponse, Failure> {
         let namespace = convert::namespace(&request.namespace)?;
-        let need = Requirement::within(Permission::Import, &namespace, AccessScope::Any);
-        let mut entries = self.read(&call, need, |state, _| state.imports_into(&namespace)).await?;
+        let requirement = Requirement::within(Permission::Import, &namespace, AccessScope::Any);
+        let mut entries =
+            self.read(&call, requirement, |state, _| state.imports_into(&namespace)).await?;
         entries.sort_by_key(|(id, ..)| Reverse(*id));
         let mut counts = HashMap::<String, usize>::new();
         let imports = entries.into_iter().filter_map(|(id, import, undone)| {
@@ -152,8 +153,8 @@ impl Api {
         import_id: &RequestId,
         deadline: Instant,
     ) -> Result<u64, Failure> {
-        let need = Requirement::within(Permission::Import, namespace, AccessScope::Any);
-        let read = self.read_with_deadline(call, deadline, need, |state, _| {
+        let requirement = Requirement::within(Permission::Import, namespace, AccessScope::Any);
+        let read = self.read_with_deadline(call, deadline, requirement, |state, _| {
             super::check_namespace(state, namespace)?;
             state.check_resumable(namespace, *import_id)?;
             Ok(state.import_next_row(namespace, import_id))

@@ -126,8 +126,8 @@ impl Api {
         }
         let namespace = convert::optional_namespace(&request.namespace)?;
         let deadline = call.deadline.step();
-        let need = Requirement::over(Permission::Audit, namespace.as_ref());
-        self.read_with_deadline(&call, deadline, need, |state, _| match state.revision() {
+        let requirement = Requirement::over(Permission::Audit, namespace.as_ref());
+        self.read_with_deadline(&call, deadline, requirement, |state, _| match state.revision() {
             reached if requested > reached => {
                 Err(Rejection::RevisionAhead { asked: requested, reached })
             }

@@ -11,7 +11,7 @@ use crate::{Api, Call, status::Failure};
 
 impl Api {
     pub fn metrics(&self, call: &Call) -> Result<String, Failure> {
-        let readings = self.authority().readings(&call.caller)?;
+        let stats = self.authority().stats(&call.caller)?;
         let mut page = MetricsPage::with_meters(&self.parts().meters);
         page.counters(
             "links_rejected",
@@ -24,10 +24,10 @@ impl Api {
             "Number of OIDC issuers whose tokens the node rejects because it lacks their keys",
             count(self.parts().principals.keys().unavailable_issuers()),
         );
-        add_gauges(&mut page, &readings);
-        add_labeled(&mut page, &readings);
-        add_backups(&mut page, &readings.backups);
-        let (audits, connectors): (Vec<_>, Vec<_>) = readings
+        add_gauges(&mut page, &stats);
+        add_labeled(&mut page, &stats);
+        add_backups(&mut page, &stats.backups);
+        let (audits, connectors): (Vec<_>, Vec<_>) = stats
             .connectors
             .into_iter()
             .partition(|report| report.status.as_ref().and_then(SiteAudit::from_status).is_some());
@@ -49,58 +49,58 @@ macro_rules! gauges {
     };
 }
 
-fn add_gauges(page: &mut MetricsPage, readings: &NodeStats) {
+fn add_gauges(page: &mut MetricsPage, stats: &NodeStats) {
     gauges! { page:
-        "ready" "Whether the node is ready to serve checks" flag(readings.health.ready);
+        "ready" "Whether the node is ready to serve checks" flag(stats.health.ready);
         "config_drift" "Number of settings whose value on this node differs from the value on most \
             cluster members"
-            count(readings.drift);
-        "leads" "Whether the node is the leader" flag(readings.is_leader);
-        "leader_known" "Whether the node currently recognizes a leader" flag(readings.leader_known);
-        "term" "Current Raft term of the node" count(readings.term);
+            count(stats.drift);
+        "leads" "Whether the node is the leader" flag(stats.is_leader);
+        "leader_known" "Whether the node currently recognizes a leader" flag(stats.leader_known);
+        "term" "Current Raft term of the node" count(stats.term);
         "log_last_index" "Index of the last entry in the node's Raft log"
-            count(readings.last_index);
+            count(stats.last_index);
         "log_applied_index" "Index of the last Raft log entry that the node has applied"
-            count(readings.applied_index);
-        "log_bytes" "Size of the Raft log on disk, in bytes" count(readings.log_bytes);
-        "snapshot_bytes" "Size of the latest snapshot, in bytes" count(readings.snapshot_bytes);
+            count(stats.applied_index);
+        "log_bytes" "Size of the Raft log on disk, in bytes" count(stats.log_bytes);
+        "snapshot_bytes" "Size of the latest snapshot, in bytes" count(stats.snapshot_bytes);
         "journal_events"
             "Number of journal events readable on this node. After installing a snapshot, the node \
              must backfill older events, so this value can temporarily lag behind the revision"
-            count(readings.journal_events);
+            count(stats.journal_events);
         "removal_pending"
             "Whether the node has yet to delete events of erased people after the leader authorized \
              their removal"
-            flag(readings.removal_pending);
+            flag(stats.removal_pending);
         "disk_free_bytes" "Free space on the data directory's disk, in bytes"
-            count(readings.disk_free_bytes);
+            count(stats.disk_free_bytes);
         "disk_reserve_bytes" "Minimum free disk space required to accept writes, in bytes"
-            count(readings.disk_reserve_bytes);
+            count(stats.disk_reserve_bytes);
         "oldest_sync_seconds" "Age of the oldest unfinished disk sync, in seconds"
-            readings.oldest_sync.as_secs_f64();
+            stats.oldest_sync.as_secs_f64();
         "time_ahead_seconds"
             "Time by which the cluster's time on this node is ahead of the members' clocks"
-            count(readings.time_ahead_ms) / 1_000.0;
-        "revision" "Number of events that the node has applied" count(readings.revision);
-        "feature_level" "Active feature level of the cluster" count(readings.feature_level);
+            count(stats.time_ahead_ms) / 1_000.0;
+        "revision" "Number of events that the node has applied" count(stats.revision);
+        "feature_level" "Active feature level of the cluster" count(stats.feature_level);
         "upgrade_waits"
             "Number of supported features that are not yet enabled; run `refrain cluster upgrade` \
              to enable them"
-            count(readings.waits_for_upgrade);
+            count(stats.waits_for_upgrade);
         "replaced_entries"
             "Number of log entries that were committed on this node but later overwritten by the \
              cluster. Resets to 0 after you successfully resend the opt-outs in those entries \
              with `refrain cluster replaced --send`"
-            count(readings.replaced);
+            count(stats.replaced);
         "kept_opt_outs"
             "Number of opt-outs from unsubscribe links and browser signals that are queued on \
              this node's disk, waiting for a quorum"
-            count(readings.spooled_opt_outs);
+            count(stats.spooled_opt_outs);
         "overrides_active" "Number of overrides that currently suspend opt-outs"
-            count(readings.overrides);
-        "subjects" "Number of subject tokens with a recorded preference" count(readings.subjects);
+            count(stats.overrides);
+        "subjects" "Number of subject tokens with a recorded preference" count(stats.subjects);
     }
-    if let Some(expires) = readings.certificate_expires_at {
+    if let Some(expires) = stats.certificate_expires_at {
         gauges! { page:
             "certificate_expiry_timestamp_seconds"
                 "Expiry time of the TLS certificate presented to clients, in seconds since the \
@@ -108,7 +108,7 @@ fn add_gauges(page: &mut MetricsPage, readings: &NodeStats) {
                 count(expires.0 / 1_000);
         }
     }
-    if let Some(ahead) = readings.clock_ahead_ms {
+    if let Some(ahead) = stats.clock_ahead_ms {
         #[allow(
             clippy::cast_precision_loss,
             reason = "precision is lost only for clock offsets above 2^53 ms"
@@ -123,10 +123,10 @@ fn add_gauges(page: &mut MetricsPage, readings: &NodeStats) {
     }
 }
 
-fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
-    let cluster = readings.cluster_id.map(hex::encode).unwrap_or_default();
+fn add_labeled(page: &mut MetricsPage, stats: &NodeStats) {
+    let cluster = stats.cluster_id.map(hex::encode).unwrap_or_default();
     let labels = vec![
-        ("node", NodeId(readings.node_id).to_string()),
+        ("node", NodeId(stats.node_id).to_string()),
         ("version", env!("CARGO_PKG_VERSION").to_owned()),
         ("cluster", cluster),
     ];
@@ -136,9 +136,9 @@ fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
         "Node health. The `reason` label is `ok` or the cause of the problem, such as `no_quorum` \
          or `disk_nearly_full`",
         "reason",
-        [(readings.health.reason.clone(), 1.0)],
+        [(stats.health.reason.clone(), 1.0)],
     );
-    let members = [("voter", readings.voters), ("learner", readings.learners)];
+    let members = [("voter", stats.voters), ("learner", stats.learners)];
     page.gauges(
         "members",
         "Number of cluster members as seen by this node, including the node itself",
@@ -149,12 +149,12 @@ fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
         "capacity_used_ratio",
         "Used fraction of the memory limit and of each table with a fixed size",
         "capacity",
-        readings
+        stats
             .capacities
             .iter()
             .map(|one| (one.name.to_owned(), count(one.used) / count(one.limit))),
     );
-    let peers = readings.peers.iter();
+    let peers = stats.peers.iter();
     page.gauges(
         "peer_up",
         "Whether the peer responded to this node's most recent probe; peers are probed every few \
@@ -162,7 +162,7 @@ fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
         "peer",
         peers.map(|(id, reached)| (NodeId(*id).to_string(), flag(*reached))),
     );
-    let kinds = ViolationKind::ALL.into_iter().zip(readings.violations);
+    let kinds = ViolationKind::ALL.into_iter().zip(stats.violations);
     page.gauges(
         "violations",
         "Number of violations found in processing reports in the last two weeks",
@@ -173,7 +173,7 @@ fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
             (name.to_lowercase(), count(found))
         }),
     );
-    let kinds = AnomalyKind::ALL.into_iter().zip(readings.anomalies);
+    let kinds = AnomalyKind::ALL.into_iter().zip(stats.anomalies);
     page.gauges(
         "anomalies",
         "Total number of anomalies that the cluster has detected",

@@ -53,9 +53,9 @@ impl Api {
             expires_at,
         });
         // Read before writing, so that a failed read cannot hide a committed proposal.
-        let need = Requirement::anywhere(Permission::Override);
+        let requirement = Requirement::anywhere(Permission::Override);
         let unseen_services = self
-            .read(&call, need, |state, _| Ok(unseen(&scope.services, &seen_services(state))))
+            .read(&call, requirement, |state, _| Ok(unseen(&scope.services, &seen_services(state))))
             .await?;
         let done = self.propose(&call, &request.request_id, change, digest, String::new()).await?;
         Ok(ProposeOverrideResponse {
@@ -106,8 +106,8 @@ impl Api {
     ) -> Result<ListOverridesResponse, Failure> {
         // Require a cluster-wide permission, because the response covers all namespaces and
         // includes subject tokens.
-        let need = Requirement::everywhere(permission);
-        self.read(&call, need, |state, at| {
+        let requirement = Requirement::everywhere(permission);
+        self.read(&call, requirement, |state, at| {
             let evaluated_at = state.evaluation_time(at);
             let approved = |entry: &Override, lifted| v1::Override {
                 state: state_of(entry, evaluated_at).into(),

@@ -41,28 +41,31 @@ impl Api {
         let region = convert::region(&request.region)?;
         let (schema_version, min_revision) = (request.schema_version, request.min_revision);
         // Require permission for all purposes, because the response covers all of them.
-        let need = |permission| Requirement::within(permission, &namespace, AccessScope::All);
-        let linked = request.linked.then(|| need(Permission::Audit));
-        let needs = Requirements::from(need(Permission::Check)).and(linked);
+        let requirement =
+            |permission| Requirement::within(permission, &namespace, AccessScope::All);
+        let linked = request.linked.then(|| requirement(Permission::Audit));
+        let requirements = Requirements::from(requirement(Permission::Check)).and(linked);
         let tokens_per_named = if request.linked { limits::MAX_LINKED_TOKENS } else { 1 };
         let (deadline, max_tokens) = (call.deadline.step(), identifiers.len() * tokens_per_named);
-        let found = self.read_all_purposes(&call, deadline, needs, max_tokens, |state, at| {
-            let settings = state.read_settings(&namespace);
-            let tokens = settings.tokenizer(&self.parts().token_key).tokens(&identifiers)?;
-            check_not_ahead(state, schema_version, min_revision)?;
-            let query = DecisionQuery {
-                namespace: &namespace,
-                tokens: &tokens,
-                purpose: &PurposeName::root(),
-                service: &service,
-                schema_version,
-                min_revision,
-                at,
-                region,
-            };
-            let (resolved, persons) = resolve_tokens(state, &namespace, &tokens, request.linked)?;
-            Ok((state.preferences_of(&resolved, &query)?, persons, settings))
-        });
+        let found =
+            self.read_all_purposes(&call, deadline, requirements, max_tokens, |state, at| {
+                let settings = state.read_settings(&namespace);
+                let tokens = settings.tokenizer(&self.parts().token_key).tokens(&identifiers)?;
+                check_not_ahead(state, schema_version, min_revision)?;
+                let query = DecisionQuery {
+                    namespace: &namespace,
+                    tokens: &tokens,
+                    purpose: &PurposeName::root(),
+                    service: &service,
+                    schema_version,
+                    min_revision,
+                    at,
+                    region,
+                };
+                let (resolved, persons) =
+                    resolve_tokens(state, &namespace, &tokens, request.linked)?;
+                Ok((state.preferences_of(&resolved, &query)?, persons, settings))
+            });
         let found = found.await;
         self.record_usage(&service, schema_version, &found);
         let (found, persons, settings) = found?;
@@ -88,8 +91,8 @@ impl Api {
         let identifiers = RawIdentifiers(request.identifiers);
         let namespace = convert::namespace(&request.namespace)?;
         let deadline = call.deadline.step();
-        let need = Requirement::within(Permission::Audit, &namespace, AccessScope::All);
-        let found = self.read_with_deadline(&call, deadline, need, |state, _| {
+        let requirement = Requirement::within(Permission::Audit, &namespace, AccessScope::All);
+        let found = self.read_with_deadline(&call, deadline, requirement, |state, _| {
             let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             check_not_ahead(state, request.schema_version, request.min_revision)?;
             super::check_namespace(state, &namespace)?;
@@ -123,8 +126,8 @@ impl Api {
         namespace: &Namespace,
         subject: &[Identifier],
     ) -> Result<(Vec<Token>, Vec<Event>, bool), Failure> {
-        let need = Requirement::over(Permission::Check, Some(namespace));
-        let read = self.read(call, need, |state, _| {
+        let requirement = Requirement::over(Permission::Check, Some(namespace));
+        let read = self.read(call, requirement, |state, _| {
             let own = self.tokens_at(state, namespace, subject)?;
             let (all, _) = resolve_tokens(state, namespace, &own, true)?;
             Ok([own, all].map(|tokens| state.last_revisions(namespace, &tokens).into_iter()))
@@ -145,8 +148,8 @@ impl Api {
     ) -> Result<GetTokensResponse, Failure> {
         let identifiers = RawIdentifiers(request.identifiers);
         let namespace = convert::namespace(&request.namespace)?;
-        let need = Requirement::within(Permission::Check, &namespace, AccessScope::Any);
-        let read = self.read(&call, need, |state, _| {
+        let requirement = Requirement::within(Permission::Check, &namespace, AccessScope::Any);
+        let read = self.read(&call, requirement, |state, _| {
             let settings = state.read_settings(&namespace);
             let (tokens, _) = settings.tokenizer(&self.parts().token_key).lasting_tokens(
                 &identifiers,

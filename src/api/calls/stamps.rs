@@ -63,7 +63,7 @@ impl Api {
         let check = Check::new(params, tokens);
         // The stamp's claims have not been verified yet. Do not return the result of the check, or
         // any error from it, until the signature has been verified.
-        let read = self.read(&call, check.params.need(), |state, at| {
+        let read = self.read(&call, check.params.requirement(), |state, at| {
             let expected = match &*identifiers {
                 [] => Vec::new(),
                 named => self.tokens_at(state, &check.params.namespace, named)?,

@@ -87,8 +87,8 @@ impl Api {
         };
         let signal = (request.signal != 0).then(|| convert::signal(request.signal)).transpose()?;
         let deadline = call.deadline.step();
-        let need = Requirement::over(Permission::Audit, namespace.as_ref());
-        let read = self.read_with_deadline(&call, deadline, need, |state, at| {
+        let requirement = Requirement::over(Permission::Audit, namespace.as_ref());
+        let read = self.read_with_deadline(&call, deadline, requirement, |state, at| {
             if let Some(namespace) = &namespace {
                 super::check_namespace(state, namespace)?;
             }

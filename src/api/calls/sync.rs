@@ -36,10 +36,10 @@ impl Api {
         let region = convert::region(&request.region)?;
         let check = Requirement::within(Permission::Check, &namespace, AccessScope::One(&purpose));
         let watch = Requirement::over(Permission::Watch, Some(&namespace));
-        let need = Requirements::from(check).and(request.explain.then_some(watch));
+        let requirements = Requirements::from(check).and(request.explain.then_some(watch));
 
         // The identifiers are converted and checked on a clone, so that the call can yield.
-        let read = self.read(&call, need, |state, at| Ok((state.clone(), at)));
+        let read = self.read(&call, requirements, |state, at| Ok((state.clone(), at)));
         let (mut state, at) = read.await?;
         let revision = state.revision();
         let converter = self.converter(state.token_settings(&namespace));

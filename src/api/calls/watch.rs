@@ -40,27 +40,28 @@ impl Api {
         }
         // The deadline applies only to starting the watch.
         let deadline = call.deadline.long_call_step();
-        let started = self.read_with_deadline(&call, deadline, needs(&filter), |state, now| {
-            check_not_ahead(state, request.schema_version, 0)?;
-            for namespace in &filter.namespaces {
-                super::check_namespace(state, namespace)?;
-            }
-            for purpose in &filter.purposes {
-                if !purpose.is_root() && state.registry().get(purpose).is_none() {
-                    let purpose = purpose.to_string();
-                    return Err(Rejection::PurposeUnknown { purpose });
+        let started =
+            self.read_with_deadline(&call, deadline, requirements(&filter), |state, now| {
+                check_not_ahead(state, request.schema_version, 0)?;
+                for namespace in &filter.namespaces {
+                    super::check_namespace(state, namespace)?;
                 }
-            }
-            state.check_schema(request.schema_version, &filter.purposes)?;
-            let (requested, reached) = (request.from_revision, state.revision());
-            if requested > reached + 1 {
-                return Err(Rejection::RevisionAhead { asked: requested, reached });
-            }
-            let from = if requested == 0 { reached + 1 } else { requested };
-            // Cloning is cheap because the state uses structural sharing.
-            let snapshot = request.snapshot.then(|| (state.clone(), now));
-            Ok((from, snapshot, state.shared_registry()))
-        });
+                for purpose in &filter.purposes {
+                    if !purpose.is_root() && state.registry().get(purpose).is_none() {
+                        let purpose = purpose.to_string();
+                        return Err(Rejection::PurposeUnknown { purpose });
+                    }
+                }
+                state.check_schema(request.schema_version, &filter.purposes)?;
+                let (requested, reached) = (request.from_revision, state.revision());
+                if requested > reached + 1 {
+                    return Err(Rejection::RevisionAhead { asked: requested, reached });
+                }
+                let from = if requested == 0 { reached + 1 } else { requested };
+                // Cloning is cheap because the state uses structural sharing.
+                let snapshot = request.snapshot.then(|| (state.clone(), now));
+                Ok((from, snapshot, state.shared_registry()))
+            });
         let started = started.await;
         self.record_usage(&service, request.schema_version, &started);
         let (from, state, registry) = started?;
@@ -115,19 +116,19 @@ impl Api {
 /// Returns the permissions that a watch filter requires. The caller needs `watch` for every
 /// combination of namespace and purpose in the filter. An empty list in the filter means all
 /// namespaces or all purposes.
-fn needs(filter: &Filter) -> Requirements<'_> {
+fn requirements(filter: &Filter) -> Requirements<'_> {
     fn scopes<T>(names: &[T]) -> impl Iterator<Item = AccessScope<&T>> {
         let all = names.is_empty().then_some(AccessScope::All);
         names.iter().map(AccessScope::One).chain(all)
     }
-    let needs = scopes(&filter.namespaces).flat_map(|namespace| {
+    let requirements = scopes(&filter.namespaces).flat_map(|namespace| {
         scopes(&filter.purposes).map(move |purpose| Requirement {
             permission: Permission::Watch,
             namespace,
             purpose,
         })
     });
-    Requirements::from(Requirement::anywhere(Permission::Watch)).and(needs)
+    Requirements::from(Requirement::anywhere(Permission::Watch)).and(requirements)
 }
 
 fn heartbeat(requested_ms: u32) -> Result<Duration, Input> {

@@ -321,8 +321,8 @@ impl Api {
         namespace: &Namespace,
         deadline: Instant,
     ) -> Result<Converter<'_>, Failure> {
-        let need = Requirement::within(permission, namespace, AccessScope::Any);
-        let read = self.read_with_deadline(call, deadline, need, |state, _| {
+        let requirement = Requirement::within(permission, namespace, AccessScope::Any);
+        let read = self.read_with_deadline(call, deadline, requirement, |state, _| {
             Ok(self.converter(state.token_settings(namespace)))
         });
         Box::pin(read).await

@@ -234,8 +234,8 @@ pub async fn read_current<T>(
 ) -> Result<Option<T>, Failure> {
     let namespace = convert::namespace(namespace)?;
     let call = visitor.call(ProposeChangeRequest::POLICY)?;
-    let need = Requirement::within(Permission::Registry, &namespace, AccessScope::Any);
-    visitor.web.read(&call, need, |state, _| Ok(read(state, &namespace))).await
+    let requirement = Requirement::within(Permission::Registry, &namespace, AccessScope::Any);
+    visitor.web.read(&call, requirement, |state, _| Ok(read(state, &namespace))).await
 }
 
 async fn settings_effect(

@@ -103,10 +103,10 @@ pub async fn preview(visitor: Visitor, ctx: PageContext, Path(name): Path<String
 async fn authorize_preview(visitor: &Visitor, name: &str) -> Result<(), Failure> {
     let call = visitor.call(ListNamespacesRequest::POLICY)?;
     let namespace = convert::namespace(name)?;
-    let need = Requirement::within(Check, &namespace, AccessScope::Any);
+    let requirement = Requirement::within(Check, &namespace, AccessScope::Any);
     visitor
         .web
-        .read(&call, need, |state, _| state.namespace_settings(&namespace).map(drop))
+        .read(&call, requirement, |state, _| state.namespace_settings(&namespace).map(drop))
         .await?;
     visitor.ensure_valid()
 }

@@ -60,8 +60,8 @@ impl Visitor {
         namespace: &str,
     ) -> Result<(), Failure> {
         let namespace = convert::namespace(namespace)?;
-        let needs = Requirement::over(permission, Some(&namespace)).into();
-        Ok(self.call.caller().authorize(&needs, None)?)
+        let requirement = Requirement::over(permission, Some(&namespace)).into();
+        Ok(self.call.caller().authorize(&requirement, None)?)
     }
 
     /// Returns whether [`Self::require_all_purposes`] succeeds.
@@ -71,18 +71,18 @@ impl Visitor {
 
     /// Returns whether the visitor may change purposes, which all namespaces share.
     pub fn can_edit_purposes(&self) -> bool {
-        let need = Requirement {
+        let requirement = Requirement {
             namespace: AccessScope::All,
             ..Requirement::anywhere(Permission::Registry)
         };
-        self.call.caller().authorize(&need.into(), None).is_ok()
+        self.call.caller().authorize(&requirement.into(), None).is_ok()
     }
 
     /// Returns whether the visitor has `permission` for all namespaces and purposes, as required
     /// for approvals.
     pub fn has_global_permission(&self, permission: Permission) -> bool {
-        let needs = Requirement::everywhere(permission).into();
-        self.web.authority().authorize(self.call.caller(), &needs).is_ok()
+        let requirement = Requirement::everywhere(permission).into();
+        self.web.authority().authorize(self.call.caller(), &requirement).is_ok()
     }
 
     pub fn caller(&self) -> &Caller {

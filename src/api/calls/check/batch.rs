@@ -127,8 +127,8 @@ impl Api {
             revision: 0,
         };
         let mut needs_clone = len > limits::CHECKS_PER_LOCK;
-        let need = Requirement::anywhere(Permission::Check);
-        let read = self.read_in_steps(call, deadline, need, |state, at, pacer| {
+        let requirement = Requirement::anywhere(Permission::Check);
+        let read = self.read_in_steps(call, deadline, requirement, |state, at, pacer| {
             let mut is_due = mem::take(&mut needs_clone);
             while decided.items.len() < len {
                 if is_due {
@@ -153,7 +153,7 @@ impl Api {
     ) {
         let authorize = |fields: &CheckFields<'_>| -> Result<_, Failure> {
             let params = CheckParams::parse(call, fields)?;
-            call.caller.authorize(&params.need().into(), Some(state.registry()))?;
+            call.caller.authorize(&params.requirement().into(), Some(state.registry()))?;
             Ok(params)
         };
         let mut rest = batch.group(decided.items.len());

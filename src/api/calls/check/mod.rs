@@ -78,7 +78,7 @@ impl CheckParams {
         })
     }
 
-    pub fn need(&self) -> Requirement<'_> {
+    pub fn requirement(&self) -> Requirement<'_> {
         let purpose = AccessScope::One(&self.purpose);
         Requirement::within(Permission::Check, &self.namespace, purpose)
     }
@@ -115,7 +115,7 @@ impl Api {
         let identifiers = RawIdentifiers(request.identifiers);
         let params = &params?;
         let deadline = call.deadline.step();
-        let read = self.read_with_deadline(&call, deadline, params.need(), |state, at| {
+        let read = self.read_with_deadline(&call, deadline, params.requirement(), |state, at| {
             let settings = state.read_settings(&params.namespace);
             let tokens = settings.tokenizer(&self.parts().token_key).tokens(&identifiers)?;
             let mut review = self.review(&settings, &params.service);

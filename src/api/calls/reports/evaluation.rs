@@ -176,16 +176,17 @@ impl BatchEvaluation {
     }
 
     async fn evaluate_chunk(&mut self, mut chunk: Vec<PendingReport>) -> Result<(), Failure> {
-        let report_needs = chunk.iter().map(|(_, report, _)| {
+        let per_report = chunk.iter().map(|(_, report, _)| {
             let purpose = AccessScope::One(&report.purpose);
             Requirement::within(Permission::Report, &report.namespace, purpose)
         });
-        let needs = Requirements::from(Requirement::anywhere(Permission::Report)).and(report_needs);
+        let requirements =
+            Requirements::from(Requirement::anywhere(Permission::Report)).and(per_report);
         let (api, call, deadline) = (&self.api, &self.call, self.deadline);
         let (verdicts, elapsed) = if chunk.iter().any(|(.., history)| history.is_some()) {
             // Replaying one history can take hundreds of milliseconds.
             let copy = |state: &State, at| Ok((Box::new(state.clone()), at));
-            let (state, at) = api.read_with_deadline(call, deadline, needs, copy).await?;
+            let (state, at) = api.read_with_deadline(call, deadline, requirements, copy).await?;
             let evaluated = off_thread(move || (evaluate(&state, at, &chunk), chunk)).await;
             let verdicts;
             (verdicts, chunk) = evaluated.map_err(|_| Failure::Panicked)?;
@@ -195,7 +196,7 @@ impl BatchEvaluation {
                 |state: &State, at| Ok((evaluate(state, at, &chunk), state.time_resets().to_vec()));
             let verdicts;
             (verdicts, self.time_resets) =
-                api.read_with_deadline(call, deadline, needs, query).await?;
+                api.read_with_deadline(call, deadline, requirements, query).await?;
             verdicts
         };
         self.slot.busy_for(elapsed);

@@ -32,8 +32,8 @@ impl Api {
         let identifiers = RawIdentifiers(request.identifiers);
         let namespace = convert::namespace(&request.namespace)?;
         let deadline = call.deadline.step();
-        let need = Requirement::over(Permission::Audit, Some(&namespace));
-        let found = self.read_with_deadline(&call, deadline, need, |state, _| {
+        let requirement = Requirement::over(Permission::Audit, Some(&namespace));
+        let found = self.read_with_deadline(&call, deadline, requirement, |state, _| {
             let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             check_namespace(state, &namespace)?;
             let (person_tokens, _) = resolve_tokens(state, &namespace, &tokens, true)?;

@@ -99,10 +99,10 @@ impl Api {
         let service = convert::optional_service(&batch.service)?.ok_or(Input::ServiceRequired)?;
         let mut slot = EvaluationSlot::acquire(&self.0.report_evaluation, deadline).await?;
         let purposes = purposes(&batch.reports);
-        let needs = || Requirements::for_each(Permission::Report, &namespace, &purposes);
+        let requirements = || Requirements::for_each(Permission::Report, &namespace, &purposes);
         // Load all stamp keys, including those retired in the last two weeks. A report may
         // reference a stamp that was signed before its key was retired.
-        let keys = self.read_with_deadline(call, deadline, needs(), |state, _| {
+        let keys = self.read_with_deadline(call, deadline, requirements(), |state, _| {
             let cluster_id = state.cluster_id().ok_or(Rejection::ClusterNotInitialised)?;
             let converter = self.converter(state.token_settings(&namespace));
             Ok((cluster_id, state.stamp_keys().to_vec(), converter))
@@ -136,7 +136,9 @@ impl Api {
                 aggregate_violations(&namespace, &service, principal, &evaluated, all_subjects)
             };
             let report = (&service, u64::from(response.judged), violations);
-            self.authority().report_violations(&call.caller, needs(), report, deadline).await?;
+            self.authority()
+                .report_violations(&call.caller, requirements(), report, deadline)
+                .await?;
             let verdicts = evaluated.iter().map(|(_, report, verdict)| (report, *verdict));
             self.authority().retain_reports(&call.caller, verdicts);
         }

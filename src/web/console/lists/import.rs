@@ -70,8 +70,8 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
     let (web, call) = (upload.visitor.web.clone(), upload.call.clone());
     let namespace = upload.namespace.clone();
     let authorize = move |purpose: &PurposeName| {
-        let needs = Requirements::for_each(Permission::Import, &namespace, [purpose]);
-        Ok(web.authority().authorize(call.caller(), &needs)?)
+        let requirements = Requirements::for_each(Permission::Import, &namespace, [purpose]);
+        Ok(web.authority().authorize(call.caller(), &requirements)?)
     };
     let summary = upload.blocking(|form| {
         let mapping = form.mapping()?;

@@ -35,8 +35,8 @@ pub async fn render(
     let is_permitted = response.is_some();
     let imports = response.unwrap_or_default().imports;
     let parsed = convert::namespace(namespace)?;
-    let needs = Requirement::over(Permission::Registry, Some(&parsed)).into();
-    let can_undo = visitor.web.authority().authorize(visitor.caller(), &needs).is_ok();
+    let requirement = Requirement::over(Permission::Registry, Some(&parsed)).into();
+    let can_undo = visitor.web.authority().authorize(visitor.caller(), &requirement).is_ok();
     let rows = imports.iter().take(MAX_ROWS).map(|import| {
         let undo = html! {
             @if import.undone { "Undone" } @else if can_undo {

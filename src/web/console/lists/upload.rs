@@ -193,9 +193,9 @@ async fn receive(
     let (fields, file) = Fields::with_file(&head.headers, body, sizes, deadline).await?;
     let namespace = convert::namespace(fields.get("namespace"))?;
     let purposes = convert::purposes(&fields.all("purpose"))?;
-    let needs = Requirements::for_each(permission, &namespace, &purposes);
+    let requirements = Requirements::for_each(permission, &namespace, &purposes);
     let deadline = call.deadline().long_call_step();
-    let settings = visitor.web.read_with_deadline(call, deadline, needs, |state, _| {
+    let settings = visitor.web.read_with_deadline(call, deadline, requirements, |state, _| {
         let country = state.namespace_settings(&namespace)?.phone_country;
         Ok((country, state.read_settings(&namespace).types))
     });

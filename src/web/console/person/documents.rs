@@ -276,9 +276,9 @@ impl<'a> Document<'a> {
         ];
         let call = self.visitor.call(LOOK_UP)?;
         let namespace = convert::namespace(&person.namespace)?;
-        let need = Requirement::over(Check, Some(&namespace));
+        let requirement = Requirement::over(Check, Some(&namespace));
         let namespace_count =
-            web.read(&call, need, |state, _| Ok(state.namespaces().count())).await?;
+            web.read(&call, requirement, |state, _| Ok(state.namespaces().count())).await?;
         let is_dossier = self.kind == Kind::Dossier;
         let page = html! {
             (DOCTYPE)

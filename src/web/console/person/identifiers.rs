@@ -27,8 +27,8 @@ impl Identifiers {
         let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
         let namespace = convert::namespace(&person.namespace)?;
         let may_see_links = visitor.has_all_purposes(Permission::Audit, &person.namespace);
-        let need = Requirement::over(Permission::Check, Some(&namespace));
-        let read = web.read(&call, need, |state, _| {
+        let requirement = Requirement::over(Permission::Check, Some(&namespace));
+        let read = web.read(&call, requirement, |state, _| {
             let own = web.tokens_at(state, &namespace, &person.identifiers())?;
             Ok((state.identifiers(&namespace, &own)?.concat(), own))
         });

@@ -86,8 +86,8 @@ pub async fn include(
     }
     let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
     let namespace = &convert::namespace(&request.namespace)?;
-    let need = Requirement::over(Permission::Audit, Some(namespace));
-    let last = web.read(&call, need, |state, _| {
+    let requirement = Requirement::over(Permission::Audit, Some(namespace));
+    let last = web.read(&call, requirement, |state, _| {
         let tokens = web.tokens_at(state, namespace, &request.identifiers)?;
         if state.identifiers(namespace, &tokens)?.len() > 1 {
             let why = "an included identifier is not linked to this person; check its spelling";

@@ -236,8 +236,8 @@ async fn active_overrides(
 ) -> Result<Vec<OverrideTerms>, Failure> {
     let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
     let namespace = convert::namespace(&person.namespace)?;
-    let need = Requirement::over(Check, Some(&namespace));
-    let details = web.read(&call, need, |state, at| {
+    let requirement = Requirement::over(Check, Some(&namespace));
+    let details = web.read(&call, requirement, |state, at| {
         let tokens = web.tokens_at(state, &namespace, &person.identifiers())?;
         let belongs_to_person =
             |candidate: &SubjectToken| tokens.iter().any(|own| own.token == candidate.token);

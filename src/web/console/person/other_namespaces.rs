@@ -64,11 +64,11 @@ pub async fn search(
     let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
     let (current, identifiers) = (convert::namespace(&person.namespace)?, person.identifiers());
     let is_national = person.kind == "phone" && !person.value.starts_with('+');
-    let need = Requirement::over(Check, Some(&current));
-    let search = web.read(&call, need, |state, _| {
+    let requirement = Requirement::over(Check, Some(&current));
+    let search = web.read(&call, requirement, |state, _| {
         let visible = state.namespaces().filter(|namespace| {
-            let need = Requirement::over(Check, Some(*namespace)).into();
-            **namespace != current && visitor.caller().authorize(&need, None).is_ok()
+            let requirement = Requirement::over(Check, Some(*namespace)).into();
+            **namespace != current && visitor.caller().authorize(&requirement, None).is_ok()
         });
         let is_child_of = |child: &Namespace, parent: &Namespace| {
             state.parent(child).is_some_and(|(_, name)| name == *parent)
