@@ -44,7 +44,41 @@ pub fn authorize(
         Body::Approve(approve) => approve.kind,
         // Commands other than proposals and approvals need no further check here. If such a command
         // would permit more processing, the state machine rejects the command.
-        _ => return Ok(()),
+        Body::Create(_)
+        | Body::SetPreference(_)
+        | Body::ReportSignal(_)
+        | Body::ImportChunk(_)
+        | Body::PutPurpose(_)
+        | Body::AddNamespace(_)
+        | Body::ConfigureNamespace(_)
+        | Body::SetSchemaFloor(_)
+        | Body::ConfigureAnomalies(_)
+        | Body::Withdraw(_)
+        | Body::StampKey(_)
+        | Body::JournalKey(_)
+        | Body::RecordMembership(_)
+        | Body::ReportUsage(_)
+        | Body::ReportViolations(_)
+        | Body::EraseEvidence(_)
+        | Body::RewrapEvidence(_)
+        | Body::RotateWrappingKey(_)
+        | Body::RaiseFeatureLevel(_)
+        | Body::LinkIdentifiers(_)
+        | Body::BackfillLinks(_)
+        | Body::DatePurposes(_)
+        | Body::RemovePurpose(_)
+        | Body::RemoveNamespace(_)
+        | Body::RenamePurpose(_)
+        | Body::CleanUpUndone(_)
+        | Body::ReadEvidence(_)
+        | Body::ChangeGates(_)
+        | Body::ExportEvidenceKeys(_)
+        | Body::AppendRows(_)
+        | Body::ErasePerson(_)
+        | Body::RemoveEvents(_)
+        | Body::BackfillTypes(_)
+        | Body::RestateOptOuts(_)
+        | Body::ResetTime(_) => return Ok(()),
     };
     match kind {
         ChangeKind::Override if !caller.overrides_enabled() => Err(Rejection::OverridesOff.into()),

@@ -131,12 +131,7 @@ impl Authority {
         let authorize =
             |registry: Option<&Registry>| refrain_auth::authorize(caller, body, registry);
         self.authorize_current(caller, deadline, authorize).await?;
-        let (schema_version, min_revision) = match body {
-            Body::SetPreference(set) => (set.schema_version, set.min_revision),
-            Body::ReportSignal(report) => (report.schema_version, 0),
-            Body::ImportChunk(chunk) => (chunk.schema_version, 0),
-            _ => (0, 0),
-        };
+        let (schema_version, min_revision) = required_state(body);
         let reached = |state: &State| check_not_ahead(state, schema_version, min_revision);
         if self.consensus.with_state(reached).is_err() {
             // The request refers to a newer state than this node has. The node may just be lagging,
@@ -527,6 +522,50 @@ impl Authority {
     /// Subscribes to this node's health status.
     pub fn health(&self) -> watch::Receiver<Health> {
         self.consensus.health()
+    }
+}
+
+/// Returns the schema version and the revision that the sender of a command has seen. The node must
+/// have reached both before it submits the command.
+fn required_state(body: &Body) -> (u32, Revision) {
+    match body {
+        Body::SetPreference(set) => (set.schema_version, set.min_revision),
+        Body::ReportSignal(report) => (report.schema_version, 0),
+        Body::ImportChunk(chunk) => (chunk.schema_version, 0),
+        Body::Create(_)
+        | Body::PutPurpose(_)
+        | Body::AddNamespace(_)
+        | Body::ConfigureNamespace(_)
+        | Body::SetSchemaFloor(_)
+        | Body::ConfigureAnomalies(_)
+        | Body::Propose(_)
+        | Body::Approve(_)
+        | Body::Withdraw(_)
+        | Body::StampKey(_)
+        | Body::JournalKey(_)
+        | Body::RecordMembership(_)
+        | Body::ReportUsage(_)
+        | Body::ReportViolations(_)
+        | Body::EraseEvidence(_)
+        | Body::RewrapEvidence(_)
+        | Body::RotateWrappingKey(_)
+        | Body::RaiseFeatureLevel(_)
+        | Body::LinkIdentifiers(_)
+        | Body::BackfillLinks(_)
+        | Body::DatePurposes(_)
+        | Body::RemovePurpose(_)
+        | Body::RemoveNamespace(_)
+        | Body::RenamePurpose(_)
+        | Body::CleanUpUndone(_)
+        | Body::ReadEvidence(_)
+        | Body::ChangeGates(_)
+        | Body::ExportEvidenceKeys(_)
+        | Body::AppendRows(_)
+        | Body::ErasePerson(_)
+        | Body::RemoveEvents(_)
+        | Body::BackfillTypes(_)
+        | Body::RestateOptOuts(_)
+        | Body::ResetTime(_) => (0, 0),
     }
 }
 
