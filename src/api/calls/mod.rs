@@ -29,7 +29,7 @@ pub mod statistics;
 mod sync;
 mod watch;
 
-use refrain_domain::{Namespace, PurposeName, Rejection, ServiceName, State};
+use refrain_domain::{Namespace, PurposeName, Reason, Rejection, ServiceName, State};
 
 use super::{Api, status::Failure};
 
@@ -79,6 +79,20 @@ impl Api {
         let below = self.authority().is_below_floor(purposes, schema_version);
         let usage = self.authority().usage();
         usage.count_call(service, schema_version, below);
+    }
+}
+
+/// Returns whether a check was denied because of an opt-out.
+fn is_opt_out(reason: Reason) -> bool {
+    match reason {
+        Reason::OptedOut => true,
+        Reason::DefaultDeny
+        | Reason::OptedIn
+        | Reason::DefaultAllow
+        | Reason::Essential
+        | Reason::Overridden
+        | Reason::Unconfirmed
+        | Reason::ConsentEnded => false,
     }
 }
 

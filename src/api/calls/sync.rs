@@ -7,8 +7,8 @@ use refrain_authority::{ConnectorError, check_not_ahead};
 use refrain_base::Pacer;
 use refrain_domain::{
     Access, AppendRows, Body, CheckPlan, Command, CommandOutcome, DecisionQuery, EventId,
-    IdentifierType, ImportRow, Millis, Namespace, PurposeName, Reason, Rejection, ServiceName,
-    State, SubjectToken, Token,
+    IdentifierType, ImportRow, Millis, Namespace, PurposeName, Rejection, ServiceName, State,
+    SubjectToken, Token,
 };
 use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
 
@@ -262,7 +262,7 @@ fn decide(
     let remaining = |until: refrain_domain::Millis| until.0.saturating_sub(verdict.evaluated_at.0);
     let mut response = CheckResponse::default();
     verdict.fill_response(&mut response);
-    let is_explained = explain && verdict.reason == Reason::OptedOut;
+    let is_explained = explain && super::is_opt_out(verdict.reason);
     let origin = is_explained.then(|| plan.origin(tokens)).flatten();
     let person = tokens.first().filter(|_| explain).map(|own| plan.person(own));
     AudienceDecision {

@@ -13,7 +13,7 @@ use refrain_proto::v1::{CheckResponse, ItemError};
 use tokio::time::Instant;
 
 use super::{Check, CheckParams, Decided};
-use crate::{Api, convert::responses, status::Failure};
+use crate::{Api, calls::is_opt_out, convert::responses, status::Failure};
 
 /// Number of stamps to sign before yielding to other tasks.
 const STAMPS_PER_YIELD: usize = 32;
@@ -186,10 +186,7 @@ impl Api {
             check.warnings.clone_into(&mut response.warnings);
         }
         response.no_override_for.clear();
-        if verdict.reason == Reason::OptedOut
-            && !params.can_act_as_service
-            && !params.service.is_none()
-        {
+        if is_opt_out(verdict.reason) && !params.can_act_as_service && !params.service.is_none() {
             response.no_override_for.push_str(params.service.as_str());
         }
         tracing::debug!(

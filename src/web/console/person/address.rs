@@ -13,7 +13,7 @@ use refrain_proto::v1::{Decision, GetPreferencesResponse, LinkIdentifiersRequest
 
 use super::{
     PersonQuery,
-    decisions::{Choice, has_record, topmost},
+    decisions::{Choice, ChoiceKind, has_record, is_opted_out, topmost},
     identifiers::Identifiers,
     lookup::{KINDS, infer_kind, kind_noun, looks_like_name},
     other_namespaces, render_person,
@@ -156,7 +156,7 @@ impl AddressChange<'_> {
     }
 
     fn consequences(&self, old_choices: &[Choice]) -> Markup {
-        let opted_out = topmost(old_choices, Reason::OptedOut);
+        let opted_out = topmost(old_choices, ChoiceKind::OptOut);
         html! {
             ul {
                 li {
@@ -188,7 +188,7 @@ impl AddressChange<'_> {
         let denied: HashSet<_> = old
             .decisions
             .iter()
-            .filter(|old| old.decision() != Decision::Allow && old.reason() != Reason::OptedOut)
+            .filter(|old| old.decision() != Decision::Allow && !is_opted_out(old))
             .map(|old| &old.purpose)
             .collect();
         let lost: Vec<_> = new
@@ -219,8 +219,8 @@ impl AddressChange<'_> {
 
     fn in_use_warning(&self, choices: &[Choice], linked: usize, children: &[String]) -> Markup {
         let titles = Titles::new(self.visitor);
-        let opted_out = topmost(choices, Reason::OptedOut);
-        let opted_in = topmost(choices, Reason::OptedIn);
+        let opted_out = topmost(choices, ChoiceKind::OptOut);
+        let opted_in = topmost(choices, ChoiceKind::OptIn);
         html! {
             div.notice.warning {
                 p {
@@ -281,7 +281,7 @@ impl AddressChange<'_> {
             other_namespaces::search(self.visitor, self.old, Some(self.new)).await?;
         let has_opt_outs = choices.iter().any(is_opt_out);
         choices = uncovered(choices, &new_choices);
-        let missing = topmost(&choices, Reason::OptedOut);
+        let missing = topmost(&choices, ChoiceKind::OptOut);
         let children = self.uncovered_children().await?;
         Ok(html! {
             @if !missing.is_empty() {
@@ -335,7 +335,7 @@ impl AddressChange<'_> {
 }
 
 fn is_opt_out(choice: &Choice) -> bool {
-    choice.reason == Reason::OptedOut
+    choice.kind == ChoiceKind::OptOut
 }
 
 /// Returns the choices in `old` whose purpose has no opt-out in `new`.

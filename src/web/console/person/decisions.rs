@@ -81,10 +81,38 @@ pub fn render(
 /// A purpose on which the person has a preference in effect.
 pub struct Choice {
     pub purpose: String,
-    /// `OptedOut`, `OptedIn` or `ConsentEnded`.
-    pub reason: Reason,
+    pub kind: ChoiceKind,
     /// `None` if the record belongs to the parent namespace.
     pub record: Option<Preference>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ChoiceKind {
+    OptOut,
+    OptIn,
+    ConsentEnded,
+}
+
+impl ChoiceKind {
+    /// Returns the kind of choice that led to a decision, or `None` if no choice is in effect.
+    pub fn of(decision: &PurposeDecision) -> Option<Self> {
+        match decision.reason() {
+            Reason::OptedOut => Some(Self::OptOut),
+            Reason::OptedIn => Some(Self::OptIn),
+            Reason::ConsentEnded => Some(Self::ConsentEnded),
+            Reason::Unspecified
+            | Reason::DefaultDeny
+            | Reason::DefaultAllow
+            | Reason::Essential
+            | Reason::Overridden
+            | Reason::Unconfirmed => None,
+        }
+    }
+}
+
+/// Returns whether the purpose is denied because of an opt-out.
+pub fn is_opted_out(decision: &PurposeDecision) -> bool {
+    ChoiceKind::of(decision) == Some(ChoiceKind::OptOut)
 }
 
 /// Returns whether `name` is a descendant of the purpose `ancestor`.
@@ -96,35 +124,30 @@ pub fn has_record(preferences: &GetPreferencesResponse) -> bool {
     preferences.last_revision > 0 || !preferences.preferences.is_empty()
 }
 
-/// Returns the purposes of the choices with this reason, without their descendants.
-pub fn topmost(choices: &[Choice], reason: Reason) -> Vec<&str> {
-    let chosen = || choices.iter().filter(|choice| choice.reason == reason);
-    let names = chosen().map(|choice| choice.purpose.as_str());
-    let names = names.filter(|name| !chosen().any(|other| is_below(name, &other.purpose)));
-    names.collect()
+/// Returns the purposes of the choices of this kind, without their descendants.
+pub fn topmost(choices: &[Choice], kind: ChoiceKind) -> Vec<&str> {
+    let chosen = || choices.iter().filter(|choice| choice.kind == kind);
+    chosen()
+        .map(|choice| choice.purpose.as_str())
+        .filter(|name| !chosen().any(|other| is_below(name, &other.purpose)))
+        .collect()
 }
 
 /// Returns the person's choices. The purposes in `by_descendant` are left out: an opt-out of a
 /// child also denies a check for its parent, but is not a choice about the parent.
 pub fn choices(preferences: &GetPreferencesResponse, by_descendant: &[String]) -> Vec<Choice> {
-    let chosen = preferences.decisions.iter().filter(|decision| {
-        let is_choice = match decision.reason() {
-            Reason::OptedOut | Reason::OptedIn | Reason::ConsentEnded => true,
-            Reason::Unspecified
-            | Reason::DefaultDeny
-            | Reason::DefaultAllow
-            | Reason::Essential
-            | Reason::Overridden
-            | Reason::Unconfirmed => false,
-        };
-        is_choice && !by_descendant.contains(&decision.purpose)
-    });
-    let choices = chosen.map(|decision| Choice {
-        purpose: decision.purpose.clone(),
-        reason: decision.reason(),
-        record: deciding_record(preferences, decision).cloned(),
-    });
-    choices.collect()
+    preferences
+        .decisions
+        .iter()
+        .filter(|decision| !by_descendant.contains(&decision.purpose))
+        .filter_map(|decision| {
+            Some(Choice {
+                kind: ChoiceKind::of(decision)?,
+                purpose: decision.purpose.clone(),
+                record: deciding_record(preferences, decision).cloned(),
+            })
+        })
+        .collect()
 }
 
 /// Returns the preference record that determined `decision`. One event can create records for

@@ -25,14 +25,18 @@ use refrain_domain::{PurposeName, Rejection, escaped};
 use refrain_formats::{labels, receipt, signed_file};
 use refrain_lists::events::{readable_header, readable_line};
 use refrain_proto::v1::{
-    Event, GetPreferencesResponse, GetReceiptRequest, Identifier, ReadEvidenceRequest, Reason,
+    Event, GetPreferencesResponse, GetReceiptRequest, Identifier, ReadEvidenceRequest,
     identifier::Form,
 };
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::{
-    LOOK_UP, PersonQuery, active_overrides, decisions::Choice, identifiers::Identifiers,
-    lookup::kind_noun, override_notices, render, reports, request_dates::RequestDates,
+    LOOK_UP, PersonQuery, active_overrides,
+    decisions::{Choice, ChoiceKind},
+    identifiers::Identifiers,
+    lookup::kind_noun,
+    override_notices, render, reports,
+    request_dates::RequestDates,
     timeline::list_events,
 };
 use crate::{
@@ -195,7 +199,8 @@ impl<'a> Document<'a> {
 
     /// Renders the person's choices with the same wording as the preference center.
     fn choices(&self) -> Markup {
-        let (pages, registry) = (&self.pages, self.visitor.web.authority().registry());
+        let pages = &self.pages;
+        let registry = self.visitor.web.authority().registry();
         let rows = self.choices.iter().map(|choice| {
             let (name, record) = (choice.purpose.as_str(), choice.record.as_ref());
             let purpose = PurposeName::parse(name)
@@ -209,10 +214,10 @@ impl<'a> Document<'a> {
                     small.more { (pages.purpose_description(&self.language, &text_key, description)) }
                 },
                 html! {
-                    @match choice.reason {
-                        Reason::OptedIn => (self.text("record_in")),
-                        Reason::ConsentEnded => (self.text("record_ended")),
-                        _ => (self.text("record_out")),
+                    @match choice.kind {
+                        ChoiceKind::OptIn => (self.text("record_in")),
+                        ChoiceKind::ConsentEnded => (self.text("record_ended")),
+                        ChoiceKind::OptOut => (self.text("record_out")),
                     }
                     @if let Some(until) = record.and_then(|record| record.valid_until) {
                         small.more { (self.text("record_until")) " " (labels::day(&until)) }

@@ -4,9 +4,9 @@ use maud::{Markup, html};
 use refrain_api::{convert, status::Failure};
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::Rejection;
-use refrain_proto::v1::{Decision, GetPreferencesResponse, Reason, SetOptInRequest};
+use refrain_proto::v1::{Decision, GetPreferencesResponse, SetOptInRequest};
 
-use super::{LOOK_UP, PersonQuery, identifiers::Identifiers};
+use super::{LOOK_UP, PersonQuery, decisions::ChoiceKind, identifiers::Identifiers};
 use crate::{
     console::{titles::Titles, visitor::Visitor},
     fields::Fields,
@@ -27,16 +27,19 @@ pub async fn load(
     person: &PersonQuery,
     own: &GetPreferencesResponse,
 ) -> Result<Linked, Failure> {
-    let (call, namespace) = (visitor.call(LOOK_UP)?, &person.namespace);
+    let call = visitor.call(LOOK_UP)?;
+    let namespace = &person.namespace;
     let mut linked = denials(&visitor.web, &call, namespace, &person.identifiers()).await?;
     let allowed = own.decisions.iter().filter(|own| own.decision() == Decision::Allow);
     let mut denied: Vec<_> = allowed.map(|own| own.purpose.clone()).collect();
     denied.retain(|name| linked.iter().any(|(_, names)| names.contains(name)));
     linked.retain(|_| visitor.has_all_purposes(Permission::Audit, namespace));
-    let (known, titles) = (Identifiers::load(visitor, person).await?, Titles::new(visitor));
+    let known = Identifiers::load(visitor, person).await?;
+    let titles = Titles::new(visitor);
     let is_parent = opt_in_skips_children(&visitor.web, &convert::namespace(namespace)?);
+    let has_opt_in = own.decisions.iter().any(|own| ChoiceKind::of(own) == Some(ChoiceKind::OptIn));
     let notice = html! {
-        @if is_parent && own.decisions.iter().any(|own| own.reason() == Reason::OptedIn) {
+        @if is_parent && has_opt_in {
             p.notice { "An opt-in here does not apply in child namespaces, where earlier opt-outs \
                 still deny. Record it in each one that the consent covers." }
         }

@@ -40,7 +40,7 @@ use refrain_proto::v1::{
 
 use self::{
     actions::{erase_form, opt_in_form, opt_out_form},
-    decisions::{Choice, has_record, is_below, topmost},
+    decisions::{Choice, ChoiceKind, has_record, is_below, is_opted_out, topmost},
     lookup::{kind_label, kind_noun, looks_like_name, search_form, type_question},
     timeline::Timeline,
 };
@@ -292,19 +292,19 @@ fn summary(
     still_denied: &[String],
     titles: &Titles,
 ) -> Markup {
-    let opted_out = topmost(choices, Reason::OptedOut);
-    let opted_in = topmost(choices, Reason::OptedIn);
+    let opted_out = topmost(choices, ChoiceKind::OptOut);
+    let opted_in = topmost(choices, ChoiceKind::OptIn);
     let decisions = preferences.decisions.iter();
     let optional: Vec<_> = decisions.filter(|entry| entry.reason() != Reason::Essential).collect();
     let unconsented = || {
-        let denied = optional.iter().filter(|entry| {
-            entry.decision() != Decision::Allow && entry.reason() != Reason::OptedOut
-        });
+        let denied = optional
+            .iter()
+            .filter(|entry| entry.decision() != Decision::Allow && !is_opted_out(entry));
         denied.map(|entry| entry.purpose.as_str())
     };
     let needs_consent: Vec<_> =
         unconsented().filter(|name| !unconsented().any(|other| is_below(name, other))).collect();
-    let refused = choices.iter().filter(|choice| choice.reason == Reason::OptedOut);
+    let refused = choices.iter().filter(|choice| choice.kind == ChoiceKind::OptOut);
     let is_everything = !optional.is_empty() && refused.count() == optional.len();
     html! {
         h2 #summary {

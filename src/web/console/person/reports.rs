@@ -7,11 +7,14 @@ use maud::{Markup, html};
 use refrain_api::{rpcs::ApiRequest as _, status::Failure};
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    Decision, GetPreferencesResponse, ListProcessingRequest, ListProcessingResponse, Reason,
+    Decision, GetPreferencesResponse, ListProcessingRequest, ListProcessingResponse,
     ReportedProcessing,
 };
 
-use super::{PersonQuery, decisions::deciding_record};
+use super::{
+    PersonQuery,
+    decisions::{deciding_record, is_opted_out},
+};
 use crate::console::{
     components::{capitalize, time},
     events::violation,
@@ -107,11 +110,11 @@ fn explanation(report: &ReportedProcessing, preferences: &GetPreferencesResponse
             (Some(decision), None) if decision.decision() == Decision::Allow => {
                 (capitalize(labels::describe_reason(decision.reason()))) "."
             }
-            (Some(decision), Some(record)) if decision.reason() == Reason::OptedOut => {
+            (Some(decision), Some(record)) if is_opted_out(decision) => {
                 "The service ran its check before the person opted out on "
                 (time(record.received_at.as_ref())) "."
             }
-            (Some(decision), None) if record.is_some() && decision.reason() == Reason::OptedOut =>
+            (Some(decision), None) if record.is_some() && is_opted_out(decision) =>
                 "The person had opted out, but an override or an opt-in allowed the processing at \
                  the time.",
             _ => "Processing was allowed at the time.",

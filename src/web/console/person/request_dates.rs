@@ -12,9 +12,12 @@ use refrain_domain::{
     Change, Derivation, Event, EventId, Feature, Namespace, PurposeName, Registry, Signal,
 };
 use refrain_formats::labels;
-use refrain_proto::v1::{GetPreferencesResponse, Reason};
+use refrain_proto::v1::GetPreferencesResponse;
 
-use super::{LOOK_UP, PersonQuery, decisions::Choice};
+use super::{
+    LOOK_UP, PersonQuery,
+    decisions::{Choice, ChoiceKind},
+};
 use crate::console::visitor::Visitor;
 
 /// The events behind a person's choices.
@@ -117,7 +120,7 @@ impl RequestDates {
         or_earlier: &str,
     ) -> Option<(String, Timestamp)> {
         let mut requests = Vec::from_iter(self.deciding(choice));
-        let is_opt_out = choice.reason == Reason::OptedOut;
+        let is_opt_out = choice.kind == ChoiceKind::OptOut;
         if is_opt_out {
             requests.extend(self.in_force(registry, &PurposeName::parse(&choice.purpose).ok()?));
         }
