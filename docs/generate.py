@@ -325,7 +325,7 @@ def permissions() -> Iterator[str]:
 def metric_definitions(source: str) -> Iterator[tuple[str, str, list[str], str]]:
     """Yields the name, type, labels and help text of each metric that a Rust file defines."""
     # Meters, whose types and labels are declared by struct fields.
-    registered = rf'"(\w+)",\s*{STRING},\s*(?:Unit::(\w+),\s*)?&?self\.(?:\w+\.)??(\w+)(?:\.clone|,)'
+    registered = rf'"(\w+)",\s*{STRING},\s*(?:Unit::(\w+),\s*)?&?self\.(?:\w+\.)??(\w+)(?:\.clone|[,)])'
     for meter in re.finditer(registered, source.partition("fn register(")[2]):
         field = find(rf"^ +(?:pub )?{meter[4]}: (?:Family<(\w+), )?(Counter|Gauge|Histogram|Timer)\b", source)[0]
         struct = find(rf"(?s)struct {field[1]} \{{(.*?)^\}}", source)[0][1] if field[1] else ""
