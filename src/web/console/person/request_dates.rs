@@ -125,7 +125,7 @@ impl RequestDates {
             requests.extend(self.in_force(registry, &PurposeName::parse(&choice.purpose).ok()?));
         }
         let dates = requests.into_iter().map(|event| {
-            let origin = self.may_see_links.then(|| self.origin(event)).unwrap_or(event);
+            let origin = if self.may_see_links { self.origin(event) } else { event };
             let is_local = origin.namespace == self.namespace;
             let is_bound = !is_local || origin.follows.is_some() || origin.signal == Signal::Import;
             let at = origin.expressed_at.filter(|_| is_local);
