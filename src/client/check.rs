@@ -80,9 +80,4 @@ impl Client {
         }
         Ok(response)
     }
-
-    pub(super) fn fill_defaults(&self, request: &mut CheckRequest) {
-        self.set_namespace(&mut request.namespace);
-        self.set_service(&mut request.service, &mut request.schema_version);
-    }
 }

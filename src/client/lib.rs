@@ -70,6 +70,7 @@ pub use warnings::SeenWarnings;
 pub use watch::Seen;
 
 use refrain_base::clock::Millis;
+use refrain_proto::v1::CheckRequest;
 
 use self::{endpoints::Endpoints, settings::Settings};
 
@@ -133,6 +134,11 @@ impl Client {
     }
 
     // The following methods fill in request fields that the caller left empty.
+
+    fn fill_defaults(&self, request: &mut CheckRequest) {
+        self.set_namespace(&mut request.namespace);
+        self.set_service(&mut request.service, &mut request.schema_version);
+    }
 
     fn set_request_id(&self, request_id: &mut String) {
         if request_id.is_empty() {

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-use super::selector::Found;
+use super::found::Found;
 
 /// Adds the values at `path` to `found`. The search continues past a value of the wrong type, and
 /// keeps the values that precede a syntax error.

@@ -19,6 +19,7 @@
 mod broker;
 mod checker;
 mod extract;
+mod found;
 mod json_path;
 #[cfg(feature = "kafka")]
 mod kafka;

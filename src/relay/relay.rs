@@ -73,7 +73,8 @@ impl Relay {
             "kafka" => Box::pin(runner::<super::kafka::Kafka>(&options.route)).await,
             _ => Err(built_without(feature)),
         };
-        Ok(Self { stats: Arc::new(RelayStats::new(&options, notify)), options, runner: runner? })
+        let stats = Arc::new(RelayStats::new(&options.route, &options.extractor, notify));
+        Ok(Self { options, runner: runner?, stats })
     }
 
     /// Like [`Self::new`], but uses the broker `B` regardless of the route's URL.
@@ -85,7 +86,7 @@ impl Relay {
     ) -> Result<Self, CommandError> {
         options.route.check()?;
         Ok(Self {
-            stats: Arc::new(RelayStats::new(&options, notify)),
+            stats: Arc::new(RelayStats::new(&options.route, &options.extractor, notify)),
             options,
             runner: runner_with::<B>(settings),
         })

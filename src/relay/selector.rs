@@ -5,7 +5,7 @@ use std::fmt;
 use percent_encoding::percent_decode_str;
 use refrain_domain::IdentifierType;
 
-use super::{broker::Message, json_path};
+use super::{broker::Message, found::Found, json_path};
 
 /// Header names for a binary-mode `CloudEvent` in the NATS, Kafka and AMQP protocol bindings. Each
 /// entry contains the prefix of the attribute headers and the full name of the header that carries
@@ -26,16 +26,6 @@ pub enum Selector {
     Key,
     /// A path into the message key, which is parsed as JSON. An empty path selects the whole key.
     JsonKey(String),
-}
-
-/// The result of applying a selector to a message.
-#[derive(Debug, Default)]
-pub struct Found {
-    pub values: Vec<String>,
-    /// Whether the message may contain more values that could not be read.
-    pub malformed: bool,
-    pub has_boolean: bool,
-    pub in_array: bool,
 }
 
 /// Matches the messages in which a selector finds exactly the given value.
@@ -136,13 +126,6 @@ impl Selector {
             Self::CloudEvent(path) => find_in_cloud_event(message, path, &mut found),
         }
         found
-    }
-}
-
-impl Found {
-    fn push(&mut self, value: Option<&str>) {
-        self.malformed |= value.is_none();
-        self.values.extend(value.map(str::to_owned));
     }
 }
 

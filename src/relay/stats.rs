@@ -9,9 +9,9 @@ use refrain_base::ignore_poison;
 use refrain_telemetry::metrics::MetricsPage;
 
 use super::{
+    broker::Route,
     checker::Disposition,
-    extract::{Bypass, Extracted, Match, UNREADABLE},
-    relay::RelayOptions,
+    extract::{Bypass, Extracted, IdentifierExtractor, Match, UNREADABLE},
     status::Status,
 };
 
@@ -90,12 +90,16 @@ impl SelectorCounts {
 }
 
 impl RelayStats {
-    pub fn new(options: &RelayOptions, notify: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        let selectors = options.extractor.selector_names();
-        let conditions = options.extractor.pass_through.iter();
+    pub fn new(
+        route: &Route,
+        extractor: &IdentifierExtractor,
+        notify: impl Fn(&str) + Send + Sync + 'static,
+    ) -> Self {
+        let selectors = extractor.selector_names();
+        let conditions = extractor.pass_through.iter();
         Self {
             status: Status::new(notify),
-            consumer: options.route.name(),
+            consumer: route.name(),
             counts: Mutex::new(Counts {
                 selectors: selectors
                     .map(|name| SelectorCounts { name, ..Default::default() })

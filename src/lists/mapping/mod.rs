@@ -2,6 +2,7 @@
 //!
 //! The user's settings take precedence over a known export format, and inference fills in the rest.
 
+mod date_kind;
 mod dates;
 mod exports;
 mod infer;

@@ -5,7 +5,7 @@
 use std::{collections::HashMap, io};
 
 use super::{
-    dates::DateKind,
+    date_kind::DateKind,
     roles::{self, Role},
     rule::Matcher,
     words::{Word, key},

@@ -10,7 +10,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use maud::{Markup, html};
+use maud::html;
 use refrain_api::{
     convert::{self, RawIdentifiers},
     signed::link::UnsubscribeLink,
@@ -55,27 +55,6 @@ pub async fn visit(
     let name = name.map(|Path(name)| name).unwrap_or_default();
     let result = handle_form(&mut ctx, &name, body).await;
     ctx.response(result)
-}
-
-/// Renders a link to each form, so that a person whose link was rejected can still opt out.
-pub fn links(ctx: &PageContext) -> Markup {
-    // A relative URL also works behind a proxy that adds a path prefix.
-    let parent = "../".repeat(ctx.request.uri.path().matches('/').skip(2).count());
-    html! {
-        @for (name, form) in &ctx.pages().forms {
-            @if let (Ok(namespace), Ok(purposes)) =
-                (convert::namespace(&form.namespace), convert::purposes(&form.purposes)) {
-                @let brand = &ctx.pages().brand(namespace.as_str()).name;
-                p {
-                    a href={ (parent) "form/" (name) "?lang=" (ctx.language) } {
-                        (ctx.text("form_title"))
-                        @if !brand.is_empty() { " (" (brand) ")" }
-                    }
-                }
-                (ctx.list(&ctx.web.describe_purposes(&purposes)))
-            }
-        }
-    }
 }
 
 async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Response, Failure> {

@@ -7,12 +7,15 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use refrain_api::status::{Failure, Input};
+use refrain_api::{
+    convert,
+    status::{Failure, Input},
+};
 use refrain_config::pages::{Brand, Color};
 use refrain_domain::{PurposeName, Rejection};
 use sha2::{Digest as _, Sha256};
 
-use super::{context::PageContext, form};
+use super::context::PageContext;
 use crate::sanitize;
 
 /// Headers set on every response, including non-HTML responses.
@@ -154,11 +157,32 @@ impl PageContext {
         response
     }
 
+    /// Renders a link to each form, so that a person whose link was rejected can still opt out.
+    pub fn form_links(&self) -> Markup {
+        // A relative URL also works behind a proxy that adds a path prefix.
+        let parent = "../".repeat(self.request.uri.path().matches('/').skip(2).count());
+        html! {
+            @for (name, form) in &self.pages().forms {
+                @if let (Ok(namespace), Ok(purposes)) =
+                    (convert::namespace(&form.namespace), convert::purposes(&form.purposes)) {
+                    @let brand = &self.pages().brand(namespace.as_str()).name;
+                    p {
+                        a href={ (parent) "form/" (name) "?lang=" (self.language) } {
+                            (self.text("form_title"))
+                            @if !brand.is_empty() { " (" (brand) ")" }
+                        }
+                    }
+                    (self.list(&self.web.describe_purposes(&purposes)))
+                }
+            }
+        }
+    }
+
     pub fn error_page(&self, failure: &Failure) -> Response {
         let code = failure.info().status;
         let name = match failure {
             Failure::Input(Input::LinkUnknown) if !self.for_site => {
-                return self.page(code, "unknown", &form::links(self));
+                return self.page(code, "unknown", &self.form_links());
             }
             Failure::Input(Input::LinkUnknown)
             | Failure::Rejected(

@@ -10,7 +10,7 @@ use refrain_api::{calls::SPOOLED_MESSAGE, signed::link::UnsubscribeLink, status:
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{PurposeName, Rejection, Signal};
 
-use super::{context::PageContext, form, mailer};
+use super::{context::PageContext, mailer};
 
 /// The form field that mail clients send under RFC 8058. The page's button sends it too.
 const UNSUBSCRIBE: (&str, &str) = ("List-Unsubscribe", "One-Click");
@@ -34,7 +34,7 @@ pub async fn visit(
         }
     }
     // Nothing was recorded, so a mail client must not see a successful status.
-    let content = html! { (form::links(ctx)) (mailer::request_button(ctx)) };
+    let content = html! { (ctx.form_links()) (mailer::request_button(ctx)) };
     Ok(ctx.page(StatusCode::GONE, "removed", &content))
 }
 

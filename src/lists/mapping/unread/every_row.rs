@@ -5,7 +5,8 @@ use crate::{
     columns::{has_word, name_words, position},
     mapping::{
         Resolved, Survey,
-        dates::{DateKind, has_times},
+        date_kind::DateKind,
+        dates::has_times,
         markers,
         roles::{self, Role},
         rule::ANY_VALUE,
