@@ -199,12 +199,9 @@ impl Tokenizer<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let (mut tokens, _) = self.derive(identifiers)?;
-        if tokens.len() == 1 {
-            return Ok(tokens);
-        }
-        self.isolate_placeholders(&mut tokens, identifiers.iter().map(Into::into));
-        distinct(tokens)
+        // A read needs every spelling, as if all of them were stored.
+        let (tokens, _) = self.lasting_tokens(identifiers, true, &|_| true)?;
+        Ok(tokens)
     }
 
     /// Returns the tokens to record or to hand out. Unlike [`Self::tokens`], this does not isolate
