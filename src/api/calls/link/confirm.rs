@@ -10,6 +10,7 @@ use refrain_domain::{
 use refrain_proto::v1::{Evidence, Identifier, SetPreferencesRequest, SetPreferencesResponse};
 use tokio::time::Instant;
 
+use super::signed_path;
 use crate::{
     Api, Call,
     convert::{self, Converter},
@@ -46,7 +47,7 @@ impl Api {
         let request_id = self.request_id(id)?;
         // The request time normally comes from the timestamp in the request ID. An opaque
         // idempotency key has no timestamp, so use `expressed_at` in that case.
-        let expressed_at = request.expressed_at.filter(|_| opaque_key.is_some());
+        let expressed_at = if opaque_key.is_some() { request.expressed_at } else { None };
         let expressed_at = expressed_at.as_ref().map(convert::time).transpose()?;
         let unconfirmed = SetPreference {
             request_id,
@@ -98,15 +99,14 @@ impl Api {
             })
         };
         // If the link is too long, omit the other spellings. A check uses the newest record.
-        let signed = sign(&confirmed).or_else(|| {
-            confirmed.tokens.retain_mut(|subject| {
+        let path = signed_path(&mut confirmed, sign, |opt_in| {
+            opt_in.tokens.retain_mut(|subject| {
                 subject.suffix = None;
                 subject.role == TokenRole::Primary
             });
-            sign(&confirmed)
-        });
-        let path = format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?);
-        let (namespace, service) = (unconfirmed.namespace.clone(), unconfirmed.service.clone());
+        })?;
+        let namespace = unconfirmed.namespace.clone();
+        let service = unconfirmed.service.clone();
         let written = self
             .write_preference(call, deadline, unconfirmed, converter, AckLevel::Effective)
             .await;

@@ -88,6 +88,19 @@ fn keep_primary_token(identifier: &mut Identifier) {
     }
 }
 
+/// Returns the path of a signed link. If the link is too long to sign, shortens it and tries again.
+fn signed_path<L>(
+    link: &mut L,
+    sign: impl Fn(&L) -> Option<String>,
+    shorten: impl FnOnce(&mut L),
+) -> Result<String, Input> {
+    let signed = sign(link).or_else(|| {
+        shorten(link);
+        sign(link)
+    });
+    Ok(format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?))
+}
+
 impl Api {
     pub async fn create_link(
         &self,
@@ -137,11 +150,9 @@ impl Api {
             })
         };
         // A check by value finds an opt-out under the primary token alone.
-        let signed = sign(&link).or_else(|| {
+        let path = signed_path(&mut link, sign, |link| {
             link.tokens.retain(|subject| subject.role == TokenRole::Primary);
-            sign(&link)
-        });
-        let signed = signed.ok_or(Input::LinkTooLarge)?;
+        })?;
         if let Some(unknown) = resolved.unknown {
             let purpose = unknown.to_string();
             return Err(Rejection::PurposeUnknown { purpose }.into());
@@ -150,10 +161,7 @@ impl Api {
             let purpose = essential.to_string();
             return Err(Rejection::PurposeEssential { purpose }.into());
         }
-        Ok(CreateLinkResponse {
-            warnings: self.link_warnings(&link.namespace, &identifiers),
-            path: format!("/u/{signed}"),
-        })
+        Ok(CreateLinkResponse { warnings: self.link_warnings(&link.namespace, &identifiers), path })
     }
 
     /// Returns the warnings that a link's opt-out would get, because its holder never sees them.
@@ -195,13 +203,13 @@ impl Api {
         let expires_at = Millis(self.authority().time_for_ids().0 + u64::from(minutes) * 60_000);
         let mut link = PageLink { subject, expires_at, for_site: request.for_site };
         let key = &self.parts().opt_in_link_key;
-        let signed = key.sign_page(&link).or_else(|| {
+        let sign = |link: &PageLink| key.sign_page(link);
+        let path = signed_path(&mut link, sign, |link| {
             link.subject.identifiers.iter_mut().for_each(keep_primary_token);
-            key.sign_page(&link)
-        });
+        })?;
         Ok(CreatePageLinkResponse {
             warnings,
-            path: format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?),
+            path,
             expires_at: Some(convert::responses::timestamp(expires_at)),
         })
     }
