@@ -319,6 +319,10 @@ impl<T: Target> Target for Counting<'_, T> {
         self.target.finish_run().await
     }
 
+    fn invalid_advice(&self) -> String {
+        self.target.invalid_advice()
+    }
+
     async fn now(&mut self) -> Result<SystemTime> {
         self.target.now().await
     }

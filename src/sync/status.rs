@@ -173,24 +173,21 @@ impl Status {
         self.state.borrow().is_standby
     }
 
-    pub fn finish_run(&self, is_full: bool, identifiers: u64, invalid: u64) {
+    /// Sets the number of invalid identifiers in the audience. `advice` ends the warning.
+    pub fn set_invalid(&self, invalid: u64, advice: &str) {
         let subject = match invalid {
             1 => "identifier in the audience is",
             _ => "identifiers in the audience are",
         };
-        let advice = match &self.state.borrow().report {
-            report if report.kind == "postgres" => format!(
-                "such rows count as opted out, and have the reason `IDENTIFIER_INVALID` in \
-                 `refrain_internal.{}_decisions`",
-                report.name
-            ),
-            _ => "correct the audience".to_owned(),
-        };
         let message = format!("{subject} invalid and cannot be checked; {advice}");
         let count = usize::try_from(invalid).unwrap_or(usize::MAX);
         self.set_skipped("invalid_identifier", count, &message);
+        self.state.borrow_mut().report.invalid_identifiers = invalid;
+    }
+
+    pub fn finish_run(&self, is_full: bool, identifiers: u64) {
         let report = &mut self.state.borrow_mut().report;
-        (report.identifiers, report.invalid_identifiers) = (identifiers, invalid);
+        report.identifiers = identifiers;
         if is_full {
             report.last_full_run_at = Some(SystemClock.now().timestamp());
         }
@@ -249,15 +246,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invalid_identifier_message_fits_count_and_connector() {
-        for (kind, invalid, start, end) in [
-            ("postgres", 1, "identifier in", ".crm_decisions`"),
-            ("ses", 2, "identifiers in", "checked; correct the audience"),
-        ] {
-            let status = Status::new("crm", kind, Duration::from_secs(5), |_| {});
-            status.finish_run(true, 10, invalid);
+    fn invalid_identifier_message_fits_count_and_ends_with_advice() {
+        for (invalid, start) in [(1, "identifier in"), (2, "identifiers in")] {
+            let status = Status::new("crm", "ses", Duration::from_secs(5), |_| {});
+            status.set_invalid(invalid, "correct it");
             let text = &status.report().skipped[0].message;
-            assert!(text.starts_with(start) && text.ends_with(end), "{text}");
+            assert!(text.starts_with(start) && text.ends_with("checked; correct it"), "{text}");
         }
     }
 }

@@ -97,6 +97,9 @@ pub(crate) trait Target {
         Ok(())
     }
 
+    /// Returns the advice that ends the warning about invalid identifiers in the audience.
+    fn invalid_advice(&self) -> String;
+
     /// Reads the clock against which the target measures freshness.
     async fn now(&mut self) -> Result<SystemTime>;
 

@@ -236,8 +236,10 @@ impl<T: Target> Mirror<'_, T> {
         if live < self.index.members.len() as u64 / 2 {
             self.index.compact()?;
         }
-        let (status, total) = (self.settings.status, live + self.run.unstorable);
-        status.finish_run(self.run.is_full, total, invalid);
+        let status = self.settings.status;
+        let total = live + self.run.unstorable;
+        status.set_invalid(invalid, &self.target.invalid_advice());
+        status.finish_run(self.run.is_full, total);
         status.set_skipped("empty_audience", usize::from(total == 0), "audience is empty");
         let is_useless = total > 0 && total == invalid;
         let error = anyhow!("no identifier is valid; check the columns and their types");

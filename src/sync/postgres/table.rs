@@ -32,6 +32,8 @@ pub const SETUP_HINT: &str = "apply the output of `refrain sync sql` to the data
 const FENCED: &str = "another connector or the setup script has taken over the table";
 
 pub struct Table<'a> {
+    /// The connector's name.
+    name: &'a str,
     config: &'a PostgresConfig,
     connection: Connection,
     decisions: String,
@@ -45,8 +47,9 @@ pub struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
-    pub async fn open(name: &str, config: &'a PostgresConfig) -> Result<Self> {
+    pub async fn open(name: &'a str, config: &'a PostgresConfig) -> Result<Self> {
         let table = Self {
+            name,
             config,
             connection: config.database().connect().await?,
             decisions: relation(name, "_decisions"),
@@ -282,6 +285,14 @@ impl Target for Table<'_> {
         let is_writer = bounded(async { self.apply(changes).await.map_err(redact) });
         ensure!(is_writer.await.context("cannot write decisions")?, FENCED);
         Ok(())
+    }
+
+    fn invalid_advice(&self) -> String {
+        format!(
+            "such rows count as opted out, and have the reason `IDENTIFIER_INVALID` in \
+             `refrain_internal.{}_decisions`",
+            self.name
+        )
     }
 
     async fn now(&mut self) -> Result<SystemTime> {

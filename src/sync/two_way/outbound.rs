@@ -82,6 +82,10 @@ impl Target for &Connector<'_> {
         Ok(())
     }
 
+    fn invalid_advice(&self) -> String {
+        "correct the audience".to_owned()
+    }
+
     async fn now(&mut self) -> Result<SystemTime> {
         Ok(SystemTime::UNIX_EPOCH)
     }

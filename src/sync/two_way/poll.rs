@@ -107,7 +107,7 @@ impl Connector<'_> {
             self.commit(&[Record::Polled(started_at)])?;
         }
         if !self.writes() && wants_full {
-            self.status.finish_run(true, seen.len() as u64, 0);
+            self.status.finish_run(true, seen.len() as u64);
         }
         Ok(())
     }
