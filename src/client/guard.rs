@@ -187,9 +187,7 @@ where
         Box::pin(async move {
             match check {
                 Some(check) => match layer.client.check(check).await {
-                    Ok(allowed)
-                        if has_opt_out && allowed.answer().reason() != Reason::Essential =>
-                    {
+                    Ok(allowed) if has_opt_out && !ignores_cookie(allowed.answer().reason()) => {
                         return Ok((layer.denied)(browser_opt_out()));
                     }
                     Ok(allowed) => (layer.hand_over)(&mut request, allowed),
@@ -200,6 +198,21 @@ where
             }
             ready.call(request).await
         })
+    }
+}
+
+/// Returns whether an ALLOW applies even if the browser's cookie has an opt-out.
+fn ignores_cookie(reason: Reason) -> bool {
+    match reason {
+        Reason::Essential => true,
+        Reason::Unspecified
+        | Reason::OptedOut
+        | Reason::DefaultDeny
+        | Reason::OptedIn
+        | Reason::DefaultAllow
+        | Reason::Overridden
+        | Reason::Unconfirmed
+        | Reason::ConsentEnded => false,
     }
 }
 

@@ -10,7 +10,7 @@ use refrain_client::{
     gate::{Gate, GateOptions},
     identifier,
 };
-use refrain_proto::v1::{CheckRequest, Identifier};
+use refrain_proto::v1::{CheckRequest, Identifier, Reason};
 use tokio::time::Instant;
 
 use super::extract::{Bypass, Extracted};
@@ -31,7 +31,7 @@ const UNREADABLE_REASONS: [&str; 3] =
 pub enum Disposition {
     Allowed(Allowed),
     Bypassed(Bypass),
-    Denied(&'static str),
+    Denied(Reason),
     Unreadable(&'static str),
     /// The message may be forwarded, but the broker rejects it.
     Undeliverable(&'static str),
@@ -110,7 +110,7 @@ impl MessageChecker {
         for (owners, singles) in owners.chunks(CHECKS_PER_CALL).zip(singles.chunks(CHECKS_PER_CALL))
         {
             for (index, result) in owners.iter().zip(self.check(singles).await?.0) {
-                if matches!(result, Disposition::Denied("OPTED_OUT")) {
+                if matches!(result, Disposition::Denied(reason) if outranks_unreadable(reason)) {
                     dispositions[*index] = result;
                 }
             }
@@ -153,9 +153,7 @@ impl MessageChecker {
                 );
                 Ok(Disposition::Allowed(allowed))
             }
-            Err(Cause::Decided(result)) => {
-                Ok(Disposition::Denied(result.reason().as_str_name().trim_start_matches("REASON_")))
-            }
+            Err(Cause::Decided(result)) => Ok(Disposition::Denied(result.reason())),
             Err(Cause::Unanswered(error)) => {
                 match UNREADABLE_REASONS.into_iter().find(|reason| *reason == error.reason()) {
                     Some(reason) => Ok(Disposition::Unreadable(reason)),
@@ -167,5 +165,20 @@ impl MessageChecker {
                 }
             }
         }
+    }
+}
+
+/// Returns whether the denial of one identifier settles a message that is otherwise unreadable.
+fn outranks_unreadable(reason: Reason) -> bool {
+    match reason {
+        Reason::OptedOut => true,
+        Reason::Unspecified
+        | Reason::DefaultDeny
+        | Reason::OptedIn
+        | Reason::DefaultAllow
+        | Reason::Essential
+        | Reason::Overridden
+        | Reason::Unconfirmed
+        | Reason::ConsentEnded => false,
     }
 }

@@ -265,18 +265,23 @@ impl Pipeline<'_> {
         entry: &'a Entry<M>,
         disposition: &'a Disposition,
     ) -> Option<Outgoing<'a, M>> {
-        let (message, topic) = (&entry.message, self.destination(disposition)?);
+        let message = &entry.message;
+        let topic = self.destination(disposition)?;
+        let dead_letter = |reason: &'static str| {
+            vec![(REASON, reason), (ROUTING_KEY, message.routing_key().unwrap_or_default())]
+        };
         let mut headers = match disposition {
             Disposition::Allowed(allowed) => {
-                let (response, stamp) =
-                    (allowed.answer(), binding(message).map_or(STAMP, |(_, stamp)| stamp));
+                let response = allowed.answer();
+                let stamp = binding(message).map_or(STAMP, |(_, stamp)| stamp);
                 vec![(DECISION_ID, &*response.decision_id), (stamp, &*response.stamp)]
             }
             Disposition::Bypassed(_) => Vec::new(),
-            Disposition::Denied(reason)
-            | Disposition::Unreadable(reason)
-            | Disposition::Undeliverable(reason) => {
-                vec![(REASON, *reason), (ROUTING_KEY, message.routing_key().unwrap_or_default())]
+            Disposition::Denied(reason) => {
+                dead_letter(reason.as_str_name().trim_start_matches("REASON_"))
+            }
+            Disposition::Unreadable(reason) | Disposition::Undeliverable(reason) => {
+                dead_letter(reason)
             }
         };
         headers.retain(|(_, value)| !value.is_empty() && !entry.omit_headers);

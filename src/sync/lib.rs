@@ -13,6 +13,7 @@ mod mirror;
 mod postfix;
 mod postgres;
 mod provider;
+mod reason;
 mod setting;
 mod status;
 mod target;

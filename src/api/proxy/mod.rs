@@ -73,11 +73,28 @@ struct ProxyDenial {
     /// Whether the request was denied because of a temporary failure on this node. If so, a retry
     /// on another node might succeed.
     unavailable: bool,
+    /// The reason of the DENY decision, if there is one.
+    decided: Option<Reason>,
 }
 
 impl ProxyDenial {
     const fn new(reason: &'static str, detail: &'static str) -> Self {
-        Self { reason, detail, unavailable: false }
+        Self { reason, detail, unavailable: false, decided: None }
+    }
+
+    /// Returns whether the denial counts even if it is only about a variant of an identifier.
+    fn counts_for_variant(&self) -> bool {
+        self.decided.is_none_or(|reason| match reason {
+            Reason::DefaultDeny => false,
+            Reason::Unspecified
+            | Reason::OptedOut
+            | Reason::OptedIn
+            | Reason::DefaultAllow
+            | Reason::Essential
+            | Reason::Overridden
+            | Reason::Unconfirmed
+            | Reason::ConsentEnded => true,
+        })
     }
 
     fn headers(&self) -> [(&'static str, &'static str); 3] {
@@ -192,7 +209,7 @@ async fn authorize(
     let approval = if is_identified {
         let allowed = check_subjects(decider, (name, rule), original, subjects).await?;
         // A gate without a lease has no registry that says which purposes are essential.
-        if allowed.reason() == Reason::Essential {
+        if ignores_browser(allowed.reason()) {
             return Ok(allowed.into());
         }
         revision = allowed.revision;
@@ -225,6 +242,21 @@ async fn authorize(
     Ok(approval)
 }
 
+/// Returns whether an ALLOW applies regardless of the browser's cookie and signal.
+fn ignores_browser(reason: Reason) -> bool {
+    match reason {
+        Reason::Essential => true,
+        Reason::Unspecified
+        | Reason::OptedOut
+        | Reason::DefaultDeny
+        | Reason::OptedIn
+        | Reason::DefaultAllow
+        | Reason::Overridden
+        | Reason::Unconfirmed
+        | Reason::ConsentEnded => false,
+    }
+}
+
 /// Checks the identifiers in a request, and returns the ALLOW decision.
 async fn check_subjects(
     decider: &impl Decider,
@@ -255,7 +287,7 @@ async fn check_subjects(
         // - `DUPLICATE_IDENTIFIER` means that two candidates are the same phone number in different
         //   national formats. Only the node can detect this.
         Err(denial)
-            if matches!(denial.reason, "DEFAULT_DENY" | "DUPLICATE_IDENTIFIER")
+            if (!denial.counts_for_variant() || denial.reason == "DUPLICATE_IDENTIFIER")
                 && !values.is_empty()
                 && !variants.is_empty() => {}
         outcome => return outcome,
@@ -269,7 +301,7 @@ async fn check_subjects(
         .retain(|variant| IdentifierRef::from(variant).placeholder() != Some(Placeholder::Zeros));
     let outcomes = join_all(variants.into_iter().map(|variant| check(vec![variant]))).await;
     let mut denials = outcomes.into_iter().filter_map(Result::err);
-    let denial = denials.find(|denial| denial.reason != "DEFAULT_DENY");
+    let denial = denials.find(ProxyDenial::counts_for_variant);
     denial.map_or(Ok(allowed), Err)
 }
 
@@ -316,10 +348,12 @@ async fn require_allow(
     if response.decision() == Decision::Allow {
         return Ok(response);
     }
-    Err(ProxyDenial::new(
-        labels::short_enum_name(response.reason().as_str_name(), "REASON_"),
-        labels::describe_reason(response.reason()),
-    ))
+    let reason = response.reason();
+    let name = labels::short_enum_name(reason.as_str_name(), "REASON_");
+    Err(ProxyDenial {
+        decided: Some(reason),
+        ..ProxyDenial::new(name, labels::describe_reason(reason))
+    })
 }
 
 #[cfg(test)]

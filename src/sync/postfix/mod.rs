@@ -27,7 +27,11 @@ use tokio::{
 
 pub use self::rules::PostfixConfig;
 use self::{protocol::Request, rules::Candidate};
-use crate::{limits, status::Status};
+use crate::{
+    limits,
+    reason::{self, is_opt_out},
+    status::Status,
+};
 
 /// Continues with Postfix's other restrictions. `OK` would skip them.
 const PASS: &str = "DUNNO";
@@ -205,7 +209,7 @@ impl<'a> PolicyService<'a> {
                 self.status.skip("identifier_warning", count, message);
                 PASS
             }
-            Err(Cause::Decided(denial)) if denial.reason() == Reason::OptedOut => OPTED_OUT,
+            Err(Cause::Decided(denial)) if is_opt_out(denial.reason()) => OPTED_OUT,
             Err(Cause::Decided(_)) => NO_CONSENT,
             Err(Cause::Unanswered(error)) if error.reason() == "IDENTIFIER_INVALID" => INVALID,
             Err(Cause::Unanswered(error)) => {
@@ -274,7 +278,7 @@ impl<'a> PolicyService<'a> {
                     Reason::Unspecified
                 }
             };
-            if reason == Reason::Essential {
+            if reason::is_essential(reason) {
                 self.not_essential.borrow_mut().remove(purpose);
             } else if is_essential {
                 self.not_essential.borrow_mut().insert(purpose);

@@ -13,11 +13,11 @@ use futures::{StreamExt as _, stream};
 use refrain_base::limits::MAX_BATCH_ITEMS;
 use refrain_client::identifier;
 use refrain_domain::IdentifierRef;
-use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest, LinkIdentifiersRequest, Reason};
+use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest, LinkIdentifiersRequest};
 use tokio::time::Instant;
 
 use super::Source;
-use crate::{limits, status::Status, target::Key};
+use crate::{limits, reason::is_opt_out, status::Status, target::Key};
 
 #[derive(Default)]
 pub struct Linker {
@@ -89,7 +89,7 @@ impl Links<'_> {
                 members.iter().all(|(_, result)| !result.person.is_empty()),
                 "the cluster is older than the connector; upgrade it"
             );
-            let is_urgent = members.iter().any(|(_, one)| one.reason() == Reason::OptedOut);
+            let is_urgent = members.iter().any(|(_, one)| is_opt_out(one.reason()));
             // One identifier of each person is enough to join them.
             members.sort_by(|(_, one), (_, other)| one.person.cmp(&other.person));
             members.dedup_by(|(_, one), (_, other)| one.person == other.person);

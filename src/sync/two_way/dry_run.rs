@@ -5,9 +5,10 @@ use std::collections::{HashMap, HashSet};
 use anyhow::Result;
 use futures::TryStreamExt as _;
 use refrain_base::limits::MAX_IMPORT_CHUNK_ROWS;
-use refrain_proto::v1::{AppendOptOutsRequest, AudienceDecision, CheckAudienceRequest, Reason};
+use refrain_proto::v1::{AppendOptOutsRequest, AudienceDecision, CheckAudienceRequest};
 
 use super::{Action, Connector, queue::Class};
+use crate::reason::is_opt_out;
 
 /// The opt-outs that a real run would have recorded, by namespace and person. Each has one row.
 pub type Assumed = HashMap<(String, Vec<u8>), Vec<AppendOptOutsRequest>>;
@@ -65,7 +66,7 @@ impl Connector<'_> {
             return Ok(());
         }
         for (address, result) in addresses.iter().zip(self.check(addresses).await?) {
-            if result.reason() == Reason::OptedOut {
+            if is_opt_out(result.reason()) {
                 self.state.borrow_mut().totals.imported += 1;
                 self.show(address, Action::Import)?;
             }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use refrain_base::{clock::Millis, limits::MAX_BATCH_ITEMS};
 use refrain_client::identifier;
 use refrain_proto::v1::{
-    AppendOptOutsRequest, AppendOptOutsResponse, AudienceDecision, Decision, ImportRow, Reason,
+    AppendOptOutsRequest, AppendOptOutsResponse, AudienceDecision, Decision, ImportRow,
 };
 use tokio::time::timeout;
 
@@ -22,6 +22,7 @@ use crate::{
         interface::Polling,
         webhook::{Nonce, Request, Response, WebhookRejection},
     },
+    reason::is_opt_out,
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -272,7 +273,7 @@ impl Connector<'_> {
                 if self.preview.is_some() && entry.state != State::Listed {
                     state.totals.imported += 1;
                     self.show(&event.address, Action::Import)?;
-                } else if self.preview.is_some() && result.reason() != Reason::OptedOut {
+                } else if self.preview.is_some() && !is_opt_out(result.reason()) {
                     repeated.push(&*event.address);
                 }
             }

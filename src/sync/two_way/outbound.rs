@@ -9,7 +9,7 @@ use anyhow::Result;
 use async_stream::try_stream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use refrain_domain::{IdentifierType, spellings};
-use refrain_proto::v1::{AudienceDecision, Decision, Reason};
+use refrain_proto::v1::{AudienceDecision, Decision};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -27,6 +27,7 @@ use crate::{
         event::{Scope, now},
         interface::Polling,
     },
+    reason::is_opt_out,
     target::{Batches, Change, Key, Stored, Target},
 };
 
@@ -63,7 +64,7 @@ impl Target for &Connector<'_> {
         let queue = &mut self.state.borrow_mut().queue;
         for Change { key, before, after } in changes {
             let is_live = matches!(before, Stored::Is(_));
-            let is_opted_out = after.is_some_and(|outcome| outcome.reason == Reason::OptedOut);
+            let is_opted_out = after.is_some_and(|outcome| is_opt_out(outcome.reason));
             queue.read += u64::from(!is_live);
             if !is_opted_out {
                 queue.remove(&key.value);
@@ -251,7 +252,7 @@ impl Connector<'_> {
         let current = entries.find(|(_, entry)| entry.state == State::Listed);
         // After a drift, someone may have lifted the suppression since the last poll.
         let current = current.filter(|(slot, _)| !state.drift.contains_key(slot));
-        if result.reason() != Reason::OptedOut {
+        if !is_opt_out(result.reason()) {
             state.queue.remove(address);
             if let Some((slot, entry)) = current.filter(|_| result.decision() == Decision::Allow) {
                 state.drift.insert(slot, address.to_owned());

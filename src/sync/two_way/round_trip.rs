@@ -10,10 +10,13 @@ use refrain_proto::v1::{AppendOptOutsRequest, ImportRow, Reason};
 use tokio::time::{Instant, sleep};
 
 use super::Connector;
-use crate::provider::{
-    api::check_status,
-    event::{Event, Kind, Scope, now, rfc3339},
-    interface::{Poll, Polling},
+use crate::{
+    provider::{
+        api::check_status,
+        event::{Event, Kind, Scope, now, rfc3339},
+        interface::{Poll, Polling},
+    },
+    reason::is_opt_out,
 };
 
 /// Pause between two looks at the provider or the cluster.
@@ -35,8 +38,9 @@ impl Connector<'_> {
         let reason = self.reason(address).await.context("check")?;
         ensure!(reason != Reason::Unspecified, "check: the address is invalid");
         report("check", reason.as_str_name())?;
-        ensure!(reason != Reason::OptedOut, "the address has opted out already; use a new one");
-        let (started_at, polls) = (now(), self.config.profile.polling != Polling::None);
+        ensure!(!is_opt_out(reason), "the address has opted out already; use a new one");
+        let started_at = now();
+        let polls = self.config.profile.polling != Polling::None;
         if polls {
             let (rows, found) = self.find(address, started_at).await.context("list")?;
             report("list", &format!("the provider lists {rows} recent opt-outs"))?;
@@ -55,7 +59,7 @@ impl Connector<'_> {
         }
         let deadline = Instant::now() + wait;
         while Instant::now() < deadline {
-            if !polls && self.reason(address).await? == Reason::OptedOut {
+            if !polls && is_opt_out(self.reason(address).await?) {
                 return report("webhook", "the running connector has recorded the opt-out");
             }
             if let (_, Some(event)) = self.find(address, started_at).await.context("read back")? {
@@ -112,7 +116,7 @@ impl Connector<'_> {
             bail!("{}", refusal.message);
         }
         let reason = self.reason(address).await?;
-        ensure!(reason == Reason::OptedOut, "a check then returned {}", reason.as_str_name());
+        ensure!(is_opt_out(reason), "a check then returned {}", reason.as_str_name());
         Ok(format!("recorded in the list {list} at revision {}", response.revision))
     }
 

@@ -49,6 +49,36 @@ pub struct Consent {
     pub statement: String,
 }
 
+/// Returns whether a denial comes from the purpose's default, which can differ by region.
+fn is_denied_by_default(reason: Reason) -> bool {
+    match reason {
+        Reason::DefaultDeny => true,
+        Reason::Unspecified
+        | Reason::OptedOut
+        | Reason::OptedIn
+        | Reason::DefaultAllow
+        | Reason::Essential
+        | Reason::Overridden
+        | Reason::Unconfirmed
+        | Reason::ConsentEnded => false,
+    }
+}
+
+/// Returns whether an ALLOW comes from an opt-in, which may not apply in child namespaces.
+fn is_own_consent(reason: Reason) -> bool {
+    match reason {
+        Reason::OptedIn => true,
+        Reason::Unspecified
+        | Reason::OptedOut
+        | Reason::DefaultDeny
+        | Reason::DefaultAllow
+        | Reason::Essential
+        | Reason::Overridden
+        | Reason::Unconfirmed
+        | Reason::ConsentEnded => false,
+    }
+}
+
 impl Switches {
     /// Builds the switches from `preferences`, which has one response for each of the person's
     /// identifiers.
@@ -67,12 +97,12 @@ impl Switches {
             let decisions = decisions.get(purpose.name.as_str())?;
             Some((
                 decisions.iter().any(|decision| decision.decision() == Decision::Allow),
-                decisions.iter().any(|decision| decision.reason() == Reason::DefaultDeny),
+                decisions.iter().any(|decision| is_denied_by_default(decision.reason())),
             ))
         });
         for switch in switches.items.iter_mut().filter(|switch| switch.allowed) {
             let mut own = decisions.get(switch.name.as_str()).into_iter().flatten();
-            let skips_brands = is_parent && own.clone().any(|own| own.reason() == Reason::OptedIn);
+            let skips_brands = is_parent && own.clone().any(|own| is_own_consent(own.reason()));
             let is_denied = own.any(|own| own.decision() != Decision::Allow)
                 || linked.iter().any(|(_, names)| names.contains(&switch.name));
             let in_brands = skips_brands.then_some("off_in_brands");

@@ -123,7 +123,12 @@ fn account(preferences: &Preferences, registry: &Registry) -> Value {
                 let cause = cause(denied, &records, registry);
                 opt_outs.push(json!([purpose.as_str(), cause.as_str(), time.0]));
             }
-            _ => {}
+            Reason::DefaultDeny
+            | Reason::DefaultAllow
+            | Reason::Essential
+            | Reason::Overridden
+            | Reason::Unconfirmed
+            | Reason::ConsentEnded => {}
         }
     }
     json!({ "allowed": allowed, "consents": consents, "opt_outs": opt_outs, "expired": false })
