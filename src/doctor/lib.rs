@@ -133,7 +133,7 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
             findings.push(note(format!("{id} has {} left on its disk", size(free))));
         }
     }
-    findings.sort();
+    findings.sort_unstable();
     findings.dedup();
     findings
 }

@@ -96,11 +96,12 @@ fn revocable(dir: &WorkDir, file: &StoredList) -> Result<Vec<ListEntry>, Command
             }
         }
     }
-    let revocable = rows.into_iter();
-    let revocable =
-        revocable.filter(|(key, (_, was_listed))| *was_listed && !still_active.contains(key));
-    let mut revocable: Vec<ListEntry> = revocable.map(|(_, (row, _))| row).collect();
-    revocable.sort_by_key(|row| row.line);
+    let mut revocable: Vec<ListEntry> = rows
+        .into_iter()
+        .filter(|(key, (_, was_listed))| *was_listed && !still_active.contains(key))
+        .map(|(_, (row, _))| row)
+        .collect();
+    revocable.sort_unstable_by_key(|row| row.line);
     Ok(revocable)
 }
 

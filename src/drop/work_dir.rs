@@ -142,6 +142,6 @@ pub fn untracked_lists(path: &Path, history: &History) -> io::Result<Vec<String>
             }
         }
     }
-    untracked_lists.sort();
+    untracked_lists.sort_unstable();
     Ok(untracked_lists)
 }

@@ -193,7 +193,7 @@ impl Feed {
             found.extend(
                 related.filter(|event| event.change_id.is_some_and(|id| proposals.contains(&id))),
             );
-            found.sort_by_key(|event| event.revision);
+            found.sort_unstable_by_key(|event| event.revision);
             found.dedup_by_key(|event| event.revision);
         }
         Ok(found)

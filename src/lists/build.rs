@@ -12,7 +12,7 @@ fn main() -> io::Result<()> {
             entries.push(format!("include_str!({path})"));
         }
     }
-    entries.sort();
+    entries.sort_unstable();
     let out_dir = env::var_os("OUT_DIR").ok_or(io::ErrorKind::NotFound)?;
     fs::write(Path::new(&out_dir).join("exports.rs"), format!("&[{}]", entries.join(",\n")))
 }

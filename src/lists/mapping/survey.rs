@@ -285,7 +285,7 @@ impl ColumnSurvey {
     pub fn values(&self) -> Vec<(&str, u64)> {
         let mut values: Vec<_> =
             self.values.values().map(|(text, count)| (&**text, *count)).collect();
-        values.sort_by_key(|&(text, count)| (std::cmp::Reverse(count), text));
+        values.sort_unstable_by_key(|&(text, count)| (std::cmp::Reverse(count), text));
         values
     }
 

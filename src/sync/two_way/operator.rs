@@ -52,9 +52,10 @@ impl StateDir {
             let names = files.map(|file| Ok(file?.file_name().to_string_lossy().into_owned()));
             names.collect::<io::Result<Vec<_>>>()
         });
-        let names = if_exists(names).with_context(|| format!("cannot read {}", path.display()));
-        let mut names = names?.unwrap_or_default();
-        names.sort();
+        let mut names = if_exists(names)
+            .with_context(|| format!("cannot read {}", path.display()))?
+            .unwrap_or_default();
+        names.sort_unstable();
         Ok(names)
     }
 
