@@ -49,11 +49,12 @@ returns an error, treat the result as DENY.
 | `opt_outs_taken` | The request failed, but the opt-outs that it contained were recorded. |
 | `unknown` | The request may have been applied. Retry it with the same request ID. |
 
-The `ErrorInfo` metadata has two further keys, which REST responses and older nodes omit.
+The `ErrorInfo` metadata has three further keys, which REST responses and older nodes omit.
 
 | Key | Value |
 | --- | --- |
 | `generic_advice` | `true` if `what_to_do` adds nothing to the message, and otherwise `false`. |
+| `undeclared_type` | The identifier type, for `IDENTIFIER_TYPE_UNDECLARED`, unless its name could be an identifier. |
 | `unknown_name` | The purpose or namespace, for `PURPOSE_UNKNOWN` and `NAMESPACE_UNKNOWN`. |
 
 ## Reasons

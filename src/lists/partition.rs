@@ -42,7 +42,8 @@ pub enum WrongType {
 }
 
 /// Returns whether the message of an [`UNDECLARED`] error can refer to the type `name`. The cluster
-/// omits a name that could be an identifier.
+/// omits a name that could be an identifier. The error of a batch item has no metadata, so the
+/// message is the only source of the name.
 fn is_about(message: &str, name: &str) -> bool {
     match message.split_once("identifier type `") {
         Some((_, rest)) => rest.split('`').next() == Some(name),
@@ -259,6 +260,25 @@ impl PartitionedRows {
                     decided.push_str(&response.event_id);
                 }
                 self.denied.extend(row_format.denied(&person.raw, reason, &decided));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use refrain_domain::{IdentifierType, TypeRules};
+
+    use super::*;
+
+    #[test]
+    fn undeclared_type_is_recognized_in_current_message() {
+        let names = ["account", "device", "ada_1815"];
+        for undeclared in names {
+            let name = IdentifierType::parse(undeclared).unwrap();
+            let message = TypeRules::default().rejection(&name).to_string();
+            for name in names {
+                assert_eq!(is_about(&message, name), name == undeclared, "{name}: {message}");
             }
         }
     }

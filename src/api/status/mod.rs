@@ -169,6 +169,19 @@ impl Failure {
         }
     }
 
+    /// Returns the identifier type that the namespace does not declare, unless the rejection omits
+    /// the name because it could be an identifier.
+    fn undeclared_type(&self) -> Option<&str> {
+        match self {
+            Self::Partial(failure, _) => failure.undeclared_type(),
+            Self::OptOutsTaken(partial) => partial.failure.undeclared_type(),
+            Self::Rejected(Rejection::IdentifierTypeUndeclared { which, .. }) => {
+                which.split('`').nth(1)
+            }
+            _ => None,
+        }
+    }
+
     fn detail(&self) -> Option<(&'static str, String)> {
         match self {
             Self::Unknown(cause)
@@ -214,9 +227,14 @@ impl From<Failure> for Status {
             ("generic_advice", row.has_generic_advice().to_string()),
         ];
         let name = failure.unknown_name().map(|name| ("unknown_name", name.to_owned()));
-        let metadata = metadata.into_iter().chain(name).chain(failure.details());
-        let metadata: HashMap<String, String> =
-            metadata.map(|(key, value)| (key.to_owned(), value)).collect();
+        let undeclared = failure.undeclared_type().map(|name| ("undeclared_type", name.to_owned()));
+        let metadata: HashMap<String, String> = metadata
+            .into_iter()
+            .chain(name)
+            .chain(undeclared)
+            .chain(failure.details())
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect();
         let mut details = ErrorDetails::with_error_info(row.reason, DOMAIN, metadata);
         if let Some(wait) = failure.retry_after() {
             details.set_retry_info(Some(wait));

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use axum::response::IntoResponse as _;
 use refrain_auth::Permission;
-use refrain_domain::{Principal, RejectionKind};
+use refrain_domain::{IdentifierType, Principal, RejectionKind, TypeRules};
 use refrain_stamp::StampError;
 use tonic::Code;
 
@@ -279,6 +279,18 @@ fn compaction_error_includes_earliest_revision() {
         let info = status.get_details_error_info().expect("info");
         assert_eq!(info.reason, "REVISION_COMPACTED");
         assert_eq!(info.metadata.get("earliest_revision").map(String::as_str), Some("7"));
+    }
+}
+
+#[test]
+fn metadata_names_undeclared_type_unless_it_could_be_an_identifier() {
+    for (name, expected) in [("account", Some("account")), ("ada_1815", None)] {
+        let rejection = TypeRules::default().rejection(&IdentifierType::parse(name).expect("type"));
+        let failure = Failure::from(rejection);
+        for failure in [Failure::Partial(Box::new(failure.clone()), "a step"), failure] {
+            let metadata = Status::from(failure).get_details_error_info().expect("info").metadata;
+            assert_eq!(metadata.get("undeclared_type").map(String::as_str), expected);
+        }
     }
 }
 
