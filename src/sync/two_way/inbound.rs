@@ -250,8 +250,8 @@ impl Connector<'_> {
         let (mut dated, mut if_missing, mut allowed) = (Vec::new(), Vec::new(), Vec::new());
         let mut repeated = Vec::new();
         for ((event, slot), result) in events.iter().zip(&slots).zip(&results) {
-            let is_opt_out = !matches!(event.kind, Kind::Resubscribe | Kind::Bounced);
-            if !is_opt_out || self.config.purposes(&event.scope).is_empty() {
+            let denies = !matches!(event.kind, Kind::Resubscribe | Kind::Bounced);
+            if !denies || self.config.purposes(&event.scope).is_empty() {
                 continue;
             }
             let mut state = self.state.borrow_mut();
