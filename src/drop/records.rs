@@ -152,7 +152,7 @@ impl<'a> ConsumerReader<'a> {
                     // The value is too short to appear on a list.
                     Some(normalized) if normalized.is_empty() => {}
                     Some(normalized) => {
-                        consumer.digests.push((list, Sha256::digest(normalized).into()))
+                        consumer.digests.push((list, Sha256::digest(normalized).into()));
                     }
                 }
             }
