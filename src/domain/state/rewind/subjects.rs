@@ -3,10 +3,10 @@
 
 use std::slice;
 
-use super::super::State;
-use super::super::apply::Apply;
-use super::super::preferences::{DecisionQuery, Key, Record};
 use super::Rewind;
+use crate::state::State;
+use crate::state::apply::Apply;
+use crate::state::preferences::{DecisionQuery, Key, Record};
 use crate::{
     command::{Body, Decision, Proposal, RaiseFeatureLevel, Signal},
     event::{Derivation, Detail, Event, EventKind, EventToken, ListRef},

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::super::Key;
 use super::scope::ErasureScope;
+use crate::state::preferences::Key;
 use crate::state::{State, registry::NamespaceId};
 use crate::{
     ErasePerson, Feature, IdentifierType, Millis, Rejection, Revision, SubjectToken, Token,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::super::people::graph::Graph;
-use super::super::store::record::{Key, Layer, Record, RecordKind};
 use super::erased::{Erased, RemovalProgress};
+use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
 use crate::{
     CommandOutcome, Detail, ErasePerson, Event, EventKind, Feature, Millis, Namespace, PurposeName,
     Recorded, Rejection, Removal, Reply, Revision, Signal, SubjectToken, Token,

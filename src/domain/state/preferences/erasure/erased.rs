@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use refrain_proto::persisted::{ErasedToken, StateHeader, UsageSection};
 
-use super::super::store::record::{Key, Record};
+use crate::state::preferences::store::record::{Key, Record};
 use crate::{
     Body, Command, Event, Feature, ImportRow, Millis, Namespace, Revision, SubjectToken, Token,
     TokenRole, TokensByNamespace,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use sha2::{Digest as _, Sha256};
 
-use super::super::people::{graph::Graph, links::Identifier};
-use super::super::store::record::{Key, Layer, Record};
+use crate::state::preferences::people::{graph::Graph, links::Identifier};
+use crate::state::preferences::store::record::{Key, Layer, Record};
 use crate::state::{State, registry::NamespaceId};
 use crate::{
     ErasePerson, IdentifierType, Millis, Namespace, Rejection, SubjectToken, Token, TokenRole,

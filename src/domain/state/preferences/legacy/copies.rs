@@ -1,7 +1,9 @@
 //! Ends the copies from before feature level 17 at later levels. They do not record their source,
 //! so any statement of a linked identifier for the same purpose counts as one.
 
-use super::super::people::{derived::Derived, graph::Graph, links::Identifier, sources::Source};
+use crate::state::preferences::people::{
+    derived::Derived, graph::Graph, links::Identifier, sources::Source,
+};
 use crate::state::{State, apply::Apply};
 use crate::{EventId, Rejection, SubjectToken};
 

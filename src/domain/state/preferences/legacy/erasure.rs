@@ -1,7 +1,7 @@
 //! Erasures whose opt-out shares one record with the person's own opt-out of `*`.
 
-use super::super::people::links::Identifier;
-use super::super::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::people::links::Identifier;
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
 use crate::state::{State, registry::NamespaceId};
 use crate::{
     ErasePerson, ErasureScope, Event, Revision, Token, TokensByNamespace, registry::PurposeId,

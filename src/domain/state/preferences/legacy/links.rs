@@ -2,9 +2,9 @@
 
 use hashbrown::HashSet;
 
-use super::super::people::links::{Identifier, Person};
-use super::super::store::{link_row::Link, record::Key, records::Records};
-use super::super::write::change::SubjectChange;
+use crate::state::preferences::people::links::{Identifier, Person};
+use crate::state::preferences::store::{link_row::Link, record::Key, records::Records};
+use crate::state::preferences::write::change::SubjectChange;
 use crate::state::{
     State,
     apply::Apply,

@@ -1,7 +1,7 @@
 //! Copies list entries to linked identifiers, and removes them one token at a time.
 
-use super::super::lists::{removal::ListRemoval, rows::ListRow};
-use super::super::store::record::{Key, Record};
+use crate::state::preferences::lists::{removal::ListRemoval, rows::ListRow};
+use crate::state::preferences::store::record::{Key, Record};
 use crate::state::{
     State,
     apply::Apply,

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::super::people::links::{Identifier, Person};
-use super::super::store::record::{Key, Record, Selector};
-use super::super::store::records::SubjectRecords;
-use super::super::write::change::SubjectChange;
 use super::links::PersonCache;
 use crate::state::State;
 use crate::state::apply::Apply;
+use crate::state::preferences::people::links::{Identifier, Person};
+use crate::state::preferences::store::record::{Key, Record, Selector};
+use crate::state::preferences::store::records::SubjectRecords;
+use crate::state::preferences::write::change::SubjectChange;
 use crate::state::registry::NamespaceId;
 use crate::{
     command::Signal,

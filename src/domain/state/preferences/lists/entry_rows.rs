@@ -2,8 +2,8 @@
 //!
 //! Most entries have one row, which the record itself describes.
 
-use super::super::store::record::{ImportRange, Key, RecordKind};
-use super::super::store::records::{Contribution, ContributionKind, Records};
+use crate::state::preferences::store::record::{ImportRange, Key, RecordKind};
+use crate::state::preferences::store::records::{Contribution, ContributionKind, Records};
 use crate::{Millis, limits, registry::PurposeId};
 
 /// Returns the date of an entry, or `None` if it has no rows.

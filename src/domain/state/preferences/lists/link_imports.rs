@@ -3,9 +3,9 @@
 
 use refrain_proto::persisted::UsageSection;
 
-use super::super::store::record::{ImportRange, Key};
-use super::super::store::records::Records;
 use crate::state::State;
+use crate::state::preferences::store::record::{ImportRange, Key};
+use crate::state::preferences::store::records::Records;
 use crate::state::registry::NamespaceId;
 use crate::state::snapshot::batches;
 use crate::{

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::people::{graph::components, links::Identifier};
-use super::super::store::record::{ImportRange, Key};
-use super::super::store::records::{Contribution, ContributionKind};
+use crate::state::preferences::people::{graph::components, links::Identifier};
+use crate::state::preferences::store::record::{ImportRange, Key};
+use crate::state::preferences::store::records::{Contribution, ContributionKind};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, EventId, Millis, Rejection, limits};
 

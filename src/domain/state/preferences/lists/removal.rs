@@ -1,8 +1,8 @@
 //! Removes list entries, for one person or because their import was undone.
 
-use super::super::people::{derived::Derived, graph::Graph, sources::Source};
-use super::super::store::record::{Key, Record, RecordKind};
 use super::entry_rows::entry_time;
+use crate::state::preferences::people::{derived::Derived, graph::Graph, sources::Source};
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
 use crate::state::{
     State,
     apply::Apply,

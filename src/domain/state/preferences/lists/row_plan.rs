@@ -3,9 +3,9 @@
 //! Such a row has no links to follow and no earlier records to compare with, so its event differs
 //! from that of the previous such row only in its ID, tokens and time.
 
-use super::super::store::record::Key;
 use super::rows::ListRow;
 use crate::state::apply::Apply;
+use crate::state::preferences::store::record::Key;
 use crate::{
     event::{Event, EventToken},
     feature::Feature,

@@ -5,10 +5,10 @@
 
 use std::cell::LazyCell;
 
-use super::super::people::person::Subject;
-use super::super::store::record::{ImportRange, Key, Record};
-use super::super::store::records::{Contribution, ContributionKind, SubjectRecords};
 use super::entry_rows::{add_row, entry_time};
+use crate::state::preferences::people::person::Subject;
+use crate::state::preferences::store::record::{ImportRange, Key, Record};
+use crate::state::preferences::store::records::{Contribution, ContributionKind, SubjectRecords};
 use crate::state::{apply::Apply, registry::NamespaceId};
 use crate::{
     Detail, Event, EventId, EventKind, EventToken, Feature, ListName, ListRef, Millis, Namespace,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::super::Key;
 use super::sources::Source;
+use crate::state::preferences::Key;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
     Derivation, Detail, Event, EventId, EventKind, EventToken, ListName, ListRef, Millis,

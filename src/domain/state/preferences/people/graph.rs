@@ -6,8 +6,8 @@
 use hashbrown::{HashMap, HashSet};
 use smallvec::SmallVec;
 
-use super::super::store::record::{Key, Record, RecordKind};
 use super::links::Person;
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Namespace, SubjectToken, Token, limits};
 

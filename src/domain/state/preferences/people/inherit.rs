@@ -5,12 +5,12 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::super::store::record::{Key, Layer, Record, RecordKind};
-use super::super::write::change::SubjectChange;
 use super::derived::Derived;
 use super::graph::Graph;
 use super::person::Subject;
 use super::sources::{Inheritance, Source, newest};
+use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
+use crate::state::preferences::write::change::SubjectChange;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, EventId, Rejection, SubjectToken};
 

@@ -5,10 +5,10 @@ use refrain_proto::persisted::UsageSection;
 
 use smallvec::{SmallVec, smallvec};
 
-use super::super::store::link_row::{LINK_BYTES, Link};
-use super::super::store::record::Key;
-use super::super::store::records::Records;
 use crate::state::State;
+use crate::state::preferences::store::link_row::{LINK_BYTES, Link};
+use crate::state::preferences::store::record::Key;
+use crate::state::preferences::store::records::Records;
 use crate::state::registry::{LINKED_TYPES, NamespaceId, Namespaces};
 use crate::state::snapshot::batches;
 use crate::{

@@ -5,9 +5,9 @@
 
 use smallvec::SmallVec;
 
-use super::super::Key;
 use super::graph::Graph;
 use super::links::{Identifier, Person};
+use crate::state::preferences::Key;
 use crate::state::{JournalScan, State, apply::Apply, registry::NamespaceId};
 use crate::{
     BackfillLinks, CommandOutcome, Detail, Event, EventId, EventKind, Feature, LinkIdentifiers,

@@ -9,7 +9,7 @@
 
 use std::iter;
 
-use super::super::store::{
+use crate::state::preferences::store::{
     record::{Key, Record, RecordKind},
     records::Number,
 };

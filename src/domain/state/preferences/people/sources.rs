@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::store::{
+use super::graph::Graph;
+use super::person::Subject;
+use crate::state::preferences::store::{
     record::{Key, Layer, Record, RecordKind},
     records::SubjectRecords,
 };
-use super::graph::Graph;
-use super::person::Subject;
 use crate::state::{State, registry::NamespaceId};
 use crate::{ListName, Millis, SubjectToken, Token, calling_codes, registry::PurposeId};
 

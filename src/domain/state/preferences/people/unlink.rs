@@ -1,12 +1,12 @@
 //! Removes links, and settles the inherited opt-outs after any removal of links or statements.
 
-use super::super::Key;
-use super::super::legacy::copies::LegacyCopy;
-use super::super::lists::link_rows::LinkRows;
 use super::graph::Graph;
 use super::links::{Identifier, Person};
 use super::person::Subject;
 use super::sources::Inheritance;
+use crate::state::preferences::Key;
+use crate::state::preferences::legacy::copies::LegacyCopy;
+use crate::state::preferences::lists::link_rows::LinkRows;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
     Derivation, Detail, Event, EventId, EventKind, Feature, Rejection, Reply, SubjectToken, Unlink,

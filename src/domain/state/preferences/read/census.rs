@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
 
-use super::super::people::graph::Graph;
-use super::super::store::record::Key;
 use super::decide::{DecisionQuery, Reason};
 use crate::state::State;
+use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::store::record::Key;
 use crate::state::registry::NamespaceId;
 use crate::{
     ids::{Millis, Revision},

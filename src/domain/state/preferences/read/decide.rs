@@ -1,9 +1,9 @@
 //! Evaluates a check, in the order of "How a check is evaluated" in `docs/design/decisions.md`.
 
-use super::super::store::record::{Key, Record, RecordKind};
 use super::merge::{MergedSubject, RecordView};
 use super::precedence::{Denial, newer};
 use crate::state::State;
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
 use crate::state::registry::NamespaceId;
 use crate::{
     change::Override,

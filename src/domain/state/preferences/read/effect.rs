@@ -1,9 +1,9 @@
 //! Evaluates stored preferences for an export, so that its readers need no precedence rules.
 
-use super::super::store::record::{Key, Record};
 use super::decide::{DecisionQuery, Reason};
 use super::query::StoredPreference;
 use crate::state::State;
+use crate::state::preferences::store::record::{Key, Record};
 use crate::{IdentifierType, Millis, PurposeName, ServiceName, SubjectToken};
 
 /// The effect of a stored preference at one time. See `Standing` in `watch.proto`.

@@ -3,9 +3,9 @@
 
 use smallvec::SmallVec;
 
-use super::super::Record;
 use super::decide::DecisionQuery;
 use crate::state::State;
+use crate::state::preferences::Record;
 use crate::{
     command::{Change, Decision},
     event::{Event, EventKind, EventToken},

@@ -1,8 +1,8 @@
 //! Merges an identifier's records from all of its tokens and from imported lists.
 
-use super::super::store::record::{Key, Record, RecordKind};
-use super::super::store::records::{Records, SubjectRecords};
 use crate::state::State;
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::records::{Records, SubjectRecords};
 use crate::state::registry::NamespaceId;
 use crate::{
     feature::Feature,

@@ -3,10 +3,10 @@
 
 use std::cmp::Reverse;
 
-use super::super::store::record::{Layer, Record, RecordKind, Selector};
-use super::super::store::records::SubjectRecords;
 use super::merge::RecordView;
 use crate::state::State;
+use crate::state::preferences::store::record::{Layer, Record, RecordKind, Selector};
+use crate::state::preferences::store::records::SubjectRecords;
 use crate::{
     feature::Feature,
     ids::Millis,

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashSet;
 
-use super::super::store::record::{Key, Record, RecordKind};
 use super::decide::{DecisionQuery, Verdict};
 use crate::state::State;
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
 use crate::state::registry::NamespaceId;
 use crate::{
     command::Change,

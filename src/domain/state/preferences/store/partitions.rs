@@ -4,9 +4,9 @@
 //! Each function takes the partition of a namespace or of one of its lists, and searches all
 //! partitions of that namespace.
 
-use super::super::people::links::Identifier;
 use super::records::SubjectRecords;
 use crate::state::State;
+use crate::state::preferences::people::links::Identifier;
 use crate::state::registry::NamespaceId;
 use crate::token::Token;
 

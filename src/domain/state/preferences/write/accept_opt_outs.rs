@@ -3,10 +3,10 @@
 //! An opt-out takes effect even if the rest of its request is rejected, for example because of an
 //! invalid opt-in, request ID, timestamp or precondition.
 
-use super::super::store::record::Key;
 use super::change::SubjectChange;
 use crate::state::State;
 use crate::state::apply::Apply;
+use crate::state::preferences::store::record::Key;
 use crate::{
     command::{Body, SetPreference},
     feature::Feature,

@@ -6,11 +6,11 @@
 use refrain_base::clock::DAY_MS;
 use smallvec::SmallVec;
 
-use super::super::people::person::Subject;
-use super::super::store::record::{Key, Record, RecordKind};
-use super::super::store::records::SubjectRecords;
 use crate::state::State;
 use crate::state::apply::Apply;
+use crate::state::preferences::people::person::Subject;
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::records::SubjectRecords;
 use crate::state::registry::NamespaceId;
 use crate::{
     command::{Change, Channel, Signal, TokensByNamespace},

@@ -1,8 +1,8 @@
 //! Estimates the work that a write causes in lists and child namespaces.
 
-use super::super::people::graph::Graph;
-use super::super::store::record::Key;
 use crate::state::State;
+use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::store::record::Key;
 use crate::{
     command::{AppendRows, Body, ImportChunk, ImportRow, TokensByNamespace},
     limits,

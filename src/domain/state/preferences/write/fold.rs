@@ -3,9 +3,9 @@
 
 use smallvec::SmallVec;
 
-use super::super::store::record::{Key, Record, RecordKind, Selector};
-use super::super::store::records::{Records, SubjectRecords};
 use crate::state::State;
+use crate::state::preferences::store::record::{Key, Record, RecordKind, Selector};
+use crate::state::preferences::store::records::{Records, SubjectRecords};
 use crate::state::registry::NamespaceId;
 use crate::{
     command::{Change, Signal},

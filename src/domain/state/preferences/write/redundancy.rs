@@ -3,11 +3,11 @@
 
 use std::cell::LazyCell;
 
-use super::super::read::merge::RecordView;
-use super::super::store::record::{Key, Record, RecordKind};
-use super::super::store::records::SubjectRecords;
 use super::change::SubjectChange;
 use crate::state::State;
+use crate::state::preferences::read::merge::RecordView;
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::records::SubjectRecords;
 use crate::{
     feature::Feature,
     ids::Millis,

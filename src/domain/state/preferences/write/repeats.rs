@@ -16,9 +16,9 @@ use std::sync::Arc;
 
 use refrain_proto::persisted::{DeferredRepeat, StateHeader};
 
-use super::super::store::record::{Key, Record};
 use crate::state::State;
 use crate::state::apply::Apply;
+use crate::state::preferences::store::record::{Key, Record};
 use crate::state::registry::NamespaceId;
 use crate::{
     command::Signal,

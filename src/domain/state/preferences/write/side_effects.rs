@@ -3,11 +3,11 @@
 
 use refrain_proto::v1::ImportRowResult;
 
-use super::super::lists::rows::ListRow;
-use super::super::people::links::Identifier;
-use super::super::store::record::{Key, Record};
 use crate::state::State;
 use crate::state::apply::Apply;
+use crate::state::preferences::lists::rows::ListRow;
+use crate::state::preferences::people::links::Identifier;
+use crate::state::preferences::store::record::{Key, Record};
 use crate::state::registry::NamespaceId;
 use crate::{
     feature::Feature, names::Namespace, outcome::Recorded, registry::PurposeId, token::SubjectToken,

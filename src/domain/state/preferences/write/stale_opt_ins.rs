@@ -5,10 +5,10 @@
 
 use std::iter;
 
-use super::super::read::merge::RecordView;
-use super::super::store::record::Record;
 use super::change::SubjectChange;
 use crate::state::State;
+use crate::state::preferences::read::merge::RecordView;
+use crate::state::preferences::store::record::Record;
 use crate::{
     change::OverrideTerms,
     command::{SetPreference, Signal},

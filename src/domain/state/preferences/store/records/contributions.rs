@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use refrain_proto::persisted::UsageSection;
 
-use super::super::record::{ImportRange, Key};
 use super::{CompactMap, Records};
+use crate::state::preferences::store::record::{ImportRange, Key};
 use crate::{encoding::DecodeError, ids::Millis, state::snapshot::batches};
 
 const ROW_BYTES: usize = 39;

@@ -2,8 +2,8 @@
 
 use refrain_proto::persisted::UsageSection;
 
-use super::super::record::Key;
 use super::{Records, copied};
+use crate::state::preferences::store::record::Key;
 use crate::{
     encoding::DecodeError,
     limits,

@@ -2,11 +2,11 @@
 
 use std::iter;
 
-use super::super::link_row::Link;
-use super::super::record::{ImportRange, Key, Record, Selector};
-use super::super::table::CompactMap;
 use super::{Contribution, Number, SubjectRecords};
 use crate::region::Region;
+use crate::state::preferences::store::link_row::Link;
+use crate::state::preferences::store::record::{ImportRange, Key, Record, Selector};
+use crate::state::preferences::store::table::CompactMap;
 
 /// Most subjects have a single record, which is stored inline in `first`.
 #[derive(Debug, Clone, Default)]

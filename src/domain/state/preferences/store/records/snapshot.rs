@@ -5,13 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use refrain_proto::persisted::UsageSection;
 
-use super::super::link_row::LINK_ROW_BYTES;
-use super::super::record::{
-    Key, REPEAT_BYTES, ROW_BYTES, Record, Selector, from_repeat_row, from_row, repeat_row, row,
-};
-use super::super::region_row::REGION_ROW_BYTES;
 use super::{Records, has_extra};
 use crate::encoding::DecodeError;
+use crate::state::preferences::store::link_row::LINK_ROW_BYTES;
+use crate::state::preferences::store::record::{
+    Key, REPEAT_BYTES, ROW_BYTES, Record, Selector, from_repeat_row, from_row, repeat_row, row,
+};
+use crate::state::preferences::store::region_row::REGION_ROW_BYTES;
 use crate::state::{State, snapshot::batches};
 
 /// The position of a record in snapshot order: shard, subject, selector.

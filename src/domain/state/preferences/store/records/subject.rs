@@ -1,6 +1,6 @@
 //! Queries over the records of one subject.
 
-use super::super::record::{Layer, Record, RecordKind, Selector};
+use crate::state::preferences::store::record::{Layer, Record, RecordKind, Selector};
 use crate::{ids::Revision, registry::PurposeId};
 
 /// The records of one subject, with at most one per [`Selector`].
