@@ -8,6 +8,7 @@ use crate::{
     command::{Body, Command, PreferenceWrite},
     event::{Detail, Event, EventKind},
     evidence::SealedEvidence,
+    feature::Feature,
     ids::EventId,
     outcome::{Applied, CommandOutcome, Reply},
     rejection::Rejection,
@@ -54,7 +55,7 @@ impl Apply<'_> {
             return Err(Rejection::SettingsChanged);
         }
         let Some((id, digest)) = digest::of(command) else {
-            return self.dispatch();
+            return self.execute();
         };
         let key = command.body.opaque_key();
         let original_id = key.and_then(|key| self.state.opaque_keys.request(key));
@@ -63,7 +64,7 @@ impl Apply<'_> {
         let opts_out = self.state.has_opt_outs(&command.body);
         let retried = cached.is_some();
         let reply = match cached {
-            None => self.dispatch(),
+            None => self.execute(),
             Some(Ok(cached)) if opts_out => self.handle_retry(cached),
             // Apply the opt-outs even if the request ID was rejected. An invalid or reused ID must
             // never block an opt-out.
@@ -74,7 +75,7 @@ impl Apply<'_> {
                     | PreferenceWrite::Import(_)
                     | PreferenceWrite::Append(_),
                 )
-                | None => self.dispatch(),
+                | None => self.execute(),
             },
             Some(cached) => cached,
         };
@@ -96,7 +97,16 @@ impl Apply<'_> {
         reply
     }
 
-    fn dispatch(&mut self) -> Reply {
+    /// Applies the command under the rules of the cluster's feature level.
+    fn execute(&mut self) -> Reply {
+        if self.state.supports(Feature::Inheritance) {
+            self.dispatch()
+        } else {
+            self.legacy_dispatch()
+        }
+    }
+
+    pub(super) fn dispatch(&mut self) -> Reply {
         match &self.command.body {
             Body::Create(create) => self.create(create),
             Body::SetPreference(set) => self.set_preference(set),

@@ -25,7 +25,20 @@ impl State {
         if matches!(event.kind, EventKind::OptOut | EventKind::Repeated) && event.list.is_some() {
             self.ensure_partition_of(event)?;
         }
-        let (at, namespace) = (event.received_at, event.namespace.as_ref());
+        if self.supports(Feature::Inheritance) {
+            self.fold_detail(event)?;
+            self.fold_pointers(event);
+        } else {
+            self.legacy_fold_detail(event)?;
+        }
+        self.advance(event);
+        Ok(())
+    }
+
+    /// Applies the effects that depend on the kind of event.
+    pub(super) fn fold_detail(&mut self, event: &Event) -> Result<(), Rejection> {
+        let at = event.received_at;
+        let namespace = event.namespace.as_ref();
         match (event.kind, &event.detail) {
             (EventKind::OptOut | EventKind::OptIn | EventKind::Released, Detail::None)
             | (EventKind::Preferences, Detail::OptedIn(_)) => self.fold_preference(event)?,
@@ -91,7 +104,6 @@ impl State {
             | (EventKind::EvidenceRead, Detail::EvidenceRead(_)) => {}
             _ => return inconsistent("the event's `detail` field does not match its `kind`"),
         }
-        self.advance(event);
         Ok(())
     }
 
@@ -105,9 +117,6 @@ impl State {
         }
         if self.supports(Feature::IdentifierTypes) {
             self.fold_types(event);
-        }
-        if self.supports(Feature::Inheritance) {
-            self.fold_pointers(event);
         }
         self.revision = event.revision;
         self.log_time = self.log_time.max(event.received_at);

@@ -346,45 +346,6 @@ impl Apply<'_> {
         }
         Ok((partition, list))
     }
-
-    /// Applies one row of an imported list to the list's namespace and its child namespaces.
-    pub(super) fn import_list_row(
-        &mut self,
-        row: &ListRow<'_>,
-        plans: &mut Vec<RowPlan>,
-    ) -> Result<Recorded, Rejection> {
-        let join = self.state.find_join(row.partition, row.tokens);
-        let mut recorded = self.apply_planned_row(row, plans)?;
-        recorded.joined_accounts = self.report_join(row.namespace, join);
-        if row.children.is_empty() {
-            return Ok(recorded);
-        }
-        let parent = self.state.namespaces.id(row.namespace)?;
-        // The other children inherit the row.
-        let local = self.state.local_subjects(&row.subject());
-        for (child, tokens) in row.children {
-            let needs_row = |id| {
-                !self.state.supports(Feature::Inheritance)
-                    || local.iter().any(|one| one.partition == id)
-            };
-            if !self.state.child(parent, child).is_some_and(needs_row) {
-                continue;
-            }
-            let list = ListRef { name: row.list.name.qualified(row.namespace), ..row.list.clone() };
-            let partition = self.ensure_list_partition(child, &list)?;
-            self.state.assign_import_number(partition, Some(list.number));
-            self.apply_list_row(&ListRow {
-                event_id: self.derived_id(),
-                namespace: child,
-                partition,
-                tokens,
-                list: &list,
-                children: &[],
-                ..*row
-            })?;
-        }
-        Ok(recorded)
-    }
 }
 
 impl Imports {

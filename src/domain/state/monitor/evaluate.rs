@@ -321,13 +321,10 @@ impl PastRecords {
             event.tokens.iter().any(|named| named.subject.token == subject.token)
         };
         let tokens = tokens.iter().filter(is_named);
-        self.records.fold(
-            &state.registry,
-            (owner, partition),
-            event,
-            tokens,
-            state.supports(Feature::Inheritance),
-        )
+        if !state.supports(Feature::Inheritance) {
+            return self.records.legacy_fold(&state.registry, (owner, partition), event, tokens);
+        }
+        self.records.fold(&state.registry, (owner, partition), event, tokens)
     }
 }
 

@@ -19,6 +19,7 @@ pub use lists::row_plan::IGNORE_ROW_PLANS;
 pub use lists::row_plan::RowPlan;
 pub use lists::rows::ListRow;
 pub use people::links::linkable_identifiers;
+pub(super) use people::person::Subject;
 pub use read::census::PeopleCounts;
 pub use read::check::{CheckPlan, OptOutOrigin};
 pub use read::decide::{DecisionQuery, Reason, Verdict};

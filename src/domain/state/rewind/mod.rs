@@ -4,6 +4,7 @@
 //! To identify those changes, the restore tracks the original cluster's state in a second copy, to
 //! which it applies every event.
 
+mod legacy;
 mod registry;
 mod subjects;
 

@@ -6,7 +6,7 @@ use std::slice;
 use super::Rewind;
 use crate::state::State;
 use crate::state::apply::Apply;
-use crate::state::preferences::{DecisionQuery, Key, Record};
+use crate::state::preferences::{DecisionQuery, Key, Record, Subject};
 use crate::{
     command::{Body, Decision, Proposal, RaiseFeatureLevel, Signal},
     event::{Derivation, Detail, Event, EventKind, EventToken, ListRef},
@@ -20,23 +20,23 @@ use crate::{
 };
 
 /// The base ID and the timestamp for events that the restore generates.
-type Origin = (EventId, Millis);
+pub(super) type Origin = (EventId, Millis);
 
 /// The location of an opt-out record, expressed with names instead of IDs.
 #[derive(Clone, Copy)]
-struct RecordLocation<'a> {
+pub(super) struct RecordLocation<'a> {
     namespace: &'a Namespace,
     list: Option<&'a ListRef>,
     subject: &'a SubjectToken,
     purpose: &'a PurposeName,
-    from_signal: bool,
+    pub from_signal: bool,
 }
 
 impl State {
     /// Returns the opt-out stored at `location`, if any. The location refers to namespaces, lists
     /// and purposes by name, because their IDs differ between the original state and the restored
     /// state.
-    fn opt_out_at(&self, location: RecordLocation<'_>) -> Option<Record> {
+    pub(super) fn opt_out_at(&self, location: RecordLocation<'_>) -> Option<Record> {
         let namespace = self.namespaces.id(location.namespace).ok()?;
         let partition = location
             .list
@@ -83,60 +83,57 @@ impl State {
     }
 }
 
+/// Removes the opt-ins from an event, but keeps the link that they created between its `subjects`.
+pub(super) fn without_opt_ins(event: Event, subjects: &[SubjectToken]) -> Event {
+    match event.kind {
+        EventKind::Preferences => Event { kind: EventKind::OptOut, detail: Detail::None, ..event },
+        EventKind::OptIn if subjects.len() > 1 => Event {
+            id: event.id.derive(0),
+            kind: EventKind::Linked,
+            detail: Detail::Linked(vec![subjects.to_vec()]),
+            tokens: Vec::new(),
+            purposes: Vec::new(),
+            ..event
+        },
+        _ => event,
+    }
+}
+
 impl Rewind {
     pub(super) fn replay_subject(&mut self, event: Event) -> Result<(), Rejection> {
         let Some(namespace) = event.namespace.clone() else {
             return Ok(());
         };
-        let subjects = event.tokens.iter().map(|token| token.subject.clone());
-        let subjects: Vec<SubjectToken> = subjects.collect();
+        let subjects: Vec<_> = event.tokens.iter().map(|token| token.subject.clone()).collect();
         if event.region.is_some() || event.opted_in_at().is_some() {
             let changed = subjects.iter().map(|subject| (namespace.clone(), subject.clone()));
             self.changed.extend(changed);
         }
         // Remove the region and consent fields from the event. The effect of these fields depends
         // on the final state of the registry, so `finish` applies them at the end of the restore.
-        let mut event =
-            Event { region: None, valid_until: None, consent_text: String::new(), ..event };
-        let inherits = self.restored.supports(Feature::Inheritance);
-        let persons = match (event.kind, &event.detail) {
+        let event = Event { region: None, valid_until: None, consent_text: String::new(), ..event };
+        if !self.restored.supports(Feature::Inheritance) {
+            return self.legacy_replay_subject(&namespace, subjects, event);
+        }
+        let event = without_opt_ins(event, &subjects);
+        match (event.kind, &event.detail) {
             (EventKind::OptOut | EventKind::Repeated, _) if event.derivation.is_some() => {
                 // The restored state derives most of these opt-outs itself.
-                self.propagate(&namespace, slice::from_ref(&subjects), &event)?;
-                self.replay_opt_out(&namespace, &subjects, &event)?;
-                vec![subjects]
+                self.inherit(&namespace, slice::from_ref(&subjects), &event)?;
+                self.replay_opt_out(&namespace, &subjects, &event, Self::renew)?;
             }
-            (EventKind::OptOut | EventKind::Preferences, _) => {
-                (event.kind, event.detail) = (EventKind::OptOut, Detail::None);
-                self.replay_opt_out(&namespace, &subjects, &event)?;
-                vec![subjects]
+            (EventKind::OptOut, _) => {
+                self.replay_opt_out(&namespace, &subjects, &event, Self::renew)?;
             }
             (EventKind::Linked, Detail::Linked(persons)) => {
                 self.append(event.clone())?;
-                persons.clone()
+                return self.inherit(&namespace, persons, &event);
             }
-            // Drop the opt-in, but keep the link that it created between its identifiers.
-            (EventKind::OptIn, _) if subjects.len() > 1 => {
-                event = Event {
-                    id: event.id.derive(0),
-                    kind: EventKind::Linked,
-                    detail: Detail::Linked(vec![subjects.clone()]),
-                    tokens: Vec::new(),
-                    purposes: Vec::new(),
-                    ..event
-                };
-                self.append(event.clone())?;
-                vec![subjects]
-            }
-            (EventKind::Repeated, _) if !inherits => return self.append(event),
-            (EventKind::Repeated, _) => {
-                self.append(event.clone())?;
-                vec![subjects]
-            }
-            (EventKind::OptIn, _) if inherits => vec![subjects],
+            (EventKind::Repeated, _) => self.append(event.clone())?,
+            (EventKind::OptIn, _) => {}
             _ => return Ok(()),
-        };
-        self.propagate(&namespace, &persons, &event)
+        }
+        self.inherit(&namespace, &[subjects], &event)
     }
 
     /// Replays an opt-out event.
@@ -149,12 +146,13 @@ impl Rewind {
     /// - the record that this event created in the original cluster's state
     ///
     /// If the resulting record is missing or is older than either version, the opt-out is written
-    /// again with the newest timestamp.
-    fn replay_opt_out(
+    /// again by `renew`, with the newest timestamp.
+    pub(super) fn replay_opt_out(
         &mut self,
         namespace: &Namespace,
         subjects: &[SubjectToken],
         event: &Event,
+        renew: fn(&mut Self, RecordLocation<'_>, Millis, Origin) -> Result<(), Rejection>,
     ) -> Result<(), Rejection> {
         let mut expected = Vec::new();
         for (subject, purpose) in subjects
@@ -168,11 +166,13 @@ impl Rewind {
                 purpose,
                 from_signal: event.signal == Signal::Gpc,
             };
-            let original = self.original.as_ref().and_then(|state| state.opt_out_at(location));
-            let original = original.filter(|record| record.revision() == event.revision);
-            let original = original.map(|record| {
-                (record.stated_at(), if event.derivation.is_some() { 0 } else { self.until + 1 })
-            });
+            let revision = if event.derivation.is_some() { 0 } else { self.until + 1 };
+            let original = self
+                .original
+                .as_ref()
+                .and_then(|state| state.opt_out_at(location))
+                .filter(|record| record.revision() == event.revision)
+                .map(|record| (record.stated_at(), revision));
             let before = self.restored.opt_out_at(location).map(|record| record.recency());
             expected.extend(original.max(before).map(|moment| (location, moment)));
         }
@@ -182,7 +182,7 @@ impl Rewind {
         for (location, moment) in expected {
             let restored = self.restored.opt_out_at(location);
             if restored.is_none_or(|record| record.recency() < moment) {
-                self.renew(location, moment.0, (event.id, event.received_at))?;
+                renew(self, location, moment.0, (event.id, event.received_at))?;
             }
         }
         Ok(())
@@ -196,57 +196,59 @@ impl Rewind {
         expressed_at: Millis,
         origin: Origin,
     ) -> Result<(), Rejection> {
-        let event = |rewind: &Self, kind| Event {
-            signal: if location.from_signal { Signal::Gpc } else { Signal::Link },
-            list: location.list.cloned(),
-            follows: (!location.from_signal).then_some(origin.0),
-            expressed_at: Some(expressed_at),
-            ..rewind.new_event(kind, location, origin)
-        };
-        if self.restored.supports(Feature::Inheritance) {
-            return self.append(Event {
-                derivation: Some(Derivation::Kept),
-                follows: Some(origin.0),
-                ..event(self, EventKind::OptOut)
-            });
-        }
-        if location.from_signal {
-            // Remove the record of the previous browser signal first. Otherwise, the new signal
-            // would be ignored if the person had opted in after the previous signal.
-            self.append(event(self, EventKind::Released))?;
-        }
-        self.append(event(self, EventKind::OptOut))
+        self.append(Event {
+            derivation: Some(Derivation::Kept),
+            follows: Some(origin.0),
+            ..self.renewal(EventKind::OptOut, location, expressed_at, origin)
+        })
     }
 
-    /// Propagates opt-outs to linked identifiers. Replaying the original events is not enough,
+    pub(super) fn renewal(
+        &self,
+        kind: EventKind,
+        location: RecordLocation<'_>,
+        expressed_at: Millis,
+        origin: Origin,
+    ) -> Event {
+        Event {
+            signal: if location.from_signal { Signal::Gpc } else { Signal::Link },
+            list: location.list.cloned(),
+            expressed_at: Some(expressed_at),
+            ..self.new_event(kind, location, origin)
+        }
+    }
+
+    /// Derives the inherited opt-outs of each person. Replaying the original events is not enough,
     /// because the restored state may still contain links and opt-outs that the original cluster
     /// removed.
-    fn propagate(
+    fn inherit(
         &mut self,
         namespace: &Namespace,
         persons: &[Vec<SubjectToken>],
         event: &Event,
     ) -> Result<(), Rejection> {
-        let state = &mut self.restored;
-        if !state.supports(Feature::LinkedIdentifiers) {
-            return Ok(());
-        }
-        let (partition, ordinal) = if state.supports(Feature::Inheritance) {
-            (state.namespaces.id(namespace)?, state.revision)
-        } else {
-            (state.namespaces.partition_of(event)?, 0)
-        };
+        let id = self.restored.namespaces.id(namespace)?;
+        let origin = (event.id.derive(self.restored.revision), event.received_at);
+        self.for_each_person(persons, origin, |apply, tokens| {
+            apply.inherit(&Subject::new(id, tokens), apply.events.len(), None)
+        })
+    }
+
+    /// Runs a step of a command for each person, and keeps the resulting events.
+    pub(super) fn for_each_person(
+        &mut self,
+        persons: &[Vec<SubjectToken>],
+        (id, at): Origin,
+        step: impl Fn(&mut Apply<'_>, &[SubjectToken]) -> Result<(), Rejection>,
+    ) -> Result<(), Rejection> {
         // This placeholder command is never applied. It only supplies the time, the principal and
         // the base ID for new events.
-        let level = state.feature_level();
-        let command = Proposal::internal(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }));
-        let mut apply = Apply {
-            state,
-            command: &command.into_command(event.received_at, event.id.derive(ordinal)),
-            events: Vec::new(),
-        };
+        let level = self.restored.feature_level();
+        let proposal = Proposal::internal(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }));
+        let command = proposal.into_command(at, id);
+        let mut apply = Apply { state: &mut self.restored, command: &command, events: Vec::new() };
         for tokens in persons {
-            apply.spread(partition, namespace, tokens)?;
+            step(&mut apply, tokens)?;
         }
         apply.record_repeats()?;
         self.events.extend(apply.events.into_iter().map(|(event, _)| event));
@@ -348,28 +350,22 @@ impl Rewind {
         Ok(())
     }
 
-    /// Causes a purpose to be denied by writing an opt-in that has already expired. If the purpose
-    /// has an opt-out, writing the opt-in would overwrite it, so this updates the opt-out's
-    /// timestamp instead.
+    /// Causes a purpose to be denied by writing an opt-in that has already expired.
     fn end_consent(
         &mut self,
         location: RecordLocation<'_>,
         expressed_at: Millis,
         origin: Origin,
     ) -> Result<(), Rejection> {
-        match self
-            .restored
-            .opt_out_at(location)
-            .filter(|_| !self.restored.supports(Feature::Inheritance))
-        {
-            Some(opt_out) if opt_out.stated_at() > expressed_at => Ok(()),
-            Some(_) => self.renew(location, expressed_at, origin),
-            None => self.append(Event {
-                expressed_at: Some(expressed_at),
-                valid_until: Some(expressed_at),
-                ..self.new_event(EventKind::OptIn, location, origin)
-            }),
+        let expired = Event {
+            expressed_at: Some(expressed_at),
+            valid_until: Some(expressed_at),
+            ..self.new_event(EventKind::OptIn, location, origin)
+        };
+        if !self.restored.supports(Feature::Inheritance) {
+            return self.legacy_end_consent(location, expressed_at, origin, expired);
         }
+        self.append(expired)
     }
 
     fn new_event(&self, kind: EventKind, location: RecordLocation<'_>, (id, at): Origin) -> Event {

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::erased::{Erased, RemovalProgress};
+use super::scope::ErasureScope;
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
 use crate::{
     CommandOutcome, Detail, ErasePerson, Event, EventKind, Feature, Millis, Namespace, PurposeName,
-    Recorded, Rejection, Removal, Reply, Revision, Signal, SubjectToken, Token,
+    Recorded, Rejection, Removal, Reply, Revision, Signal, SubjectToken, Token, TokensByNamespace,
     erasure::ErasedEvidence,
     event::EventToken,
     limits,
@@ -55,38 +56,54 @@ impl State {
         Err(Rejection::FeatureLevelNeeded { needed: Feature::Erasure.level() })
     }
 
+    /// Returns an erasure's scope. Fails if it differs from the scope that the caller confirmed.
+    pub fn confirmed_scope(&self, erase: &ErasePerson) -> Result<ErasureScope, Rejection> {
+        let scope = self.erasure_scope(erase)?;
+        if ![0, scope.digest()].contains(&erase.scope_digest) {
+            return Err(Rejection::ErasureScopeChanged);
+        }
+        Ok(scope)
+    }
+
     pub fn fold_erasure(&mut self, event: &Event, erasure: &Erasure) -> Result<(), Rejection> {
+        let key = self.erased_key(event)?;
+        let opt_out = if event.from_parent {
+            self.erasures.get(&key).map_or(0, |before| before.opt_out)
+        } else {
+            self.forget_choices(key, event);
+            0
+        };
+        let kind = RecordKind::Erasure;
+        let record =
+            Record::new(PurposeId::ROOT, kind, event.id, event.revision, event.received_at);
+        self.records.put(key, record);
+        self.mark_erased(key, event, erasure, opt_out);
+        Ok(())
+    }
+
+    pub fn erased_key(&self, event: &Event) -> Result<Key, Rejection> {
         let (Some(namespace), [token], None) = (&event.namespace, &event.tokens[..], &event.list)
         else {
             return inconsistent("an erasure must have a namespace and one token");
         };
-        let (id, token) = (self.namespaces.id(namespace)?, token.subject.token);
-        let root = self.purpose_id(&PurposeName::root())?;
-        let (revision, at) = (event.revision, event.received_at);
-        let key = Key::new(id, token);
-        let opt_out = if self.supports(Feature::Inheritance) {
-            if !event.from_parent {
-                self.forget_choices(key, event);
-            }
-            self.records.put(key, Record::new(root, RecordKind::Erasure, event.id, revision, at));
-            self.erasures.get(&key).filter(|_| event.from_parent).map_or(0, |before| before.opt_out)
+        Ok(Key::new(self.namespaces.id(namespace)?, token.subject.token))
+    }
+
+    /// Adds a token to the table of erasures. See [`Erased`] for `opt_out`.
+    pub fn mark_erased(&mut self, key: Key, event: &Event, erasure: &Erasure, opt_out: Revision) {
+        let (revision, at) = if event.from_parent {
+            self.erasures.get(&key).map_or((0, Millis(0)), |own| (own.revision, own.at))
         } else {
-            self.replace_with_opt_out(id, token, event)
+            (event.revision, event.received_at)
         };
-        let own = self.erasures.get(&key);
-        let (erased, erased_at) = match (event.from_parent, own) {
-            (false, _) => (revision, at),
-            (true, own) => own.map_or((0, Millis(0)), |own| (own.revision, own.at)),
-        };
-        self.erasures.insert(id, token, Erased { revision: erased, at: erased_at, opt_out });
+        self.erasures.insert(key.namespace(), key.token(), Erased { revision, at, opt_out });
         let progress = &mut self.erasures.progress;
         if erasure.is_first {
             if progress.pending() == 0 {
-                progress.pending_since = at;
+                progress.pending_since = event.received_at;
             }
             progress.erasures += 1;
         }
-        Ok(())
     }
 
     /// Like [`Self::forget`], but keeps the token's pointers and its own opt-out of `*`, which new
@@ -150,22 +167,29 @@ impl State {
 
 impl Apply<'_> {
     pub fn erase_person(&mut self, erase: &ErasePerson) -> Reply {
-        let scope = self.state.erasure_scope(erase)?;
-        if ![0, scope.digest()].contains(&erase.scope_digest) {
-            return Err(Rejection::ErasureScopeChanged);
-        }
+        let scope = self.state.confirmed_scope(erase)?;
         let kept = self.state.evidence_of_others(erase, &scope)?;
         let id = self.state.namespaces.id(&erase.namespace)?;
-        let (children, before) = if self.state.supports(Feature::Inheritance) {
-            let children = self.state.denied_in_children(id, erase);
-            (children, Some(self.begin_removal(Graph::unshared(self.state, id, &[], &scope.0))?))
-        } else {
-            (self.state.covered_in_children(id, erase, &scope), None)
-        };
+        let children = self.state.denied_in_children(id, erase);
+        let before = self.begin_removal(Graph::unshared(self.state, id, &[], &scope.0))?;
+        let first = self.record_erasure(erase, &scope, &children, &kept)?;
+        self.finish_removal(before, None)?;
+        first.map(CommandOutcome::Preference).ok_or(Rejection::IdentifiersRequired)
+    }
+
+    /// Erases the tokens in `scope` and their evidence, except the `kept` revisions. The tokens in
+    /// `children` are only opted out. Returns the first event.
+    pub fn record_erasure(
+        &mut self,
+        erase: &ErasePerson,
+        scope: &ErasureScope,
+        children: &TokensByNamespace,
+        kept: &BTreeSet<Revision>,
+    ) -> Result<Option<Recorded>, Rejection> {
         for (namespace, tokens) in &scope.0 {
-            tokens
-                .iter()
-                .try_for_each(|subject| self.destroy_evidence(namespace, subject, tokens, &kept))?;
+            for subject in tokens {
+                self.destroy_evidence(namespace, subject, tokens, kept)?;
+            }
         }
         let mut first = None;
         for ((namespace, tokens), from_parent) in
@@ -197,10 +221,7 @@ impl Apply<'_> {
                 first = first.or(Some(recorded));
             }
         }
-        if let Some(before) = before {
-            self.finish_removal(before, None)?;
-        }
-        first.map(CommandOutcome::Preference).ok_or(Rejection::IdentifiersRequired)
+        Ok(first)
     }
 
     /// Destroys the evidence keys of one of the `covered` tokens. The events tell backups to drop

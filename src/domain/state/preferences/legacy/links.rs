@@ -3,6 +3,7 @@
 use hashbrown::HashSet;
 
 use crate::state::preferences::people::links::{Identifier, Person};
+use crate::state::preferences::people::person::TOO_MANY_IDENTIFIERS;
 use crate::state::preferences::store::{link_row::Link, record::Key, records::Records};
 use crate::state::preferences::write::change::SubjectChange;
 use crate::state::{
@@ -11,8 +12,8 @@ use crate::state::{
     registry::{NamespaceId, Namespaces},
 };
 use crate::{
-    Event, EventId, Feature, LinkIdentifiers, Rejection, Reply, ServiceName, SubjectToken,
-    TokenRole, TokensByNamespace, Unlink, limits,
+    Event, Feature, LinkIdentifiers, Rejection, Reply, ServiceName, SubjectToken, TokenRole,
+    TokensByNamespace, Unlink, limits,
 };
 
 /// The result of checking whether two identifiers can be linked.
@@ -168,6 +169,10 @@ impl State {
         (new, shared)
     }
 
+    pub fn legacy_are_linked(&self, id: NamespaceId, tokens: &[SubjectToken]) -> bool {
+        self.persons(id, tokens).iter().any(|person| person.len() > 1)
+    }
+
     /// Returns whether the limit on a person's identifiers blocks any part of a link, in its own
     /// namespace, the parent or a child.
     pub fn limit_blocks(&self, link: &LinkIdentifiers) -> Result<bool, Rejection> {
@@ -175,7 +180,7 @@ impl State {
             return Ok(false);
         }
         let id = self.namespaces.id(&link.namespace)?;
-        let blocks = |id, tokens: &[SubjectToken]| self.would_link(id, tokens).1.is_some();
+        let blocks = |id, tokens: &[SubjectToken]| self.would_link_pairs(id, tokens).1.is_some();
         let in_parent = self.namespaces.parent_with_name(id).is_some_and(|(parent, _)| {
             let tokens = link.tokens.iter().filter_map(|own| own.in_parent(parent.0));
             blocks(parent, &tokens.collect::<Vec<_>>())
@@ -191,12 +196,15 @@ impl State {
 impl Apply<'_> {
     /// Links the identifiers in a change and propagates opt-outs to each person's other
     /// identifiers, including those in child namespaces.
-    pub fn link_and_propagate(&mut self, change: &SubjectChange<'_>) -> Result<(), Rejection> {
+    pub(super) fn link_and_propagate(
+        &mut self,
+        change: &SubjectChange<'_>,
+    ) -> Result<(), Rejection> {
         let (namespace, id, tokens) = (change.namespace, change.namespace_id, change.tokens);
         // Applying an event links the subject tokens in that event, but that is not always enough.
         // The change may have produced no event, or an event with only some of the tokens, so link
         // the tokens explicitly here.
-        let (new, shared) = self.state.would_link(id, tokens);
+        let (new, shared) = self.state.would_link_pairs(id, tokens);
         if new {
             let tokens = tokens.iter().map(SubjectToken::without_parent);
             self.record_linked(namespace, None, vec![tokens.collect()])?;
@@ -229,7 +237,7 @@ impl Apply<'_> {
         };
         let parent_tokens = tokens.iter().filter_map(|subject| subject.in_parent(parent.0));
         let parent_tokens: Vec<SubjectToken> = parent_tokens.collect();
-        if self.state.would_link(parent, &parent_tokens).0 {
+        if self.state.would_link_pairs(parent, &parent_tokens).0 {
             self.record_linked(&name, None, vec![parent_tokens.clone()])?;
             self.propagate(parent, &name, &parent_tokens, service)?;
         }
@@ -247,7 +255,7 @@ impl Apply<'_> {
         for (name, tokens) in children {
             if self.state.supports(Feature::ChildLinks)
                 && let Some(id) = self.state.child(parent, name)
-                && self.state.would_link(id, tokens).0
+                && self.state.would_link_pairs(id, tokens).0
             {
                 let bare = tokens.iter().map(SubjectToken::without_parent);
                 self.record_linked(name, None, vec![bare.collect()])?;
@@ -258,7 +266,7 @@ impl Apply<'_> {
     }
 
     /// Unlinks identifiers and removes the opt-outs that were propagated through those links.
-    pub fn unlink_and_release(&mut self, unlink: &Unlink, event: Event) -> Reply {
+    pub fn legacy_unlink(&mut self, unlink: &Unlink, event: Event) -> Reply {
         let id = self.state.namespaces.id(&unlink.namespace)?;
         let persons = self.state.persons(id, &unlink.tokens);
         let follows = event.id;
@@ -268,13 +276,14 @@ impl Apply<'_> {
         Ok(reply)
     }
 
-    /// Applies a valid explicit link. Returns its event if it is `new`.
-    pub fn link_and_copy(
-        &mut self,
-        id: NamespaceId,
-        link: &LinkIdentifiers,
-        new: bool,
-    ) -> Result<Option<EventId>, Rejection> {
+    pub(super) fn legacy_link_identifiers(&mut self, link: &LinkIdentifiers) -> Reply {
+        let id = self.state.namespaces.id(&link.namespace)?;
+        self.state.check_linkable(id, &link.tokens)?;
+        let (new, shared) = self.state.would_link_pairs(id, &link.tokens);
+        if shared.is_some() {
+            return Err(TOO_MANY_IDENTIFIERS);
+        }
+        let join = self.state.find_join(id, &link.tokens);
         let event_id = if new {
             let tokens = link.tokens.iter().map(SubjectToken::without_parent);
             let event_id = self.record_linked(&link.namespace, None, vec![tokens.collect()])?;
@@ -285,7 +294,8 @@ impl Apply<'_> {
         };
         self.link_in_parent(id, &link.tokens, &ServiceName::none())?;
         self.link_in_children(id, &link.children, &ServiceName::none())?;
-        Ok(event_id)
+        let joined_accounts = new && self.legacy_report_join(&link.namespace, join);
+        Ok(self.link_outcome(event_id, joined_accounts))
     }
 }
 

@@ -1,14 +1,14 @@
 //! Copies list entries to linked identifiers, and removes them one token at a time.
 
-use crate::state::preferences::lists::{removal::ListRemoval, rows::ListRow};
-use crate::state::preferences::store::record::{Key, Record};
-use crate::state::{
-    State,
-    apply::Apply,
-    registry::{ListInfo, NamespaceId},
+use crate::state::preferences::lists::{
+    removal::{ListRemoval, PendingUndo},
+    row_plan::RowPlan,
+    rows::ListRow,
 };
+use crate::state::preferences::store::record::{Key, Record};
+use crate::state::{State, apply::Apply, registry::ListInfo};
 use crate::{
-    CommandOutcome, Detail, Event, EventId, EventKind, Feature, ListName, ListRef, Namespace,
+    CommandOutcome, Detail, Event, EventKind, Feature, ListName, ListRef, Namespace, Recorded,
     Rejection, Reply, ServiceName, SetPreference, SubjectToken, limits, registry::PurposeId,
 };
 
@@ -31,8 +31,30 @@ impl State {
 }
 
 impl Apply<'_> {
-    /// Completes a row whose entries have been recorded.
-    pub fn link_and_propagate_row(&mut self, row: &ListRow<'_>) -> Result<(), Rejection> {
+    pub fn legacy_import_list_row(
+        &mut self,
+        row: &ListRow<'_>,
+        plans: &mut Vec<RowPlan>,
+    ) -> Result<Recorded, Rejection> {
+        let join = self.state.find_join(row.partition, row.tokens);
+        let mut recorded = if row.tokens.len() == 1 {
+            self.apply_planned_row(row, plans, Self::legacy_apply_list_row)?
+        } else {
+            self.legacy_apply_list_row(row)?
+        };
+        recorded.joined_accounts = self.legacy_report_join(row.namespace, join);
+        for (child, tokens) in row.children {
+            let parent = self.state.namespaces.id(row.namespace)?;
+            if self.state.child(parent, child).is_some() {
+                self.apply_in_child(row, child, tokens, Self::legacy_apply_list_row)?;
+            }
+        }
+        Ok(recorded)
+    }
+
+    fn legacy_apply_list_row(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
+        let row = &self.dated(row, &Vec::new);
+        let recorded = self.record_entries(row)?;
         for subject in row.tokens {
             let key = Key::new(row.partition, subject.token);
             for purpose in row.purposes {
@@ -40,7 +62,7 @@ impl Apply<'_> {
                 self.state.records.add_import(&key, *purpose, number);
             }
         }
-        let (new, shared) = self.state.would_link(row.partition, row.tokens);
+        let (new, shared) = self.state.would_link_pairs(row.partition, row.tokens);
         if new {
             let tokens = row.tokens.iter().map(SubjectToken::without_parent);
             self.record_linked(row.namespace, Some(row.list), vec![tokens.collect()])?;
@@ -52,7 +74,7 @@ impl Apply<'_> {
             let owner = self.state.namespaces.owner(row.partition);
             self.count_shared(row.namespace, owner, &shared, limits::MAX_IDENTIFIERS);
         }
-        Ok(())
+        Ok(recorded)
     }
 
     /// Links the identifiers of an imported row in the parent namespace too. If one of the
@@ -81,7 +103,7 @@ impl Apply<'_> {
         // namespace itself instead of in a list. Undoing the import does not remove such a link.
         let has_partition =
             partition.is_some() || self.state.slot_for_list(parent, &list.name).is_ok();
-        if self.state.would_link(partition.unwrap_or(parent), &parent_tokens).0 {
+        if self.state.would_link_pairs(partition.unwrap_or(parent), &parent_tokens).0 {
             let list = Some(&list).filter(|_| has_partition);
             self.record_linked(&name, list, vec![parent_tokens.clone()])?;
             self.propagate(parent, &name, &parent_tokens, &ServiceName::none())?;
@@ -94,7 +116,7 @@ impl Apply<'_> {
 
     /// Removes a subject from a list. The person's stated preferences and other lists are not
     /// affected.
-    pub fn remove_and_release(
+    pub fn legacy_remove_from_list(
         &mut self,
         set: &SetPreference,
         list: &ListName,
@@ -156,18 +178,17 @@ impl Apply<'_> {
     /// Removes each opt-out and link of one identifier if every import that contributed to that
     /// opt-out or link has been undone. If a removed opt-out was propagated to linked identifiers,
     /// the copies are removed too.
-    pub fn clean_up_undone_subject(
+    pub(super) fn clean_up_undone_subject(
         &mut self,
         namespace: &Namespace,
-        (partition, listed): (NamespaceId, &ListInfo),
-        undone_by: EventId,
+        undo: &PendingUndo,
         subject: &SubjectToken,
     ) -> Result<(), Rejection> {
+        let PendingUndo { partition, ref list, undone_by } = *undo;
         let key = Key::new(partition, subject.token);
-        let purposes = self.state.undone_purposes(listed, &key);
+        let purposes = self.state.undone_purposes(list, &key);
         let link_imports = self.state.records.link_imports(&key);
-        let must_unlink =
-            link_imports.is_some_and(|imports| imports.are_all_undone(&listed.undone));
+        let must_unlink = link_imports.is_some_and(|imports| imports.are_all_undone(&list.undone));
         if purposes.is_empty() && !must_unlink {
             return Ok(());
         }

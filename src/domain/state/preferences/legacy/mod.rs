@@ -1,8 +1,13 @@
-//! The rules for links and copies below feature level 17, which must never change, and the handling
-//! of the records that they left.
+//! The rules below feature level 17, which must never change.
+//!
+//! Each operation tests the level once, and continues here with a function named after it, such as
+//! `legacy_apply_change`. Steps that both rule sets share remain with the current rules, so a change
+//! to such a step needs its own feature level.
 
-pub mod copies;
-pub mod erasure;
+mod change;
+mod commands;
+mod erasure;
+mod fold;
 pub mod links;
-pub mod lists;
-pub mod propagate;
+mod lists;
+mod propagate;

@@ -37,16 +37,6 @@ struct Propagation {
 }
 
 impl State {
-    /// Returns whether all linked identifiers already have every opt-out in the change.
-    pub fn all_linked_have_copies(&self, change: &SubjectChange<'_>) -> bool {
-        let persons = self.persons(change.namespace_id, change.tokens);
-        persons.iter().flatten().all(|identifier| {
-            let records = self.records.get(&identifier.key);
-            let mut opt_out = change.denied.iter();
-            opt_out.all(|purpose| records.is_opted_out(&self.registry, *purpose))
-        })
-    }
-
     /// Returns whether propagation can be skipped because the person has one identifier and no
     /// opt-ins. This is the common case.
     fn can_skip_propagation(&self, person: &[Identifier]) -> bool {

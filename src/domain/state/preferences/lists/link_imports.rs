@@ -10,6 +10,7 @@ use crate::state::registry::NamespaceId;
 use crate::state::snapshot::batches;
 use crate::{
     encoding::DecodeError,
+    event::Event,
     token::{SubjectToken, Token},
 };
 
@@ -34,6 +35,18 @@ impl State {
                 let range = ImportRange::including(self.records.link_imports(key), number);
                 self.records.set_link_imports(*key, range);
             }
+        }
+    }
+
+    /// Calls [`Self::add_link_import`] if an import caused the event that linked `tokens`.
+    pub fn fold_link_import(
+        &mut self,
+        event: &Event,
+        partition: NamespaceId,
+        tokens: &[SubjectToken],
+    ) {
+        if let Some(list) = &event.list {
+            self.add_link_import(partition, tokens, list.number);
         }
     }
 

@@ -27,7 +27,23 @@ pub struct ListRemoval<'a> {
     pub follows: Option<EventId>,
 }
 
+/// A list whose undone imports are being cleaned up.
+pub struct PendingUndo {
+    pub partition: NamespaceId,
+    pub list: ListInfo,
+    pub undone_by: EventId,
+}
+
 impl State {
+    /// Returns the list that a batch cleans up, or `None` if the batch was already processed.
+    pub fn pending_undo(&self, cleanup: &CleanUpUndone) -> Result<Option<PendingUndo>, Rejection> {
+        let id = self.namespaces.id(&cleanup.namespace)?;
+        Ok(self.namespaces.list(id, &cleanup.list).and_then(|partition| {
+            let list = self.namespaces.list_info(partition)?;
+            let undo = list.undo_progress.filter(|undo| undo.scanned_to == cleanup.after)?;
+            Some(PendingUndo { partition, list: list.clone(), undone_by: undo.undone_by })
+        }))
+    }
     /// Returns the named members' entries in a list and in the children's copies of it.
     fn removable_entries(
         &self,
@@ -107,7 +123,7 @@ impl Apply<'_> {
             return Err(Rejection::ExpressedAtRequired);
         }
         if !self.state.supports(Feature::Inheritance) {
-            return self.remove_and_release(set, list, purposes);
+            return self.legacy_remove_from_list(set, list, purposes);
         }
         let id = self.state.namespaces.id(&set.namespace)?;
         let graph = Graph::unshared(self.state, id, set.recorded_tokens(), &set.children);
@@ -146,40 +162,22 @@ impl Apply<'_> {
     /// identifier link is removed if every import that added it has been undone. A batch that was
     /// already processed is ignored.
     pub fn clean_up_undone(&mut self, cleanup: &CleanUpUndone) -> Reply {
-        let id = self.state.namespaces.id(&cleanup.namespace)?;
-        let partition = self.state.namespaces.list(id, &cleanup.list);
-        let listed =
-            partition.and_then(|id| Some((id, self.state.namespaces.list_info(id)?.clone())));
-        let Some((partition, listed)) = listed else {
-            return Ok(self.done());
-        };
-        let Some(undo) = listed.undo_progress.filter(|undo| undo.scanned_to == cleanup.after)
-        else {
-            return Ok(self.done());
-        };
-        for subject in &cleanup.tokens {
-            if self.state.supports(Feature::Inheritance) {
-                self.remove_undone_rows((partition, &listed), undo.undone_by, subject)?;
-                continue;
+        if let Some(undo) = self.state.pending_undo(cleanup)? {
+            for subject in &cleanup.tokens {
+                self.remove_undone_rows(&undo, subject)?;
             }
-            self.clean_up_undone_subject(
-                &cleanup.namespace,
-                (partition, &listed),
-                undo.undone_by,
-                subject,
-            )?;
+            self.state.advance_undo(undo.partition, cleanup.to);
         }
-        self.state.advance_undo(partition, cleanup.to);
         Ok(self.done())
     }
 
     /// Removes the undone rows of a token and of the others that are connected to it.
     fn remove_undone_rows(
         &mut self,
-        (partition, list): (NamespaceId, &ListInfo),
-        undone_by: EventId,
+        undo: &PendingUndo,
         subject: &SubjectToken,
     ) -> Result<(), Rejection> {
+        let PendingUndo { partition, ref list, undone_by } = *undo;
         let (state, key) = (&*self.state, Key::new(partition, subject.token));
         let entries =
             state.records.get(&key).iter().filter(|record| record.kind() == RecordKind::OptOut);
@@ -198,7 +196,7 @@ impl Apply<'_> {
         ))?;
         for member in &before.graph.members {
             for subject in member.subjects(self.state, list.owner) {
-                self.remove_undone_entries((partition, list), undone_by, &subject)?;
+                self.remove_undone_entries(undo, &subject)?;
             }
         }
         for rows in &mut before.rows {
@@ -209,10 +207,10 @@ impl Apply<'_> {
 
     fn remove_undone_entries(
         &mut self,
-        (partition, list): (NamespaceId, &ListInfo),
-        undone_by: EventId,
+        undo: &PendingUndo,
         subject: &SubjectToken,
     ) -> Result<(), Rejection> {
+        let PendingUndo { partition, ref list, undone_by } = *undo;
         let key = Key::new(partition, subject.token);
         let mut entries: Vec<Record> = self.state.records.get(&key).iter().copied().collect();
         entries.retain(|record| record.kind() == RecordKind::OptOut);

@@ -8,7 +8,6 @@ use crate::state::apply::Apply;
 use crate::state::preferences::store::record::Key;
 use crate::{
     event::{Event, EventToken},
-    feature::Feature,
     limits,
     outcome::Recorded,
     registry::PurposeId,
@@ -46,21 +45,22 @@ impl RowPlan {
 }
 
 impl Apply<'_> {
-    /// Has the same effect as [`Self::apply_list_row`], but reuses one of `plans` if possible and
-    /// adds one otherwise.
+    /// Has the same effect as `apply_row`, but reuses one of `plans` if possible and adds one
+    /// otherwise.
     pub fn apply_planned_row(
         &mut self,
         row: &ListRow<'_>,
         plans: &mut Vec<RowPlan>,
+        apply_row: fn(&mut Self, &ListRow<'_>) -> Result<Recorded, Rejection>,
     ) -> Result<Recorded, Rejection> {
         #[cfg(test)]
         plans.retain(|_| !IGNORE_ROW_PLANS.get());
         if !self.is_new_subject(row) {
-            return self.apply_list_row(row);
+            return apply_row(self, row);
         }
         let Some(plan) = plans.iter().find(|plan| plan.fits(row)) else {
             let before = self.events.len();
-            let recorded = self.apply_list_row(row)?;
+            let recorded = apply_row(self, row)?;
             if let [(event, _)] = &self.events[before..]
                 && (row.tokens.len() == 1 || plans.len() < PLANS_MAX)
             {
@@ -83,13 +83,7 @@ impl Apply<'_> {
         event.tokens = tokens.map(|subject| EventToken { subject, previous: 0 }).collect();
         // This also stores the import's number in the new records.
         self.state.fold(&event)?;
-        let recorded = Recorded {
-            event_id: event.id,
-            revision: event.revision,
-            changed: true,
-            received_at: event.received_at,
-            joined_accounts: false,
-        };
+        let recorded = Recorded::changed_by(&event);
         self.events.push((event, None));
         Ok(recorded)
     }
@@ -117,8 +111,7 @@ impl Apply<'_> {
             && !state.is_in_family(owner)
             && row.tokens.iter().all(is_new)
             && (row.tokens.len() == 1
-                || (state.supports(Feature::Inheritance)
-                    && row.tokens.len() <= limits::MAX_IDENTIFIERS
+                || (row.tokens.len() <= limits::MAX_IDENTIFIERS
                     && row.tokens.iter().all(has_unused_digits)))
     }
 }

@@ -6,6 +6,7 @@
 use std::cell::LazyCell;
 
 use super::entry_rows::{add_row, entry_time};
+use super::row_plan::RowPlan;
 use crate::state::preferences::people::person::Subject;
 use crate::state::preferences::store::record::{ImportRange, Key, Record};
 use crate::state::preferences::store::records::{Contribution, ContributionKind, SubjectRecords};
@@ -57,21 +58,61 @@ impl Apply<'_> {
         self.state.ensure_partition_of(&row)
     }
 
-    /// Applies one row of an imported list. If the list already contains all of the row's opt-outs,
-    /// creates no event and returns a reference to the existing one.
-    pub fn apply_list_row(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
-        let state = &*self.state;
-        let stated_at = row.stated_at.map(|at| self.row_time(row, at));
-        // All imports without a list name share one list, although they may come from different
-        // sources. If the person opted in after being added to that shared list, treat an undated
-        // row as a new opt-out.
-        let stated_at =
-            stated_at.or_else(|| self.opted_in_since_listed(row).then_some(state.log_time));
-        let row = &ListRow { stated_at, ..*row };
-        if !state.supports(Feature::Inheritance) {
-            let recorded = self.record_entries(row)?;
-            return self.link_and_propagate_row(row).map(|()| recorded);
+    /// Applies one row of an imported list to the list's namespace and its child namespaces.
+    pub fn import_list_row(
+        &mut self,
+        row: &ListRow<'_>,
+        plans: &mut Vec<RowPlan>,
+    ) -> Result<Recorded, Rejection> {
+        if !self.state.supports(Feature::Inheritance) {
+            return self.legacy_import_list_row(row, plans);
         }
+        let join = self.state.find_join(row.partition, row.tokens);
+        let mut recorded = self.apply_planned_row(row, plans, Self::apply_list_row)?;
+        recorded.joined_accounts = self.report_join(row.namespace, join);
+        if row.children.is_empty() {
+            return Ok(recorded);
+        }
+        let parent = self.state.namespaces.id(row.namespace)?;
+        // The other children inherit the row.
+        let local = self.state.local_subjects(&row.subject());
+        let is_local = |id| local.iter().any(|one| one.partition == id);
+        for (child, tokens) in row.children {
+            if self.state.child(parent, child).is_some_and(is_local) {
+                self.apply_in_child(row, child, tokens, Self::apply_list_row)?;
+            }
+        }
+        Ok(recorded)
+    }
+
+    /// Applies a row to a child's copy of its list.
+    pub fn apply_in_child(
+        &mut self,
+        row: &ListRow<'_>,
+        child: &Namespace,
+        tokens: &[SubjectToken],
+        apply_row: fn(&mut Self, &ListRow<'_>) -> Result<Recorded, Rejection>,
+    ) -> Result<Recorded, Rejection> {
+        let list = ListRef { name: row.list.name.qualified(row.namespace), ..row.list.clone() };
+        let partition = self.ensure_list_partition(child, &list)?;
+        self.state.assign_import_number(partition, Some(list.number));
+        let row = ListRow {
+            event_id: self.derived_id(),
+            namespace: child,
+            partition,
+            tokens,
+            list: &list,
+            children: &[],
+            ..*row
+        };
+        apply_row(self, &row)
+    }
+
+    /// Applies a row in one namespace. If the list already contains all of the row's opt-outs,
+    /// creates no event and returns a reference to the existing one.
+    fn apply_list_row(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
+        let state = &*self.state;
+        let row = &self.dated(row, &|| state.opt_ins_of_person(&row.subject()));
         let keys = || row.tokens.iter().map(|one| Key::new(row.partition, one.token));
         let entries = keys().flat_map(|key| {
             row.purposes
@@ -96,6 +137,23 @@ impl Apply<'_> {
         }
         self.inherit(&row.subject(), first, graph)?;
         Ok(recorded)
+    }
+
+    /// Returns the row with the date that its entries get. `linked_opt_ins` returns the opt-ins
+    /// that count in addition to those of the row's own tokens.
+    pub fn dated<'r>(
+        &self,
+        row: &ListRow<'r>,
+        linked_opt_ins: &dyn Fn() -> Vec<Record>,
+    ) -> ListRow<'r> {
+        let stated_at = match row.stated_at {
+            Some(at) => Some(self.row_time(row, at)),
+            // All imports without a list name share one list, although they may come from
+            // different sources. If the person opted in after being added to that shared list,
+            // treat an undated row as a new opt-out.
+            None => self.opted_in_since_listed(row, linked_opt_ins).then_some(self.state.log_time),
+        };
+        ListRow { stated_at, ..*row }
     }
 
     /// Returns the time of a row that is dated `at`. A row that may be new also outranks the
@@ -158,68 +216,56 @@ impl Apply<'_> {
     }
 
     /// Records the entries of a row that are new or have a later date.
-    fn record_entries(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
-        let (state, stated_at) = (&*self.state, row.stated_at);
+    pub fn record_entries(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
+        let state = &*self.state;
         let records =
             |subject: &SubjectToken| state.records.get(&Key::new(row.partition, subject.token));
+        let later_time = if row.keeps_time { None } else { row.stated_at };
         let is_new = |subject: &SubjectToken, purpose: &PurposeId| {
-            records(subject).is_new_to_list(*purpose, stated_at.filter(|_| !row.keeps_time))
+            records(subject).is_new_to_list(*purpose, later_time)
         };
-        let new_purposes = row.purposes.iter();
-        let new_purposes = new_purposes
-            .filter(|purpose| row.tokens.iter().any(|subject| is_new(subject, purpose)));
-        let new_purposes: Vec<PurposeId> = new_purposes.copied().collect();
-        let recorded = if new_purposes.is_empty() {
+        let mut new_purposes = row.purposes.to_vec();
+        new_purposes.retain(|purpose| row.tokens.iter().any(|subject| is_new(subject, purpose)));
+        if new_purposes.is_empty() {
             let existing = row.tokens.iter().flat_map(|subject| {
-                let purposes = row.purposes.iter();
-                purposes.filter_map(move |purpose| records(subject).at(*purpose))
+                row.purposes.iter().filter_map(move |purpose| records(subject).at(*purpose))
             });
             let newest = existing.max_by_key(|record| record.revision());
-            let newest = newest.ok_or(Rejection::PurposesRequired)?;
-            Recorded {
-                event_id: newest.event_id(),
-                revision: newest.revision(),
-                changed: false,
-                received_at: newest.received_at(),
-                joined_accounts: false,
-            }
-        } else {
-            let affected = row.tokens.iter();
-            let affected = affected
-                .filter(|subject| new_purposes.iter().any(|purpose| is_new(subject, purpose)));
-            let tokens = affected.map(|subject| EventToken {
+            return newest.map(Record::unchanged).ok_or(Rejection::PurposesRequired);
+        }
+        let tokens = row
+            .tokens
+            .iter()
+            .filter(|subject| new_purposes.iter().any(|purpose| is_new(subject, purpose)))
+            .map(|subject| EventToken {
                 subject: state.journaled(subject),
                 previous: state.last_revision_at(row.partition, &subject.token),
             });
-            let event = Event {
-                id: row.event_id,
-                namespace: Some(row.namespace.clone()),
-                tokens: tokens.collect(),
-                purposes: state.names(&new_purposes),
-                signal: Signal::Import,
-                expressed_at: stated_at,
-                list: Some(row.list.clone()),
-                from_parent: row.list.name.is_qualified(),
-                ..self.event(EventKind::OptOut, Detail::None)
-            };
-            self.record_list_event(event, row.tokens, None)?
+        let event = Event {
+            id: row.event_id,
+            namespace: Some(row.namespace.clone()),
+            tokens: tokens.collect(),
+            purposes: state.names(&new_purposes),
+            signal: Signal::Import,
+            expressed_at: row.stated_at,
+            list: Some(row.list.clone()),
+            from_parent: row.list.name.is_qualified(),
+            ..self.event(EventKind::OptOut, Detail::None)
         };
-        Ok(recorded)
+        self.record_list_event(event, row.tokens, None)
     }
 
     /// Returns whether the subject of `row` opted in to any of the row's purposes after being added
     /// to the imported list. This applies only to the list shared by imports that specify no list
     /// name. For any other list, the result is `false`.
-    fn opted_in_since_listed(&self, row: &ListRow<'_>) -> bool {
+    fn opted_in_since_listed(
+        &self,
+        row: &ListRow<'_>,
+        linked_opt_ins: &dyn Fn() -> Vec<Record>,
+    ) -> bool {
         let state = &*self.state;
         let owner = state.namespaces.owner(row.partition);
-        let others = LazyCell::new(|| {
-            if state.supports(Feature::Inheritance) {
-                state.opt_ins_of_person(&row.subject())
-            } else {
-                Vec::new()
-            }
-        });
+        let others = LazyCell::new(linked_opt_ins);
         let has_consented = |identifier: &[SubjectToken]| {
             let is_complete =
                 identifier.len() > 1 || identifier[0].identifier_type.as_str() != "phone";
@@ -257,13 +303,7 @@ impl Apply<'_> {
             let id = self.state.namespaces.id(namespace)?;
             self.state.insert_evidence_key(&event, id, sealed.key);
         }
-        let recorded = Recorded {
-            event_id: event.id,
-            revision: event.revision,
-            changed: true,
-            received_at: event.received_at,
-            joined_accounts: false,
-        };
+        let recorded = Recorded::changed_by(&event);
         self.events.push((event, evidence.cloned()));
         Ok(recorded)
     }

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use super::graph::{Graph, Member, components};
 use super::links::{Identifier, Person};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
-use crate::{Feature, Rejection, SubjectToken, TokenRole, limits};
+use crate::{Rejection, SubjectToken, TokenRole, limits};
 
 /// The number of newer devices from which a repeated link is recorded, to renew its device.
 const RENEWAL_DISTANCE: usize = 4;
@@ -153,9 +153,6 @@ impl State {
 
     /// Links the tokens, as far as their types and the limit allow.
     pub fn link(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
-        if !self.supports(Feature::Inheritance) {
-            return self.link_pairs(partition, tokens);
-        }
         for group in self.link_groups(partition, tokens) {
             if let Some(ring) = self.joined_ring(partition, &group) {
                 self.records.set_ring(&ring);
@@ -169,9 +166,6 @@ impl State {
         partition: NamespaceId,
         tokens: &[SubjectToken],
     ) -> (bool, Option<SubjectToken>) {
-        if !self.supports(Feature::Inheritance) {
-            return self.would_link_pairs(partition, tokens);
-        }
         let groups = self.link_groups(partition, tokens);
         let is_new = |group: &Person| {
             !self.is_in_one_ring(partition, group) && self.joined_ring(partition, group).is_some()
@@ -184,8 +178,7 @@ impl State {
     pub fn fits_without_devices(&self, id: NamespaceId, tokens: &[SubjectToken]) -> bool {
         let tokens = self.linkable(id, tokens);
         let graph = Graph::new(self, id, &tokens, &[]);
-        self.supports(Feature::Inheritance)
-            && graph.join_persons(&tokens, |at| !graph.is_old_device(*at)).len() == 1
+        graph.join_persons(&tokens, |at| !graph.is_old_device(*at)).len() == 1
     }
 }
 

@@ -5,6 +5,7 @@ pub mod graph;
 pub mod inherit;
 pub mod limit;
 pub mod links;
+pub mod old_copies;
 pub mod person;
 pub mod pointers;
 pub mod preview;

@@ -35,6 +35,11 @@ impl<'a> Subject<'a> {
 /// it is far above any import row number and below the ordinals used for anomaly events.
 const DERIVED_ORDINAL_BASE: u64 = 1 << 62;
 
+pub const TOO_MANY_IDENTIFIERS: Rejection = Rejection::LinkInvalid {
+    why: "the person would have more than the maximum of 16 identifiers; check whether any of the \
+        identifiers is an address that many people share",
+};
+
 impl Graph {
     pub fn of(state: &State, subject: &Subject<'_>) -> Self {
         Self::new(
@@ -65,20 +70,59 @@ impl State {
         event: &Event,
         persons: &[Vec<SubjectToken>],
     ) -> Result<(), Rejection> {
+        let partition = self.link_partition_of(event)?;
+        for tokens in persons {
+            self.link(partition, tokens);
+            self.fold_link_import(event, partition, tokens);
+        }
+        Ok(())
+    }
+
+    /// Returns the partition that stores the links of a `Linked` event.
+    pub fn link_partition_of(&mut self, event: &Event) -> Result<NamespaceId, Rejection> {
         // Importing a list into a child namespace adds identifier links to the parent namespace,
         // but no opt-outs. The list may therefore have no partition in the parent yet, so allocate
         // one if needed.
-        let partition = match &event.list {
-            Some(_) => self.ensure_partition_of(event)?,
-            None => self.namespaces.partition_of(event)?,
-        };
-        for tokens in persons {
-            self.link(partition, tokens);
-            if let Some(list) = &event.list {
-                self.add_link_import(partition, tokens, list.number);
-            }
+        match &event.list {
+            Some(_) => self.ensure_partition_of(event),
+            None => self.namespaces.partition_of(event),
         }
-        Ok(())
+    }
+
+    /// Fails unless the namespace links the type of each identifier.
+    pub fn check_linkable(
+        &self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> Result<(), Rejection> {
+        let is_linkable = |subject| self.namespaces.identifier(id, subject).is_some();
+        let are_linkable = if self.supports(Feature::IdentifierTypes) {
+            // The tokens of one identifier can have different types.
+            SubjectToken::identifiers(tokens).all(|group| group.iter().any(is_linkable))
+        } else {
+            tokens.iter().all(is_linkable)
+        };
+        if are_linkable {
+            return Ok(());
+        }
+        Err(Rejection::LinkInvalid {
+            why: "only the identifier types listed in the namespace's settings can be linked \
+                 (by default `email`, `phone` and `account`)",
+        })
+    }
+
+    /// Returns each person's tokens, except those that have been erased.
+    pub fn without_erased_tokens(
+        &self,
+        namespace: &Namespace,
+        persons: &[Vec<SubjectToken>],
+    ) -> Vec<Vec<SubjectToken>> {
+        let erased = self.erased_subjects();
+        let mut persons = persons.to_vec();
+        for tokens in &mut persons {
+            tokens.retain(|subject| erased.get(namespace, subject.token).is_none());
+        }
+        persons
     }
 
     /// Groups the tokens by person and returns all linked identifiers of each person. Skips tokens
@@ -212,11 +256,7 @@ impl Apply<'_> {
         }
         let namespace = self.state.namespace_name(id)?;
         let (new, shared) = self.state.would_link(subject.partition, tokens);
-        let renews = || {
-            subject.list.is_none()
-                && self.state.supports(Feature::Inheritance)
-                && self.state.renews_device(id, tokens)
-        };
+        let renews = || subject.list.is_none() && self.state.renews_device(id, tokens);
         if new || tokens.iter().any(|one| self.state.adds_pointer(id, one)) || renews() {
             self.record_linked(&namespace, subject.list, vec![tokens.to_vec()])?;
         }
@@ -229,20 +269,6 @@ impl Apply<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Copies a person's opt-outs to their other identifiers, at any feature level.
-    pub fn spread(
-        &mut self,
-        partition: NamespaceId,
-        namespace: &Namespace,
-        tokens: &[SubjectToken],
-    ) -> Result<(), Rejection> {
-        if self.state.supports(Feature::Inheritance) {
-            self.inherit(&Subject::new(partition, tokens), self.events.len(), None)
-        } else {
-            self.propagate(partition, namespace, tokens, &ServiceName::none())
-        }
     }
 
     /// Records a `Linked` event. Each entry of `persons` contains the tokens of one person.
@@ -264,76 +290,60 @@ impl Apply<'_> {
     /// Handles an explicit request to link the identifiers of one person.
     pub fn link_identifiers(&mut self, link: &LinkIdentifiers) -> Reply {
         let id = self.state.namespaces.id(&link.namespace)?;
-        let is_linkable = |subject| self.state.namespaces.identifier(id, subject).is_some();
-        let are_linkable = if self.state.supports(Feature::IdentifierTypes) {
-            // The tokens of one identifier can have different types.
-            SubjectToken::identifiers(&link.tokens).all(|group| group.iter().any(is_linkable))
-        } else {
-            link.tokens.iter().all(is_linkable)
-        };
-        if !are_linkable {
-            return Err(Rejection::LinkInvalid {
-                why: "only the identifier types listed in the namespace's settings can be linked \
-                     (by default `email`, `phone` and `account`)",
-            });
-        }
-        let (new, shared) = self.state.would_link(id, &link.tokens);
+        self.state.check_linkable(id, &link.tokens)?;
+        let (_, shared) = self.state.would_link(id, &link.tokens);
         if shared.is_some() && !self.state.fits_without_devices(id, &link.tokens) {
-            return Err(Rejection::LinkInvalid {
-                why: "the person would have more than the maximum of 16 identifiers; check \
-                    whether any of the identifiers is an address that many people share",
-            });
+            return Err(TOO_MANY_IDENTIFIERS);
         }
         let join = self.state.find_join(id, &link.tokens);
-        let event_id = if self.state.supports(Feature::Inheritance) {
-            let subject = Subject { children: &link.children, ..Subject::new(id, &link.tokens) };
-            self.prepare_write(&subject, true)?;
-            let first = self.events.len();
-            self.record_links(&subject)?;
-            self.inherit(&subject, first, None)?;
-            self.events.get(first).map(|(event, _)| event.id)
-        } else {
-            self.link_and_copy(id, link, new)?
-        };
-        if let Some(event_id) = event_id
-            && self.report_join(&link.namespace, join)
-        {
-            return Ok(CommandOutcome::Preference(Recorded {
+        let subject = Subject { children: &link.children, ..Subject::new(id, &link.tokens) };
+        self.prepare_write(&subject, true)?;
+        let first = self.events.len();
+        self.record_links(&subject)?;
+        self.inherit(&subject, first, None)?;
+        let event_id = self.events.get(first).map(|(event, _)| event.id);
+        let joined_accounts = event_id.is_some() && self.report_join(&link.namespace, join);
+        Ok(self.link_outcome(event_id, joined_accounts))
+    }
+
+    /// Returns the outcome of an explicit link, whose first event is `event_id`.
+    pub fn link_outcome(&self, event_id: Option<EventId>, joined_accounts: bool) -> CommandOutcome {
+        let revision = self.state.revision;
+        match event_id {
+            Some(event_id) if joined_accounts => CommandOutcome::Preference(Recorded {
                 event_id,
-                revision: self.state.revision,
+                revision,
                 changed: true,
                 received_at: self.state.log_time,
-                joined_accounts: true,
-            }));
+                joined_accounts,
+            }),
+            _ => CommandOutcome::Registry {
+                event_id,
+                revision,
+                changed: event_id.is_some(),
+                purpose: None,
+            },
         }
-        Ok(CommandOutcome::Registry {
-            event_id,
-            revision: self.state.revision,
-            changed: event_id.is_some(),
-            purpose: None,
-        })
     }
 
     /// Applies a backfill batch, linking identifiers that appeared together in earlier events. A
     /// batch that was already processed is ignored.
     pub fn backfill_links(&mut self, batch: &BackfillLinks) -> Reply {
-        if batch.after == self.state.link_backfill.scanned_to {
-            for (namespace, persons) in &batch.persons {
-                let id = self.state.namespaces.id(namespace)?;
-                let (mut new, erased) = (persons.clone(), self.state.erased_subjects());
-                new.retain_mut(|tokens| {
-                    tokens.retain(|subject| erased.get(namespace, subject.token).is_none());
-                    self.state.would_link(id, tokens).0
-                });
-                if !new.is_empty() {
-                    self.record_linked(namespace, None, new.clone())?;
-                    for tokens in &new {
-                        self.spread(id, namespace, tokens)?;
-                    }
-                }
-            }
-            self.state.link_backfill.scanned_to = batch.to;
+        if batch.after != self.state.link_backfill.scanned_to {
+            return Ok(self.done());
         }
+        for (namespace, persons) in &batch.persons {
+            let id = self.state.namespaces.id(namespace)?;
+            let mut new = self.state.without_erased_tokens(namespace, persons);
+            new.retain(|tokens| self.state.would_link(id, tokens).0);
+            if !new.is_empty() {
+                self.record_linked(namespace, None, new.clone())?;
+            }
+            for tokens in &new {
+                self.inherit(&Subject::new(id, tokens), self.events.len(), None)?;
+            }
+        }
+        self.state.link_backfill.scanned_to = batch.to;
         Ok(self.done())
     }
 

@@ -23,6 +23,12 @@ impl State {
             && self.supports(Feature::Inheritance)
     }
 
+    /// Returns the parent with which a namespace shares tokens.
+    pub fn sharing_parent(&self, id: NamespaceId) -> Option<NamespaceId> {
+        let parent = self.namespaces.parent(id)?;
+        self.supports(Feature::Inheritance).then_some(parent)
+    }
+
     pub fn namespace_name(&self, id: NamespaceId) -> Result<Namespace, Rejection> {
         let name = self.namespaces.name(id).cloned();
         name.map_or(inconsistent("a record belongs to no namespace"), Ok)
@@ -67,8 +73,7 @@ impl State {
 
     /// Adds the shared token to a token in a child, if it is known.
     pub fn extended(&self, id: NamespaceId, subject: SubjectToken) -> SubjectToken {
-        let parent = self.namespaces.parent(id).filter(|_| self.supports(Feature::Inheritance));
-        match parent.zip(self.shared_token(id, &subject)) {
+        match self.sharing_parent(id).zip(self.shared_token(id, &subject)) {
             Some((parent, shared)) => subject.with_parent(parent.0, shared),
             None => subject,
         }
@@ -78,7 +83,7 @@ impl State {
     /// identifiers.
     pub fn stored_tokens(&self, id: NamespaceId, tokens: &[SubjectToken]) -> Vec<Token> {
         let mut all: Vec<Token> = tokens.iter().map(|subject| subject.token).collect();
-        let parent = self.namespaces.parent(id).filter(|_| self.supports(Feature::Inheritance));
+        let parent = self.sharing_parent(id);
         for shared in tokens.iter().filter_map(|subject| Some(subject.in_parent(parent?.0)?.token))
         {
             for other in self.child_tokens(id, shared).chain([shared]) {

@@ -2,10 +2,10 @@
 
 use super::graph::Graph;
 use super::links::{Identifier, Person};
+use super::old_copies::LegacyCopy;
 use super::person::Subject;
 use super::sources::Inheritance;
 use crate::state::preferences::Key;
-use crate::state::preferences::legacy::copies::LegacyCopy;
 use crate::state::preferences::lists::link_rows::LinkRows;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
@@ -55,8 +55,7 @@ impl State {
     pub fn are_linked(&self, unlink: &Unlink) -> Result<bool, Rejection> {
         let id = self.namespaces.id(&unlink.namespace)?;
         if !self.supports(Feature::Inheritance) {
-            let persons = self.persons(id, &unlink.tokens);
-            return Ok(persons.iter().any(|person| person.len() > 1));
+            return Ok(self.legacy_are_linked(id, &unlink.tokens));
         }
         let graph = Graph::unshared(self, id, &unlink.tokens, &[]);
         let has_own_link = graph.rings.iter().any(|ring| {
@@ -96,7 +95,7 @@ impl Apply<'_> {
     /// Applies an approved unlink.
     pub fn unlink(&mut self, unlink: &Unlink, event: Event) -> Reply {
         if !self.state.supports(Feature::Inheritance) {
-            return self.unlink_and_release(unlink, event);
+            return self.legacy_unlink(unlink, event);
         }
         let id = self.state.namespaces.id(&unlink.namespace)?;
         let removal = self.begin_removal(Graph::unshared(self.state, id, &unlink.tokens, &[]))?;

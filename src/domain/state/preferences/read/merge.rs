@@ -152,9 +152,10 @@ impl State {
     }
 
     pub fn merge_records(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> MergedRecords {
-        let is_shared =
-            || self.namespaces.parent(namespace).is_some() && self.supports(Feature::Inheritance);
-        if tokens.len() < 2 && !self.has_lists(namespace) && !is_shared() {
+        if tokens.len() < 2
+            && !self.has_lists(namespace)
+            && self.sharing_parent(namespace).is_none()
+        {
             return MergedRecords::default();
         }
         let owner = |id| self.namespaces.owner(id);

@@ -26,15 +26,11 @@ impl State {
         opts_out && self.supports(Feature::AcceptedOptOuts)
     }
 
-    /// Returns whether the change's opt-outs are all still in effect for all of the person's
-    /// identifiers.
-    fn still_opted_out(&self, change: &SubjectChange<'_>) -> bool {
-        let named = change.tokens.iter();
-        let named = named.map(|subject| Key::new(change.namespace_id, subject.token));
-        self.all_linked_opted_out(change) && { named }.all(|key| {
-            let records = self.records.get(&key);
-            let mut opt_out = change.denied.iter();
-            opt_out.all(|purpose| records.is_opted_out(&self.registry, *purpose))
+    /// Returns whether the change's opt-outs are all in effect for the identifiers that it names.
+    pub fn all_named_opted_out(&self, change: &SubjectChange<'_>) -> bool {
+        change.tokens.iter().all(|subject| {
+            let records = self.records.get(&Key::new(change.namespace_id, subject.token));
+            change.denied.iter().all(|purpose| records.is_opted_out(&self.registry, *purpose))
         })
     }
 }
@@ -47,14 +43,17 @@ impl Apply<'_> {
             return Ok(cached);
         };
         let change = self.opt_outs_of(set)?;
-        if change.denied.is_empty() || self.state.still_opted_out(&change) {
-            self.state.track_repeat(&change);
-            if self.state.supports(Feature::Inheritance) {
-                self.inherit(&change.subject(), self.events.len(), None)?;
-            }
-            return Ok(cached);
+        if !self.state.supports(Feature::Inheritance) {
+            return self.legacy_retry(change, cached);
         }
-        self.apply_change(change).map(CommandOutcome::Preference)
+        let is_in_effect = change.denied.is_empty()
+            || self.state.all_linked_opted_out(&change) && self.state.all_named_opted_out(&change);
+        if !is_in_effect {
+            return self.apply_change(change).map(CommandOutcome::Preference);
+        }
+        self.state.track_repeat(&change, change.tokens);
+        self.inherit(&change.subject(), self.events.len(), None)?;
+        Ok(cached)
     }
 
     /// Applies only the opt-outs of a request that was otherwise rejected.

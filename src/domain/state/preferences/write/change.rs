@@ -67,7 +67,7 @@ impl SubjectChange<'_> {
         }
     }
 
-    fn awaits_confirmation(&self) -> bool {
+    pub fn awaits_confirmation(&self) -> bool {
         self.signal == Signal::Unconfirmed
     }
 
@@ -87,11 +87,29 @@ impl SubjectChange<'_> {
         self.expressed_at.filter(|_| imported)
     }
 
+    /// Returns the time at which the person expressed the preference, which is at most `now`.
+    pub fn stated_at(&self, now: Millis) -> Millis {
+        self.expressed_at.map_or(now, |at| at.min(now))
+    }
+
     /// Returns the expiry time of the change's opt-ins, counted from the time of consent.
     fn valid_until(&self, now: Millis) -> Option<Millis> {
-        let stated_at = self.expressed_at.map_or(now, |at| at.min(now));
+        let stated_at = self.stated_at(now);
         let until = Millis(stated_at.0.saturating_add(u64::from(self.valid_for_days) * DAY_MS));
         (self.valid_for_days > 0 && !self.opt_in.is_empty()).then(|| until.min(Millis::MAX))
+    }
+}
+
+impl Record {
+    /// Returns the outcome of a request that this record made redundant.
+    pub fn unchanged(&self) -> Recorded {
+        Recorded {
+            event_id: self.event_id(),
+            revision: self.revision(),
+            changed: false,
+            received_at: self.received_at(),
+            joined_accounts: false,
+        }
     }
 }
 
@@ -99,44 +117,41 @@ impl Apply<'_> {
     /// Records a change and propagates it to the person's other identifiers. If the change is
     /// redundant, returns the existing event instead of creating one.
     pub fn apply_change(&mut self, mut change: SubjectChange<'_>) -> Result<Recorded, Rejection> {
+        if !self.state.supports(Feature::Inheritance) {
+            return self.legacy_apply_change(change);
+        }
         self.state.drop_unusable_details(&mut change);
         let join = self.state.find_join(change.namespace_id, change.tokens);
-        let (inherits, links) =
-            (self.state.supports(Feature::Inheritance), !change.awaits_confirmation());
-        let graph = if inherits { self.prepare_write(&change.subject(), links)? } else { None };
+        let links = !change.awaits_confirmation();
+        let graph = self.prepare_write(&change.subject(), links)?;
         let first = self.events.len();
         let mut recorded = match self.state.find_redundant(&change) {
-            Some(existing) => self.repeat_change(&change, &existing),
+            Some(existing) => self.repeat_change(&change, change.tokens, &existing),
             None => self.record_change(&mut change)?,
         };
-        if inherits {
-            if links {
-                self.record_links(&change.subject())?;
-                self.opt_out_local_numbers(&change, recorded.event_id)?;
-            }
-            self.inherit(&change.subject(), first, graph)?;
-        } else if self.state.supports(Feature::LinkedIdentifiers) && links {
-            self.link_and_propagate(&change)?;
+        if links {
+            self.record_links(&change.subject())?;
+            self.opt_out_local_numbers(&change, recorded.event_id)?;
         }
+        self.inherit(&change.subject(), first, graph)?;
         recorded.joined_accounts = self.report_join(change.namespace, join);
         Ok(recorded)
     }
 
-    /// Notes that the person repeated a preference, and returns its existing event.
-    fn repeat_change(&mut self, change: &SubjectChange<'_>, existing: &Record) -> Recorded {
+    /// Notes that `subjects` repeated a preference, and returns its existing event.
+    pub fn repeat_change(
+        &mut self,
+        change: &SubjectChange<'_>,
+        subjects: &[SubjectToken],
+        existing: &Record,
+    ) -> Recorded {
         self.state.repeat_count += 1;
-        self.state.track_repeat(change);
-        Recorded {
-            event_id: existing.event_id(),
-            revision: existing.revision(),
-            changed: false,
-            received_at: existing.received_at(),
-            joined_accounts: false,
-        }
+        self.state.track_repeat(change, subjects);
+        existing.unchanged()
     }
 
     /// Creates the event for a change and applies it to the state.
-    fn record_change(&mut self, change: &mut SubjectChange<'_>) -> Result<Recorded, Rejection> {
+    pub fn record_change(&mut self, change: &mut SubjectChange<'_>) -> Result<Recorded, Rejection> {
         let affected = self.state.drop_unchanged(change);
         if change.signal == Signal::Gpc && self.state.supports(Feature::StatedTimes) {
             change.expressed_at = self.state.first_signal_time(change, &affected);
@@ -198,7 +213,7 @@ impl State {
 
     /// Removes a date that the feature level does not support, and a region that would let an
     /// opt-out allow more processing.
-    fn drop_unusable_details(&self, change: &mut SubjectChange<'_>) {
+    pub fn drop_unusable_details(&self, change: &mut SubjectChange<'_>) {
         if !self.supports(Feature::StatedTimes) {
             change.expressed_at = None;
         }

@@ -10,7 +10,6 @@ use crate::state::registry::NamespaceId;
 use crate::{
     command::{Change, Signal},
     event::{Derivation, Event, EventKind, ListRef},
-    feature::Feature,
     ids::Millis,
     names::Namespace,
     registry::{PurposeId, Registry},
@@ -23,37 +22,31 @@ impl State {
         let tokens = event.tokens.iter().map(|token| &token.subject);
         let partition = self.namespaces.partition_of(event)?;
         let owner = self.namespaces.owner(partition);
-        let has_layers = self.supports(Feature::Inheritance);
-
-        self.records.fold(&self.registry, (owner, partition), event, tokens, has_layers)?;
+        self.records.fold(&self.registry, (owner, partition), event, tokens)?;
         let opts_out = matches!(event.kind, EventKind::OptOut | EventKind::Preferences);
-        if opts_out
-            && event.follows.is_none()
-            && event.signal != Signal::Unconfirmed
-            && !event.namespace.as_ref().is_some_and(Namespace::is_probe)
-        {
+        let is_probe = event.namespace.as_ref().is_some_and(Namespace::is_probe);
+        if opts_out && is_statement(event) && !is_probe {
             self.track_opt_out(event.received_at);
         }
         if let Some(at) = event.opted_in_at() {
             self.track_opt_in(at);
         }
-        // Identifiers that appear in the same request belong to the same person, so link them.
-        if self.supports(Feature::LinkedIdentifiers)
-            && event.follows.is_none()
-            && event.signal != Signal::Unconfirmed
-        {
+        if is_statement(event) {
+            // Identifiers that appear in the same request belong to the same person, so link them.
             if event.tokens.len() > 1 {
-                let tokens = event.tokens.iter().map(|token| token.subject.clone());
-                let tokens: Vec<SubjectToken> = tokens.collect();
+                let tokens: Vec<_> = event.tokens.iter().map(|one| one.subject.clone()).collect();
                 self.link(partition, &tokens);
-                if let Some(list) = &event.list {
-                    self.add_link_import(partition, &tokens, list.number);
-                }
+                self.fold_link_import(event, partition, &tokens);
             }
             self.fold_region(event)?;
         }
         Ok(())
     }
+}
+
+/// Returns whether a preference event comes from a request or a row, and needs no confirmation.
+pub fn is_statement(event: &Event) -> bool {
+    event.follows.is_none() && event.signal != Signal::Unconfirmed
 }
 
 impl Records {
@@ -65,7 +58,6 @@ impl Records {
         (owner, partition): (NamespaceId, NamespaceId),
         event: &Event,
         tokens: impl Iterator<Item = &'a SubjectToken>,
-        has_layers: bool,
     ) -> Result<(), Rejection> {
         let updates = Update::all(registry, event)?;
         for subject in tokens {
@@ -75,14 +67,11 @@ impl Records {
                 if let Some(derivation) = event.derivation {
                     self.put(key, update.derived_record(own, derivation));
                 } else if update.applies(registry, own) {
-                    let mut record = update.record(own, has_layers);
+                    let replaced = update.replaced(own);
+                    let mut record = update.record(replaced, update.time(replaced));
                     let stated = || self.get(&Key::new(owner, subject.token));
                     update.attribute_to_imports(&mut record, own, stated);
-                    if has_layers {
-                        self.put_statement(registry, key, record);
-                    } else {
-                        self.put(key, record);
-                    }
+                    self.put_statement(registry, key, record);
                 }
             }
         }
@@ -108,7 +97,7 @@ impl Records {
 }
 
 /// The effect of an event on one purpose.
-struct Update<'a> {
+pub struct Update<'a> {
     event: &'a Event,
     purpose: PurposeId,
     kind: RecordKind,
@@ -117,7 +106,7 @@ struct Update<'a> {
 
 impl<'a> Update<'a> {
     /// Returns an update for each purpose of an event.
-    fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<[Self; 2]>, Rejection> {
+    pub fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<[Self; 2]>, Rejection> {
         let is_silent = event.kind == EventKind::Released
             || event.kind == EventKind::Repeated && event.derivation.is_some();
         let silent = event.purposes.iter().filter(|_| is_silent);
@@ -149,7 +138,7 @@ impl<'a> Update<'a> {
     }
 
     /// Returns whether the update takes precedence over the subject's existing records.
-    fn applies(&self, registry: &Registry, own: SubjectRecords<'_>) -> bool {
+    pub fn applies(&self, registry: &Registry, own: SubjectRecords<'_>) -> bool {
         let (expressed_at, expires) = (self.event.expressed_at, self.event.valid_until.is_some());
         if self.kind.opts_in() && own.has_newer_consent(self.purpose, expressed_at, expires) {
             return false;
@@ -191,25 +180,46 @@ impl<'a> Update<'a> {
         new(kind, self.stated_at)
     }
 
-    /// Builds the new record, which keeps the later times of the record that it replaces.
-    fn record(&self, own: SubjectRecords<'_>, has_layers: bool) -> Record {
+    /// Returns the record that the update replaces.
+    pub fn replaced<'r>(&self, own: SubjectRecords<'r>) -> Option<&'r Record> {
         let is_signal = matches!(self.kind, RecordKind::SignalOptOut | RecordKind::LinkedSignal);
-        let replaced = own.selected(Selector { is_signal, ..Selector::stated(self.purpose) });
-        // Unlinking removes propagated records, so one that replaces a direct opt-out must itself
-        // count as direct.
+        own.selected(Selector { is_signal, ..Selector::stated(self.purpose) })
+    }
+
+    /// Returns the kind of the new record. Unlinking removes propagated records, so one that
+    /// replaces a direct opt-out must itself count as direct.
+    fn kind_after(&self, replaced: Option<&Record>) -> RecordKind {
         let was_direct = replaced.is_some_and(|old| old.opts_out() && !old.kind().is_linked());
-        let kind = match self.kind {
+        match self.kind {
             RecordKind::LinkedOptOut if was_direct => RecordKind::OptOut,
             RecordKind::LinkedSignal if was_direct => RecordKind::SignalOptOut,
             kind => kind,
-        };
+        }
+    }
+
+    /// Returns the time of the new record. A repeated browser signal keeps the time of the first.
+    fn time(&self, replaced: Option<&Record>) -> Millis {
+        match replaced {
+            Some(first) if self.kind_after(replaced) == RecordKind::SignalOptOut => {
+                first.stated_at()
+            }
+            _ => self.latest_time(replaced),
+        }
+    }
+
+    /// Returns the update's time. A backdated row or opt-in keeps the later time of a like record.
+    pub fn latest_time(&self, replaced: Option<&Record>) -> Millis {
         let keeps_time = |old: &&Record| {
-            old.opts_out() && self.import_time().is_some() || old.opts_in() && kind.opts_in()
+            old.opts_out() && self.import_time().is_some() || old.opts_in() && self.kind.opts_in()
         };
-        let kept = replaced.filter(keeps_time).map(Record::stated_at);
-        let first_signal = replaced.filter(|_| has_layers && kind == RecordKind::SignalOptOut);
-        let stated_at =
-            first_signal.map_or(self.stated_at.max(kept.unwrap_or_default()), Record::stated_at);
+        replaced
+            .filter(keeps_time)
+            .map_or(self.stated_at, |old| old.stated_at().max(self.stated_at))
+    }
+
+    /// Builds the new record, which keeps a later repeat of the record that it replaces.
+    pub fn record(&self, replaced: Option<&Record>, stated_at: Millis) -> Record {
+        let kind = self.kind_after(replaced);
         let event = self.event;
         let mut record = Record::new(self.purpose, kind, event.id, event.revision, stated_at);
         let extra_time = match (kind, event.valid_until) {
@@ -224,7 +234,7 @@ impl<'a> Update<'a> {
 
     /// Stores which imports contributed to a list's record, so that undoing them removes it.
     /// `stated` returns the subject's records in the namespace that owns the list.
-    fn attribute_to_imports<'r>(
+    pub fn attribute_to_imports<'r>(
         &self,
         record: &mut Record,
         own: SubjectRecords<'_>,

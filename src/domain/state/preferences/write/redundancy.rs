@@ -22,12 +22,21 @@ impl State {
     /// matches the change. Returns `None` if the change would have an effect, or if any matching
     /// record is at least a day old.
     pub fn find_redundant(&self, change: &SubjectChange<'_>) -> Option<Record> {
-        if change.is_direct_statement()
-            && self.supports(Feature::LinkedIdentifiers)
-            && !self.all_linked_opted_out(change)
-        {
+        if change.is_direct_statement() && !self.all_linked_opted_out(change) {
             return None;
         }
+        self.find_repeated(change, &|opt_in| {
+            self.follows_opt_out(change, opt_in) || self.renews_consent(change, opt_in)
+        })
+    }
+
+    /// Like [`Self::find_redundant`], but considers only the identifiers that the change names. An
+    /// existing opt-in does not match if it `needs_later_time`.
+    pub fn find_repeated(
+        &self,
+        change: &SubjectChange<'_>,
+        needs_later_time: &dyn Fn(&Record) -> bool,
+    ) -> Option<Record> {
         // An opt-out must also take effect in the child namespaces. If the request has no tokens
         // for some child namespace, the opt-out cannot be copied to that child. A new event is then
         // needed in this namespace, so the change is not redundant.
@@ -70,7 +79,7 @@ impl State {
                 let is_erasure =
                     self.erasures.wrote(&Key::new(change.namespace_id, subject.token), &record);
                 if (kind == RecordKind::OptOut && is_erasure)
-                    || (kind == RecordKind::OptIn && self.renews_consent(change, &record))
+                    || (kind == RecordKind::OptIn && needs_later_time(&record))
                 {
                     return None;
                 }
@@ -85,9 +94,6 @@ impl State {
     /// Returns whether no identifier that inherits the change's opt-outs has opted in since they
     /// were last recorded.
     pub fn all_linked_opted_out(&self, change: &SubjectChange<'_>) -> bool {
-        if !self.supports(Feature::Inheritance) {
-            return self.all_linked_have_copies(change);
-        }
         let id = change.namespace_id;
         let opt_ins = LazyCell::new(|| self.opt_ins_of_person(&change.subject()));
         change.tokens.iter().all(|subject| {
@@ -103,18 +109,20 @@ impl State {
         })
     }
 
+    /// Returns whether anyone has opted out since an opt-in that the change repeats. That opt-out
+    /// could be inherited through a later link, so the repeat must be recorded with its own time.
+    fn follows_opt_out(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
+        existing.stated_at() < change.stated_at(self.log_time)
+            && existing.stated_at() <= self.pending_repeats.last_opt_out
+    }
+
     /// Returns whether a repeated opt-in must be recorded with its later time. A list can receive a
     /// backdated opt-out afterward, which would otherwise revoke the opt-in.
-    fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
-        let stated_at = change.expressed_at.map_or(self.log_time, |at| at.min(self.log_time));
-        // Any opt-out in between could be inherited through a later link.
-        let follows_opt_out = self.supports(Feature::Inheritance)
-            && existing.stated_at() < stated_at
-            && existing.stated_at() <= self.pending_repeats.last_opt_out;
-        follows_opt_out
-            || self.supports(Feature::ConsentRenewal)
-                && stated_at.0.saturating_sub(existing.stated_at().0) >= limits::CONSENT_RENEWAL_MS
-                && self.has_lists(change.namespace_id)
+    pub fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
+        let age = change.stated_at(self.log_time).0.saturating_sub(existing.stated_at().0);
+        self.supports(Feature::ConsentRenewal)
+            && age >= limits::CONSENT_RENEWAL_MS
+            && self.has_lists(change.namespace_id)
     }
 
     /// Returns the newest existing record if the change is obsolete. A change is obsolete if it

@@ -15,7 +15,7 @@ use crate::{
 
 /// Two accounts that linking a request's identifiers would join.
 pub struct Join {
-    accounts: [Identifier; 2],
+    pub accounts: [Identifier; 2],
     /// The request's identifier that already belongs to an account that the request does not name.
     shared: SubjectToken,
 }
@@ -143,20 +143,21 @@ impl Apply<'_> {
     /// Reports an anomaly if the accounts of `join` are now one person, and returns whether they
     /// are. The limit on identifiers per person may have prevented the link.
     pub fn report_join(&mut self, namespace: &Namespace, join: Option<Join>) -> bool {
-        let Some(Join { accounts, shared }) = join else {
+        let Some(join) = join else {
             return false;
         };
-        let state = &*self.state;
-        let is_joined = if state.supports(Feature::Inheritance) {
-            let subjects = accounts.iter().filter_map(|one| state.namespaces.subject(*one));
-            state.persons(accounts[0].key.namespace(), &subjects.collect::<Vec<_>>()).len() == 1
-        } else {
-            state.person(accounts[0]).iter().any(|member| member.key == accounts[1].key)
-        };
+        let subjects: Vec<_> =
+            join.accounts.iter().filter_map(|one| self.state.namespaces.subject(*one)).collect();
+        let is_joined = self.state.persons(join.accounts[0].key.namespace(), &subjects).len() == 1;
         if is_joined {
-            let owner = self.state.namespaces.owner(accounts[0].key.namespace());
-            self.count_shared(namespace, owner, &shared, 1);
+            self.count_join(namespace, &join);
         }
         is_joined
+    }
+
+    /// Counts the identifier that joined two accounts as shared, for anomaly detection.
+    pub fn count_join(&mut self, namespace: &Namespace, join: &Join) {
+        let owner = self.state.namespaces.owner(join.accounts[0].key.namespace());
+        self.count_shared(namespace, owner, &join.shared, 1);
     }
 }

@@ -8,7 +8,7 @@ use std::iter;
 use super::change::SubjectChange;
 use crate::state::State;
 use crate::state::preferences::read::merge::RecordView;
-use crate::state::preferences::store::record::Record;
+use crate::state::preferences::store::{record::Record, records::SubjectRecords};
 use crate::{
     change::OverrideTerms,
     command::{SetPreference, Signal},
@@ -17,6 +17,7 @@ use crate::{
     limits,
     registry::PurposeId,
     rejection::Rejection,
+    token::SubjectToken,
 };
 
 /// The part of a subject's history that the sender of a request could have seen.
@@ -98,16 +99,17 @@ impl State {
         let token = std::slice::from_ref(subject);
         let merged = self.merge_records(namespace, token);
         let view = self.identifier_view(namespace, token, &merged, self.log_time);
+        let listed = if self.supports(Feature::Inheritance) {
+            view.listed
+        } else {
+            SubjectRecords::default()
+        };
         for name in &terms.purposes {
             let covered = self.purpose_id(name)?;
-            let recorded = view
-                .own
-                .iter()
-                .chain(view.inherited.iter())
-                .chain(view.listed.iter().filter(|_| self.supports(Feature::Inheritance)))
-                .map(Record::purpose);
-            let descendants =
-                recorded.filter(|purpose| self.registry.is_descendant(*purpose, covered));
+            let recorded = view.own.iter().chain(view.inherited.iter()).chain(listed.iter());
+            let descendants = recorded
+                .map(Record::purpose)
+                .filter(|purpose| self.registry.is_descendant(*purpose, covered));
             for purpose in iter::once(covered).chain(descendants) {
                 self.check_seen(view, purpose, seen)?;
             }
@@ -139,7 +141,7 @@ impl State {
         if unseen { Err(Rejection::OptedOutSince) } else { Ok(()) }
     }
 
-    /// If a change repeats existing opt-outs, updates the time at which they were last repeated.
+    /// If a change repeats existing opt-outs of `subjects`, updates the time of their last repeat.
     ///
     /// Repeated browser signals are ignored. They are sent automatically and are not new statements
     /// by the person, so they must neither cancel nor block an opt-in.
@@ -147,19 +149,13 @@ impl State {
     /// Changes in the probe namespace, which is used for synthetic test writes, are also ignored.
     /// The only client of that namespace alternates between opt-outs and opt-ins. If the client's
     /// clock were behind, its opt-ins could look stale.
-    pub fn track_repeat(&mut self, change: &SubjectChange<'_>) {
+    pub fn track_repeat(&mut self, change: &SubjectChange<'_>, subjects: &[SubjectToken]) {
         let stated_at = change.import_time().unwrap_or(self.log_time).min(self.log_time);
         let is_stated = change.is_direct_statement() || change.import_time().is_some();
         if !self.supports(Feature::StaleOptInCheck) || !is_stated || change.namespace.is_probe() {
             return;
         }
-        let mut subjects = change.tokens.to_vec();
-        if self.supports(Feature::LinkedIdentifiers) && !self.supports(Feature::Inheritance) {
-            let persons = self.persons(change.namespace_id, change.tokens);
-            let linked = persons.into_iter().flatten();
-            subjects.extend(linked.filter_map(|one| self.namespaces.subject(one)));
-        }
-        for subject in &subjects {
+        for subject in subjects {
             for purpose in &change.denied {
                 self.repeat(change.namespace_id, subject, *purpose, stated_at);
             }
