@@ -5,7 +5,7 @@ use refrain_proto::persisted::RememberedImport;
 use super::State;
 use super::apply::Apply;
 use super::idempotency::{Entry, IdempotencyTable};
-use super::preferences::{ListRow, RowPlan, SubjectChange};
+use super::preferences::{ListRow, SubjectChange};
 use super::registry::{ListInfo, NamespaceId};
 use crate::{
     command::{ImportChunk, ImportRow, Signal, TokensByNamespace},

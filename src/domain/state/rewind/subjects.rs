@@ -268,7 +268,8 @@ impl Rewind {
             let key = Key::new(state.namespaces.id(namespace)?, subject.token);
             Ok(state.records.region(&key))
         };
-        let (then, latest) = (region_in(&self.restored)?, region_in(original)?);
+        let then = region_in(&self.restored)?;
+        let latest = region_in(original)?;
         // Tests whether `region` is at least as strict as `other`.
         //
         // If a person's region is unknown, the strictest default applies, but a caller can bypass

@@ -33,7 +33,8 @@ fn weak_tokens(subjects: &[SubjectToken]) -> Named {
 
 /// Adds the tokens that evidence connects to `tokens`, without passing through `weak` ones.
 fn connected(evidence: &[(Revision, Named)], tokens: &Named, weak: &Named) -> Named {
-    let (mut found, mut count) = (tokens - weak, 0);
+    let mut found = tokens - weak;
+    let mut count = 0;
     while count < found.len() {
         count = found.len();
         for (_, named) in evidence {
@@ -76,7 +77,8 @@ impl State {
                 continue;
             }
             let typed = self.subjects_in(id, &evidence);
-            let (accounts, addresses) = (of_type(&typed, "account"), of_type(&typed, "email"));
+            let accounts = of_type(&typed, "account");
+            let addresses = of_type(&typed, "email");
             let all: Named = covered.iter().map(|one| one.token).collect();
             let weak = weak_tokens(covered);
             let mut anchors = if weak == all { all.clone() } else { &all - &weak };
@@ -149,11 +151,12 @@ impl State {
         if addresses.len() < 2 {
             return false;
         }
-        let (evidence, weak) = (self.evidence_naming(id, covered), weak_tokens(covered));
+        let evidence = self.evidence_naming(id, covered);
+        let weak = weak_tokens(covered);
         let tokens =
             |subjects: &[SubjectToken]| -> Named { subjects.iter().map(|one| one.token).collect() };
-        let (named, linked) =
-            (tokens(requested), tokens(&self.covered_tokens(id, requested, true)));
+        let named = tokens(requested);
+        let linked = tokens(&self.covered_tokens(id, requested, true));
         addresses.union(&of_type(covered, "account")).any(|token| {
             let customer = connected(&evidence, &Named::from([*token]), &weak);
             evidence.iter().any(|(_, all)| all.contains(token))

@@ -118,8 +118,9 @@ impl State {
                 .at(PurposeId::ROOT)
                 .is_some_and(|own| own.opts_in() && own.stated_at() >= newest.last_stated())
         };
-        let own = Record::newest(own).filter(|newest| !is_revoked(newest));
-        let own = own.map(|own| own.with_kind(RecordKind::Kept).with_event(event));
+        let own = Record::newest(own)
+            .filter(|newest| !is_revoked(newest))
+            .map(|own| own.with_kind(RecordKind::Kept).with_event(event));
         let pointers = records.all().filter(|record| matches!(record.layer(), Layer::Pointer(_)));
         let kept: Vec<Record> = pointers.copied().chain(own).collect();
         self.forget(key.namespace(), key.token());
@@ -199,7 +200,7 @@ impl Apply<'_> {
                 let is_first = first.is_none();
                 let erasure = Erasure {
                     is_first,
-                    counts: erase.counts.filter(|_| is_first),
+                    counts: if is_first { erase.counts } else { None },
                     other_identifiers: if is_first { erase.other_identifiers } else { 0 },
                 };
                 let previous =
@@ -233,7 +234,8 @@ impl Apply<'_> {
         covered: &[SubjectToken],
         kept: &BTreeSet<Revision>,
     ) -> Result<(), Rejection> {
-        let (id, tokens) = (self.state.namespaces.id(namespace)?, vec![subject.clone()]);
+        let id = self.state.namespaces.id(namespace)?;
+        let tokens = vec![subject.clone()];
         let mut revisions = self.state.evidence.revisions_of(id, &tokens);
         revisions.retain(|revision| !kept.contains(revision));
         // People share devices, so evidence that names another identifier may be someone else's.

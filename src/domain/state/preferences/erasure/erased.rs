@@ -104,9 +104,10 @@ impl Erasures {
     /// Restores rows from a snapshot. Missing rows are detected later by the state hash.
     pub fn restore(&mut self, section: &UsageSection) -> Result<(), DecodeError> {
         for row in &section.erasures {
-            let (revision, at) = (row.revision, Millis(row.at_ms));
-            let (namespace, token) =
-                (NamespaceId::stored(row.namespace)?, Stored::load(&row.token)?);
+            let revision = row.revision;
+            let at = Millis(row.at_ms);
+            let namespace = NamespaceId::stored(row.namespace)?;
+            let token = Stored::load(&row.token)?;
             self.insert(namespace, token, Erased { revision, at, opt_out: row.opt_out });
         }
         Ok(())

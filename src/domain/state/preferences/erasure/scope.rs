@@ -64,7 +64,8 @@ impl State {
         while !open.is_empty()
             && let Some(key) = keys.next()
         {
-            let (id, token) = (self.namespaces.owner(key.namespace()), key.token());
+            let id = self.namespaces.owner(key.namespace());
+            let token = key.token();
             // The type does not affect the lookup of the shared token.
             if let Some(&(name, covered)) = open.get(&id)
                 && self.shared_token(id, &SubjectToken::new(IdentifierType::PHONE, token)).is_none()
@@ -93,14 +94,16 @@ impl State {
         erase: &ErasePerson,
     ) -> TokensByNamespace {
         let graph = Graph::new(self, parent, &erase.tokens, &erase.children);
-        let children = graph.namespaces[1..]
-            .iter()
-            .filter(|_| graph.namespaces[0] == parent && erase.related.is_empty());
-        let children = children.filter_map(|&child| {
-            let (mut members, mut tokens) = (graph.named.clone(), Vec::new());
-            for id in [parent, child].into_iter().filter(|_| erase.linked) {
-                members = graph.linked_to(self, Some(id), &members);
+        if graph.namespaces[0] != parent || !erase.related.is_empty() {
+            return Vec::new();
+        }
+        let children = graph.namespaces[1..].iter().filter_map(|&child| {
+            let mut members = graph.named.clone();
+            if erase.linked {
+                members = graph.linked_to(self, Some(parent), &members);
+                members = graph.linked_to(self, Some(child), &members);
             }
+            let mut tokens = Vec::new();
             self.add_members(child, &graph, &members, &mut tokens);
             Some((self.namespaces.name(child)?.clone(), tokens))
         });
@@ -163,13 +166,11 @@ impl State {
         members: &[usize],
         tokens: &mut Vec<SubjectToken>,
     ) {
+        let is_covered = |tokens: &[SubjectToken], one: &SubjectToken| {
+            tokens.iter().any(|other| other.token == one.token)
+        };
         for member in members {
-            let (subjects, is_covered) = (
-                graph.members[*member].subjects(self, id),
-                |tokens: &[SubjectToken], one: &SubjectToken| {
-                    tokens.iter().any(|other| other.token == one.token)
-                },
-            );
+            let subjects = graph.members[*member].subjects(self, id);
             for subject in &subjects {
                 if !is_covered(tokens, subject) {
                     let is_first = !subjects.iter().any(|one| is_covered(tokens, one));
@@ -208,8 +209,8 @@ impl State {
             tokens.iter().any(|subject| has_type(&subject))
                 && linked.iter().filter(has_type).all(|subject| subject.role != TokenRole::Primary)
         };
-        let covered = linked.iter().filter(|subject| with_linked || is_named(subject));
-        let covered: Vec<SubjectToken> = covered.cloned().collect();
+        let covered: Vec<SubjectToken> =
+            linked.iter().filter(|subject| with_linked || is_named(subject)).cloned().collect();
         tokens.extend(covered);
         tokens
     }

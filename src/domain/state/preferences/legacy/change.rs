@@ -21,8 +21,7 @@ impl State {
         let persons = self.persons(change.namespace_id, change.tokens);
         persons.iter().flatten().all(|identifier| {
             let records = self.records.get(&identifier.key);
-            let mut opt_out = change.denied.iter();
-            opt_out.all(|purpose| records.is_opted_out(&self.registry, *purpose))
+            change.denied.iter().all(|purpose| records.is_opted_out(&self.registry, *purpose))
         })
     }
 

@@ -17,7 +17,8 @@ impl State {
         erasure: &Erasure,
     ) -> Result<(), Rejection> {
         let key = self.erased_key(event)?;
-        let (id, token) = (key.namespace(), key.token());
+        let id = key.namespace();
+        let token = key.token();
         let root = PurposeId::ROOT;
         // If the person has opted out of `*` themselves, that still propagates to new links.
         let is_own = |record: &Record| record.opts_out() && !self.erasures.wrote(&key, record);

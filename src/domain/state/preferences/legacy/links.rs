@@ -81,7 +81,8 @@ impl Records {
     /// Merges the rings of two identifiers, which must be in different rings.
     pub fn join(&mut self, one: Identifier, other: Identifier) {
         // Swapping the successors of one element from each ring merges the rings.
-        let (after_one, after_other) = (self.successor(one), self.successor(other));
+        let after_one = self.successor(one);
+        let after_other = self.successor(other);
         self.set_link(one.key, Some(Link::to(&after_other, one.type_number)));
         self.set_link(other.key, Some(Link::to(&after_one, other.type_number)));
     }
@@ -154,7 +155,9 @@ impl State {
         namespace: NamespaceId,
         tokens: &[SubjectToken],
     ) -> (bool, Option<SubjectToken>) {
-        let (mut new, mut shared, mut persons) = (false, None, PersonCache::default());
+        let mut new = false;
+        let mut shared = None;
+        let mut persons = PersonCache::default();
         for (one, other) in self.linkable_pairs(namespace, tokens) {
             match self.linkability(one, other, &mut persons) {
                 Linkability::AlreadyLinked => {}
@@ -200,7 +203,9 @@ impl Apply<'_> {
         &mut self,
         change: &SubjectChange<'_>,
     ) -> Result<(), Rejection> {
-        let (namespace, id, tokens) = (change.namespace, change.namespace_id, change.tokens);
+        let namespace = change.namespace;
+        let id = change.namespace_id;
+        let tokens = change.tokens;
         // Applying an event links the subject tokens in that event, but that is not always enough.
         // The change may have produced no event, or an event with only some of the tokens, so link
         // the tokens explicitly here.
@@ -217,7 +222,9 @@ impl Apply<'_> {
                 self.propagate_to_child(change, child, tokens)?;
             }
         }
-        if let Some(shared) = shared.filter(|_| !namespace.is_probe()) {
+        if let Some(shared) = shared
+            && !namespace.is_probe()
+        {
             self.count_shared(namespace, id, &shared, limits::MAX_IDENTIFIERS);
         }
         Ok(())
@@ -235,8 +242,8 @@ impl Apply<'_> {
         let Some((parent, name)) = self.state.namespaces.parent_with_name(id) else {
             return Ok(());
         };
-        let parent_tokens = tokens.iter().filter_map(|subject| subject.in_parent(parent.0));
-        let parent_tokens: Vec<SubjectToken> = parent_tokens.collect();
+        let parent_tokens: Vec<SubjectToken> =
+            tokens.iter().filter_map(|subject| subject.in_parent(parent.0)).collect();
         if self.state.would_link_pairs(parent, &parent_tokens).0 {
             self.record_linked(&name, None, vec![parent_tokens.clone()])?;
             self.propagate(parent, &name, &parent_tokens, service)?;
@@ -310,8 +317,8 @@ fn pairs(
     if tokens.len() < 2 {
         return Vec::new();
     }
-    let linked = tokens.iter().filter_map(|subject| namespaces.identifier(namespace, subject));
-    let linked: Vec<Identifier> = linked.collect();
+    let linked: Vec<Identifier> =
+        tokens.iter().filter_map(|subject| namespaces.identifier(namespace, subject)).collect();
     let earlier = linked.iter().enumerate();
     earlier.flat_map(|(at, other)| linked[..at].iter().map(|one| (*one, *other))).collect()
 }

@@ -70,7 +70,9 @@ impl Apply<'_> {
         self.state.add_link_import(row.partition, row.tokens, row.list.number);
         self.propagate(row.partition, row.namespace, row.tokens, &ServiceName::none())?;
         self.link_row_in_parent(row)?;
-        if let Some(shared) = shared.filter(|_| !row.namespace.is_probe()) {
+        if let Some(shared) = shared
+            && !row.namespace.is_probe()
+        {
             let owner = self.state.namespaces.owner(row.partition);
             self.count_shared(row.namespace, owner, &shared, limits::MAX_IDENTIFIERS);
         }
@@ -86,13 +88,13 @@ impl Apply<'_> {
         let Some((parent, name)) = namespaces.parent_with_name(owner) else {
             return Ok(());
         };
-        let parent_tokens = row
+        let parent_tokens: Vec<SubjectToken> = row
             .tokens
             .iter()
             .filter(|subject| !self.state.is_forgotten(owner, subject.token))
             .filter_map(|subject| subject.in_parent(parent.0))
-            .filter(|subject| !self.state.is_forgotten(parent, subject.token));
-        let parent_tokens: Vec<SubjectToken> = parent_tokens.collect();
+            .filter(|subject| !self.state.is_forgotten(parent, subject.token))
+            .collect();
         // Rows inherited from the parent are already linked there.
         if parent_tokens.len() < 2 || row.list.name.is_qualified() {
             return Ok(());
@@ -104,7 +106,7 @@ impl Apply<'_> {
         let has_partition =
             partition.is_some() || self.state.slot_for_list(parent, &list.name).is_ok();
         if self.state.would_link_pairs(partition.unwrap_or(parent), &parent_tokens).0 {
-            let list = Some(&list).filter(|_| has_partition);
+            let list = has_partition.then_some(&list);
             self.record_linked(&name, list, vec![parent_tokens.clone()])?;
             self.propagate(parent, &name, &parent_tokens, &ServiceName::none())?;
         }
@@ -126,7 +128,8 @@ impl Apply<'_> {
         let mut first = None;
         // A child may have been removed since the request was created. Below feature level 13, that
         // rejects the request after it has changed the parent's list.
-        let (state, parent) = (&*self.state, self.state.namespaces.id(&set.namespace)?);
+        let state = &*self.state;
+        let parent = self.state.namespaces.id(&set.namespace)?;
         let is_child = |name| {
             !state.supports(Feature::AtomicListChanges) || state.child(parent, name).is_some()
         };
@@ -144,12 +147,15 @@ impl Apply<'_> {
                 let key = Key::new(partition, subject.token);
                 // Remove only the opt-outs that the caller could have seen when making the request.
                 let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
-                let listed = self.state.records.get(&key).iter();
-                let listed = listed
-                    .filter(|record| is_imported_opt_out(record) && record.stated_at() <= seen);
-                let listed =
-                    listed.map(Record::purpose).filter(|purpose| purposes.contains(purpose));
-                let listed: Vec<PurposeId> = listed.collect();
+                let listed: Vec<PurposeId> = self
+                    .state
+                    .records
+                    .get(&key)
+                    .iter()
+                    .filter(|record| is_imported_opt_out(record) && record.stated_at() <= seen)
+                    .map(Record::purpose)
+                    .filter(|purpose| purposes.contains(purpose))
+                    .collect();
                 if listed.is_empty() {
                     continue;
                 }
@@ -161,7 +167,7 @@ impl Apply<'_> {
                     partition,
                     subject,
                     purposes: listed,
-                    evidence: set.evidence.as_ref().filter(|_| first.is_none()),
+                    evidence: if first.is_none() { set.evidence.as_ref() } else { None },
                     service: &set.service,
                     event_id,
                     follows: None,

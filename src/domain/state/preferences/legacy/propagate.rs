@@ -51,8 +51,10 @@ impl State {
     /// list. This is much cheaper than finding that nothing is [missing](Self::missing).
     fn have_same_opt_outs(&self, keys: &[Key]) -> bool {
         let summary = |key| {
-            let records = self.records.get(key).iter();
-            records.map(|record| (record.opts_out(), record.selector(), record.stated_at()))
+            self.records
+                .get(key)
+                .iter()
+                .map(|record| (record.opts_out(), record.selector(), record.stated_at()))
         };
         keys.split_first().is_none_or(|(first, others)| {
             let first = || summary(first);
@@ -138,9 +140,12 @@ impl State {
         let mut opt_outs = Vec::new();
         for subject in person {
             let key = Key::new(namespace, subject.token);
-            let own =
-                self.records.get(&key).iter().filter(|record| !self.erasures.wrote(&key, record));
-            let own = own.filter(|record| record.opts_out() && !record.is_signal());
+            let own = self
+                .records
+                .get(&key)
+                .iter()
+                .filter(|record| !self.erasures.wrote(&key, record))
+                .filter(|record| record.opts_out() && !record.is_signal());
             opt_outs.extend(own.map(|record| (record.purpose(), last_stated(record), subject)));
         }
         opt_outs.sort_unstable();
@@ -205,21 +210,23 @@ impl Apply<'_> {
         child: &Namespace,
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
-        let (state, parent) = (&*self.state, change.namespace_id);
+        let state = &*self.state;
+        let parent = change.namespace_id;
         let Some(id) = state.child(parent, child) else {
             return Ok(());
         };
         let named = change.tokens.iter().map(|subject| Key::new(parent, subject.token));
-        let linked = state.persons(parent, change.tokens);
-        let linked = linked.iter().flatten().map(|identifier| identifier.key);
+        let linked = state.persons(parent, change.tokens).into_iter().flatten().map(|one| one.key);
         let sources: Vec<Key> = named.chain(linked).collect();
         let subjects: Vec<SubjectToken> = tokens.iter().map(SubjectToken::without_parent).collect();
         let keys: Vec<Key> = subjects.iter().map(|subject| Key::new(id, subject.token)).collect();
         let missing = state.missing(&sources, &keys);
         // If the child namespace already has the opt-out, mark it as repeated now.
-        for subject in subjects.iter().filter(|_| change.is_direct_statement()) {
-            for purpose in &change.denied {
-                self.state.repeat(id, subject, *purpose, self.state.log_time);
+        if change.is_direct_statement() {
+            for subject in &subjects {
+                for purpose in &change.denied {
+                    self.state.repeat(id, subject, *purpose, self.state.log_time);
+                }
             }
         }
         for missing in missing {
@@ -261,10 +268,11 @@ impl Apply<'_> {
                     other_record.is_some_and(|source| !source.kind().is_linked())
                 })
             };
-            let ended =
-                own.iter().filter(|record| record.kind().is_linked() && !has_source(record));
-            let mut ended: Vec<(bool, PurposeId)> =
-                ended.map(|record| (record.is_signal(), record.purpose())).collect();
+            let mut ended: Vec<(bool, PurposeId)> = own
+                .iter()
+                .filter(|record| record.kind().is_linked() && !has_source(record))
+                .map(|record| (record.is_signal(), record.purpose()))
+                .collect();
             ended.sort_unstable();
             for ended in ended.chunk_by(|(one, _), (other, _)| one == other) {
                 for batch in ended.chunks(limits::MAX_PURPOSES_PER_REQUEST) {

@@ -57,8 +57,9 @@ impl Records {
     }
 
     pub(crate) fn set_entry_rows(&mut self, key: Key, purpose: PurposeId, rows: &[Contribution]) {
-        let several = rows.iter().copied().filter(|_| rows.len() > 1);
-        self.replace_contributions(key, |row| !row.is_link() && row.tag == purpose.0, several);
+        let stored = if rows.len() > 1 { rows } else { &[] };
+        let is_replaced = |row: &Contribution| !row.is_link() && row.tag == purpose.0;
+        self.replace_contributions(key, is_replaced, stored.iter().copied());
         if let Some(imports) = rows.iter().map(|row| row.imports).reduce(ImportRange::union)
             && let Some(mut entry) = self.get(&key).at(purpose).copied()
             && entry.import_range() != imports

@@ -27,10 +27,15 @@ impl State {
         tokens: &[SubjectToken],
         number: u32,
     ) {
-        let linked = tokens.iter();
-        let linked = linked.filter_map(|subject| self.namespaces.identifier(partition, subject));
-        let linked: Vec<Key> = linked.map(|identifier| identifier.key).collect();
-        for key in linked.iter().filter(|_| linked.len() > 1) {
+        let linked: Vec<Key> = tokens
+            .iter()
+            .filter_map(|subject| self.namespaces.identifier(partition, subject))
+            .map(|identifier| identifier.key)
+            .collect();
+        if linked.len() < 2 {
+            return;
+        }
+        for key in &linked {
             if self.records.link(key).is_some() {
                 let range = ImportRange::including(self.records.link_imports(key), number);
                 self.records.set_link_imports(*key, range);

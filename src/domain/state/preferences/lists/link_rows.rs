@@ -62,7 +62,8 @@ impl State {
 
     /// Stores the parts of `rows` that lie within a ring.
     pub fn set_link_rows(&mut self, ring: &[Identifier], rows: &[LinkRow]) {
-        let (whole, mut own) = (self.whole_ring(ring), Vec::<LinkRow>::new());
+        let whole = self.whole_ring(ring);
+        let mut own = Vec::<LinkRow>::new();
         for (keys, imports) in rows {
             let keys = keys & &whole.0;
             match own.iter_mut().find(|(other, _)| *other == keys) {
@@ -79,13 +80,14 @@ impl State {
             own.clear();
         }
         for one in ring {
-            let rows = (0..).zip(&own).filter(|(_, (keys, _))| keys.contains(&one.key));
-            let rows = rows.map(|(tag, (_, imports))| Contribution {
-                kind: ContributionKind::Link,
-                tag,
-                at: Millis(0),
-                imports: *imports,
-            });
+            let rows = (0..).zip(&own).filter(|(_, (keys, _))| keys.contains(&one.key)).map(
+                |(tag, (_, imports))| Contribution {
+                    kind: ContributionKind::Link,
+                    tag,
+                    at: Millis(0),
+                    imports: *imports,
+                },
+            );
             self.records.replace_contributions(one.key, Contribution::is_link, rows);
         }
     }

@@ -55,7 +55,8 @@ impl State {
     ) -> Vec<(NamespaceId, SubjectToken, Option<Derivation>, Vec<PurposeId>)> {
         // Remove only the opt-outs that the caller could have seen when making the request.
         let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
-        let (orphans, mut entries) = (self.orphans(graph), Vec::new());
+        let orphans = self.orphans(graph);
+        let mut entries = Vec::new();
         for &owner in graph.namespaces.iter().filter(|other| self.is_within(**other, id)) {
             let name = if owner == id { list.clone() } else { list.qualified(&set.namespace) };
             let Some(partition) = self.namespaces.list(owner, &name) else {
@@ -132,21 +133,21 @@ impl Apply<'_> {
         if entries.is_empty() {
             return Err(not_listed());
         }
-        let (before, mut first) = (self.begin_removal(graph)?, None);
+        let before = self.begin_removal(graph)?;
+        let mut first = None;
         for (partition, subject, derivation, purposes) in entries {
-            for purpose in purposes.iter().filter(|_| derivation.is_none()) {
-                self.state.records.set_entry_rows(
-                    Key::new(partition, subject.token),
-                    *purpose,
-                    &[],
-                );
+            if derivation.is_none() {
+                let key = Key::new(partition, subject.token);
+                for purpose in &purposes {
+                    self.state.records.set_entry_rows(key, *purpose, &[]);
+                }
             }
             let recorded = self.record_list_removal(&ListRemoval {
                 namespace: &self.state.namespace_name(partition)?,
                 partition,
                 subject: &subject,
                 purposes,
-                evidence: set.evidence.as_ref().filter(|_| first.is_none()),
+                evidence: if first.is_none() { set.evidence.as_ref() } else { None },
                 service: &set.service,
                 event_id: if first.is_none() { self.command.event_id } else { self.derived_id() },
                 derivation,
@@ -178,7 +179,8 @@ impl Apply<'_> {
         subject: &SubjectToken,
     ) -> Result<(), Rejection> {
         let PendingUndo { partition, ref list, undone_by } = *undo;
-        let (state, key) = (&*self.state, Key::new(partition, subject.token));
+        let state = &*self.state;
+        let key = Key::new(partition, subject.token);
         let entries =
             state.records.get(&key).iter().filter(|record| record.kind() == RecordKind::OptOut);
         let rows = state.records.contributions(&key).iter().map(|row| row.imports);
@@ -215,7 +217,8 @@ impl Apply<'_> {
         let mut entries: Vec<Record> = self.state.records.get(&key).iter().copied().collect();
         entries.retain(|record| record.kind() == RecordKind::OptOut);
         entries.sort_unstable_by_key(Record::purpose);
-        let (mut ended, mut redated) = (Vec::new(), Derived::default());
+        let mut ended = Vec::new();
+        let mut redated = Derived::default();
         for entry in entries {
             let purpose = entry.purpose();
             let mut rows = self.state.records.entry_rows(&key, purpose);
@@ -254,7 +257,8 @@ impl Apply<'_> {
         &mut self,
         removal: &ListRemoval<'_>,
     ) -> Result<Recorded, Rejection> {
-        let (partition, subject) = (removal.partition, removal.subject);
+        let partition = removal.partition;
+        let subject = removal.subject;
         let event = Event {
             id: removal.event_id,
             namespace: Some(removal.namespace.clone()),

@@ -91,7 +91,8 @@ impl Apply<'_> {
     /// Returns whether no record, link or region refers to the row's tokens, and the namespace has
     /// no relatives.
     fn is_new_subject(&self, row: &ListRow<'_>) -> bool {
-        let (state, records) = (&*self.state, &self.state.records);
+        let state = &*self.state;
+        let records = &self.state.records;
         let owner = state.namespaces.owner(row.partition);
         let is_new = |subject: &SubjectToken| {
             subject.parent_token.is_none()

@@ -114,12 +114,14 @@ impl Apply<'_> {
         let state = &*self.state;
         let row = &self.dated(row, &|| state.opt_ins_of_person(&row.subject()));
         let keys = || row.tokens.iter().map(|one| Key::new(row.partition, one.token));
-        let entries = keys().flat_map(|key| {
-            row.purposes
-                .iter()
-                .map(move |purpose| (key, *purpose, state.records.entry_rows(&key, *purpose)))
-        });
-        let entries: Vec<_> = entries.filter(|(.., rows)| !rows.is_empty()).collect();
+        let entries: Vec<_> = keys()
+            .flat_map(|key| {
+                row.purposes
+                    .iter()
+                    .map(move |purpose| (key, *purpose, state.records.entry_rows(&key, *purpose)))
+            })
+            .filter(|(.., rows)| !rows.is_empty())
+            .collect();
         let rings = state.records.rings(keys()).into_iter();
         let mut links: Vec<_> =
             rings.filter_map(|ring| state.link_rows(&ring)).flat_map(|ring| ring.rows).collect();

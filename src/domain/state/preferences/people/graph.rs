@@ -67,7 +67,8 @@ impl Member {
         let Some(shared) = self.shared else {
             return own.collect();
         };
-        let (parent, token) = (shared.namespace(), shared.token());
+        let parent = shared.namespace();
+        let token = shared.token();
         let mut all: SmallVec<_> = own.map(|own| own.with_parent(parent.0, token)).collect();
         // Watchers do not recognize a sibling's token.
         let is_siblings = |own: &SubjectToken| {
@@ -172,21 +173,24 @@ impl Graph {
 
     /// Returns the member for a token in a namespace, adding it if it is new.
     fn add(&mut self, state: &State, id: NamespaceId, subject: &SubjectToken) -> usize {
-        let (root, key) = (self.namespaces[0], Key::new(id, subject.token));
+        let root = self.namespaces[0];
+        let key = Key::new(id, subject.token);
         if let Some(at) = self.index.get(&key) {
             return *at;
         }
-        let shared = if id == root { Some(subject.token) } else { state.shared_token(id, subject) };
-        let shared = shared.map(|token| Key::new(root, token));
+        let token = if id == root { Some(subject.token) } else { state.shared_token(id, subject) };
+        let shared = token.map(|token| Key::new(root, token));
         let at = *self.index.entry(shared.unwrap_or(key)).or_insert(self.members.len());
         if at == self.members.len() {
-            let own = self.namespaces[1..].iter().flat_map(|child| {
-                let tokens = shared
-                    .into_iter()
-                    .flat_map(|shared| state.child_tokens(*child, shared.token()));
-                tokens.map(|token| Key::new(*child, token))
-            });
-            let own: Vec<Key> = own.collect();
+            let own: Vec<Key> = self.namespaces[1..]
+                .iter()
+                .flat_map(|child| {
+                    let tokens = shared
+                        .into_iter()
+                        .flat_map(|shared| state.child_tokens(*child, shared.token()));
+                    tokens.map(|token| Key::new(*child, token))
+                })
+                .collect();
             self.index.extend(own.iter().map(|key| (*key, at)));
             self.members.push(Member {
                 subject: subject.without_parent(),
@@ -205,10 +209,12 @@ impl Graph {
     }
 
     fn search(mut self, state: &State, limit: usize) -> Self {
-        let (mut next, mut walked) = (0, HashSet::with_capacity(USUAL_TOKENS));
+        let mut next = 0;
+        let mut walked = HashSet::with_capacity(USUAL_TOKENS);
         while next < self.members.len().min(limit) {
             for key in self.members[next].keys().collect::<SmallVec<[Key; 2]>>() {
-                let (id, token) = (key.namespace(), key.token());
+                let id = key.namespace();
+                let token = key.token();
                 let partitions = state
                     .records
                     .linked_in(token)
@@ -242,17 +248,19 @@ impl Graph {
     }
 
     fn add_ring(&mut self, state: &State, identifiers: Person) {
-        let members = identifiers.iter().filter_map(|one| {
-            let subject = state.namespaces.subject(*one)?;
-            let at = self.add(state, state.namespaces.owner(one.key.namespace()), &subject);
-            // A caller can send a token with any type, so the stored type takes precedence.
-            let member = &mut self.members[at];
-            if member.type_number.is_none() {
-                (member.subject, member.type_number) = (subject, Some(one.type_number));
-            }
-            Some(at)
-        });
-        let members = members.collect();
+        let members = identifiers
+            .iter()
+            .filter_map(|one| {
+                let subject = state.namespaces.subject(*one)?;
+                let at = self.add(state, state.namespaces.owner(one.key.namespace()), &subject);
+                // A caller can send a token with any type, so the stored type takes precedence.
+                let member = &mut self.members[at];
+                if member.type_number.is_none() {
+                    (member.subject, member.type_number) = (subject, Some(one.type_number));
+                }
+                Some(at)
+            })
+            .collect();
         self.rings.push(Ring { identifiers, members });
     }
 

@@ -19,7 +19,7 @@ impl State {
     /// `removed_by` is given.
     pub(super) fn derive(&mut self, graph: &Graph, removed_by: Option<EventId>) -> Derived {
         let mut changes = Derived::default();
-        let removed_by = removed_by.filter(|_| !graph.is_truncated);
+        let removed_by = if graph.is_truncated { None } else { removed_by };
         for Inheritance { namespace: id, heirs, sources } in graph.inheritances(self) {
             let newest = newest(&sources);
             for heir in &heirs {
@@ -72,7 +72,8 @@ impl State {
     /// Returns whether an identifier lacks an opt-out. If it lacks only the time of a repeat that
     /// changes no decision, stores that time instead, so that repeats do not fill the journal.
     fn needs_event(&mut self, id: NamespaceId, heir: &SubjectToken, source: &Source) -> bool {
-        let (own, purpose) = (self.records.get(&Key::new(id, heir.token)), source.topic.purpose);
+        let own = self.records.get(&Key::new(id, heir.token));
+        let purpose = source.topic.purpose;
         // A copy has a later revision, so it would win a tie that its source has lost.
         if own
             .at(purpose)
@@ -179,7 +180,8 @@ impl Apply<'_> {
         if change.children.is_empty() {
             return Ok(());
         }
-        let (state, mut changes) = (&*self.state, Derived::default());
+        let state = &*self.state;
+        let mut changes = Derived::default();
         for Subject { partition: id, tokens, .. } in state.local_subjects(&change.subject()) {
             for heir in tokens {
                 for (purpose, kind) in change.record_kinds().filter(|(_, kind)| !kind.opts_in()) {
@@ -224,13 +226,15 @@ impl Apply<'_> {
         before: &[Inheritance],
         graph: &Graph,
     ) -> Result<(), Rejection> {
-        let (state, mut changes) = (&*self.state, Derived::default());
+        let state = &*self.state;
+        let mut changes = Derived::default();
         let identity =
             |source: &Source| (source.key, source.topic.purpose.0, source.record.revision());
         // A copy from before feature level 17 does not record its source, so it is lost itself
         // unless a statement has its date.
         let is_copy = |source: &Source| source.record.kind().is_linked();
-        let (mut remaining, mut persons) = (Vec::new(), HashMap::new());
+        let mut remaining = Vec::new();
+        let mut persons = HashMap::new();
         for after in graph.inheritances(state) {
             let sources = after.sources.iter().filter(|source| !is_copy(source));
             persons.extend(

@@ -28,9 +28,12 @@ impl Graph {
         counts: impl Fn(&usize) -> bool,
     ) -> Vec<Vec<usize>> {
         let rings = self.rings.iter().map(|ring| &ring.members[..]);
-        let spellings = self.named.windows(2).zip(tokens.iter().skip(1));
-        let spellings =
-            spellings.filter(|(_, second)| second.role != TokenRole::Primary).map(|(pair, _)| pair);
+        let spellings = self
+            .named
+            .windows(2)
+            .zip(tokens.iter().skip(1))
+            .filter(|(_, second)| second.role != TokenRole::Primary)
+            .map(|(pair, _)| pair);
         let numbers = components(
             self.members.len(),
             rings.chain(spellings).map(|group| group.iter().copied()),
@@ -201,7 +204,8 @@ impl Apply<'_> {
         // first.
         let mut by_ring: Vec<Vec<usize>> = by_ring.collect();
         by_ring.sort_by_key(|devices| Reverse(devices.len()));
-        let (devices, mut old) = (by_ring.concat(), Vec::new());
+        let devices = by_ring.concat();
+        let mut old = Vec::new();
         let devices =
             devices.chunk_by(|_, next| graph.members[*next].subject.role != TokenRole::Primary);
         for person in graph.join_persons(&tokens, |at| !graph.is_old_device(*at)) {

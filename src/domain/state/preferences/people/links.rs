@@ -27,8 +27,10 @@ pub type Person = SmallVec<[Identifier; 2]>;
 pub fn linkable_identifiers(event: &Event) -> Option<(Namespace, Vec<SubjectToken>)> {
     let namespace = event.namespace.clone().filter(|namespace| !namespace.is_probe())?;
     let named = event.tokens.iter().map(|token| &token.subject);
-    let linked = named.filter(|subject| LINKED_TYPES.contains(&subject.identifier_type.as_str()));
-    let linked: Vec<SubjectToken> = linked.cloned().collect();
+    let linked: Vec<SubjectToken> = named
+        .filter(|subject| LINKED_TYPES.contains(&subject.identifier_type.as_str()))
+        .cloned()
+        .collect();
     (linked.len() > 1).then_some((namespace, linked))
 }
 
@@ -84,7 +86,8 @@ impl State {
             return self.records.person(one);
         }
         // `exhausted` contains the members of the rings that cannot add anything to `person`.
-        let (mut person, mut exhausted): (Person, _) = (smallvec![one], HashSet::new());
+        let mut person: Person = smallvec![one];
+        let mut exhausted = HashSet::new();
         let mut visited = 0;
         while let Some(next) = person.get(visited).copied() {
             visited += 1;
@@ -115,7 +118,8 @@ impl State {
     pub fn link_count(&self, token: Token) -> usize {
         let mut partitions = self.records.linked_in(token);
         partitions.next().map_or(0, |first| {
-            let (key, type_number) = (Key::new(first, token), 0);
+            let key = Key::new(first, token);
+            let type_number = 0;
             self.records.person(Identifier { key, type_number }).len() * (1 + partitions.count())
         })
     }
@@ -127,8 +131,11 @@ impl State {
     /// does not allow linking for the supplied type.
     pub fn identifier(&self, namespace: NamespaceId, subject: &SubjectToken) -> Option<Identifier> {
         let key = Key::new(namespace, subject.token);
-        let linked = self.records.link(&key).map(|link| link.type_number);
-        let linked = linked.map(|type_number| Identifier { key, type_number });
+        let linked = self
+            .records
+            .link(&key)
+            .map(|link| link.type_number)
+            .map(|type_number| Identifier { key, type_number });
         linked.or_else(|| self.namespaces.identifier(namespace, subject))
     }
 }

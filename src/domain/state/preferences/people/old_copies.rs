@@ -33,8 +33,8 @@ impl State {
     pub fn adopt_legacy_copies(&mut self, id: NamespaceId, token: Token, others: &[Identifier]) {
         let mut adopted = Vec::new();
         for other in others {
-            let person = self.linked_to(id, other.key.token());
-            let person: Vec<Token> = person.iter().map(|one| one.key.token()).collect();
+            let linked = self.linked_to(id, other.key.token());
+            let person: Vec<Token> = linked.iter().map(|one| one.key.token()).collect();
             // The source of a copy may also have been linked only through the erased token.
             let before = others.iter().map(|one| one.key.token()).chain([token]);
             let separated: Vec<Token> = before.filter(|one| !person.contains(one)).collect();

@@ -153,14 +153,16 @@ impl State {
     ) -> SmallVec<[Person; 1]> {
         let id = self.namespaces.owner(partition);
         let graph = Graph::new(self, id, tokens, &[]);
-        let (mut persons, mut seen) = (SmallVec::new(), Vec::new());
+        let mut persons = SmallVec::new();
+        let mut seen = Vec::new();
         // A relative can still have the links of an identifier that was erased here.
         let is_visible =
             |token| !self.is_forgotten(id, token) || !self.link_partitions(id, token).is_empty();
         for (subject, &start) in tokens.iter().zip(&graph.named) {
-            let Some(first) =
-                self.identifier(partition, subject).filter(|_| !seen.contains(&start))
-            else {
+            if seen.contains(&start) {
+                continue;
+            }
+            let Some(first) = self.identifier(partition, subject) else {
                 continue;
             };
             let mut others = graph.linked_to(self, Some(id), &[start]);
@@ -168,7 +170,8 @@ impl State {
             let linked = others.iter().filter_map(|at| {
                 let member = &graph.members[*at];
                 let token = member.subjects(self, id).first()?.token;
-                let (key, type_number) = (Key::new(partition, token), member.type_number?);
+                let key = Key::new(partition, token);
+                let type_number = member.type_number?;
                 is_visible(token).then_some(Identifier { key, type_number })
             });
             persons.push([first].into_iter().chain(linked).collect());
@@ -250,7 +253,8 @@ impl Apply<'_> {
     /// Records the links and pointers that a write's own event did not create. It may have had no
     /// event, or one with only some of the tokens.
     pub fn record_links(&mut self, subject: &Subject<'_>) -> Result<(), Rejection> {
-        let (id, tokens) = (self.state.namespaces.owner(subject.partition), subject.tokens);
+        let id = self.state.namespaces.owner(subject.partition);
+        let tokens = subject.tokens;
         if tokens.len() < 2 {
             return Ok(());
         }
@@ -260,7 +264,9 @@ impl Apply<'_> {
         if new || tokens.iter().any(|one| self.state.adds_pointer(id, one)) || renews() {
             self.record_linked(&namespace, subject.list, vec![tokens.to_vec()])?;
         }
-        if let Some(shared) = shared.filter(|_| !namespace.is_probe()) {
+        if let Some(shared) = shared
+            && !namespace.is_probe()
+        {
             self.count_shared(&namespace, id, &shared, limits::MAX_IDENTIFIERS);
         }
         if subject.list.is_none() {

@@ -54,7 +54,8 @@ impl State {
 
     /// Returns the shared token for a token in a child, if it is known.
     pub fn shared_token(&self, child: NamespaceId, subject: &SubjectToken) -> Option<Token> {
-        let (parent, token) = (self.namespaces.parent(child)?, subject.token);
+        let parent = self.namespaces.parent(child)?;
+        let token = subject.token;
         let is_shared = || {
             let is_parent = |id| self.namespaces.owner(id) == parent;
             let starts_chain = |id| {
@@ -149,7 +150,9 @@ impl State {
                     self.records.put(Key::new(id, from), Record::pointer(kind, to, parent));
                 };
                 point(subject.token, RecordKind::ParentToken, shared);
-                if let Some(last) = chain.last().filter(|_| !chain.contains(&subject.token)) {
+                if let Some(last) = chain.last()
+                    && !chain.contains(&subject.token)
+                {
                     point(*last, RecordKind::ChildToken, subject.token);
                 }
                 self.point_to_suffix(parent, shared);

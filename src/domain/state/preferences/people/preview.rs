@@ -89,8 +89,8 @@ impl State {
 
     /// Returns the purposes that an opt-out denies for a member.
     fn opt_outs_of(&self, member: &Member, id: NamespaceId, at: Millis) -> BTreeSet<&str> {
-        let tokens = member.subjects(self, id).into_iter();
-        let tokens: Vec<_> = tokens.map(|one| self.extended(id, one)).collect();
+        let tokens: Vec<_> =
+            member.subjects(self, id).into_iter().map(|one| self.extended(id, one)).collect();
         let reasons = self.reasons(id, &tokens, at).into_iter();
         let denied = reasons.filter(|(_, reason)| *reason == Reason::OptedOut);
         denied.map(|(purpose, _)| purpose.as_str()).collect()

@@ -116,7 +116,8 @@ impl State {
 
     /// Returns the opt-ins of everyone who could inherit from a subject, in arbitrary order.
     pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> Vec<Record> {
-        let (id, tokens) = (self.namespaces.owner(subject.partition), subject.tokens);
+        let id = self.namespaces.owner(subject.partition);
+        let tokens = subject.tokens;
         if !self.may_inherit(id, tokens) {
             let own =
                 tokens.iter().flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());
@@ -197,10 +198,10 @@ impl Graph {
             for (at, source) in stated_in(id) {
                 found[persons[*at]].sources.push(source.clone());
             }
-            for (person, above) in persons.iter().zip(&in_parent).collect::<BTreeSet<_>>() {
+            for (person, parent) in persons.iter().zip(&in_parent).collect::<BTreeSet<_>>() {
                 found[*person]
                     .sources
-                    .extend(all[*above].sources.iter().map(|source| source.in_child(state)));
+                    .extend(all[*parent].sources.iter().map(|source| source.in_child(state)));
             }
             for edge in &self.suffixes {
                 let code =
@@ -209,9 +210,11 @@ impl Graph {
                     let of_suffix = |id| {
                         stated_in(id).filter(|(at, _)| *at == edge.suffix).map(|(_, source)| source)
                     };
-                    let above =
-                        of_suffix(root).filter(|_| id != root).map(|source| source.in_child(state));
-                    found[persons[edge.number]].sources.extend(of_suffix(id).cloned().chain(above));
+                    let sources = &mut found[persons[edge.number]].sources;
+                    sources.extend(of_suffix(id).cloned());
+                    if id != root {
+                        sources.extend(of_suffix(root).map(|source| source.in_child(state)));
+                    }
                 }
             }
             if id == root {

@@ -99,7 +99,8 @@ impl Apply<'_> {
         }
         let id = self.state.namespaces.id(&unlink.namespace)?;
         let removal = self.begin_removal(Graph::unshared(self.state, id, &unlink.tokens, &[]))?;
-        let (event_id, derivation) = (event.id, event.derivation);
+        let event_id = event.id;
+        let derivation = event.derivation;
         let reply =
             self.record_and_reply(Some(Event { revision: self.state.revision + 1, ..event }))?;
         self.unlink_members(&removal.graph, id, &removal.graph.named, derivation)?;

@@ -38,7 +38,8 @@ struct RevisionSet(HashMap<Revision, u64>);
 impl RevisionSet {
     /// Adds a revision and returns whether it is new.
     fn insert(&mut self, revision: Revision) -> bool {
-        let (word, bit) = (self.0.entry(revision / 64).or_default(), 1 << (revision % 64));
+        let word = self.0.entry(revision / 64).or_default();
+        let bit = 1 << (revision % 64);
         let is_new = *word & bit == 0;
         *word |= bit;
         is_new
@@ -81,7 +82,7 @@ impl State {
         self.for_each_person(&subject, |owner, keys| {
             let records = || keys.iter().flat_map(|key| self.records.get(key).iter());
             let tokens = || keys.iter().map(subject).collect::<Vec<_>>();
-            if records().any(super::super::Record::opts_in) {
+            if records().any(Record::opts_in) {
                 let reasons = self.reasons(owner, &tokens(), at);
                 counts.entry(owner).or_default().add(&reasons, 1);
                 return;
@@ -116,7 +117,8 @@ impl State {
         subject: &impl Fn(&Key) -> SubjectToken,
         mut visit: impl FnMut(NamespaceId, &[Key]),
     ) {
-        let (mut seen, mut shared) = (RevisionSet::default(), RevisionSet::default());
+        let mut seen = RevisionSet::default();
+        let mut shared = RevisionSet::default();
         self.for_each_linked_group(subject, |_, _, latest| {
             if !seen.insert(latest) {
                 shared.insert(latest);

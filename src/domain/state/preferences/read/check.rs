@@ -43,7 +43,8 @@ impl CheckPlan<'_> {
 
     /// Returns the origin of an identifier's opt-outs, or `None` if it has not opted out.
     pub fn origin(&self, tokens: &[SubjectToken]) -> Option<OptOutOrigin<'_>> {
-        let (state, namespaces) = (self.state, &self.state.namespaces);
+        let state = self.state;
+        let namespaces = &self.state.namespaces;
         let parent = namespaces.parent(self.namespace);
         // Returns the revision of the oldest opt-out, ignoring all lists but one.
         let denied_since = |list: Option<NamespaceId>| {

@@ -266,7 +266,8 @@ impl Evaluation<'_> {
         if !self.has_overrides || !record.opts_out() {
             return None;
         }
-        let (state, query) = (self.state, self.query);
+        let state = self.state;
+        let query = self.query;
         let name = &state.registry.purpose(denied).unwrap_or(self.purpose).name;
         let found = state.overrides.values().find(|active| {
             active.suspends(query.namespace, token, name, query.service, self.at)
@@ -283,7 +284,8 @@ impl Evaluation<'_> {
     /// - The descendant has its own consent text.
     /// - The descendant was registered or redefined after the opt-in.
     fn is_consent(&self, opt_in: &Record, denied_by_default: bool) -> bool {
-        let (registry, id) = (&*self.state.registry, self.id);
+        let registry = &*self.state.registry;
+        let id = self.id;
         let is_covered = || {
             let (since, at) = registry.since(id);
             let mut between = registry.path(id).take_while(|step| *step != opt_in.purpose());
@@ -298,7 +300,8 @@ impl Evaluation<'_> {
     /// region. If the region in the check differs from the person's recorded region, the stricter
     /// default applies.
     fn denies_by_default(&self, tokens: &[SubjectToken]) -> bool {
-        let (records, purpose) = (&self.state.records, self.purpose);
+        let records = &self.state.records;
+        let purpose = self.purpose;
         if purpose.regions.is_empty() {
             return purpose.default_deny;
         }
@@ -318,8 +321,8 @@ impl Evaluation<'_> {
         match finding {
             Finding::Denied(Denial { record, purpose }) => {
                 let reason = if record.opts_in() { Reason::ConsentEnded } else { Reason::OptedOut };
-                let descendant = self.state.registry.purpose(purpose);
-                let descendant = descendant.filter(|_| purpose != self.id);
+                let descendant =
+                    if purpose == self.id { None } else { self.state.registry.purpose(purpose) };
                 Verdict {
                     refused_part: descendant.map(|descendant| descendant.name.clone()),
                     ..deny(reason, Some(record))

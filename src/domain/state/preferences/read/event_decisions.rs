@@ -23,9 +23,10 @@ impl State {
     /// the parent namespace requires the person's token in that namespace. If that token is
     /// missing, an ALLOW could be wrong, so only DENY decisions are added.
     pub fn with_decisions(&self, mut event: Event, tokens: &[SubjectToken]) -> Event {
-        let Some(namespace) =
-            event.namespace.as_ref().filter(|_| self.supports(Feature::EventDecisions))
-        else {
+        if !self.supports(Feature::EventDecisions) {
+            return event;
+        }
+        let Some(namespace) = &event.namespace else {
             return event;
         };
         let Ok(id) = self.namespaces.id(namespace) else {
@@ -90,8 +91,12 @@ impl State {
         let descendants = registry
             .ids()
             .filter(|id| permitted.iter().any(|ancestor| registry.is_descendant(*id, *ancestor)));
-        let all = named.iter().copied().chain(related.map(|(id, _)| id));
-        let all = all.flat_map(|id| registry.path(id)).chain(descendants);
+        let all = named
+            .iter()
+            .copied()
+            .chain(related.map(|(id, _)| id))
+            .flat_map(|id| registry.path(id))
+            .chain(descendants);
         let mut affected_purposes = SmallVec::new();
         for id in all {
             if affected_purposes.len() == limits::MAX_DECISIONS_PER_EVENT {

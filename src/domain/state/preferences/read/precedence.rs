@@ -118,8 +118,11 @@ impl State {
                 .denying_record(registry, *other, &|record| counts(record) && !revoked(record))?;
             Some(Denial { record, purpose: at })
         };
-        let others = registry.also_denied_by(at).iter();
-        others.filter_map(denial_through).max_by_key(|found| found.record.recency())
+        registry
+            .also_denied_by(at)
+            .iter()
+            .filter_map(denial_through)
+            .max_by_key(|found| found.record.recency())
     }
 }
 

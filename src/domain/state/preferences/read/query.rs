@@ -99,15 +99,16 @@ impl State {
             let subject = &tokens[0];
             let key = Key::new(namespace_id, subject.token);
             let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
-            let active = view.own.visible().filter_map(|record| self.resolve_record(&key, record));
-            let mut active: Vec<StoredPreference> = active.collect();
+            let mut active: Vec<StoredPreference> =
+                view.own.visible().filter_map(|record| self.resolve_record(&key, record)).collect();
             // A list stores the same records under every token of an identifier, so it is enough to
             // read the first token that has records.
             let mut read = HashSet::new();
             for token in &self.stored_tokens(namespace_id, tokens) {
                 for (list, listed) in self.records_by_partition(namespace_id, *token) {
                     if list != namespace_id && listed.iter().next().is_some() && read.insert(list) {
-                        let (key, listed) = (Key::new(list, *token), listed.visible());
+                        let key = Key::new(list, *token);
+                        let listed = listed.visible();
                         active
                             .extend(listed.filter_map(|record| self.resolve_record(&key, record)));
                     }
@@ -136,7 +137,10 @@ impl State {
                 let record = self.newest_denial(view, id)?.record;
                 record.opts_out().then(|| record.received_at().max(record.repeated_at()))
             });
-            let last = opt_out_times.max().filter(|_| !purpose.essential)?;
+            if purpose.essential {
+                return None;
+            }
+            let last = opt_out_times.max()?;
             let at = Millis(last.0.saturating_add(days * 86_400_000)).min(Millis::MAX);
             (at > self.evaluation_time(requested.at)).then(|| (purpose.name.clone(), at))
         });
@@ -163,14 +167,16 @@ impl State {
             .chain(with_role(TokenRole::Alias))
             .collect();
         let subject = |identifier| Some(self.extended(id, self.namespaces.subject(identifier)?));
-        let persons = self.persons(id, &known).into_iter();
-        let persons = persons.map(|all| all.into_iter().filter_map(subject).collect());
-        let persons = persons.filter(|all: &Vec<SubjectToken>| {
-            // Omit an alternate token that has no links. It is just another hash of an identifier
-            // that the primary token already represents.
-            all.len() > 1
-                || with_role(TokenRole::Primary).any(|subject| subject.token == all[0].token)
-        });
+        let persons = self
+            .persons(id, &known)
+            .into_iter()
+            .map(|all| all.into_iter().filter_map(subject).collect())
+            .filter(|all: &Vec<SubjectToken>| {
+                // Omit an alternate token that has no links. It is just another hash of an identifier
+                // that the primary token already represents.
+                all.len() > 1
+                    || with_role(TokenRole::Primary).any(|subject| subject.token == all[0].token)
+            });
         let unlinked =
             with_role(TokenRole::Primary).filter(|subject| self.identifier(id, subject).is_none());
         Ok(persons.chain(unlinked.map(|subject| vec![subject])).collect())

@@ -46,8 +46,8 @@ impl State {
         found: impl Iterator<Item = NamespaceId>,
     ) -> Vec<NamespaceId> {
         let owner = self.namespaces.owner(id);
-        let found = found.filter(|partition| self.namespaces.owner(*partition) == owner);
-        let mut found: Vec<NamespaceId> = found.collect();
+        let mut found: Vec<NamespaceId> =
+            found.filter(|partition| self.namespaces.owner(*partition) == owner).collect();
         found.sort_unstable_by_key(|partition| (*partition != owner, *partition));
         found.dedup();
         found

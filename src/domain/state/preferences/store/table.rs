@@ -79,9 +79,11 @@ impl<V: Clone> CompactMap<V> {
     /// Returns a token's entries in all partitions, in arbitrary order. The cost depends only on
     /// the number of those entries.
     pub fn of_token(&self, token: Token) -> impl Iterator<Item = (&Key, &V)> {
-        let changed = self.changes.iter_hash(self.hasher.hash_one(token));
-        let changed = changed.filter(move |(key, _)| key.token() == token);
-        let changed = changed.filter_map(|(key, value)| Some((key, value.as_ref()?)));
+        let changed = self
+            .changes
+            .iter_hash(self.hasher.hash_one(token))
+            .filter(move |(key, _)| key.token() == token)
+            .filter_map(|(key, value)| Some((key, value.as_ref()?)));
         let sorted = self.sorted.iter().flat_map(move |all| all.of_token(token));
         let unchanged = sorted.filter(|(key, _)| self.changed(key).is_none());
         changed.chain(unchanged.map(|(key, value)| (key, value)))

@@ -83,8 +83,7 @@ impl SubjectChange<'_> {
     /// Returns the opt-out time given by an imported row, or `None` if the change is not a dated
     /// import.
     pub fn import_time(&self) -> Option<Millis> {
-        let imported = self.signal == Signal::Import;
-        self.expressed_at.filter(|_| imported)
+        if self.signal == Signal::Import { self.expressed_at } else { None }
     }
 
     /// Returns the time at which the person expressed the preference, which is at most `now`.
@@ -156,10 +155,10 @@ impl Apply<'_> {
         if change.signal == Signal::Gpc && self.state.supports(Feature::StatedTimes) {
             change.expressed_at = self.state.first_signal_time(change, &affected);
         }
-        let reversed = affected
+        let reversed: SmallVec<[_; 1]> = affected
             .iter()
-            .map(|subject| (subject.without_parent(), self.state.reverses(change, subject)));
-        let reversed: SmallVec<[_; 1]> = reversed.collect();
+            .map(|subject| (subject.without_parent(), self.state.reverses(change, subject)))
+            .collect();
 
         let event = self.change_event(change, &affected);
         self.state.fold(&event)?;
@@ -178,7 +177,8 @@ impl Apply<'_> {
 
     fn change_event(&self, change: &SubjectChange<'_>, affected: &[&SubjectToken]) -> Event {
         let state = &*self.state;
-        let (denied, opt_in) = (state.names(&change.denied), state.names(&change.opt_in));
+        let denied = state.names(&change.denied);
+        let opt_in = state.names(&change.opt_in);
         let (kind, purposes, detail) = match (denied.is_empty(), opt_in.is_empty()) {
             (_, true) => (EventKind::OptOut, denied, Detail::None),
             (true, _) => (EventKind::OptIn, opt_in, Detail::None),
@@ -230,7 +230,8 @@ impl State {
         &self,
         change: &mut SubjectChange<'a>,
     ) -> SmallVec<[&'a SubjectToken; 4]> {
-        let (tokens, namespace) = (change.tokens, change.namespace_id);
+        let tokens = change.tokens;
+        let namespace = change.namespace_id;
         let records =
             |subject: &SubjectToken| self.records.get(&Key::new(namespace, subject.token));
         let kind = RecordKind::for_change(Change::OptOut, change.signal);
@@ -239,7 +240,8 @@ impl State {
             records(subject).accepts(&self.registry, *purpose, kind, import_time)
         };
         change.denied.retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
-        let (expressed_at, expires) = (change.expressed_at, change.valid_for_days > 0);
+        let expressed_at = change.expressed_at;
+        let expires = change.valid_for_days > 0;
         change.opt_in.retain(|purpose| {
             !tokens
                 .iter()

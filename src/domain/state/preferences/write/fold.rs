@@ -109,19 +109,19 @@ impl<'a> Update<'a> {
     pub fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<[Self; 2]>, Rejection> {
         let is_silent = event.kind == EventKind::Released
             || event.kind == EventKind::Repeated && event.derivation.is_some();
-        let silent = event.purposes.iter().filter(|_| is_silent);
-        let updates = silent
-            .map(|purpose| (purpose, Change::OptOut))
-            .chain(event.iter_changes())
-            .map(|(name, change)| {
-                let unknown = || Rejection::PurposeUnknown { purpose: name.to_string() };
-                Ok(Self {
-                    event,
-                    purpose: registry.id(name).ok_or_else(unknown)?,
-                    kind: RecordKind::for_event(event, change),
-                    stated_at: event.stated_at(change),
-                })
-            });
+        let silent = if is_silent { &event.purposes[..] } else { &[] };
+        let updates =
+            silent.iter().map(|purpose| (purpose, Change::OptOut)).chain(event.iter_changes()).map(
+                |(name, change)| {
+                    let unknown = || Rejection::PurposeUnknown { purpose: name.to_string() };
+                    Ok(Self {
+                        event,
+                        purpose: registry.id(name).ok_or_else(unknown)?,
+                        kind: RecordKind::for_event(event, change),
+                        stated_at: event.stated_at(change),
+                    })
+                },
+            );
         updates.collect()
     }
 
@@ -129,17 +129,17 @@ impl<'a> Update<'a> {
     /// copies one from a linked identifier.
     fn source_list(&self) -> Option<&ListRef> {
         let is_row = self.event.kind == EventKind::OptOut && self.event.follows.is_none();
-        self.event.list.as_ref().filter(|_| is_row)
+        if is_row { self.event.list.as_ref() } else { None }
     }
 
     fn import_time(&self) -> Option<Millis> {
-        let imported = self.event.signal == Signal::Import;
-        self.event.expressed_at.filter(|_| imported)
+        if self.event.signal == Signal::Import { self.event.expressed_at } else { None }
     }
 
     /// Returns whether the update takes precedence over the subject's existing records.
     pub fn applies(&self, registry: &Registry, own: SubjectRecords<'_>) -> bool {
-        let (expressed_at, expires) = (self.event.expressed_at, self.event.valid_until.is_some());
+        let expressed_at = self.event.expressed_at;
+        let expires = self.event.valid_until.is_some();
         if self.kind.opts_in() && own.has_newer_consent(self.purpose, expressed_at, expires) {
             return false;
         }
@@ -151,7 +151,8 @@ impl<'a> Update<'a> {
 
     /// Builds the record of an event that the cluster derived.
     fn derived_record(&self, own: SubjectRecords<'_>, derivation: Derivation) -> Record {
-        let (event, purpose) = (self.event, self.purpose);
+        let event = self.event;
+        let purpose = self.purpose;
         let is_signal = event.signal == Signal::Gpc;
         let new = |kind, at| Record::new(purpose, kind, event.id, event.revision, at);
         let rewritten = match derivation {

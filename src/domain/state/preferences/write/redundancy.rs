@@ -128,8 +128,11 @@ impl State {
     /// Returns the newest existing record if the change is obsolete. A change is obsolete if it
     /// contains only opt-ins, and each of them has already been superseded by a newer opt-in.
     fn superseding_consent(&self, change: &SubjectChange<'_>) -> Option<Record> {
+        if !change.denied.is_empty() {
+            return None;
+        }
         let mut newest: Option<Record> = None;
-        for subject in change.tokens.iter().filter(|_| change.denied.is_empty()) {
+        for subject in change.tokens {
             let key = Key::new(change.namespace_id, subject.token);
             let records = self.records.get(&key);
             for purpose in &change.opt_in {
@@ -154,7 +157,8 @@ impl State {
         kind: RecordKind,
         import_time: Option<Millis>,
     ) -> Option<&'a Record> {
-        let (registry, records) = (&*self.registry, view.own);
+        let registry = &*self.registry;
+        let records = view.own;
         if import_time.is_some() && !records.accepts(registry, purpose, kind, import_time) {
             return records.at(purpose);
         }
@@ -228,8 +232,8 @@ impl<'a> SubjectRecords<'a> {
     /// Returns whether an imported row adds anything to its list. If the person is already on the
     /// list, the row is new only if it has a later date than the existing entry.
     pub(crate) fn is_new_to_list(self, purpose: PurposeId, stated_at: Option<Millis>) -> bool {
-        let existing = self.at(purpose);
-        let existing = existing.filter(|record| record.opts_out() && !record.kind().is_linked());
+        let existing =
+            self.at(purpose).filter(|record| record.opts_out() && !record.kind().is_linked());
         existing.is_none_or(|existing| stated_at.is_some_and(|at| existing.stated_at() < at))
     }
 

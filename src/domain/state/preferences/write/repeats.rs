@@ -50,14 +50,15 @@ pub struct PendingRepeats {
 
 impl PendingRepeats {
     pub fn rows(&self) -> Vec<DeferredRepeat> {
-        let rows = self.deferred.iter();
-        rows.map(|((at, key, purpose), kind)| DeferredRepeat {
-            at_ms: at.0,
-            namespace: key.namespace().0.into(),
-            subject: SubjectToken::new(kind.clone(), key.token()).store(),
-            purpose: purpose.0.into(),
-        })
-        .collect()
+        self.deferred
+            .iter()
+            .map(|((at, key, purpose), kind)| DeferredRepeat {
+                at_ms: at.0,
+                namespace: key.namespace().0.into(),
+                subject: SubjectToken::new(kind.clone(), key.token()).store(),
+                purpose: purpose.0.into(),
+            })
+            .collect()
     }
 
     pub fn make_due(&mut self) {
@@ -77,8 +78,7 @@ impl PendingRepeats {
         for row in &header.deferred_repeats {
             let subject: SubjectToken = Stored::load(&row.subject)?;
             let key = Key::new(NamespaceId::stored(row.namespace)?, subject.token);
-            let purpose = u16::try_from(row.purpose).map(PurposeId);
-            let purpose = purpose.map_err(|_| {
+            let purpose = u16::try_from(row.purpose).map(PurposeId).map_err(|_| {
                 DecodeError::Damaged("a row in `deferred_repeats` has an out-of-range purpose ID")
             })?;
             let deferred = Arc::make_mut(&mut self.deferred);
@@ -171,11 +171,13 @@ impl Apply<'_> {
         // Skip a repeated opt-out if its record has since been replaced. The change that replaced
         // the record is already in the journal.
         let records = &self.state.records;
-        let due = due.into_iter().filter(|((at, key, purpose), _)| {
-            let record = records.get(key).repeatable(*purpose);
-            record.is_some_and(|record| record.repeated_at() == *at)
-        });
-        let due: Vec<_> = due.collect();
+        let due: Vec<_> = due
+            .into_iter()
+            .filter(|((at, key, purpose), _)| {
+                let record = records.get(key).repeatable(*purpose);
+                record.is_some_and(|record| record.repeated_at() == *at)
+            })
+            .collect();
         for group in due.chunk_by(|(one, _), (other, _)| (one.0, one.1) == (other.0, other.1)) {
             for group in group.chunks(limits::MAX_PURPOSES_PER_REQUEST) {
                 let ((at, key, _), kind) = &group[0];

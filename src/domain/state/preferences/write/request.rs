@@ -59,7 +59,7 @@ impl Apply<'_> {
         // staleness. If the request has an opaque idempotency key, run the check anyway, so that a
         // stale opt-in fails now rather than at confirmation.
         let revoking = set.opaque_key.map_or(&opt_in, |_| consents);
-        let latest = self.latest_consent().filter(|_| !opt_in.is_empty());
+        let latest = if opt_in.is_empty() { None } else { self.latest_consent() };
         state.check_opt_in(set, revoking, latest)?;
         state.check_consent_text(&set.consent_text, consents)?;
         state.check_evidence(set.evidence.as_ref().map(|sealed| &sealed.key))?;

@@ -70,22 +70,27 @@ impl State {
     pub fn consents_at_stake(&self, row: &ListRow<'_>) -> Vec<Consent> {
         let mut consents = Vec::new();
         let owner = self.namespaces.owner(row.partition);
-        let children = row.children.iter();
-        let children =
-            children.filter_map(|(name, tokens)| Some((self.child(owner, name)?, &tokens[..])));
+        let children = row
+            .children
+            .iter()
+            .filter_map(|(name, tokens)| Some((self.child(owner, name)?, &tokens[..])));
         for (namespace, tokens) in std::iter::once((owner, row.tokens)).chain(children) {
             let mut linked = Vec::new();
             if self.may_have_links(namespace, tokens) {
-                let members = self.persons(namespace, tokens).into_iter().flatten();
-                let members = members.filter(|member| self.has_opt_in(&member.key));
+                let members = self
+                    .persons(namespace, tokens)
+                    .into_iter()
+                    .flatten()
+                    .filter(|member| self.has_opt_in(&member.key));
                 linked.extend(members.filter_map(|member| self.namespaces.subject(member)));
             }
             for subject in tokens.iter().chain(&linked) {
                 let records = self.records.get(&Key::new(namespace, subject.token));
                 for record in records.iter().filter(|record| record.opts_in()) {
-                    let overlaps = row.purposes.iter();
-                    let overlaps =
-                        overlaps.filter_map(|listed| self.narrower(record.purpose(), *listed));
+                    let overlaps = row
+                        .purposes
+                        .iter()
+                        .filter_map(|listed| self.narrower(record.purpose(), *listed));
                     let found = overlaps.map(|purpose| Consent {
                         namespace,
                         subject: subject.clone(),

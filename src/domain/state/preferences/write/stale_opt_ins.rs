@@ -47,7 +47,8 @@ impl State {
         // Use `expressed_at`, if set, instead of the time of the request. An opt-in may be
         // submitted long after the person gave consent. It must not revoke opt-outs made in the
         // meantime, even if the caller has seen those opt-outs.
-        let expressed_at = set.expressed_at.filter(|_| self.supports(Feature::StatedTimes));
+        let expressed_at =
+            if self.supports(Feature::StatedTimes) { set.expressed_at } else { None };
         if expressed_at.is_some_and(|at| {
             at.0 > self.log_time.0.saturating_add(limits::MAX_REQUEST_ID_AHEAD_MS)
         }) {

@@ -85,7 +85,8 @@ impl Records {
         let rows = subjects.flat_map(|(key, rows)| {
             rows.iter().map(move |row| {
                 let numbers = [row.at.0, row.imports.0].map(u64::to_be_bytes);
-                let (key, tag) = (key.to_bytes(), row.tag.to_be_bytes());
+                let key = key.to_bytes();
+                let tag = row.tag.to_be_bytes();
                 [&key[..], &[row.kind as u8], &tag, numbers.as_flattened()].concat()
             })
         });

@@ -105,8 +105,8 @@ impl Records {
     ) -> impl Iterator<Item = (NamespaceId, SubjectRecords<'_>)> {
         let shard = self.token_shard(token);
         let entries = shard.first.of_token(token);
-        let pairs = (shard.pairs.len() > 0).then(|| shard.pairs.of_token(token));
-        let pairs = pairs
+        let pairs = (shard.pairs.len() > 0)
+            .then(|| shard.pairs.of_token(token))
             .into_iter()
             .flatten()
             .map(|(key, pair)| (key.namespace(), SubjectRecords::of(pair)));
@@ -161,8 +161,8 @@ impl Records {
         shard.extra_count -= records.iter().filter(|record| has_extra(record)).count() as u64;
         let region = shard.regions.remove(&key);
         for record in &records {
-            let (counts, count_key) =
-                (Arc::make_mut(&mut self.counts), (key.namespace(), record.purpose()));
+            let counts = Arc::make_mut(&mut self.counts);
+            let count_key = (key.namespace(), record.purpose());
             let count = counts.entry(count_key).or_default();
             count[count_index(record)] -= 1;
             // A snapshot restores no empty counts.
@@ -200,7 +200,8 @@ impl Records {
     }
 
     fn update_occupancy(&mut self, partition: NamespaceId, was_used: bool, is_used: bool) {
-        let (occupancy, index) = (Arc::make_mut(&mut self.occupancy), usize::from(partition.0));
+        let occupancy = Arc::make_mut(&mut self.occupancy);
+        let index = usize::from(partition.0);
         if index >= occupancy.len() {
             occupancy.resize(index + 1, 0);
         }
@@ -306,8 +307,7 @@ impl Records {
 
     /// Returns the record counts for each namespace and purpose that has any records.
     pub fn counts(&self) -> impl Iterator<Item = (NamespaceId, PurposeId, Counts)> + '_ {
-        let counts = self.counts.iter();
-        counts.map(|((namespace, purpose), counts)| (*namespace, *purpose, *counts))
+        self.counts.iter().map(|((namespace, purpose), counts)| (*namespace, *purpose, *counts))
     }
 
     /// Returns the number of subjects that have a record.
@@ -345,8 +345,7 @@ impl Records {
             shard.link_imports.remove(&key);
             shard.links.remove(&key)
         };
-        let linked = Arc::make_mut(&mut self.linked);
-        let linked = linked.entry(key.namespace()).or_default();
+        let linked = Arc::make_mut(&mut self.linked).entry(key.namespace()).or_default();
         *linked += u64::from(link.is_some());
         *linked -= u64::from(before.is_some());
         self.update_occupancy(key.namespace(), before.is_some(), link.is_some());
@@ -423,8 +422,8 @@ impl Records {
     #[cfg(test)]
     pub fn bytes(&self) -> (usize, usize) {
         let record_bytes = |shard: &Arc<Shard>| {
-            let more = shard.more.iter().map(|(_, more)| more.capacity());
-            let more = more.sum::<usize>() * size_of::<Record>();
+            let more = shard.more.iter().map(|(_, more)| more.capacity()).sum::<usize>()
+                * size_of::<Record>();
             shard.first.bytes() + shard.pairs.bytes() + shard.more.bytes() + more
         };
         let links = |shard: &Arc<Shard>| shard.links.bytes() + shard.numbers.bytes();

@@ -93,7 +93,9 @@ impl Shard {
 
     /// Appends sorted records that replace no existing record.
     pub fn extend(&mut self, records: &[(Key, Record)]) {
-        let (mut firsts, mut pairs, mut rests) = (Vec::new(), Vec::new(), Vec::new());
+        let mut firsts = Vec::new();
+        let mut pairs = Vec::new();
+        let mut rests = Vec::new();
         for subject in records.chunk_by(|(one, _), (other, _)| one == other) {
             let (key, record) = subject[0];
             // The input is sorted, and no input record sorts before an existing record. Only the
