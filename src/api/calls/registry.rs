@@ -91,8 +91,8 @@ impl Api {
         call: Call,
         _: ListPurposesRequest,
     ) -> Result<ListPurposesResponse, Failure> {
-        let need = Requirement::anywhere(Permission::Check);
-        self.read(&call, need, |state, _| {
+        let requirement = Requirement::anywhere(Permission::Check);
+        self.read(&call, requirement, |state, _| {
             let purposes = state.registry().purposes().map(|purpose| {
                 let floor = state.schema_floor(Some(&purpose.name));
                 with_all_names(responses::purpose(purpose, floor), purpose, state.registry())
@@ -137,15 +137,15 @@ impl Api {
         let purpose = self.restore_description(&call, purpose).await?;
         let request_id = self.request_id(&request.request_id)?;
         if request.dry_run {
-            let need = refrain_auth::purpose(&purpose.name);
-            let preview = self.read(&call, need, |state, _| {
+            let requirement = refrain_auth::purpose(&purpose.name);
+            let preview = self.read(&call, requirement, |state, _| {
                 // A dry run only validates the change. It does not report whether two-person
                 // approval is required; only the actual write does.
                 state.plan_purpose(&purpose)?;
                 let counts = state.sibling_opt_outs(&purpose.name)?.into_iter();
                 let counts = counts.filter(|(name, _)| {
-                    let need = refrain_auth::purpose(name).into();
-                    call.caller.authorize(&need, Some(state.registry())).is_ok()
+                    let requirement = refrain_auth::purpose(name).into();
+                    call.caller.authorize(&requirement, Some(state.registry())).is_ok()
                 });
                 let siblings = counts.map(|(name, [opted_out, signalled])| Sibling {
                     purpose: name.to_string(),
@@ -211,9 +211,9 @@ impl Api {
         _: ListNamespacesRequest,
     ) -> Result<ListNamespacesResponse, Failure> {
         // Require permission for all namespaces, because the response covers all of them.
-        let need =
+        let requirement =
             Requirement { namespace: AccessScope::All, ..Requirement::anywhere(Permission::Check) };
-        self.read(&call, need, |state, _| {
+        self.read(&call, requirement, |state, _| {
             let settings = state
                 .namespaces()
                 .map(|name| Ok(responses::settings(&state.namespace_settings(name)?)));
@@ -233,13 +233,14 @@ impl Api {
         _: v1::CountUnsharedLinksRequest,
     ) -> Result<v1::CountUnsharedLinksResponse, Failure> {
         let permissions = [Permission::Registry, Permission::Audit];
-        let may = |need: Requirement<'_>| call.caller.authorize(&need.into(), None).is_ok();
-        let need = Requirement::anywhere(if may(Requirement::anywhere(Permission::Audit)) {
+        let may =
+            |requirement: Requirement<'_>| call.caller.authorize(&requirement.into(), None).is_ok();
+        let requirement = Requirement::anywhere(if may(Requirement::anywhere(Permission::Audit)) {
             Permission::Audit
         } else {
             Permission::Registry
         });
-        let read = self.read(&call, need, |state, _| {
+        let read = self.read(&call, requirement, |state, _| {
             let is_visible = |name: &&Namespace| {
                 let within = |one| Requirement::within(one, name, AccessScope::Any);
                 state.parent(name).is_some() && permissions.into_iter().map(within).any(may)
@@ -271,10 +272,11 @@ impl Api {
         request: v1::GetPhoneCountryRequest,
     ) -> Result<v1::GetPhoneCountryResponse, Failure> {
         let namespace = convert::namespace(&request.namespace)?;
-        let need = |permission| Requirement::within(permission, &namespace, AccessScope::Any);
-        let may_import = call.caller.authorize(&need(Permission::Import).into(), None);
+        let requirement =
+            |permission| Requirement::within(permission, &namespace, AccessScope::Any);
+        let may_import = call.caller.authorize(&requirement(Permission::Import).into(), None);
         let permission = may_import.map_or(Permission::Check, |()| Permission::Import);
-        self.read(&call, need(permission), |state, _| {
+        self.read(&call, requirement(permission), |state, _| {
             let country = state.namespace_settings(&namespace)?.phone_country;
             Ok(v1::GetPhoneCountryResponse {
                 phone_country: country.map(|code| code.to_string()).unwrap_or_default(),
@@ -389,8 +391,8 @@ impl Api {
     ) -> Result<SetSchemaFloorResponse, Failure> {
         let floor = convert::floor(&request.floor.ok_or(Input::FloorRequired)?)?;
         let request_id = self.request_id(&request.request_id)?;
-        let need = refrain_auth::floor(&floor);
-        let preview = self.read(&call, need, |state, _| {
+        let requirement = refrain_auth::floor(&floor);
+        let preview = self.read(&call, requirement, |state, _| {
             let SchemaFloor { purpose, version } = &floor;
             state.registry().check_schema(*version)?;
             if let Some(purpose) = purpose

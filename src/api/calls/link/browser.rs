@@ -25,8 +25,8 @@ impl Api {
         deadline: Instant,
     ) -> Result<Vec<PurposeName>, Failure> {
         let (authority, caller) = (self.authority(), Caller::link(&[Permission::Import])?);
-        let need = Requirement::anywhere(Permission::Import);
-        let resolved = authority.read(&caller, need, deadline, |state, _| {
+        let requirement = Requirement::anywhere(Permission::Import);
+        let resolved = authority.read(&caller, requirement, deadline, |state, _| {
             let (mut rows, mut skipped) = (Vec::new(), Vec::new());
             for (name, at) in opt_outs {
                 let resolved = LinkPurposes::resolve(state, namespace, std::slice::from_ref(&name));

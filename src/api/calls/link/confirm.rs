@@ -145,9 +145,9 @@ impl Api {
     /// returning `false`, this method therefore checks again with a linearizable read.
     async fn supports_gates(&self, deadline: Instant) -> Result<bool, Failure> {
         let (authority, caller) = (self.authority(), Caller::link(&[Permission::OptIn])?);
-        let need = Requirement::anywhere(Permission::OptIn);
-        let read =
-            authority.read(&caller, need, deadline, |state, _| Ok(state.supports(Feature::Gates)));
+        let requirement = Requirement::anywhere(Permission::OptIn);
+        let read = authority
+            .read(&caller, requirement, deadline, |state, _| Ok(state.supports(Feature::Gates)));
         Ok(authority.supports(Feature::Gates) || read.await?)
     }
 

@@ -116,8 +116,8 @@ impl Api {
         let namespace = convert::namespace(&request.namespace)?;
         let purposes = convert::purposes(&request.purposes)?;
         // Validate the link now, because it cannot be corrected once it has been sent.
-        let needs = Requirements::for_each(Permission::OptOut, &namespace, &purposes);
-        let read = self.read(&call, needs, |state, _| {
+        let requirements = Requirements::for_each(Permission::OptOut, &namespace, &purposes);
+        let read = self.read(&call, requirements, |state, _| {
             let settings = state.read_settings(&namespace);
             let tokenizer = settings.tokenizer(&self.parts().token_key);
             let tokens = tokenizer.lasting_tokens(&identifiers, true, &|one| state.is_stored(one));
@@ -193,8 +193,8 @@ impl Api {
         // Require the caller to have every permission that the link grants. Otherwise, a caller
         // could escalate its privileges by creating a link and then opening it.
         for permission in page_link_permissions(request.for_site) {
-            let need = Requirement::over(*permission, Some(&namespace));
-            self.authority().authorize(&call.caller, &need.into())?;
+            let requirement = Requirement::over(*permission, Some(&namespace));
+            self.authority().authorize(&call.caller, &requirement.into())?;
         }
         let warnings = self.link_warnings(&namespace, &request.identifiers);
         let mut subject =
@@ -248,8 +248,8 @@ impl Api {
         deadline: Instant,
     ) -> Result<LinkPurposes, Failure> {
         let caller = Caller::link(&[Permission::OptOut])?;
-        let need = Requirement::anywhere(Permission::OptOut);
-        let resolved = self.authority().read(&caller, need, deadline, |state, _| {
+        let requirement = Requirement::anywhere(Permission::OptOut);
+        let resolved = self.authority().read(&caller, requirement, deadline, |state, _| {
             LinkPurposes::resolve(state, &link.namespace, &link.purposes)
         });
         let resolved = resolved.await?;

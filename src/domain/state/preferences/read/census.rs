@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use super::decide::{DecisionQuery, Reason};
 use crate::state::State;
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::Key;
+use crate::state::preferences::store::record::{Key, Record};
 use crate::state::registry::NamespaceId;
 use crate::{
     ids::{Millis, Revision},
