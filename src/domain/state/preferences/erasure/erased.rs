@@ -223,7 +223,35 @@ impl Command {
             Body::ImportChunk(chunk) => keep_rows(&chunk.namespace, &mut chunk.rows),
             Body::AppendRows(append) => keep_rows(&append.namespace, &mut append.rows),
             Body::BackfillLinks(_) | Body::CleanUpUndone(_) => false,
-            _ => true,
+            Body::Create(_)
+            | Body::PutPurpose(_)
+            | Body::AddNamespace(_)
+            | Body::ConfigureNamespace(_)
+            | Body::SetSchemaFloor(_)
+            | Body::ConfigureAnomalies(_)
+            | Body::Propose(_)
+            | Body::Approve(_)
+            | Body::Withdraw(_)
+            | Body::StampKey(_)
+            | Body::JournalKey(_)
+            | Body::EraseEvidence(_)
+            | Body::ErasePerson(_)
+            | Body::RestateOptOuts(_)
+            | Body::ResetTime(_)
+            | Body::RemoveEvents(_)
+            | Body::ExportEvidenceKeys(_)
+            | Body::RewrapEvidence(_)
+            | Body::RotateWrappingKey(_)
+            | Body::RecordMembership(_)
+            | Body::ReportUsage(_)
+            | Body::ReportViolations(_)
+            | Body::RaiseFeatureLevel(_)
+            | Body::BackfillTypes(_)
+            | Body::DatePurposes(_)
+            | Body::RemovePurpose(_)
+            | Body::RemoveNamespace(_)
+            | Body::RenamePurpose(_)
+            | Body::ChangeGates(_) => true,
         };
         remains.then_some(self)
     }

@@ -58,7 +58,12 @@ impl PeopleCounts {
             let column = match reason {
                 Reason::OptedOut => 0,
                 Reason::OptedIn => 1,
-                _ => continue,
+                Reason::ConsentEnded
+                | Reason::Unconfirmed
+                | Reason::Overridden
+                | Reason::DefaultDeny
+                | Reason::DefaultAllow
+                | Reason::Essential => continue,
             };
             opted_out |= column == 0;
             self.purposes.entry((*purpose).clone()).or_default()[column] += people;

@@ -8,7 +8,7 @@ use crate::state::State;
 use crate::state::apply::Apply;
 use crate::state::preferences::store::record::Key;
 use crate::{
-    command::{Body, SetPreference},
+    command::{Body, PreferenceWrite, SetPreference},
     feature::Feature,
     outcome::{CommandOutcome, Reply},
     rejection::Rejection,
@@ -18,10 +18,10 @@ impl State {
     /// Returns whether a command contains opt-outs that must be applied even if the command is
     /// rejected.
     pub fn has_opt_outs(&self, body: &Body) -> bool {
-        let opts_out = match body {
-            Body::SetPreference(set) => set.has_opt_out(),
-            Body::ReportSignal(_) => true,
-            _ => false,
+        let opts_out = match body.preference_write() {
+            Some(PreferenceWrite::Set(set)) => set.has_opt_out(),
+            Some(PreferenceWrite::Signal(_)) => true,
+            Some(PreferenceWrite::Import(_) | PreferenceWrite::Append(_)) | None => false,
         };
         opts_out && self.supports(Feature::AcceptedOptOuts)
     }
