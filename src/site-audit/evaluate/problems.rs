@@ -25,7 +25,7 @@ impl Problems {
             self.0.iter_mut().find(|other| other.scenario == scenario && other.message == message);
         match same {
             Some(problem) => {
-                problem.pages.extend(page.filter(|page| !problem.pages.contains(page)))
+                problem.pages.extend(page.filter(|page| !problem.pages.contains(page)));
             }
             None => self.0.push(Problem { scenario, pages: page.into_iter().collect(), message }),
         }
