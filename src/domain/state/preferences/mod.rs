@@ -16,7 +16,6 @@ pub use erasure::erased::{Erased, ErasedSubjects, Erasures, RemovalProgress};
 pub use erasure::scope::ErasureScope;
 #[cfg(test)]
 pub use lists::row_plan::IGNORE_ROW_PLANS;
-pub use lists::row_plan::RowPlan;
 pub use lists::rows::ListRow;
 pub use people::links::linkable_identifiers;
 pub(super) use people::person::Subject;

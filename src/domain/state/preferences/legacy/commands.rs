@@ -1,4 +1,4 @@
-//! Dispatches the commands whose rules differ from the start.
+//! Dispatches the commands that have a separate handler below feature level 17.
 
 use crate::state::apply::Apply;
 use crate::{BackfillLinks, Body, CleanUpUndone, Reply, ServiceName};

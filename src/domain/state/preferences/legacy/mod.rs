@@ -1,8 +1,9 @@
 //! The rules below feature level 17, which must never change.
 //!
-//! Each operation tests the level once, and continues here with a function named after it, such as
-//! `legacy_apply_change`. Steps that both rule sets share remain with the current rules, so a change
-//! to such a step needs its own feature level.
+//! An operation tests the level at its start, and continues here in a function named after it, such
+//! as `legacy_apply_change`. Steps that both rule sets share remain with the current rules, so a
+//! change to such a step needs its own feature level. A few of them, such as `journaled`, also test
+//! the level.
 
 mod change;
 mod commands;

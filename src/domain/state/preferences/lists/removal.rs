@@ -44,6 +44,7 @@ impl State {
             Some(PendingUndo { partition, list: list.clone(), undone_by: undo.undone_by })
         }))
     }
+
     /// Returns the named members' entries in a list and in the children's copies of it.
     fn removable_entries(
         &self,

@@ -131,11 +131,8 @@ impl State {
     /// does not allow linking for the supplied type.
     pub fn identifier(&self, namespace: NamespaceId, subject: &SubjectToken) -> Option<Identifier> {
         let key = Key::new(namespace, subject.token);
-        let linked = self
-            .records
-            .link(&key)
-            .map(|link| link.type_number)
-            .map(|type_number| Identifier { key, type_number });
+        let linked =
+            self.records.link(&key).map(|link| Identifier { key, type_number: link.type_number });
         linked.or_else(|| self.namespaces.identifier(namespace, subject))
     }
 }

@@ -137,7 +137,7 @@ impl Apply<'_> {
         Ok(recorded)
     }
 
-    /// Notes that `subjects` repeated a preference, and returns its existing event.
+    /// Updates the repeat time of `subjects`, and returns the existing event.
     pub fn repeat_change(
         &mut self,
         change: &SubjectChange<'_>,

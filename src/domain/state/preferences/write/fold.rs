@@ -208,7 +208,8 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// Returns the update's time. A backdated row or opt-in keeps the later time of a like record.
+    /// Returns the update's time. If a dated row replaces an opt-out, or an opt-in replaces an
+    /// opt-in, returns the later of the two times.
     pub fn latest_time(&self, replaced: Option<&Record>) -> Millis {
         let keeps_time = |old: &&Record| {
             old.opts_out() && self.import_time().is_some() || old.opts_in() && self.kind.opts_in()
