@@ -17,9 +17,9 @@ use refrain_auth::{
 use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
-    Body, CommandOutcome, EncodedProposal, Evidence, Feature, Millis, Namespace, ProcessingReport,
-    Proposal, PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName,
-    SharedTable, State, SubjectToken, Token, TokenSettings, Violations,
+    Body, CommandOutcome, EncodedProposal, Evidence, Feature, Millis, Namespace, PreferenceWrite,
+    ProcessingReport, Proposal, PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer,
+    ServiceName, SharedTable, State, SubjectToken, Token, TokenSettings, Violations,
 };
 use refrain_proof::JournalSigner;
 use refrain_proto::v1::{ExportEvidenceKeysRequest, ExportEvidenceKeysResponse};
@@ -528,44 +528,11 @@ impl Authority {
 /// Returns the schema version and the revision that the sender of a command has seen. The node must
 /// have reached both before it submits the command.
 fn required_state(body: &Body) -> (u32, Revision) {
-    match body {
-        Body::SetPreference(set) => (set.schema_version, set.min_revision),
-        Body::ReportSignal(report) => (report.schema_version, 0),
-        Body::ImportChunk(chunk) => (chunk.schema_version, 0),
-        Body::Create(_)
-        | Body::PutPurpose(_)
-        | Body::AddNamespace(_)
-        | Body::ConfigureNamespace(_)
-        | Body::SetSchemaFloor(_)
-        | Body::ConfigureAnomalies(_)
-        | Body::Propose(_)
-        | Body::Approve(_)
-        | Body::Withdraw(_)
-        | Body::StampKey(_)
-        | Body::JournalKey(_)
-        | Body::RecordMembership(_)
-        | Body::ReportUsage(_)
-        | Body::ReportViolations(_)
-        | Body::EraseEvidence(_)
-        | Body::RewrapEvidence(_)
-        | Body::RotateWrappingKey(_)
-        | Body::RaiseFeatureLevel(_)
-        | Body::LinkIdentifiers(_)
-        | Body::BackfillLinks(_)
-        | Body::DatePurposes(_)
-        | Body::RemovePurpose(_)
-        | Body::RemoveNamespace(_)
-        | Body::RenamePurpose(_)
-        | Body::CleanUpUndone(_)
-        | Body::ReadEvidence(_)
-        | Body::ChangeGates(_)
-        | Body::ExportEvidenceKeys(_)
-        | Body::AppendRows(_)
-        | Body::ErasePerson(_)
-        | Body::RemoveEvents(_)
-        | Body::BackfillTypes(_)
-        | Body::RestateOptOuts(_)
-        | Body::ResetTime(_) => (0, 0),
+    match body.preference_write() {
+        Some(PreferenceWrite::Set(set)) => (set.schema_version, set.min_revision),
+        Some(PreferenceWrite::Signal(report)) => (report.schema_version, 0),
+        Some(PreferenceWrite::Import(chunk)) => (chunk.schema_version, 0),
+        Some(PreferenceWrite::Append(_)) | None => (0, 0),
     }
 }
 

@@ -118,9 +118,8 @@ impl State {
     pub fn link_count(&self, token: Token) -> usize {
         let mut partitions = self.records.linked_in(token);
         partitions.next().map_or(0, |first| {
-            let key = Key::new(first, token);
-            let type_number = 0;
-            self.records.person(Identifier { key, type_number }).len() * (1 + partitions.count())
+            let one = Identifier { key: Key::new(first, token), type_number: 0 };
+            self.records.person(one).len() * (1 + partitions.count())
         })
     }
 
