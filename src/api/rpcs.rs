@@ -89,7 +89,10 @@ macro_rules! rpcs {
         pub(crate) fn rest_routes() -> Routes {
             Routes::default()$($(.with(
                 $spec,
-                v1::$message::POLICY,
+                const {
+                    assert!(!v1::$message::POLICY.is_public(), "a REST route needs a permission");
+                    v1::$message::POLICY
+                },
                 stringify!($id),
                 rest_handler!($kind $handler $($function)?),
             ))*)+
@@ -169,7 +172,7 @@ macro_rules! rest_handler {
 
 // A call without a row is rejected as unknown. The permissions reference lists calls in this order.
 rpcs! {
-    // Checks and opt-outs come first, because paths are compared in the order of the rows.
+    // Checks and opt-outs are near the top, because paths are compared in the order of the rows.
     GetPhoneCountryRequest: Calls Unary Inline [Check, Import] => api(get_phone_country);
     CheckRequest: Calls Unary Inline [Check] => api(check, typed(check)),
         rest(check: "POST /v1/{namespace}/check *");

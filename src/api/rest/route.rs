@@ -83,6 +83,8 @@ impl Routes {
     }
 
     fn add(mut self, route: Arc<Route>, policy: CallPolicy, handler: ErasedHandler<Api>) -> Self {
+        let is_routed = METHODS.iter().any(|(method, _)| *method == route.spec.method);
+        assert!(is_routed, "the route `{}` has an unsupported method", route.id);
         self.0.push((route, policy, handler));
         self
     }
