@@ -172,6 +172,8 @@ async fn loading_node_is_live_but_not_ready() {
     let _node = serve.kill_on_drop(true).spawn().unwrap();
     let client = Client::builder().endpoint(&address).deadline(TEST_TIMEOUT).build().unwrap();
     assert!(eventually("the node responds", || async { client.health("live").await.ok() }).await);
+    let live = ["health", "--endpoint", &address, "--service", "live"];
+    assert!(Command::new(binary()).args(live).output().unwrap().status.success());
     for service in ["", "links"] {
         assert!(!client.health(service).await.unwrap(), "`{service}` is serving");
     }

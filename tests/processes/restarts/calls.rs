@@ -30,6 +30,7 @@ struct Shared {
 
 impl Calls {
     /// Limits the concurrent calls of each kind, so that the load cannot saturate a slow machine.
+    /// A measurement that sets `CALLS` has no limit.
     pub fn bounded(max_in_flight: usize) -> Self {
         if std::env::var_os("CALLS").is_some() {
             return Self::default();
