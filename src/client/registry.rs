@@ -39,8 +39,8 @@ impl Client {
         self.call(effect, request).await
     }
 
-    /// Returns `SideEffect::Read` for a dry run. Otherwise, fills in `request_id` if it is empty and
-    /// returns `SideEffect::Write`.
+    /// Returns `SideEffect::Read` for a dry run. Otherwise, fills in `request_id` if it is empty
+    /// and returns `SideEffect::Write`.
     fn effect(&self, dry_run: bool, request_id: &mut String) -> SideEffect {
         if dry_run {
             return SideEffect::Read;

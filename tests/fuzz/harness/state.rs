@@ -18,7 +18,7 @@ pub fn encodings(data: &[u8]) {
             assert_round_trip(bytes, Command::decode, |command| command.encode().to_vec());
         }
         Some((1, bytes)) => {
-            assert_round_trip(bytes, Proposal::decode, |proposal| proposal.encode().to_vec())
+            assert_round_trip(bytes, Proposal::decode, |proposal| proposal.encode().to_vec());
         }
         Some((2, bytes)) => {
             assert_round_trip(bytes, decode_reply, |reply| encode_reply(reply).to_vec());

@@ -52,7 +52,7 @@ impl Rewind {
         })
     }
 
-    /// Appends the `expired` opt-in. If that would overwrite an opt-out, renews the opt-out instead.
+    /// Appends the `expired` opt-in. If that would overwrite an opt-out, renews it instead.
     pub(super) fn legacy_end_consent(
         &mut self,
         location: RecordLocation<'_>,

@@ -73,7 +73,10 @@ fn older_files_never_lose_committed_entries_silently() {
                 match with_older(current, older, &names).try_open(&small()) {
                     Ok(log) => assert_eq!(log.all().len(), last + 1, "{context}"),
                     Err(error) => {
-                        assert!(error.damage().is_some() && !names.is_empty(), "{context}: {error}")
+                        assert!(
+                            error.damage().is_some() && !names.is_empty(),
+                            "{context}: {error}"
+                        );
                     }
                 }
             }

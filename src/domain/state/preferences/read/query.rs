@@ -172,8 +172,8 @@ impl State {
             .into_iter()
             .map(|all| all.into_iter().filter_map(subject).collect())
             .filter(|all: &Vec<SubjectToken>| {
-                // Omit an alternate token that has no links. It is just another hash of an identifier
-                // that the primary token already represents.
+                // Omit an alternate token that has no links. It is just another hash of an
+                // identifier that the primary token already represents.
                 all.len() > 1
                     || with_role(TokenRole::Primary).any(|subject| subject.token == all[0].token)
             });
