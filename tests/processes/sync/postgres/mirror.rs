@@ -113,6 +113,7 @@ async fn single_run_writes_only_the_difference() {
     );
     assert_eq!(visible(&database), "1 3");
     run("--once", "(2 invalid); wrote 5 allowed, 1 denied, 1 removed");
+    run("--once", "`IDENTIFIER_INVALID` in `refrain_internal.people_decisions`");
     assert_eq!(visible(&database), "1 2 3 4");
 
     // A full run reverts manual changes.
