@@ -5,6 +5,7 @@ use refrain_auth::Permission;
 use refrain_net::Remote;
 use refrain_proto::{RawCodec, Rpc, v1};
 
+pub use crate::middleware::policy::ApiRequest;
 use crate::{
     Api, Call,
     calls::registry,
@@ -17,11 +18,6 @@ use crate::{
     rest::{Routes, event_stream, message_response, path_affixes, responses},
     status::Failure,
 };
-
-/// The request of an RPC in the table.
-pub trait ApiRequest: Rpc {
-    const POLICY: CallPolicy;
-}
 
 /// The request of an RPC that a unary method of [`Api`] implements.
 pub trait UnaryRequest: ApiRequest {

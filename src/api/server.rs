@@ -25,11 +25,11 @@ use tower::Layer as _;
 
 use super::{
     Api, ApiParts, connections,
-    grpc::Dispatcher,
+    grpc::dispatcher::Dispatcher,
     health::{self, HealthPublisher, Readiness},
     ingress::Ingress,
     middleware::{Middleware, access::AccessControl, error_response, is_grpc},
-    proxy, rest,
+    proxy, rest, rpcs,
     status::Transport,
 };
 
@@ -81,7 +81,7 @@ impl ApiServer {
             .into_axum_router()
             .merge(health::probes(readiness.clone()))
             .merge(proxy::http::routes(api.clone()))
-            .merge(rest::routes(api.clone(), pages(api.clone())))
+            .merge(rest::router(api.clone(), rpcs::rest_routes(), pages(api.clone())))
             .fallback(fallback);
         Ok(Self {
             dispatcher: Dispatcher::new(api, Routes::from(app)),

@@ -77,6 +77,11 @@ pub(crate) enum Placement {
     Offloaded,
 }
 
+/// The request of an RPC in the table of [`crate::rpcs`].
+pub trait ApiRequest: refrain_proto::Rpc {
+    const POLICY: CallPolicy;
+}
+
 impl CallPolicy {
     /// The policy of `GET /metrics`, which has no RPC.
     pub(crate) const METRICS: Self = Self {

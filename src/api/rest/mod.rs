@@ -30,14 +30,13 @@ pub(super) use self::{
     route_spec::path_affixes,
 };
 use super::{
-    Api, rpcs,
+    Api,
     status::{Failure, Transport},
     trace::name_route,
 };
 
-/// Returns all REST routes, together with the HTML pages and the `OpenAPI` document.
-pub(super) fn routes(api: Api, pages: Router) -> Router {
-    let routes = rpcs::rest_routes();
+/// Returns a router for the REST routes, the HTML pages and the `OpenAPI` document.
+pub(super) fn router(api: Api, routes: Routes, pages: Router) -> Router {
     routes
         .router()
         .merge(resources::routes())

@@ -16,7 +16,7 @@ use super::responses::Json;
 use crate::{
     Api, Call,
     access::CallPolicy,
-    rpcs::ApiRequest as _,
+    middleware::policy::ApiRequest as _,
     status::{Failure, Transport},
 };
 

@@ -1,6 +1,7 @@
 //! Imported lists.
 
 pub mod entry_rows;
+mod import_row;
 pub mod link_imports;
 pub mod link_rows;
 pub mod removal;

@@ -6,14 +6,13 @@
 use std::cell::LazyCell;
 
 use super::entry_rows::{add_row, entry_time};
-use super::row_plan::RowPlan;
 use crate::state::preferences::people::person::Subject;
 use crate::state::preferences::store::record::{ImportRange, Key, Record};
 use crate::state::preferences::store::records::{Contribution, ContributionKind, SubjectRecords};
 use crate::state::{apply::Apply, registry::NamespaceId};
 use crate::{
-    Detail, Event, EventId, EventKind, EventToken, Feature, ListName, ListRef, Millis, Namespace,
-    Recorded, Rejection, SealedEvidence, Signal, SubjectToken, registry::PurposeId,
+    Detail, Event, EventId, EventKind, EventToken, ListName, ListRef, Millis, Namespace, Recorded,
+    Rejection, SealedEvidence, Signal, SubjectToken, registry::PurposeId,
 };
 
 /// A row of an imported list, with names resolved to IDs.
@@ -58,59 +57,9 @@ impl Apply<'_> {
         self.state.ensure_partition_of(&row)
     }
 
-    /// Applies one row of an imported list to the list's namespace and its child namespaces.
-    pub fn import_list_row(
-        &mut self,
-        row: &ListRow<'_>,
-        plans: &mut Vec<RowPlan>,
-    ) -> Result<Recorded, Rejection> {
-        if !self.state.supports(Feature::Inheritance) {
-            return self.legacy_import_list_row(row, plans);
-        }
-        let join = self.state.find_join(row.partition, row.tokens);
-        let mut recorded = self.apply_planned_row(row, plans, Self::apply_list_row)?;
-        recorded.joined_accounts = self.report_join(row.namespace, join);
-        if row.children.is_empty() {
-            return Ok(recorded);
-        }
-        let parent = self.state.namespaces.id(row.namespace)?;
-        // The other children inherit the row.
-        let local = self.state.local_subjects(&row.subject());
-        let is_local = |id| local.iter().any(|one| one.partition == id);
-        for (child, tokens) in row.children {
-            if self.state.child(parent, child).is_some_and(is_local) {
-                self.apply_in_child(row, child, tokens, Self::apply_list_row)?;
-            }
-        }
-        Ok(recorded)
-    }
-
-    /// Applies a row to a child's copy of its list.
-    pub fn apply_in_child(
-        &mut self,
-        row: &ListRow<'_>,
-        child: &Namespace,
-        tokens: &[SubjectToken],
-        apply_row: fn(&mut Self, &ListRow<'_>) -> Result<Recorded, Rejection>,
-    ) -> Result<Recorded, Rejection> {
-        let list = ListRef { name: row.list.name.qualified(row.namespace), ..row.list.clone() };
-        let partition = self.ensure_list_partition(child, &list)?;
-        self.state.assign_import_number(partition, Some(list.number));
-        let row = ListRow {
-            event_id: self.derived_id(),
-            namespace: child,
-            partition,
-            tokens,
-            list: &list,
-            children: &[],
-            ..*row
-        };
-        apply_row(self, &row)
-    }
-
     /// Applies a row in one namespace. If the list already contains all of the row's opt-outs,
     /// creates no event and returns a reference to the existing one.
-    fn apply_list_row(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
+    pub(super) fn apply_list_row(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
         let state = &*self.state;
         let row = &self.dated(row, &|| state.opt_ins_of_person(&row.subject()));
         let keys = || row.tokens.iter().map(|one| Key::new(row.partition, one.token));
