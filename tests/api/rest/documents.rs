@@ -158,3 +158,18 @@ async fn gpc_json_declares_support() {
     let date = support["lastUpdate"].as_str().expect("date");
     assert!(date.len() == 10 && date.starts_with("20"), "{date}");
 }
+
+/// Only requests use the reserved values that remove a setting.
+#[tokio::test]
+async fn namespace_response_schema_mentions_no_reserved_values() {
+    let node = Node::start().await;
+    let document = get(&node, "/openapi.json").await.json();
+    let properties = &document["components"]["schemas"]["Namespace"]["properties"];
+    for (field, reserved) in
+        [("parent", "`-`"), ("identifier_types", "`any`"), ("type_aliases", "`none`")]
+    {
+        let description = properties[field]["description"].as_str().expect("description");
+        assert!(!description.contains(reserved), "{field}: {description}");
+        assert!(properties[field]["type"].is_string(), "{field} has no type");
+    }
+}
