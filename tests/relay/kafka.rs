@@ -118,7 +118,7 @@ impl TestBroker for Kafka {
         match fault {
             BrokerFault::Killed => self.cluster.broker_down(1).unwrap(),
             BrokerFault::Unresponsive => {
-                self.cluster.broker_round_trip_time(1, Duration::from_secs(8)).unwrap()
+                self.cluster.broker_round_trip_time(1, Duration::from_secs(8)).unwrap();
             }
             BrokerFault::Full => self.cluster.request_errors(Produce, &[STORAGE_ERROR; 1_000]),
         }
@@ -128,7 +128,7 @@ impl TestBroker for Kafka {
         match fault {
             BrokerFault::Killed => self.cluster.broker_up(1).unwrap(),
             BrokerFault::Unresponsive => {
-                self.cluster.broker_round_trip_time(1, Duration::ZERO).unwrap()
+                self.cluster.broker_round_trip_time(1, Duration::ZERO).unwrap();
             }
             BrokerFault::Full => self.cluster.clear_request_errors(Produce),
         }
