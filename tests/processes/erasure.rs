@@ -110,6 +110,21 @@ async fn erasure_reaches_all_nodes_and_keeps_proofs_valid() {
     assert!(!events[0]["evidence_sha256"].as_str().unwrap().is_empty());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restart_after_erasure_reports_no_changed_sealing_key() {
+    let mut cluster = Cluster::start(1, &[]).await;
+    for person in [ADA, BEN] {
+        opt_in(&cluster, 0, person, "sale");
+    }
+    run_ok(&cluster, 0, &["erase", ADA, "--yes"]);
+    wait_for_erasure(&cluster).await;
+    let node = &mut cluster.nodes[0];
+    node.terminate().await;
+    node.restart().await;
+    node.until_ready().await;
+    assert!(!node.log().contains("sealing key has changed"), "{}", node.log());
+}
+
 /// Byte strings from a leaf and from a command of Ada.
 pub struct Traces {
     pub revision: u64,

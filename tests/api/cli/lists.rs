@@ -209,6 +209,24 @@ async fn resume_of_undone_import_advises_restart() {
 }
 
 #[tokio::test]
+async fn approval_of_repeated_undo_advises_withdrawal() {
+    let fixture = Fixture::start("GB", true).await;
+    fixture.interrupted_import(Some("GB")).await;
+    let header: Value = serde_json::from_str(&fixture.read("list.csv.refrain-import")).unwrap();
+    let undo = format!("import undo {} --output json", header["import_id"].as_str().unwrap());
+    let mut ids = Vec::new();
+    for _ in 0..2 {
+        let proposed: Value = serde_json::from_str(&fixture.run("root", &undo, 0).await).unwrap();
+        ids.push(proposed["change_id"].as_str().unwrap().to_owned());
+    }
+    fixture.run("approver", &format!("changes approve {}", ids[0]), 0).await;
+    let text = fixture.run("approver", &format!("changes approve {}", ids[1]), 65).await;
+    let withdraw = format!("changes withdraw {}", ids[1]);
+    assert!(text.contains(&withdraw), "{text}");
+    fixture.run("approver", &withdraw, 0).await;
+}
+
+#[tokio::test]
 async fn resume_as_other_principal_advises_restart() {
     let fixture = Fixture::start("GB", true).await;
     fixture.interrupted_import(Some("GB")).await;

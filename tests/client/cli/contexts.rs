@@ -174,6 +174,8 @@ fn ignored_settings_cause_warnings() {
         ("REFRAIN_CONTEXT", "outlet", "context use outlet", ""),
         ("REFRAIN_TOKEN", "other", &check, "REFRAIN_TOKEN is ignored"),
         ("REFRAIN_TOKEN", "", &check, ""),
+        ("REFRAIN_CERT_FILE", token.to_str().unwrap(), &check, "takes precedence"),
+        ("REFRAIN_CERT_FILE", "", &check, ""),
         ("REFRAIN_CA_FILE", "", &renew, ""),
         ("REFRAIN_NAMESPACE", "shop", &check, "=shop overrides"),
         ("REFRAIN_NAMESPACE", "shop", "context list", "=shop overrides"),

@@ -223,6 +223,16 @@ fn invalid_import_id_is_usage_error() {
 }
 
 #[test]
+fn denied_import_does_not_report_saved_rows() {
+    let node = Fake::start();
+    let denied = error_status(Code::PermissionDenied, "PERMISSION_DENIED", "not_applied");
+    node.fail([Fault::Reject(denied)]);
+    let output = Csv::new(csv_with_rows(1)).import(&node, "");
+    assert_eq!(status(&output), 77);
+    assert!(!stderr(&output).contains("saved"), "{}", stderr(&output));
+}
+
+#[test]
 fn resume_fails_if_rows_with_a_lost_response_changed() {
     let node = Fake::start();
     let text = csv_with_rows(4_000);
