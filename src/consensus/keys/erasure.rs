@@ -41,7 +41,8 @@ pub async fn erase(core: Arc<Core>) {
         if core.ensure_state_valid().is_err() {
             continue;
         }
-        if !warned && lacks_own_key(&core) {
+        // Until the node has caught up, its state can list a key that it has since destroyed.
+        if !warned && core.health.borrow().ready && lacks_own_key(&core) {
             warned = true;
             tracing::error!(
                 "this node's sealing key has changed, so the node cannot derive its wrapping key, \
