@@ -175,6 +175,17 @@ impl ClientArgs {
                 );
                 warn(self.output, &text);
             }
+            if self.token_file.is_none()
+                && context.token_file.is_some()
+                && self.cert_file.as_ref().is_some_and(|file| !file.as_os_str().is_empty())
+                && self.cert_file != context.cert_file
+            {
+                let text = format!(
+                    "the access token of context `{name}` takes precedence over the client \
+                     certificate; to use only the certificate, pass --endpoint"
+                );
+                warn(self.output, &text);
+            }
             if !self.is_cluster_wide
                 && !on_command_line("namespace")
                 && let Some(text) = context.namespace_warning(&name)

@@ -404,6 +404,9 @@ fn completed<'a>(
                  resume it with the original ones, or {start_over} to import the whole list again"
             )))
         }
+        (Err(error), _) if error.code() == tonic::Code::PermissionDenied => {
+            Err(error.clone().into())
+        }
         (Err(error), _) => {
             output.note(report.text());
             Err(CommandError::from(error.clone()).advise(resume_advice))

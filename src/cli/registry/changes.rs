@@ -2,8 +2,10 @@
 
 use clap::{Args, Subcommand};
 use refrain_cli_shared::{
-    Bold, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339, with,
+    Bold, CommandError, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339,
+    with,
 };
+use refrain_client::Error;
 use refrain_formats::labels::{self, describe_identifier};
 use refrain_proto::v1::{
     ApproveChangeRequest, Pending, WithdrawChangeRequest, pending_change::Change,
@@ -41,9 +43,10 @@ impl ChangesCommand {
                 note_effect(&args.id, session).await;
                 let request = ApproveChangeRequest {
                     request_id: args.request.id(session),
-                    change_id: args.id,
+                    change_id: args.id.clone(),
                 };
-                let response = session.client.approve_change(request).await?;
+                let response = session.client.approve_change(request).await;
+                let response = response.map_err(|error| approval_failure(error, &args.id))?;
                 let revision = group_digits(response.revision);
                 output.show(format!("approved and applied, revision {revision}"), json(&response))
             }
@@ -58,6 +61,16 @@ impl ChangesCommand {
             }
         }
     }
+}
+
+/// Advises the withdrawal of a change that has become obsolete since it was proposed.
+fn approval_failure(error: Error, id: &str) -> CommandError {
+    if !matches!(error.reason(), "IMPORT_UNKNOWN" | "LINK_INVALID" | "CHANGE_WIDENS_NOTHING") {
+        return error.into();
+    }
+    let message = error.message().to_owned();
+    let advice = format!("the change is obsolete; run `refrain changes withdraw {id}`");
+    CommandError::from(error).reworded(message).advise(advice)
 }
 
 /// Prints the current effect of a pending unlink, if the caller can list it.
