@@ -19,7 +19,7 @@ use refrain::proto::v1::{
 use serde_json::Value;
 use test_support::{
     Cluster, Node, assert_contains, builders::request_id, channel, eventually, expect, http::get,
-    not_denied, opt_out_through,
+    not_denied, opt_out_through, write_key,
 };
 
 pub const ADA: &str = "--email=ada@example.com";
@@ -123,6 +123,25 @@ async fn restart_after_erasure_reports_no_changed_sealing_key() {
     node.restart().await;
     node.until_ready().await;
     assert!(!node.log().contains("sealing key has changed"), "{}", node.log());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn start_with_wrong_sealing_key_after_erasure_keeps_evidence() {
+    let mut cluster = Cluster::start(1, &[]).await;
+    opt_in(&cluster, 0, ADA, "sale");
+    run_ok(&cluster, 0, &["erase", ADA, "--yes"]);
+    wait_for_erasure(&cluster).await;
+    opt_in(&cluster, 0, BEN, "sale");
+    let before = secrets(&cluster);
+
+    let wrong = cluster.dir.path().join("wrong.key");
+    write_key(&wrong, "7c");
+    let node = &mut cluster.nodes[0];
+    node.env = vec![("REFRAIN_SEALING_KEY_FILE".to_owned(), wrong.display().to_string())];
+    node.restart().await;
+    let has_warned = || async { node.log().contains("sealing key has changed").then_some(()) };
+    eventually("the node reports the wrong key", has_warned).await;
+    assert_eq!(secrets(&cluster), before);
 }
 
 /// Byte strings from a leaf and from a command of Ada.

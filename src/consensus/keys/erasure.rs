@@ -31,6 +31,10 @@ use crate::{
 };
 
 pub async fn erase(core: Arc<Core>) {
+    // Until the node has caught up, its state can list destroyed keys and omit keys that are in use.
+    if core.health().wait_for(|health| health.ready).await.is_err() {
+        return;
+    }
     // Poll on a timer to avoid waking up for every applied entry.
     let mut ticks = ticks(TASK_INTERVAL);
     let (mut snapshots, mut rotations) = (Throttle::default(), Throttle::default());
@@ -41,8 +45,7 @@ pub async fn erase(core: Arc<Core>) {
         if core.ensure_state_valid().is_err() {
             continue;
         }
-        // Until the node has caught up, its state can list a key that it has since destroyed.
-        if !warned && core.health.borrow().ready && lacks_own_key(&core) {
+        if !warned && lacks_own_key(&core) {
             warned = true;
             tracing::error!(
                 "this node's sealing key has changed, so the node cannot derive its wrapping key, \
