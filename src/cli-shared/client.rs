@@ -144,6 +144,7 @@ impl ClientArgs {
             let selection = Selection::new(name, !self.endpoint.is_empty());
             (selection == Selection::Disabled).then_some("REFRAIN_ENDPOINT")
         };
+        let has_own_certificate = self.has_certificate_file();
         let found = context_store::find(name);
         if let Some(setting) = disabled_by {
             // The context is not needed, so an unreadable file is not an error.
@@ -175,17 +176,6 @@ impl ClientArgs {
                 );
                 warn(self.output, &text);
             }
-            if self.token_file.is_none()
-                && context.token_file.is_some()
-                && self.cert_file.as_ref().is_some_and(|file| !file.as_os_str().is_empty())
-                && self.cert_file != context.cert_file
-            {
-                let text = format!(
-                    "the access token of context `{name}` takes precedence over the client \
-                     certificate; to use only the certificate, pass --endpoint"
-                );
-                warn(self.output, &text);
-            }
             if !self.is_cluster_wide
                 && !on_command_line("namespace")
                 && let Some(text) = context.namespace_warning(&name)
@@ -199,8 +189,27 @@ impl ClientArgs {
         if self.endpoint.is_empty() {
             self.endpoint.push(DEFAULT_ENDPOINT.to_owned());
         }
+        if self.token_file.is_none() && self.has_certificate_file() {
+            // A token and a certificate from the same source are meant to be used together.
+            let advice = match self.context_token {
+                Some(_) => has_own_certificate.then_some("save it in a context without a token"),
+                None if has_own_certificate && !on_command_line("cert_file") => None,
+                None => matches!(token::find(None), Ok(Some(_))).then_some("unset REFRAIN_TOKEN"),
+            };
+            if let Some(advice) = advice {
+                let text = format!(
+                    "an access token takes precedence over the client certificate; to \
+                     authenticate with the certificate, {advice}"
+                );
+                warn(self.output, &text);
+            }
+        }
         self.resolve_timeout(on_command_line);
         Ok(())
+    }
+
+    fn has_certificate_file(&self) -> bool {
+        self.cert_file.as_ref().is_some_and(|file| !file.as_os_str().is_empty())
     }
 
     /// Returns the context's namespace for a warning, even if the context is not in use.

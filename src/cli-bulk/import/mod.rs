@@ -404,7 +404,7 @@ fn completed<'a>(
                  resume it with the original ones, or {start_over} to import the whole list again"
             )))
         }
-        (Err(error), _) if error.code() == tonic::Code::PermissionDenied => {
+        (Err(error), _) if error.code() == tonic::Code::PermissionDenied && !outcome.has_rows => {
             Err(error.clone().into())
         }
         (Err(error), _) => {

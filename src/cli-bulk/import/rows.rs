@@ -24,6 +24,8 @@ const RECENT_HASHES: usize = 3_000;
 pub struct ImportOutcome {
     /// The cluster's import summary, or the error that interrupted the import.
     pub import: Result<Import, Error>,
+    /// Whether this run or an earlier one is known to have imported rows.
+    pub has_rows: bool,
     /// The error that prevented reading the input to the end, if any.
     pub read_error: Option<TableError>,
     /// The questions that are open at the end of the input.
@@ -71,7 +73,9 @@ pub async fn send(
             }
         }
     });
+    let mut has_rows = first_unreported > 0;
     let on_step = |step: &ImportStep, results: &[TaggedResult]| {
+        has_rows |= step.next_row > 0;
         report.borrow_mut().add_step(rejected_rows(step));
         let (recent, read) = &*hashes.borrow();
         let age = usize::try_from(read - step.next_row).ok();
@@ -84,7 +88,7 @@ pub async fn send(
         Some(TableError::Ambiguous(questions)) => (None, questions),
         error => (error, Vec::new()),
     };
-    ImportOutcome { import, read_error, questions, date_question }
+    ImportOutcome { import, has_rows, read_error, questions, date_question }
 }
 
 /// Returns the rows that the cluster rejected in `step`, with their line numbers.

@@ -195,6 +195,17 @@ fn ignored_settings_cause_warnings() {
 }
 
 #[test]
+fn token_variable_beside_certificate_flag_causes_warning() {
+    let (node, certificate) = (Fake::start(), tempfile::NamedTempFile::new().unwrap());
+    for (token, is_overridden) in [("s3cret", true), ("", false)] {
+        let mut command = refrain_command(&node);
+        command.env("REFRAIN_TOKEN", token).args(format!("check {ADA}").split_whitespace());
+        let printed = stderr(&command.arg("--cert-file").arg(certificate.path()).output().unwrap());
+        assert_eq!(printed.contains("unset REFRAIN_TOKEN"), is_overridden, "{printed}");
+    }
+}
+
+#[test]
 fn unknown_context_and_malformed_file_are_usage_errors() {
     let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
     for line in

@@ -223,13 +223,16 @@ fn invalid_import_id_is_usage_error() {
 }
 
 #[test]
-fn denied_import_does_not_report_saved_rows() {
-    let node = Fake::start();
-    let denied = error_status(Code::PermissionDenied, "PERMISSION_DENIED", "not_applied");
-    node.fail([Fault::Reject(denied)]);
-    let output = Csv::new(csv_with_rows(1)).import(&node, "");
-    assert_eq!(status(&output), 77);
-    assert!(!stderr(&output).contains("saved"), "{}", stderr(&output));
+fn denied_import_reports_saved_rows_only_if_there_are_any() {
+    // The first call is the progress query.
+    for (accepted_calls, has_saved_rows) in [(0, false), (2, true)] {
+        let node = Fake::start();
+        let denied = error_status(Code::PermissionDenied, "PERMISSION_DENIED", "not_applied");
+        node.fail((0..accepted_calls).map(|_| Fault::None).chain([Fault::Reject(denied)]));
+        let output = Csv::new(csv_with_rows(1_500)).import(&node, "");
+        assert_eq!(status(&output), 77);
+        assert_eq!(stderr(&output).contains("saved"), has_saved_rows, "{}", stderr(&output));
+    }
 }
 
 #[test]
