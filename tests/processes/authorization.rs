@@ -16,11 +16,11 @@ use test_support::{
     http::exchange,
     http_client,
     issuer::{MockIssuer, Options},
-    principal, token_key,
+    principal,
+    proxy::{Proxy, TOKEN},
+    token_key,
 };
 use tokio::net::TcpListener;
-
-use crate::proxy::{Proxy, TOKEN};
 
 async fn get(address: &str, path: &str, headers: &str) -> Option<String> {
     send(address, "GET", path, headers).await

@@ -12,10 +12,8 @@ use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use serde_json::Value;
 use test_support::{
     Cluster, KillOnDrop, Node, binary, channel, eventually, expect, not_denied, opt_out_through,
-    refrain, root,
+    python::python, refrain, root,
 };
-
-use crate::python::python;
 
 /// A cluster and an encryption key for its backups.
 struct Drill {

@@ -11,9 +11,9 @@ use std::{
 };
 
 use refrain::node::auth::Permission;
-use test_support::{Node, binary, eventually, expect, principal, root, skip, token_key};
-
-use crate::python::python;
+use test_support::{
+    Node, binary, eventually, expect, principal, python::python, root, skip, token_key,
+};
 
 /// Returns the browser named by `TEST_CHROMIUM` (default `chromium`), if it can be run.
 pub fn chromium() -> Option<OsString> {

@@ -6,11 +6,11 @@ use std::process::{Command, Output, Stdio};
 use test_support::{
     Cluster, KillOnDrop, Node, binary,
     http::{blocking, send_raw},
+    python::python,
     root,
 };
 
 use crate::interfaces::trio::STEADY;
-use crate::python::python;
 
 fn example(name: &str) -> PathBuf {
     // Build the example explicitly, because `cargo test` skips the examples when a single test

@@ -29,7 +29,6 @@ mod permits;
 mod power_cuts;
 mod probe;
 mod proof;
-mod proxy;
 mod python;
 mod reload;
 mod restarts;

@@ -9,10 +9,9 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use test_support::{TEST_TIMEOUT, binary, eventually, expect, root};
+use test_support::{TEST_TIMEOUT, binary, eventually, expect, python::python, root};
 
 use crate::interfaces::trio::{ADA, MAILER, STEADY, Trio};
-use crate::python::python;
 
 /// A three-node cluster, and a directory with its verifier keys and a receipt.
 struct Fixture {

@@ -2,33 +2,14 @@
 //! schemathesis, which tests the REST API against its `OpenAPI` document.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use refrain::node::auth::Permission;
-use test_support::{Node, binary, eventually, expect, principal, root, skip, token_key};
-
-/// Returns the first Python interpreter that can run `imports`. Tries `TEST_PYTHON`, the virtual
-/// environment of `.ci/run`, and then the system interpreter.
-pub fn python(imports: &str) -> Option<PathBuf> {
-    let named = std::env::var_os("TEST_PYTHON").map(PathBuf::from);
-    let target = binary().ancestors().nth(2).map(|path| path.join("python/bin/python"));
-    let candidates = [named, target, Some("python3".into()), Some("python".into())];
-    let found = candidates.into_iter().flatten().find(|python| {
-        let imports = Command::new(python).args(["-c", imports]).stdin(Stdio::null()).output();
-        imports.is_ok_and(|output| output.status.success())
-    });
-    if found.is_none() {
-        skip(
-            "python",
-            "no Python with the dependencies of tests/live and examples/python was found; `python3 \
-             -m venv target/python && target/python/bin/pip install -r tests/live/requirements.txt \
-             -r examples/python/requirements.txt && target/python/bin/pip install \
-             --ignore-requires-python -r tests/live/requirements-tlog.txt` creates one",
-        );
-    }
-    found
-}
+use test_support::{
+    Node, eventually, expect, principal,
+    python::{live, python},
+    token_key,
+};
 
 /// Runs a client and asserts that it succeeds.
 fn run(client: &mut Command, node: &Node) {
@@ -37,10 +18,6 @@ fn run(client: &mut Command, node: &Node) {
     let printed = String::from_utf8_lossy(&printed);
     assert!(output.status.success(), "{printed}\nthe node's log:\n{}", node.log());
     println!("{printed}");
-}
-
-pub fn live(name: &str) -> PathBuf {
-    root().join("tests/live").join(name)
 }
 
 #[tokio::test]

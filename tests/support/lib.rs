@@ -20,6 +20,8 @@ pub mod invariants;
 pub mod issuer;
 mod paths;
 mod process;
+pub mod proxy;
+pub mod python;
 mod runtime;
 pub mod script;
 mod skip;

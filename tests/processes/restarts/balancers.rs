@@ -1,10 +1,9 @@
 //! Rolling restarts behind the load balancers configured in `deploy/balancers`.
 
 use refrain::proto::v1::decision_service_client::DecisionServiceClient;
-use test_support::{Cluster, builders::check_request, channel, eventually};
+use test_support::{Cluster, builders::check_request, channel, eventually, proxy::Proxy};
 
 use super::{Calls, DELAY, restart_all};
-use crate::proxy::Proxy;
 
 /// Returns the node flags for running behind a load balancer. The test configures no principals, so
 /// the nodes need `--insecure` to accept proxied calls.
@@ -12,61 +11,53 @@ fn node_flags() -> Vec<&'static str> {
     [&DELAY[..], &["--insecure"]].concat()
 }
 
-impl Proxy {
-    /// Starts a load balancer in front of the cluster, using its example configuration.
-    fn balancing(program: &str, example: &str, cluster: &Cluster) -> Option<Self> {
-        let nodes = cluster.nodes.iter().map(|node| &*node.client);
-        let upstreams: Vec<_> = ["7400", "7420", "7430"].into_iter().zip(nodes).collect();
-        Self::start(
-            program,
-            &format!("balancers/{example}"),
-            "7500",
-            &upstreams,
-            cluster.dir.path(),
-        )
-    }
+/// Starts a load balancer in front of the cluster, using its example configuration.
+fn start_balancer(program: &str, example: &str, cluster: &Cluster) -> Option<Proxy> {
+    let nodes = cluster.nodes.iter().map(|node| &*node.client);
+    let upstreams: Vec<_> = ["7400", "7420", "7430"].into_iter().zip(nodes).collect();
+    Proxy::start(program, &format!("balancers/{example}"), "7500", &upstreams, cluster.dir.path())
+}
 
-    /// Restarts each node under load and asserts that no call through the load balancer fails.
-    async fn loses_no_call(self, mut cluster: Cluster) {
-        let client = DecisionServiceClient::new(channel(&self.address).unwrap());
-        let send_check = move |_| {
-            let mut client = client.clone();
-            async move {
-                let request = check_request("ada@example.com", "analytics");
-                let response = client.check(request).await;
-                response.map(drop).map_err(|status| status.to_string())
-            }
-        };
-        eventually("the load balancer forwards calls", || async { send_check(0).await.ok() }).await;
-        let mut calls = Calls::default();
-        calls.start(send_check);
-        restart_all(&mut cluster, &calls).await;
-        calls.end().await;
-        let output = std::fs::read_to_string(&self.log).unwrap();
-        assert!(!output.contains("panic"), "{output}");
-    }
+/// Restarts each node under load and asserts that no call through the load balancer fails.
+async fn assert_loses_no_call(balancer: Proxy, mut cluster: Cluster) {
+    let client = DecisionServiceClient::new(channel(&balancer.address).unwrap());
+    let send_check = move |_| {
+        let mut client = client.clone();
+        async move {
+            let request = check_request("ada@example.com", "analytics");
+            let response = client.check(request).await;
+            response.map(drop).map_err(|status| status.to_string())
+        }
+    };
+    eventually("the load balancer forwards calls", || async { send_check(0).await.ok() }).await;
+    let mut calls = Calls::default();
+    calls.start(send_check);
+    restart_all(&mut cluster, &calls).await;
+    calls.end().await;
+    let output = std::fs::read_to_string(&balancer.log).unwrap();
+    assert!(!output.contains("panic"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn haproxy_survives_rolling_restart() {
     let cluster = Cluster::start(3, &node_flags()).await;
-    if let Some(balancer) = Proxy::balancing("haproxy", "haproxy.cfg", &cluster) {
-        balancer.loses_no_call(cluster).await;
+    if let Some(balancer) = start_balancer("haproxy", "haproxy.cfg", &cluster) {
+        assert_loses_no_call(balancer, cluster).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nginx_survives_rolling_restart() {
     let cluster = Cluster::start(3, &node_flags()).await;
-    if let Some(balancer) = Proxy::balancing("nginx", "nginx.conf", &cluster) {
-        balancer.loses_no_call(cluster).await;
+    if let Some(balancer) = start_balancer("nginx", "nginx.conf", &cluster) {
+        assert_loses_no_call(balancer, cluster).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn envoy_survives_rolling_restart() {
     let cluster = Cluster::start(3, &node_flags()).await;
-    if let Some(balancer) = Proxy::balancing("envoy", "envoy.yaml", &cluster) {
-        balancer.loses_no_call(cluster).await;
+    if let Some(balancer) = start_balancer("envoy", "envoy.yaml", &cluster) {
+        assert_loses_no_call(balancer, cluster).await;
     }
 }

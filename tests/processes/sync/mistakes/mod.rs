@@ -9,10 +9,9 @@ use refrain::{
     client::{Client, identifier},
     proto::v1::{CheckRequest, GetTokensRequest, Identifier},
 };
-use test_support::{Node, database::Database, gated::Gated};
+use test_support::{Node, database::Database, gated::Gated, python::python};
 
 use super::cli;
-use crate::python::python;
 
 const PURPOSE: &str = "analytics";
 

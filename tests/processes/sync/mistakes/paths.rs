@@ -14,11 +14,10 @@ use refrain_proto::envoy;
 use serde_json::json;
 use test_support::{
     Node, channel, connector::Connector, database::Database, eventually, expect, gated::Gated,
-    http, root,
+    http, python::live, root,
 };
 
 use super::{Case, Observed, PURPOSE};
-use crate::python::live;
 
 /// Returns a client, and the reasons of the warnings that it reports.
 pub fn client(gated: &Gated, namespace: &str) -> (Client, Receiver<String>) {

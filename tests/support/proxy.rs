@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use test_support::{KillOnDrop, free_port, root, skip};
+use crate::{KillOnDrop, free_port, root, skip};
 
 /// The access token for proxies that read it from `REFRAIN_TOKEN`.
 pub const TOKEN: &str = "proxy";
