@@ -284,6 +284,16 @@ impl Peer for PeerService {
         }
         let snapshot_file = off_thread(|| receiver.finish()).await.flatten().map_err(failed)?;
         let snapshot = SnapshotData::Received(snapshot_file);
+        // If the log conflicts with the snapshot, openraft discards every entry that it does not
+        // know to be committed. After a restart, that includes committed ones, which would count as
+        // overwritten. An empty append discards only the entries from the conflict on.
+        let probe = AppendEntriesRequest {
+            vote,
+            prev_log_id: meta.last_log_id,
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let _conflict = self.0.raft.append_entries(probe).await.map_err(fatal)?;
         // openraft panics on a snapshot that violates the Raft protocol. This risk is acceptable
         // because the sender is a trusted cluster member.
         let response = self.0.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;

@@ -16,7 +16,7 @@ use super::harness::{
     SNAPSHOT_INSTALLED, SimControl, TIMEOUT, check, find_leader, id, opt_out, others, partition,
     reconnect, run_scenario, wait_for_decision,
 };
-use crate::operator::{form, wait_until};
+use crate::operator::{form, status, wait_until};
 use crate::world::{channel, name};
 
 /// Spawns an opt-out request with a long deadline.
@@ -111,4 +111,37 @@ fn entry_committed_by_successor_is_not_reported_failed() {
             assert_eq!(wait_for_decision(node, "s1").await, Decision::Deny);
         }
     });
+}
+
+/// The old leader's uncommitted entries reach beyond the snapshot that replaces them.
+#[test]
+fn snapshot_over_uncommitted_entries_raises_no_alarm() {
+    for restarts in [false, true] {
+        run_scenario(93, 3, Some((4_000, 0)), move |control| async move {
+            form(3).await;
+            let old = find_leader(0).await;
+            let [new, _] = others(old);
+            opt_out(old, "committed").await;
+            partition(old, others(old));
+            let waiting = (0..200).map(|n| spawn_opt_out(old, format!("stale{n}")));
+            for result in futures::future::join_all(waiting).await {
+                assert!(result.unwrap().is_err());
+            }
+            if restarts {
+                control.crash(old).await;
+                control.restart(old).await;
+            }
+            for subject in 100..160 {
+                opt_out(new, &format!("s{subject}")).await;
+            }
+            // Advance the simulated time until the log has been purged.
+            sleep(Duration::from_secs(1)).await;
+            let before = control.log_count(SNAPSHOT_INSTALLED);
+            reconnect(old, others(old));
+            assert_eq!(wait_for_decision(old, "s159").await, Decision::Deny);
+            assert!(control.log_count(SNAPSHOT_INSTALLED) > before, "no snapshot was installed");
+            let alarms = status(channel(old), TIMEOUT).await.unwrap().alarms;
+            assert_eq!(alarms, [""; 0], "restarts: {restarts}");
+        });
+    }
 }
