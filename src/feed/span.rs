@@ -166,17 +166,23 @@ impl Feed {
         Some(found.iter().chain(&filter.heads).copied().collect())
     }
 
-    /// Returns the time of the last event in `from..=to` that was received before `at`, ignoring
-    /// removed events. Log time must be monotonic in that range.
+    /// Returns the time of the last event up to revision `to` that was received before `at`,
+    /// ignoring removed events. `resets` lists the revisions at which log time was reset.
     pub async fn last_time_before(
         &self,
-        from: Revision,
         to: Revision,
+        resets: Vec<Revision>,
         at: Millis,
     ) -> Result<Option<Millis>, FeedError> {
-        let range = from.max(1)..to.saturating_add(1);
-        self.read(move |journal| Ok(last_before(journal, range, at)?.map(|last| last.received_at)))
-            .await
+        self.read(move |journal| {
+            for range in monotonic_ranges(1..to.saturating_add(1), &resets) {
+                if let Some(last) = last_before(journal, range, at)? {
+                    return Ok(Some(last.received_at));
+                }
+            }
+            Ok(None)
+        })
+        .await
     }
 }
 

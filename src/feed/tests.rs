@@ -179,8 +179,9 @@ async fn time_bounds_apply_between_resets() {
             }
         }
     }
-    for (from, to, at, expected) in [(0, 5, 9, Some(2)), (6, 10, 3, None), (6, 10, 99, Some(9))] {
-        let found = feed.last_time_before(from, to, Millis(at)).await;
+    for (to, at, expected) in [(5, 9, Some(2)), (10, 3, Some(2)), (10, 1, None), (10, 99, Some(9))]
+    {
+        let found = feed.last_time_before(to, vec![6, 11], Millis(at)).await;
         assert_eq!(found, Ok(expected.map(Millis)));
     }
 }

@@ -122,10 +122,10 @@ impl Api {
     ) -> Result<v1::ResetTimeResponse, Failure> {
         let (authority, deadline) = (self.authority(), call.deadline.step());
         let requirement = Requirement::everywhere(Permission::Cluster);
-        let (from, to, skewed_since) = authority
+        let (resets, to, skewed_since) = authority
             .read(&call.caller, requirement, deadline, |state, _| {
                 Ok((
-                    state.time_resets().last().copied().unwrap_or(1),
+                    state.time_resets().to_vec(),
                     state.revision(),
                     state.skewed_dates().map_or(Millis::MAX, |dates| dates.since),
                 ))
@@ -134,14 +134,11 @@ impl Api {
         let caller_time =
             request.now.as_ref().and_then(Millis::from_timestamp).ok_or(Rejection::ClocksDiffer)?;
         let now = caller_time.min(authority.time_for_ids());
-        // A slow clock also puts dates in doubt, and must not get years of consents redated.
+        // Neither a slow clock nor a gap between events may get years of consents redated.
         let earliest = Millis(now.0.saturating_sub(limits::MAX_REDATED_AGE_MS));
-        let last_correct = self
-            .parts()
-            .feed
-            .last_time_before(from, to, skewed_since.clamp(earliest, now))
-            .await?
-            .unwrap_or_default();
+        let in_doubt_since = skewed_since.clamp(earliest, now);
+        let last_correct = self.parts().feed.last_time_before(to, resets, in_doubt_since).await?;
+        let last_correct = last_correct.map_or(earliest, |at| at.max(earliest));
         let body = Body::ResetTime(ResetTime { caller_time, last_correct });
         let outcome = authority.write(&call.caller, body, deadline).await?;
         Ok(v1::ResetTimeResponse { changed: outcome.event_id().is_some() })
