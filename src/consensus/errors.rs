@@ -179,6 +179,11 @@ pub enum AdminError {
          remove {id}` first"
     )]
     AddressTaken { address: String, id: String },
+    #[error(
+        "the member `{id}` is still running at {address}, so this node uses a copy of its data \
+         directory: stop the copy, and add a node with an empty data directory"
+    )]
+    NodeDuplicated { id: String, address: String },
     #[error("there is no other voter to transfer leadership to")]
     NoOtherVoter,
     #[error(

@@ -60,10 +60,11 @@ impl TrialCheck {
 /// Returns an alarm for each reachable node that cannot answer checks.
 pub fn unready(status: &StatusResponse) -> Vec<String> {
     let reachable = status.members.iter().filter(|member| member.reachable);
-    reachable.filter_map(unready_alarm).collect()
+    reachable.filter_map(|node| unready_alarm(node, status)).collect()
 }
 
-fn unready_alarm(node: &Member) -> Option<String> {
+fn unready_alarm(node: &Member, status: &StatusResponse) -> Option<String> {
+    let moved = format!("node {} has the peer address", node.node_id);
     let health = node.health.clone().unwrap_or_default();
     let advice = match health.reason.as_str() {
         _ if health.ready => return None,
@@ -74,6 +75,9 @@ fn unready_alarm(node: &Member) -> Option<String> {
         _ if node.role == "none" => {
             "run `refrain cluster add` against a member, or restore a backup if none is left; \
              `refrain cluster init` is only for a new installation"
+        }
+        _ if status.alarms.iter().any(|alarm| alarm.starts_with(&moved)) => {
+            "correct its peer address"
         }
         "starting" | "replaying" | "recovering" => "wait until it has caught up",
         _ => "see its log",

@@ -289,6 +289,8 @@ fn admin_row(error: &AdminError) -> StatusRow {
             "wait for the node to catch up, then run `refrain cluster add` again";
         AdminError::AddressTaken { .. } => FailedPrecondition "ADDRESS_TAKEN",
             "remove the old member, whose data directory was wiped, and then add the node again";
+        AdminError::NodeDuplicated { .. } => FailedPrecondition "NODE_DUPLICATED",
+            "stop the node that runs on a copied data directory";
         AdminError::NoOtherVoter => FailedPrecondition "NO_OTHER_VOTER", "add another voter first";
         AdminError::TransferFailed { .. } => Aborted "TRANSFER_FAILED",
             "check `refrain cluster status` and try again";

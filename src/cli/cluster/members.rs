@@ -29,7 +29,7 @@ pub enum ClusterCommand {
     /// Add nodes to the cluster
     ///
     /// The nodes must have been started with `refrain serve --join`. Each one catches up with the
-    /// log before it becomes a voter.
+    /// log before it becomes a voter. For a member that has moved, records its new addresses.
     Add(AddArgs),
     /// Remove a node from the cluster
     Remove(RemoveArgs),
@@ -290,10 +290,12 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
             let added = output.paint.text(Good, "added");
             let json = json!({ "node_id": node, "peer_address": peer, "role": role });
             let mut members = before.members.iter();
-            let text = if members.any(|member| member.node_id == node && member.role == role) {
-                format!("{peer} is already a member, as {role} {node}")
-            } else {
-                format!("{added} {peer} as {role} {node}")
+            let text = match members.find(|member| member.node_id == node && member.role == role) {
+                Some(member) if member.reachable || member.peer_address == peer => {
+                    format!("{peer} is already a member, as {role} {node}")
+                }
+                Some(_) => format!("recorded {peer} as the address of {role} {node}"),
+                None => format!("{added} {peer} as {role} {node}"),
             };
             return output.show(text, json);
         }

@@ -72,7 +72,8 @@ pub async fn leave_joint_consensus(core: &Core) -> Result<(), AdminError> {
     change(core, no_change, false).await
 }
 
-/// Invites the node at a peer address and adds it as a learner.
+/// Invites the node at a peer address and adds it as a learner. If the node is already a member,
+/// records its current addresses.
 pub async fn add_learner(core: &Core, address: &str) -> Result<MemberChange, AdminError> {
     let at = || address.to_owned();
     let client = core.peers.client(address);
@@ -98,17 +99,19 @@ pub async fn add_learner(core: &Core, address: &str) -> Result<MemberChange, Adm
         });
     }
     let members = core.members();
-    let full = members.len() >= MAX_MEMBERS;
-    for (id, peer, is_voter) in members {
-        if id == node.node_id {
-            return Ok(MemberChange::joined(id, peer, is_voter));
-        }
-        if peer.peer_address == node.peer_address {
-            let (address, id) = (at(), format_id(id));
-            return Err(AdminError::AddressTaken { address, id });
+    let peer = Peer { peer_address: node.peer_address, client_address: node.client_address };
+    for (id, other, _) in &members {
+        if *id != node.node_id && other.peer_address == peer.peer_address {
+            return Err(AdminError::AddressTaken { address: at(), id: format_id(*id) });
         }
     }
-    if full {
+    if let Ok((registered, is_voter)) = find(core, node.node_id) {
+        if registered != peer {
+            move_member(core, node.node_id, &registered, &peer).await?;
+        }
+        return Ok(MemberChange::joined(node.node_id, peer, is_voter));
+    }
+    if members.len() >= MAX_MEMBERS {
         return Err(AdminError::TooManyMembers);
     }
     let invitation = InviteRequest {
@@ -120,10 +123,27 @@ pub async fn add_learner(core: &Core, address: &str) -> Result<MemberChange, Adm
         .await
         .map_err(|_| unreachable(Status::deadline_exceeded("no response")))?
         .map_err(unreachable)?;
-    let peer = Peer { peer_address: node.peer_address, client_address: node.client_address };
     let learner = BTreeMap::from([(node.node_id, peer.clone())]);
     change(core, ChangeMembers::AddNodes(learner), true).await?;
     Ok(MemberChange::joined(node.node_id, peer, false))
+}
+
+/// Replaces a member's addresses, unless that would cut it off or let two processes share its vote.
+async fn move_member(core: &Core, id: u64, from: &Peer, to: &Peer) -> Result<(), AdminError> {
+    let unreachable = |status| AdminError::unreachable(&to.peer_address, &status);
+    let (old, new) = tokio::join!(
+        core.describe_at(&from.peer_address, None),
+        core.describe_at(&to.peer_address, None)
+    );
+    if !core.is_from(id, &new.map_err(unreachable)?) {
+        return Err(unreachable(Status::not_found("another node uses this address")));
+    }
+    // One process can be reachable at both addresses.
+    if old.is_ok_and(|old| core.is_from(id, &old) && old.peer_address != to.peer_address) {
+        let address = from.peer_address.clone();
+        return Err(AdminError::NodeDuplicated { id: format_id(id), address });
+    }
+    change(core, ChangeMembers::SetNodes(BTreeMap::from([(id, to.clone())])), true).await
 }
 
 /// Joins the inviting cluster. Runs on the node that is being added.

@@ -42,14 +42,22 @@ pub fn alarms(quorum: Option<String>, nodes: &[&DescribeReply]) -> Vec<String> {
 }
 
 /// Returns an alarm if too few voters are up to form a quorum. The quorum can be lost before this
-/// node notices that the leader is gone.
-pub fn lost_quorum(voters: &[u64], nodes: &[&DescribeReply]) -> Option<String> {
+/// node notices that the leader is gone. `silent` is the number of voters that did not respond.
+pub fn lost_quorum(voters: &[u64], nodes: &[&DescribeReply], silent: usize) -> Option<String> {
     // A node that is recovering its log cannot vote.
     let up = |id: &&u64| {
         let mut nodes = nodes.iter();
         nodes.any(|node| node.node_id == **id && !node.recovering)
     };
     let up = voters.iter().filter(up).count();
+    if silent * 2 > voters.len() {
+        return Some(format!(
+            "NO QUORUM: this node reaches {up} of {} voters, and cannot serve requests. The others \
+             may be serving without it, so run `refrain cluster status` against each of them. \
+             Keep every data directory, and follow \"No quorum\" in the operations guide",
+            voters.len()
+        ));
+    }
     (up * 2 <= voters.len()).then(|| {
         format!(
             "NO QUORUM: {up} of {} voters are available. The cluster cannot serve reads or commit \
@@ -291,14 +299,22 @@ mod tests {
     #[test]
     fn lost_quorum_raises_alarm_despite_known_leader() {
         let (a, b) = (node(1, &[]), node(2, &[]));
-        assert_eq!(lost_quorum(&[1, 2, 3], &[&a, &b]), None);
+        assert_eq!(lost_quorum(&[1, 2, 3], &[&a, &b], 1), None);
         // Node 2 is not a voter here, so it does not count toward the quorum.
-        for nodes in [vec![&a], vec![&a, &a], vec![]] {
-            let alarm = lost_quorum(&[1, 3, 4], &nodes).unwrap();
+        for nodes in [vec![&a], vec![&a, &a], vec![&a, &b], vec![]] {
+            let alarm = lost_quorum(&[1, 3, 4], &nodes, 0).unwrap();
             assert!(alarm.starts_with("NO QUORUM"), "{alarm}");
             assert!(alarm.contains("cluster bring-in"), "{alarm}");
         }
-        assert!(lost_quorum(&[1, 2, 3, 4], &[&a, &b]).is_some());
+        assert!(lost_quorum(&[1, 2, 3, 4], &[&a, &b], 2).is_some());
+    }
+
+    #[test]
+    fn restore_is_advised_only_if_no_majority_can_be_serving() {
+        for (silent, advises_restore) in [(1, true), (2, false)] {
+            let alarm = lost_quorum(&[1, 2, 3], &[&node(1, &[])], silent).unwrap();
+            assert_eq!(alarm.contains("restore"), advises_restore, "{alarm}");
+        }
     }
 
     #[test]

@@ -8,11 +8,15 @@ use super::memory;
 use crate::{
     core::{Core, clocks::too_far_ahead},
     limits::{CAPACITY_ALARM_PERCENT, MAX_CONNECTORS},
+    raft::types::Peer,
 };
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 pub async fn log_alarms(core: Arc<Core>) {
+    if let Some(difference) = core.address_difference() {
+        tracing::warn!("{difference}");
+    }
     loop {
         tokio::time::sleep(LOG_INTERVAL).await;
         for alarm in [core.node_alarms(), core.state_alarms()].concat() {
@@ -64,10 +68,47 @@ impl Core {
         time.into_iter().chain(self.table_capacities().iter().filter_map(nearly_full)).collect()
     }
 
+    /// Returns the addresses that the membership has for this node, and whether it is a voter.
+    fn own_membership(&self) -> Option<(Peer, bool)> {
+        let (_, peer, is_voter) =
+            self.members().into_iter().find(|(id, ..)| *id == self.node_id())?;
+        Some((peer, is_voter))
+    }
+
+    /// Describes how this node's addresses differ from those in the membership, if they do.
+    fn address_difference(&self) -> Option<String> {
+        let (recorded, is_voter) = self.own_membership()?;
+        let Peer { peer_address, client_address } = &self.parts.advertised;
+        let id = NodeId(self.node_id());
+        let role = if is_voter { "" } else { " --learner" };
+        let command = format!("`refrain cluster add {peer_address}{role}`");
+        if recorded.peer_address != *peer_address {
+            return Some(format!(
+                "node {id} has the peer address {peer_address}, but the cluster expects it at {}: \
+                 restart it with that address, or run {command} against a node that is ready",
+                recorded.peer_address
+            ));
+        }
+        (recorded.client_address != *client_address).then(|| {
+            format!(
+                "node {id} has the client address {client_address}, but the cluster has recorded \
+                 {}: run {command} to update the record",
+                recorded.client_address
+            )
+        })
+    }
+
     /// Returns the alarms about this node.
     pub(super) fn node_alarms(&self) -> Vec<String> {
         let id = NodeId(self.node_id());
         let mut alarms = Vec::new();
+        // Only other members depend on a recorded address, and only on the peer address.
+        if let Some((recorded, _)) = self.own_membership()
+            && recorded.peer_address != self.parts.advertised.peer_address
+            && !self.other_members().is_empty()
+        {
+            alarms.extend(self.address_difference());
+        }
         if self.is_expected_elsewhere() {
             alarms.push(match self.cluster_id() {
                 Some(_) => two_clusters(&format!(

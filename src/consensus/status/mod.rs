@@ -190,7 +190,11 @@ impl Core {
         let leader = self.leader().map(|(leader, _)| leader);
         let voters = members.iter().filter(|(.., is_voter)| *is_voter);
         let voters: Vec<u64> = voters.map(|(id, ..)| *id).collect();
-        let quorum = alarms::lost_quorum(&voters, &known).filter(|_| !voters.is_empty());
+        let is_silent = |((.., is_voter), response): &(&(u64, Peer, bool), &Result<_, Status>)| {
+            *is_voter && response.is_err()
+        };
+        let silent = members.iter().zip(&responses).filter(is_silent).count();
+        let quorum = alarms::lost_quorum(&voters, &known, silent).filter(|_| !voters.is_empty());
         let has_quorum = quorum.is_none();
         let no_leader = "no leader is known: the cluster cannot serve requests until a majority of \
             voters is up";
@@ -292,11 +296,14 @@ fn member(
     last_index: u64,
 ) -> Member {
     let applied = report.as_ref().map_or(last_index, |node| node.applied_index);
+    // The membership keeps the client address with which the node was added.
+    let client_address =
+        report.as_ref().map_or(peer.client_address, |node| node.client_address.clone());
     Member {
         node_id,
         role,
         peer_address: peer.peer_address,
-        client_address: peer.client_address,
+        client_address,
         applied_lag: last_index.saturating_sub(applied),
         unreplicated_evidence: 0,
         report,
