@@ -31,7 +31,7 @@ macro_rules! rejections {
         #[derive(Debug, Clone, thiserror::Error)]
         pub enum Rejection {
             $($(#[error($message)] $name $({ $($field: $type),* })?,)*)*
-            /// A rejection received from another node.
+            /// A rejection received from another node, or one with an extended message.
             #[error("{message}")]
             Relayed {
                 reason: &'static str,

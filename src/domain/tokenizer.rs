@@ -18,7 +18,7 @@ use super::normalize::{has_country_code, is_canonical_address, is_uuid};
 use super::region::Region;
 use super::rejection::Rejection;
 use super::token::{SubjectToken, Suffix, Token, TokenKey, TokenRole, parent_part, value_sha256};
-use super::validate::check_tokens;
+use super::validate::{check_tokens, reject_identifier};
 use crate::{calling_codes, limits};
 
 pub use self::{names::parse_sha256, placeholder::Placeholder, review::Access};
@@ -139,14 +139,13 @@ impl TokenSettings {
         let own_part = |subject: &SubjectToken| subject.in_parent(self.index?);
         let tokens = tokens.into_iter().map(|one| own_part(&one).unwrap_or(one));
         let tokens = dedup_tokens(tokens.collect());
-        if self.types.has_kept_parent() && tokens.iter().any(is_foreign) {
-            return Err(Rejection::IdentifierInvalid {
+        if self.types.has_kept_parent() {
+            reject_identifier(&tokens, is_foreign, || Rejection::IdentifierInvalid {
                 why: "the subject token was issued for another namespace; use it there, or send \
                       the identifier's value or hash",
-            });
+            })?;
         }
-        check_tokens(&tokens)?;
-        Ok(tokens)
+        merge_repeated(tokens)
     }
 
     /// Returns a digest of the parent, the phone country, the children and the type settings.
@@ -193,8 +192,9 @@ pub struct Tokenizer<'a> {
 }
 
 impl Tokenizer<'_> {
-    /// Returns the tokens for 1 to 16 distinct identifiers. Each identifier's primary token is
-    /// followed by its other tokens. Placeholders are [isolated](Self::isolate_placeholders).
+    /// Returns the tokens for 1 to 16 identifiers. Each identifier's primary token is followed by
+    /// its other tokens. A repeated identifier counts once, and placeholders are
+    /// [isolated](Self::isolate_placeholders).
     pub fn tokens<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
@@ -285,42 +285,51 @@ impl Tokenizer<'_> {
         if identifiers.len() > limits::MAX_IDENTIFIERS {
             return Err(Rejection::TooManyIdentifiers);
         }
-        let invalid = |why| Rejection::IdentifierInvalid { why };
-        for identifier in identifiers {
+        for (index, identifier) in identifiers.iter().enumerate() {
             let identifier: IdentifierRef<'_> = identifier.into();
-            let identifier_type = IdentifierType::parse(identifier.r#type)?;
-            match identifier.form {
-                Some(FormRef::Value(raw))
-                    if identifier.r#type == "email"
-                        && !self.types.has_aliases
-                        && is_canonical_address(raw) =>
-                {
-                    visit(&identifier_type, Source::Text(TokenRole::Primary, raw));
-                }
-                Some(FormRef::Token(text)) => {
-                    let parsed = SubjectToken::parse(&identifier_type, text)?;
-                    require_known_key(parsed[0].token)?;
-                    let hashed = hashed_type(identifier.r#type)
-                        .and_then(|name| name.parse::<IdentifierType>().ok());
-                    for mut subject in parsed {
-                        if let (TokenRole::Alternate, Some(hashed)) = (subject.role, &hashed) {
-                            subject.identifier_type = hashed.clone();
-                        }
-                        visit(&identifier_type, Source::Token(subject));
-                    }
-                }
-                Some(_) => {
-                    let input = identifier.input();
-                    let input =
-                        input.ok_or_else(|| invalid("`sha256` must be exactly 32 bytes"))?;
-                    self.visit_spellings(&identifier_type, input, TokenRole::Primary, &mut visit)?;
-                    if !identifier.is_address() || self.types.has_aliases {
-                        // `review` reports a value that is invalid under another name.
-                        self.visit_other_names(identifier, &mut visit);
-                    }
-                }
-                None => return Err(invalid("one of `value`, `sha256` or `token` is required")),
+            self.parse_one(identifier, &mut visit)
+                .map_err(|rejection| self.types.locate(&rejection, index, identifier.r#type))?;
+        }
+        Ok(())
+    }
+
+    fn parse_one(
+        &self,
+        identifier: IdentifierRef<'_>,
+        visit: &mut impl FnMut(&IdentifierType, Source<'_>),
+    ) -> Result<(), Rejection> {
+        let invalid = |why| Rejection::IdentifierInvalid { why };
+        let identifier_type = IdentifierType::parse(identifier.r#type)?;
+        match identifier.form {
+            Some(FormRef::Value(raw))
+                if identifier.r#type == "email"
+                    && !self.types.has_aliases
+                    && is_canonical_address(raw) =>
+            {
+                visit(&identifier_type, Source::Text(TokenRole::Primary, raw));
             }
+            Some(FormRef::Token(text)) => {
+                let parsed = SubjectToken::parse(&identifier_type, text)?;
+                require_known_key(parsed[0].token)?;
+                let hashed = hashed_type(identifier.r#type)
+                    .and_then(|name| name.parse::<IdentifierType>().ok());
+                for mut subject in parsed {
+                    if let (TokenRole::Alternate, Some(hashed)) = (subject.role, &hashed) {
+                        subject.identifier_type = hashed.clone();
+                    }
+                    visit(&identifier_type, Source::Token(subject));
+                }
+            }
+            Some(_) => {
+                let input = identifier.input();
+                let input = input.ok_or_else(|| invalid("`sha256` must be exactly 32 bytes"))?;
+                self.visit_spellings(&identifier_type, input, TokenRole::Primary, visit)?;
+                if !identifier.is_address() || self.types.has_aliases {
+                    // `review` reports a value that is invalid under another name.
+                    self.visit_other_names(identifier, visit);
+                }
+            }
+            None => return Err(invalid("one of `value`, `sha256` or `token` is required")),
         }
         Ok(())
     }
@@ -366,8 +375,29 @@ fn distinct(tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
         let why = "the identifiers have more than 96 spellings and aliases; send fewer of them";
         return Err(Rejection::IdentifierInvalid { why });
     }
-    check_tokens(&tokens)?;
-    Ok(tokens)
+    merge_repeated(tokens)
+}
+
+/// Merges identifiers that have the same primary token, and validates the result. Their other
+/// tokens can differ, because a value has spellings that its hash lacks.
+fn merge_repeated(tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
+    match check_tokens(&tokens) {
+        Err(Rejection::DuplicateIdentifier) => {}
+        result => return result.map(|()| tokens),
+    }
+    let mut merged: Vec<Vec<SubjectToken>> = Vec::new();
+    for group in SubjectToken::identifiers(&tokens) {
+        let Some(first) = merged.iter_mut().find(|first| first[0].token == group[0].token) else {
+            merged.push(group.to_vec());
+            continue;
+        };
+        for subject in group {
+            if first.iter().all(|known| known.token != subject.token) {
+                first.push(subject.clone());
+            }
+        }
+    }
+    Ok(merged.concat())
 }
 
 /// Rejects a token that was created with an unknown key. Such a token matches no records, so the

@@ -25,6 +25,19 @@ pub fn check_tokens(tokens: &[SubjectToken]) -> Result<(), Rejection> {
     }
 }
 
+/// Fails with `rejection` about the first identifier that has a token which `is_invalid`.
+pub(crate) fn reject_identifier(
+    tokens: &[SubjectToken],
+    is_invalid: impl Fn(&SubjectToken) -> bool,
+    rejection: impl FnOnce() -> Rejection,
+) -> Result<(), Rejection> {
+    let Some(at) = tokens.iter().position(is_invalid) else {
+        return Ok(());
+    };
+    let index = SubjectToken::identifiers(&tokens[..=at]).count() - 1;
+    Err(rejection().at_identifier(index, tokens[at].identifier_type.as_str()))
+}
+
 /// Checks that a list has 1 to 64 purposes and no duplicates.
 pub fn check_purposes(purposes: &[PurposeName]) -> Result<(), Rejection> {
     if purposes.is_empty() {

@@ -276,7 +276,7 @@ mod tests {
         let names = ["account", "device", "ada_1815"];
         for undeclared in names {
             let name = IdentifierType::parse(undeclared).unwrap();
-            let message = TypeRules::default().rejection(&name).to_string();
+            let message = TypeRules::default().rejection(0, &name).to_string();
             for name in names {
                 assert_eq!(is_about(&message, name), name == undeclared, "{name}: {message}");
             }

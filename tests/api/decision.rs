@@ -102,7 +102,6 @@ fn invalid_checks() -> Vec<(CheckRequest, Code, &'static str)> {
     vec![
         (with(vec![]), invalid, "IDENTIFIERS_REQUIRED"),
         (with(vec![email(""); 17]), invalid, "TOO_MANY_IDENTIFIERS"),
-        (with(vec![email("a@b.c"), email("A@b.c ")]), invalid, "DUPLICATE_IDENTIFIER"),
         (with(vec![email("")]), invalid, "IDENTIFIER_INVALID"),
         (with(vec![email("nobody")]), invalid, "IDENTIFIER_INVALID"),
         (with(vec![value("phone", "12")]), invalid, "IDENTIFIER_INVALID"),

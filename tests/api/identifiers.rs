@@ -65,7 +65,7 @@ async fn invalid_link_is_rejected() {
         (vec![], "IDENTIFIERS_REQUIRED"),
         (vec![email(ADA)], "LINK_INVALID"),
         (vec![email(ADA), value("device", "d-1")], "LINK_INVALID"),
-        (vec![email(ADA), email(ADA)], "DUPLICATE_IDENTIFIER"),
+        (vec![email(ADA), email(ADA)], "LINK_INVALID"),
     ] {
         let response = link(&node, identifiers).await;
         assert_rejected(response, Code::InvalidArgument, reason);

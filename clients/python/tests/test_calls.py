@@ -13,6 +13,7 @@ from stand_in import MockNode
 from support import TIMEOUT, new_client, random_person
 
 from refrain import AsyncClient, Client, Denied, Error, Identifier, Processing, account, email
+from refrain._nodes import Nodes
 from refrain.v1.decision_pb2 import BatchCheckResponse, CheckResponse
 
 
@@ -88,23 +89,30 @@ def test_duplicate_spellings_use_strictest_decision(client: Client) -> None:
     with client.permit([*twice, other], "sale") as permit:
         client.opt_out(other, "sale")
         assert permit.wait(TIMEOUT).reason == "OPTED_OUT"
-    # Once split by identifier, these requests exceed one batch.
     people = [twice, [other, *twice], [random_person()], [*twice, other]] * 130
     assert [decision.reason for decision in client.check_many(people, "sale")] == ["DEFAULT_ALLOW", "OPTED_OUT"] * 260
 
 
-def test_duplicate_spellings_return_no_stamp(client: Client) -> None:
-    person = [random_person(), email("Stamp@example.com"), email("stamp@example.com")]
-    decision = client.check(person, "sale", want_stamp=True)
-    assert decision and decision.answer and not decision.answer.stamp
-
-
 def test_opt_out_with_duplicate_spellings_is_applied(client: Client) -> None:
     person = [email("Spelt@example.com"), email("spelt@example.com"), random_person()]
-    with pytest.raises(Error, match="DUPLICATE_IDENTIFIER") as raised:
-        client.opt_out(person, "sale")
-    assert raised.value.outcome == "opt_outs_taken"
+    client.opt_out(person, "sale")
     assert [decision.reason for decision in client.check_many(person, "sale")] == ["OPTED_OUT"] * 3
+
+
+def test_duplicate_spellings_are_checked_separately_on_older_node(client: Client, monkeypatch: Any) -> None:
+    call = Nodes.call
+
+    async def reject_duplicates(nodes: Nodes, method: str, *args: Any, **options: Any) -> Any:
+        if method == "DecisionService/Check":
+            raise Error("DUPLICATE_IDENTIFIER", "the same identifier appears twice")
+        return await call(nodes, method, *args, **options)
+
+    monkeypatch.setattr(Nodes, "call", reject_duplicates)
+    person = [email("Stamp@example.com"), email("stamp@example.com"), random_person()]
+    decision = client.check(person, "sale", want_stamp=True)
+    assert decision and decision.answer and not decision.answer.stamp
+    client.opt_out(person[2], "sale")
+    assert client.check(person, "sale").reason == "OPTED_OUT"
 
 
 def test_invalid_identifiers_fail_only_their_batch_items(client: Client) -> None:

@@ -6,9 +6,9 @@ use maud::{DOCTYPE, html};
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_config::pages::Pages;
 use refrain_domain::{
-    Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, Feature, Millis,
-    Namespace, Rejection, Revision, State, SubjectToken, TokenRole, TokenSettings,
-    TokensByNamespace, escaped,
+    Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, Feature,
+    IdentifierRef, Millis, Namespace, Rejection, Revision, State, SubjectToken, TokenRole,
+    TokenSettings, TokensByNamespace, escaped,
 };
 use refrain_feed::{FeedError, Head};
 use refrain_formats::labels;
@@ -47,10 +47,13 @@ fn check_country(
 ) -> Result<(), Rejection> {
     let children = settings.children.iter().map(|(_, country)| *country);
     let mut countries = children.chain(covered.iter().map(|other| other.country));
-    if identifiers.depend_on_country() && countries.any(|country| country != settings.country) {
+    if let Some(index) =
+        identifiers.iter().position(|one| IdentifierRef::from(one).depends_on_country())
+        && countries.any(|country| country != settings.country)
+    {
         let why = "the phone number must start with `+` and the country code, because a related \
                    namespace has a different default country";
-        return Err(Rejection::IdentifierInvalid { why });
+        return Err(Rejection::IdentifierInvalid { why }.at_identifier(index, "phone"));
     }
     Ok(())
 }
@@ -204,10 +207,13 @@ impl Api {
         identifiers: &[Identifier],
     ) -> Result<TokensByNamespace, Failure> {
         let is_token = |identifier: &Identifier| matches!(identifier.form, Some(Form::Token(_)));
-        if !namespaces.is_empty() && identifiers.iter().any(is_token) {
+        if !namespaces.is_empty()
+            && let Some(index) = identifiers.iter().position(is_token)
+        {
             let why = "a subject token is valid in one namespace only; use the identifier itself \
                        or its SHA-256 to cover related namespaces";
-            return Err(Rejection::IdentifierInvalid { why }.into());
+            let rejection = Rejection::IdentifierInvalid { why };
+            return Err(rejection.at_identifier(index, &identifiers[index].r#type).into());
         }
         let tokens = namespaces.into_iter().map(|settings| {
             let namespace = settings.namespace.clone();

@@ -30,8 +30,8 @@ impl Api {
             let mut tokens = converter.write_tokens(identifiers)?;
             tokens.retain(|subject| subject.identifier_type != IdentifierType::PLACEHOLDER);
             if SubjectToken::identifiers(&tokens).count() < identifiers.len().min(2) {
-                let why = "at least two identifiers are required that are not placeholders such \
-                           as `null`";
+                let why = "at least two different identifiers are required that are not \
+                           placeholders such as `null`";
                 return Err(Rejection::LinkInvalid { why }.into());
             }
             let service = ServiceName::none();

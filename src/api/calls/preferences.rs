@@ -151,12 +151,18 @@ impl Api {
         let requirement = Requirement::within(Permission::Check, &namespace, AccessScope::Any);
         let read = self.read(&call, requirement, |state, _| {
             let settings = state.read_settings(&namespace);
-            let (tokens, _) = settings.tokenizer(&self.parts().token_key).lasting_tokens(
-                &identifiers,
-                false,
-                &|one| state.is_stored(one),
-            )?;
-            let tokens = settings.own_parts(tokens)?;
+            let tokenizer = settings.tokenizer(&self.parts().token_key);
+            let convert = |some: &[Identifier]| {
+                let (tokens, _) =
+                    tokenizer.lasting_tokens(some, false, &|one| state.is_stored(one))?;
+                settings.own_parts(tokens)
+            };
+            let mut tokens = convert(&identifiers)?;
+            // The response has one entry per identifier, even for a repeated one.
+            if SubjectToken::identifiers(&tokens).count() < identifiers.len() {
+                tokens =
+                    identifiers.chunks(1).map(convert).collect::<Result<Vec<_>, _>>()?.concat();
+            }
             super::check_namespace(state, &namespace)?;
             // Below feature level 4, some members cannot parse several tokens.
             let groups = SubjectToken::identifiers(&tokens)

@@ -16,8 +16,7 @@ use crate::{
 };
 
 /// The rejections that may concern only some of a signal's identifiers.
-const IDENTIFIER_ERRORS: [&str; 3] =
-    ["IDENTIFIER_INVALID", "DUPLICATE_IDENTIFIER", "TOO_MANY_IDENTIFIERS"];
+const IDENTIFIER_ERRORS: [&str; 2] = ["IDENTIFIER_INVALID", "TOO_MANY_IDENTIFIERS"];
 
 /// A signal whose identifiers have not been converted yet.
 struct PendingSignal {

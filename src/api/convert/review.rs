@@ -58,7 +58,9 @@ impl Review<'_> {
         let shown = mistakes.iter().take(limits::MAX_IDENTIFIER_WARNINGS);
         let warnings = shown.map(|mistake| self.count(mistake)).collect();
         if worst.kind == MistakeKind::TypeUndeclared {
-            return Err(self.settings.types.rejection(&worst.identifier_type));
+            let name = &worst.identifier_type;
+            let index = identifiers.iter().position(|one| one.into().r#type == name.as_str());
+            return Err(self.settings.types.rejection(index.unwrap_or_default(), name));
         }
         Ok(warnings)
     }

@@ -115,13 +115,11 @@ fn convert_valid<'a>(
     let (mut valid, mut tokens, mut positions) = (Vec::new(), Vec::new(), Vec::new());
     for (position, identifier) in (1..).zip(all) {
         valid.push(identifier);
-        let converted = convert(&valid);
-        if matches!(converted, Ok(_) | Err(Rejection::DuplicateIdentifier)) {
+        if let Ok(more) = convert(&valid) {
+            tokens = more;
             positions.push(position);
-        }
-        match converted {
-            Ok(more) => tokens = more,
-            Err(_) => valid.truncate(valid.len() - 1),
+        } else {
+            valid.pop();
         }
     }
     (tokens, positions)
@@ -184,7 +182,7 @@ impl Converter<'_> {
         Ok(writable_tokens(self.lasting_tokens(identifiers)?, self.settings.has_roles))
     }
 
-    /// Like [`Self::write_tokens`], but skips invalid, duplicate and excess identifiers. Also
+    /// Like [`Self::write_tokens`], but skips invalid and excess identifiers. Also
     /// returns the positions of the identifiers that are covered, counted from 1.
     pub fn valid_tokens(
         &self,
@@ -367,7 +365,7 @@ impl Api {
             let is_outdated = match rejection.reason() {
                 "SETTINGS_CHANGED" => true,
                 "IDENTIFIER_TYPE_UNDECLARED" => false,
-                "IDENTIFIER_INVALID" | "DUPLICATE_IDENTIFIER"
+                "IDENTIFIER_INVALID"
                     if subject.identifiers.depend_on_country()
                         || subject.identifiers.depend_on_parent() =>
                 {

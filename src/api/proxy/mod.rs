@@ -280,12 +280,9 @@ async fn check_subjects(
     // the decision ID in a processing report, and this way the ID is valid for any of the
     // candidates.
     match check([&values[..], &variants].concat()).await {
-        // Fall back to separate checks for two denial reasons:
-        //
-        // - `DEFAULT_DENY` may have been caused by a variant (a substring or alternative decoding
-        //   of an identifier), and variants do not need consent.
-        // - `DUPLICATE_IDENTIFIER` means that two candidates are the same phone number in different
-        //   national formats. Only the node can detect this.
+        // `DEFAULT_DENY` may have been caused by a variant (a substring or alternative decoding of
+        // an identifier), and variants do not need consent. A gate may forward the check to an
+        // older node, which rejects two national formats of one phone number as duplicates.
         Err(denial)
             if (!denial.counts_for_variant() || denial.reason == "DUPLICATE_IDENTIFIER")
                 && !values.is_empty()

@@ -7,11 +7,15 @@
 
 use std::{fmt, mem};
 
-use prost::encoding::{self, WireType};
+use prost::{
+    Message as _,
+    encoding::{self, WireType},
+};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use refrain_base::clock::moment;
 use refrain_domain::Rejection;
 use refrain_formats::json;
+use refrain_proto::v1::Identifier;
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeSeed, Error, MapAccess, SeqAccess, Unexpected, Visitor},
@@ -47,6 +51,16 @@ impl MessageBuffer {
 
     fn reject_identifier(&mut self, reason: &'static str) {
         self.rejection.get_or_insert(Rejection::IdentifierInvalid { why: reason });
+    }
+
+    /// Makes the rejection, if any, name the identifier at `index`, which is encoded from `start`.
+    fn locate_rejection(&mut self, index: usize, start: usize) {
+        if let Some(rejection) = &mut self.rejection {
+            let mut field = &self.encoded[start..];
+            let identifier = encoding::decode_key(&mut field)
+                .and_then(|_| Identifier::decode_length_delimited(field));
+            *rejection = rejection.at_identifier(index, &identifier.unwrap_or_default().r#type);
+        }
     }
 }
 
@@ -259,20 +273,22 @@ impl<'de> Visitor<'de> for FieldSeed<'_> {
         if !self.is_list() {
             return Err(A::Error::invalid_type(Unexpected::Seq, &self));
         }
-        let mut is_empty = true;
-        while items
-            .next_element_seed(FieldSeed {
-                field: self.field,
-                single_value: true,
-                buffer: &mut *self.buffer,
-            })?
-            .is_some()
-        {
-            is_empty = false;
+        let mut count = 0;
+        loop {
+            let (start, was_valid) = (self.buffer.encoded.len(), self.buffer.rejection.is_none());
+            let item =
+                FieldSeed { field: self.field, single_value: true, buffer: &mut *self.buffer };
+            if items.next_element_seed(item)?.is_none() {
+                break;
+            }
+            if was_valid && self.field.name() == "identifiers" {
+                self.buffer.locate_rejection(count, start);
+            }
+            count += 1;
         }
         // Reject an optional list that is present but empty. Protobuf would encode it in the same
         // way as an omitted list, and omitting the list has a different meaning.
-        if is_empty && !is_required(self.field) && self.field.name() != "also_denied_by" {
+        if count == 0 && !is_required(self.field) && self.field.name() != "also_denied_by" {
             self.buffer.rejection.get_or_insert(match self.field.name() {
                 "identifiers" => Rejection::IdentifiersRequired,
                 _ => Rejection::PurposesRequired,

@@ -91,6 +91,7 @@ fn admin_errors() -> Vec<AdminError> {
         AdminError::NotAVoter { id: text() },
         AdminError::NotCaughtUp { id: text() },
         AdminError::AddressTaken { address: text(), id: text() },
+        AdminError::NodeDuplicated { id: text(), address: text() },
         AdminError::NoOtherVoter,
         AdminError::TransferFailed { id: text() },
         AdminError::TooManyMembers,
@@ -285,7 +286,8 @@ fn compaction_error_includes_earliest_revision() {
 #[test]
 fn metadata_names_undeclared_type_unless_it_could_be_an_identifier() {
     for (name, expected) in [("account", Some("account")), ("ada_1815", None)] {
-        let rejection = TypeRules::default().rejection(&IdentifierType::parse(name).expect("type"));
+        let rejection =
+            TypeRules::default().rejection(0, &IdentifierType::parse(name).expect("type"));
         let failure = Failure::from(rejection);
         for failure in [Failure::Partial(Box::new(failure.clone()), "a step"), failure] {
             let metadata = Status::from(failure).get_details_error_info().expect("info").metadata;

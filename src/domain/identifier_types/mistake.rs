@@ -42,6 +42,16 @@ pub struct Mistake {
     pub identifier_type: IdentifierType,
 }
 
+impl Rejection {
+    /// Names the identifier at `index` in the message. Omits its type if the name could be a
+    /// misplaced identifier.
+    #[cold]
+    #[must_use]
+    pub fn at_identifier(&self, index: usize, name: &str) -> Self {
+        TypeRules::default().locate(self, index, name)
+    }
+}
+
 impl TypeRules {
     /// Describes a mistake with the type `name`.
     pub fn warning(&self, kind: MistakeKind, name: &str) -> IdentifierWarning {
@@ -90,15 +100,27 @@ impl TypeRules {
         }
     }
 
-    /// Returns the error of a check or an opt-in with an undeclared type.
-    pub fn rejection(&self, name: &IdentifierType) -> Rejection {
+    /// Like [`Rejection::at_identifier`], but also names a configured type.
+    #[cold]
+    pub fn locate(&self, rejection: &Rejection, index: usize, name: &str) -> Rejection {
+        let label = IdentifierType::parse(name).ok().map(|name| self.label(&name));
+        let position = index + 1;
+        let message = match label.filter(|label| !label.is_checksum()) {
+            Some(label) => format!("{rejection} (identifier {position}, type `{label}`)"),
+            None => format!("{rejection} (identifier {position})"),
+        };
+        Rejection::Relayed { reason: rejection.reason(), message, kind: rejection.kind() }
+    }
+
+    /// Returns the error of a check or an opt-in whose identifier at `index` has an undeclared type.
+    pub fn rejection(&self, index: usize, name: &IdentifierType) -> Rejection {
         let declared: Vec<_> = self.declared().iter().map(IdentifierType::as_str).collect();
-        let label = self.label(name);
+        let (label, position) = (self.label(name), index + 1);
         Rejection::IdentifierTypeUndeclared {
             which: if label.is_checksum() {
-                "one of the request's identifier types".to_owned()
+                format!("the type of identifier {position}")
             } else {
-                format!("the identifier type `{label}`")
+                format!("the identifier type `{label}` (identifier {position})")
             },
             declared: declared.join(", "),
         }

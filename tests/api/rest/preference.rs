@@ -269,9 +269,11 @@ async fn tokens_are_returned_in_request_order() {
     let tokens = response["tokens"].as_array().expect("tokens");
     assert_eq!(tokens[0]["token"], "1:456d61acc9e635823a46203dd74e22ea");
     assert_eq!((&tokens[0]["type"], &tokens[1]["type"]), (&json!("email"), &json!("phone")));
-    let same = json!({ "identifiers": [email("ada@example.com"), email("ada@example.com")] });
-    let response = json(&node, "POST", "/v1/default/tokens", &same).await;
-    response.assert_rejected(400, "DUPLICATE_IDENTIFIER");
+    let phone = &body["identifiers"][1];
+    let same =
+        json!({ "identifiers": [email("ada@example.com"), email("Ada@example.com"), phone] });
+    let response = json(&node, "POST", "/v1/default/tokens", &same).await.ok();
+    assert_eq!(response["tokens"], json!([tokens[0], tokens[0], tokens[1]]));
 }
 
 #[tokio::test]
@@ -312,18 +314,13 @@ async fn signal_requires_sec_gpc_header() {
 #[tokio::test]
 async fn rejected_signal_still_opts_out_its_valid_identifiers() {
     let node = Node::start().await;
-    for (valid, other, reason) in [
-        ("ada@example.com", "", "IDENTIFIER_INVALID"),
-        ("bob@example.com", "Bob@example.com", "DUPLICATE_IDENTIFIER"),
-    ] {
-        let body = json!({ "identifiers": [email(other), email(valid)] }).to_string();
-        let headers = [JSON, ("sec-gpc", "1")];
-        let response = send(&node, "POST", "/v1/default/signals", &headers, body).await;
-        response.assert_opted_out(400, reason, "sale,sharing,advertising.targeted");
-        let body = json!({ "identifiers": [email(valid)], "purpose": "sale" });
-        let response = json(&node, "POST", "/v1/default/check", &body).await.ok();
-        assert_eq!(response["decision"], "deny");
-    }
+    let body = json!({ "identifiers": [email(""), email("ada@example.com")] }).to_string();
+    let headers = [JSON, ("sec-gpc", "1")];
+    let response = send(&node, "POST", "/v1/default/signals", &headers, body).await;
+    response.assert_opted_out(400, "IDENTIFIER_INVALID", "sale,sharing,advertising.targeted");
+    let body = json!({ "identifiers": [email("ada@example.com")], "purpose": "sale" });
+    let response = json(&node, "POST", "/v1/default/check", &body).await.ok();
+    assert_eq!(response["decision"], "deny");
 }
 
 #[tokio::test]

@@ -94,7 +94,7 @@ async def _check_separately(
 ) -> list[Decision]:
     """Checks each identifier separately and returns the strictest decision per request.
 
-    The server rejects a request that contains two spellings of the same identifier. The client cannot detect such
+    An older node rejects a request that contains two spellings of the same identifier. The client cannot detect such
     duplicates in advance, so it calls this function after the rejection.
     """
     decisions: list[Decision] = []

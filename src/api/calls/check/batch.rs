@@ -35,7 +35,13 @@ impl RawChecks {
         if request.identifiers.len() > limits::MAX_IDENTIFIERS {
             return Err(Rejection::TooManyIdentifiers);
         }
-        Err(Rejection::IdentifierInvalid { why: "the value must be at most 512 bytes" })
+        let rejection = Rejection::IdentifierInvalid { why: "the value must be at most 512 bytes" };
+        let largest =
+            request.identifiers.iter().enumerate().max_by_key(|(_, one)| one.encoded_len());
+        Err(match largest {
+            Some((index, identifier)) => rejection.at_identifier(index, &identifier.r#type),
+            None => rejection,
+        })
     }
 }
 

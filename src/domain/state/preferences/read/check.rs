@@ -10,7 +10,7 @@ use crate::{
     registry::PurposeId,
     rejection::Rejection,
     token::{SubjectToken, Token},
-    validate::check_tokens,
+    validate::{check_tokens, reject_identifier},
 };
 
 /// The origin of the opt-outs that deny a purpose for one identifier.
@@ -131,22 +131,16 @@ impl State {
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
         let Some(parent) = self.namespaces.parent(namespace) else {
-            return if tokens.iter().all(|token| token.parent_token.is_none()) {
-                Ok(())
-            } else {
-                Err(Rejection::IdentifierInvalid {
-                    why: "the subject token was issued for a child namespace, but the request \
-                        specifies a top-level namespace; specify the child namespace instead, or \
-                        request a new token",
-                })
-            };
+            let is_from_child = |token: &SubjectToken| token.parent_token.is_some();
+            return reject_identifier(tokens, is_from_child, || Rejection::IdentifierInvalid {
+                why: "the subject token was issued for a child namespace, but the request \
+                    specifies a top-level namespace; specify the child namespace instead, or \
+                    request a new token",
+            });
         };
-        if tokens.iter().all(|token| token.in_parent(parent.0).is_some()) {
-            return Ok(());
-        }
-        let parent = self.namespaces.name(parent);
-        Err(Rejection::TokenIncomplete {
-            parent: parent.map_or_else(String::new, ToString::to_string),
+        let is_incomplete = |token: &SubjectToken| token.in_parent(parent.0).is_none();
+        reject_identifier(tokens, is_incomplete, || Rejection::TokenIncomplete {
+            parent: self.namespaces.name(parent).map_or_else(String::new, ToString::to_string),
         })
     }
 
