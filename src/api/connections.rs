@@ -2,20 +2,27 @@
 
 use std::{convert::Infallible, io, pin::pin, sync::Arc, time::Duration};
 
-use axum::http::{Request, Response};
-use futures::{Stream, StreamExt as _};
-use hyper::body::Incoming;
+use axum::http::{HeaderValue, Request, Response, header};
+use futures::{Stream, StreamExt as _, TryFutureExt as _, future::select};
+use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::{conn::auto, graceful::GracefulShutdown},
-    service::TowerToHyperService,
+    server::{conn::auto, graceful::GracefulConnection},
 };
 use refrain_net::Connection;
 use tokio::{sync::Semaphore, time::timeout};
+use tokio_util::{
+    sync::CancellationToken,
+    task::{AbortOnDropHandle, TaskTracker},
+};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
-use crate::{ingress::Ingress, limits};
+use crate::{
+    ingress::Ingress,
+    lifetime::{Lifetime, Lifetimes},
+    limits,
+};
 
 /// Limits on the number of open connections.
 struct ConnectionSlots {
@@ -61,6 +68,7 @@ impl ConnectionSlots {
 pub async fn serve<S>(
     incoming: impl Stream<Item = (io::Result<Connection>, Ingress)> + Send,
     service: S,
+    mut lifetimes: Lifetimes,
     stop: impl Future<Output = ()>,
 ) where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
@@ -69,7 +77,10 @@ pub async fn serve<S>(
         + 'static,
     S::Future: Send + 'static,
 {
-    let (http, slots, graceful) = (http(), ConnectionSlots::new(), GracefulShutdown::new());
+    let http = http();
+    let slots = ConnectionSlots::new();
+    let connections = TaskTracker::new();
+    let stopping = CancellationToken::new();
     let accept = async {
         let mut incoming = pin!(incoming);
         while let Some((accepted, ingress)) = incoming.next().await {
@@ -84,20 +95,28 @@ pub async fn serve<S>(
                 continue;
             };
             let remote = connection.connect_info();
-            let service = service.clone().map_request(move |request: Request<Incoming>| {
+            let lifetime = Arc::new(lifetimes.open());
+            let (service, observer) = (service.clone(), Arc::clone(&lifetime));
+            let service = service_fn(move |request: Request<Incoming>| {
+                let is_last = observer.is_last_request(&request);
                 let mut request = request.map(Body::new);
                 request.extensions_mut().insert(remote.clone());
                 request.extensions_mut().insert(ingress);
-                request
+                service.clone().oneshot(request).map_ok(move |mut response| {
+                    if is_last {
+                        let close = HeaderValue::from_static("close");
+                        response.headers_mut().insert(header::CONNECTION, close);
+                    }
+                    response
+                })
             });
-            let service = TowerToHyperService::new(service);
-            let serving = http.serve_connection(TokioIo::new(connection), service);
-            let serving = graceful.watch(serving.into_owned());
+            let serving = http.serve_connection(TokioIo::new(connection), service).into_owned();
+            let serving = close_when_due(serving, lifetime, stopping.clone());
             let max_lifetime = match ingress {
                 Ingress::Reserve => limits::PROBE_CONNECTION_LIFETIME,
                 Ingress::Clients | Ingress::Public => Duration::MAX,
             };
-            tokio::spawn(async move {
+            connections.spawn(async move {
                 if let Ok(Err(error)) = timeout(max_lifetime, serving).await {
                     tracing::debug!(%error, "connection failed");
                 }
@@ -108,7 +127,28 @@ pub async fn serve<S>(
         () = accept => {}
         () = stop => {}
     }
-    graceful.shutdown().await;
+    stopping.cancel();
+    connections.close();
+    connections.wait().await;
+}
+
+/// Serves a connection. Once it is due or the server stops, its open calls run to completion.
+async fn close_when_due<C: GracefulConnection>(
+    connection: C,
+    lifetime: Arc<Lifetime>,
+    stopping: CancellationToken,
+) -> Result<(), C::Error> {
+    // The connection wakes for every frame, and a join handle is cheaper to poll than the timers.
+    let due = AbortOnDropHandle::new(tokio::spawn(async move {
+        select(pin!(lifetime.until_goaway()), pin!(stopping.cancelled())).await;
+    }));
+    let mut connection = pin!(connection);
+    tokio::select! {
+        biased;
+        _ = due => connection.as_mut().graceful_shutdown(),
+        result = &mut connection => return result,
+    }
+    connection.await
 }
 
 fn http() -> auto::Builder<TokioExecutor> {

@@ -21,6 +21,7 @@ mod grpc;
 pub mod handler;
 mod health;
 mod ingress;
+mod lifetime;
 mod limits;
 mod long_reads;
 pub mod middleware;
@@ -39,7 +40,7 @@ use std::{sync::Arc, time::Duration};
 
 use axum::http::{Extensions, HeaderMap};
 use refrain_auth::{AuthenticationError, Caller, Pool, PrincipalStore, RateLimiter, Requirements};
-use refrain_authority::Authority;
+use refrain_authority::{Authority, Unavailable};
 use refrain_base::clock::{Clock, Entropy};
 use refrain_config::{Deadlines, pages::ActivePages, proxies::Rules};
 use refrain_domain::{
@@ -86,6 +87,8 @@ pub struct ApiParts {
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub deadlines: Deadlines,
+    /// Age at which a client connection is closed gracefully, or zero for no limit.
+    pub connection_max_age: Duration,
     /// Validity period of stamps.
     pub stamp_ttl: Duration,
     /// Time within which the events of an erased person are removed.
@@ -209,7 +212,7 @@ impl Api {
         let caller = extensions.get::<Caller>();
         Ok(Call {
             caller: caller.cloned().ok_or(AuthenticationError::TokenMissing)?,
-            deadline: self.deadline(headers),
+            deadline: self.deadline(headers).with_arrival(extensions),
             rate_limiter: extensions
                 .get()
                 .map(|CallerLimits { rate_limiter, .. }| rate_limiter.clone()),
@@ -218,6 +221,14 @@ impl Api {
 
     pub fn deadline(&self, headers: &HeaderMap) -> Deadline {
         Deadline::of(headers, self.parts().deadlines)
+    }
+
+    /// Waits until the node drains or is cut off, and returns the error that ends its streams.
+    async fn until_streams_end(&self) -> Unavailable {
+        tokio::select! {
+            () = self.parts().drain.cancelled() => Unavailable::Draining,
+            cause = self.authority().until_cut_off() => cause,
+        }
     }
 
     /// Reads the state under the deadline of a unary call. See [`Authority::read`].

@@ -21,6 +21,8 @@ pub const STREAM_THROTTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// This exceeds the 60 s idle timeout of most load balancers. If the node closed the connection
 /// first, any request that the load balancer had just sent on that connection would fail.
 pub const HTTP1_IDLE: Duration = Duration::from_secs(75);
+/// Age below which a cut-off node leaves a connection open.
+pub const CONNECTION_MIN_AGE: Duration = Duration::from_secs(1);
 /// Number of extra connections reserved for probes once the connection limit is reached. Each is
 /// closed after `PROBE_CONNECTION_LIFETIME`.
 pub const PROBE_CONNECTIONS: usize = 64;
@@ -28,6 +30,8 @@ pub const PROBE_CONNECTION_LIFETIME: Duration = Duration::from_secs(5);
 /// HTTP/2 flow control window per stream (the protocol default). Data in the read-ahead buffer does
 /// not count toward this window.
 pub const STREAM_WINDOW_BYTES: u32 = 65_535;
+/// Maximum size of a health check after decompression. Health checks need no authentication.
+pub const MAX_HEALTH_REQUEST_BYTES: usize = 4 << 10;
 /// Maximum HTTP/2 frame size (the protocol default).
 pub const FRAME_BYTES: usize = 16 << 10;
 /// Size of one page of the read-ahead buffer. A page is considered full when it no longer has room

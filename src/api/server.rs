@@ -16,7 +16,7 @@ use refrain_net::Connection;
 use refrain_proto::v1;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
+use tonic::{codec::CompressionEncoding::Gzip, service::Routes};
 use tonic_health::{
     pb::health_server::HealthServer,
     server::{HealthReporter, HealthService},
@@ -28,6 +28,8 @@ use super::{
     grpc::dispatcher::Dispatcher,
     health::{self, HealthPublisher, Readiness},
     ingress::Ingress,
+    lifetime::Lifetimes,
+    limits,
     middleware::{Middleware, access::AccessControl, error_response, is_grpc},
     proxy, rest, rpcs,
     status::Transport,
@@ -45,6 +47,7 @@ pub struct ApiServer {
     dispatcher: Dispatcher,
     middleware: Middleware,
     health: HealthPublisher,
+    lifetimes: Lifetimes,
 }
 
 impl ApiServer {
@@ -66,15 +69,15 @@ impl ApiServer {
         let reporter = HealthReporter::new();
         let access = AccessControl::new(Arc::clone(&parts.principals), parts.insecure);
         let middleware = Middleware::new(access, max_calls, parts.deadlines, parts.meters.clone());
+        let lifetimes = Lifetimes::new(parts.connection_max_age, parts.authority.cut_off());
         let api = Api::new(parts);
         let mut routes = Routes::builder();
         routes.add_service(proxy::envoy::service(api.clone()));
-        let health = HealthService::from_health_reporter(reporter.clone());
-        routes.add_service(HealthServer::new(health));
+        routes.add_service(health_server(&reporter));
         if reflection {
             routes
-                .add_service(descriptors().build_v1()?)
-                .add_service(descriptors().build_v1alpha()?);
+                .add_service(descriptors().build_v1()?.accept_compressed(Gzip))
+                .add_service(descriptors().build_v1alpha()?.accept_compressed(Gzip));
         }
         let app = routes
             .routes()
@@ -87,6 +90,7 @@ impl ApiServer {
             dispatcher: Dispatcher::new(api, Routes::from(app)),
             middleware,
             health: HealthPublisher { readiness, reporter },
+            lifetimes,
         })
     }
 
@@ -119,7 +123,7 @@ impl ApiServer {
             drain: CancellationToken::new(),
         };
         let reporter = HealthReporter::new();
-        let health = HealthServer::new(HealthService::from_health_reporter(reporter.clone()));
+        let health = health_server(&reporter);
         let starting = async |headers: HeaderMap| {
             error_response(Unavailable::Starting.into(), is_grpc(&headers))
         };
@@ -129,7 +133,8 @@ impl ApiServer {
             .fallback(starting);
         HealthPublisher { readiness, reporter }.publish().await;
         let clients = clients.map(|accepted| (accepted, Ingress::Clients));
-        connections::serve(clients, Routes::from(app), stop.cancelled()).await;
+        connections::serve(clients, Routes::from(app), Lifetimes::unlimited(), stop.cancelled())
+            .await;
     }
 
     /// Serves until `stop` resolves and all in-flight calls have completed. Connections from
@@ -140,7 +145,7 @@ impl ApiServer {
         public: Option<BoxStream<'static, io::Result<Connection>>>,
         stop: impl Future<Output = ()>,
     ) {
-        let Self { dispatcher, middleware, mut health } = self;
+        let Self { dispatcher, middleware, mut health, lifetimes } = self;
         // Publish the health status before the first health check can arrive.
         health.publish().await;
         let stopping = CancellationToken::new();
@@ -148,12 +153,19 @@ impl ApiServer {
         let public_incoming = public.unwrap_or_else(|| stream::pending().boxed());
         let public_incoming = public_incoming.map(|accepted| (accepted, Ingress::Public));
         let clients = clients.map(|accepted| (accepted, Ingress::Clients));
-        let serve = connections::serve(stream::select(clients, public_incoming), service, async {
+        let incoming = stream::select(clients, public_incoming);
+        let serve = connections::serve(incoming, service, lifetimes, async {
             stop.await;
             stopping.cancel();
         });
         tokio::join!(serve, health.run(stopping.clone()));
     }
+}
+
+fn health_server(reporter: &HealthReporter) -> HealthServer<HealthService> {
+    HealthServer::new(HealthService::from_health_reporter(reporter.clone()))
+        .accept_compressed(Gzip)
+        .max_decoding_message_size(limits::MAX_HEALTH_REQUEST_BYTES)
 }
 
 fn descriptors() -> tonic_reflection::server::Builder<'static> {

@@ -147,9 +147,14 @@ impl Authority {
             return Err(Unavailable::Deadline.into());
         }
         proposal.validate()?;
+        self.consensus.ensure_not_cut_off()?;
         let span = traces::step("authority.write");
         let written = self.consensus.write_until(until, proposal, deadline);
-        let outcome = written.instrument(span.clone()).await?;
+        let outcome = tokio::select! {
+            biased;
+            written = written.instrument(span.clone()) => written?,
+            cause = self.consensus.until_cut_off() => return Err(AccessError::Unknown(cause)),
+        };
         if let Some(event_id) = outcome.event_id().filter(|_| !span.is_none()) {
             traces::record(&span, "refrain.event_id", &event_id.to_string());
         }
@@ -418,19 +423,30 @@ impl Authority {
         self.consensus.time_for_ids()
     }
 
-    /// Returns a timestamp to use in a new ID. The timestamp is consistent with the order of
-    /// writes. Every write acknowledged before this call has an earlier timestamp, even if the
-    /// nodes' clocks differ. If the clocks agree, every write acknowledged after this call has an
-    /// equal or later timestamp.
-    pub async fn linearizable_time(&self, deadline: Instant) -> Result<Millis, Unavailable> {
+    /// Returns a timestamp for the ID of a request that arrived at `arrived_at`.
+    ///
+    /// Every write that was acknowledged before the arrival has an earlier timestamp, even if the
+    /// nodes' clocks differ. If the clocks agree, every later write has an equal or later
+    /// timestamp, unless it was acknowledged within [`limits::OPT_IN_PROMPT_WAIT`].
+    pub async fn linearizable_time(
+        &self,
+        arrived_at: Instant,
+        deadline: Instant,
+    ) -> Result<Millis, Unavailable> {
         self.consensus.read(deadline).await?;
         let Millis(log_time) = self.consensus.with_state(State::log_time);
         let Millis(now) = self.time_for_ids();
-        if log_time.saturating_sub(now) > limits::MAX_CLOCK_AHEAD_MS {
+        let mut at = if log_time.saturating_sub(now) > limits::MAX_CLOCK_AHEAD_MS {
             // An opt-in with a date in the future would outrank later opt-outs from lists.
-            return Ok(Millis(now));
+            now
+        } else {
+            log_time.saturating_add(1).max(now.saturating_sub(limits::MAX_ID_CLOCK_SKEW_MS))
+        };
+        // Log time now includes the writes that other nodes acknowledged during the wait.
+        if arrived_at.elapsed() > limits::OPT_IN_PROMPT_WAIT {
+            let Millis(arrival) = self.consensus.leader_time_at(arrived_at, deadline).await?;
+            at = at.min(arrival.saturating_add(1));
         }
-        let at = log_time.saturating_add(1).max(now.saturating_sub(limits::MAX_ID_CLOCK_SKEW_MS));
         Ok(Millis(at).min(Millis::MAX))
     }
 
@@ -482,7 +498,11 @@ impl Authority {
 
     /// Returns the key used to encrypt new evidence, waiting until the key has been replicated.
     pub async fn sealer(&self, deadline: Instant) -> Result<Sealer, Unavailable> {
-        self.consensus.sealer(deadline).await
+        tokio::select! {
+            biased;
+            sealer = self.consensus.sealer(deadline) => sealer,
+            cause = self.consensus.until_cut_off() => Err(cause),
+        }
     }
 
     /// Returns a page of evidence keys. Requires unrestricted `backup` and `evidence` permissions.
@@ -517,6 +537,16 @@ impl Authority {
     /// Subscribes to the number of opt-outs spooled on this node.
     pub fn spooled_opt_outs(&self) -> watch::Receiver<usize> {
         self.consensus.spooled_count()
+    }
+
+    /// Subscribes to whether this node has been without a quorum for longer than an election takes.
+    pub fn cut_off(&self) -> watch::Receiver<bool> {
+        self.consensus.cut_off()
+    }
+
+    /// Waits until this node is cut off, and returns the error for its calls.
+    pub async fn until_cut_off(&self) -> Unavailable {
+        self.consensus.until_cut_off().await
     }
 
     /// Subscribes to this node's health status.

@@ -177,6 +177,12 @@ pub struct ServeArgs {
     #[arg(long, value_name = "BYTES")]
     pub snapshot_log_bytes: Option<String>,
 
+    /// Age at which a client connection is closed after its open calls have finished, in
+    /// milliseconds. Spreads the clients of a TCP load balancer across the nodes. 0 disables the
+    /// limit [default: 600000]
+    #[arg(long, value_name = "MS")]
+    pub connection_max_age_ms: Option<String>,
+
     /// Time to keep accepting connections after shutdown begins, in milliseconds. Gives load
     /// balancers time to notice that the node is no longer ready [default: 5000, or 0 if --listen
     /// is a loopback address]

@@ -101,6 +101,8 @@ pub struct Config {
     /// Number of log entries retained when the log is purged after a snapshot. Only tests change
     /// this, to force snapshot transfers.
     pub log_entries_kept: u64,
+    /// Age at which a client connection is closed gracefully, or zero for no limit.
+    pub connection_max_age: Duration,
     /// Time to keep accepting connections after shutdown begins, so that load balancers can notice
     /// that the node is no longer ready.
     pub drain_delay: Duration,
@@ -212,6 +214,7 @@ impl Config {
             // A restarting node can replay a log of this size in a few seconds.
             snapshot_log_bytes: 16 << 20,
             log_entries_kept: limits::RETAINED_LOG_ENTRIES,
+            connection_max_age: Duration::from_secs(600),
             drain_delay: Duration::ZERO,
             drain_timeout: Duration::from_secs(10),
             override_max_minutes: 24 * 60,

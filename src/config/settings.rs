@@ -78,6 +78,7 @@ impl Config {
             duration("deadline_max_ms", max, 10..=600_000),
             number("max_calls", &mut self.max_calls, 1..=1 << 20),
             number("snapshot_log_bytes", &mut self.snapshot_log_bytes, 1 << 16..=1 << 36),
+            duration("connection_max_age_ms", &mut self.connection_max_age, 0..=86_400_000),
             duration("drain_delay_ms", &mut self.drain_delay, 0..=600_000),
             duration("drain_timeout_ms", &mut self.drain_timeout, 0..=600_000),
             number("override_max_minutes", minutes, 1..=MAX_OVERRIDE_MINUTES.into()),

@@ -138,6 +138,10 @@ pub const RECOVERY_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 pub const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for a health probe, after which the node is reported as unready.
 pub const HEALTH_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Number of maximum election timeouts without a quorum after which a node rejects calls at once.
+pub const CUT_OFF_ELECTION_TIMEOUTS: u32 = 3;
+/// Interval at which a node without a quorum tries to reach one.
+pub const CUT_OFF_PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// Default polling interval of background tasks.
 pub const TASK_INTERVAL: Duration = Duration::from_millis(500);
 /// Polling interval of two background tasks: one logs changes in leader and peer status, and the

@@ -41,11 +41,29 @@ impl Core {
         read.map_err(|cause| stall.unwrap_or(cause))
     }
 
-    /// Retries `ReadIndex` rounds until `deadline`.
+    /// Returns the leader's time at an earlier `instant`. The result is never too early, and is too
+    /// late by at most one `ReadIndex` round.
+    pub async fn leader_time_at(
+        &self,
+        instant: Instant,
+        deadline: Instant,
+    ) -> Result<Millis, Unavailable> {
+        loop {
+            let ago_ms = u64::try_from(instant.elapsed().as_millis()).unwrap_or(u64::MAX);
+            if let Ok(Ok(point)) = timeout_at(deadline, self.reads.next_point()).await {
+                return Ok(Millis(point.leader_clock.0.saturating_sub(ago_ms)));
+            }
+            // Wait for the next leader.
+            self.read(deadline).await?;
+        }
+    }
+
+    /// Retries `ReadIndex` rounds until `deadline`, or until the node is cut off.
     async fn read_before(&self, deadline: Instant) -> Result<Millis, Unavailable> {
         let mut error = Unavailable::Deadline;
         loop {
             self.ensure_joined()?;
+            self.ensure_not_cut_off()?;
             match timeout_at(deadline, self.reads.next_point()).await {
                 Ok(Ok(point)) => {
                     self.await_applied(point.index, deadline).await?;

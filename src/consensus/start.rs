@@ -140,6 +140,7 @@ impl Consensus {
             foreign_call: Mutex::default(),
             peer_table: PeerTable::default(),
             health: watch::Sender::new(Err(Unavailable::Starting).into()),
+            cut_off: watch::Sender::new(false),
             stopped: CancellationToken::new(),
             leases: watch::Sender::default(),
             usage: Usage::new(u64::from_be_bytes(incarnation)),

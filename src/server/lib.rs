@@ -172,6 +172,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         clock: deps.clock,
         entropy: deps.entropy,
         deadlines: config.deadlines,
+        connection_max_age: config.connection_max_age,
         override_max_minutes: config.override_max_minutes,
         principals: active_config.roster(),
         stamp_ttl: config.stamp_life,

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng};
+use futures::join;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use test_support::{
-    invariants::history::{Call, CallTiming, Change, Node, Outcome},
+    invariants::history::{Call, CallTiming, Change, Node, Outcome, Tick},
     workload::{
         calls,
         requests::{self, CheckQuery, SUBJECTS},
@@ -14,6 +15,7 @@ use test_support::{
 use tokio::time::{Instant, sleep};
 use tonic::{Status, transport::Channel};
 
+use crate::operator::status;
 use crate::record::{Phase, SharedRecord};
 use crate::world::{channel, request_id};
 
@@ -76,6 +78,36 @@ impl Client {
                     self.set(node, deadline, &id, change, &subject, &purposes).await;
                 }
             }
+        }
+    }
+
+    /// Sends opt-ins without a request ID to nodes that are cut off, and opts out while they wait.
+    pub async fn overtake_opt_ins(mut self) {
+        while self.record.borrow().phase <= Phase::Faults {
+            sleep(Duration::from_millis(self.random.random_range(100..400))).await;
+            let Some(node) = self.record.borrow().cut_off.first().copied() else {
+                continue;
+            };
+            let (_, subject, purposes) = self.new_change();
+            let [opt_in, opt_out] = [self.fresh_id(), self.fresh_id()];
+            // The history knows the opt-in by an ID that the node never sees.
+            let call = requests::set(&opt_in, Change::OptIn, &subject, &purposes);
+            self.record.borrow_mut().history.arrivals.insert(opt_in.clone(), Tick::MAX);
+            let (connection, deadline) = (channel(node), Duration::from_secs(4));
+            let rpc =
+                calls::set(connection.clone(), deadline, "", Change::OptIn, &subject, &purposes);
+            let random = StdRng::from_rng(&mut self.random);
+            let mut other = Self::new(self.id + 1, self.nodes, self.record.clone(), random);
+            let overtake = async {
+                // A response on the same connection proves that the opt-in has arrived.
+                if status(connection, Duration::from_millis(300)).await.is_ok() {
+                    let arrived_by = other.record.borrow().history.ticks;
+                    other.record.borrow_mut().history.arrivals.insert(opt_in, arrived_by);
+                    other.set_with_retries(&opt_out, Change::OptOut, &subject, &purposes).await;
+                }
+            };
+            let rpc = async { rpc.await.map(|outcome| vec![outcome]) };
+            join!(Box::pin(self.record_call(node, deadline, vec![call], rpc)), Box::pin(overtake));
         }
     }
 

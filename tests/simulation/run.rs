@@ -78,17 +78,16 @@ pub fn run(seed: u64, faults: Duration, verbose: bool) -> Summary {
     ));
     let hosts = (0..nodes).map(|node| Host::start(&mut sim, seed, node, Some(compaction), |_| {}));
     let hosts = hosts.collect();
-    for id in 0..=CLIENTS {
+    for id in 0..CLIENTS + 2 {
         let random = stream(seed, &format!("client {id}"));
         let client = Client::new(id, nodes, record.clone(), random);
-        let probes = id == CLIENTS;
         record.borrow_mut().active_clients += 1;
         let ended = record.clone();
         sim.client(format!("client-{id}"), async move {
-            if probes {
-                client.probe().await;
-            } else {
-                client.run().await;
+            match id {
+                ..CLIENTS => client.run().await,
+                CLIENTS => client.probe().await,
+                _ => client.overtake_opt_ins().await,
             }
             ended.borrow_mut().active_clients -= 1;
             Ok(())

@@ -1,9 +1,8 @@
 //! `CheckStream`: pipelined checks on a single call. Queued checks are batched into one read.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _};
-use refrain_authority::Unavailable;
 use refrain_proto::v1::{
     CheckResponse, CheckStreamRequest, CheckStreamResponse, ItemError, check_stream_response,
 };
@@ -36,7 +35,7 @@ struct QueuedCheck {
 type TimedOutRead = (Instant, Failure);
 
 /// Returns the response stream for a stream of checks. The response stream ends when the input
-/// ends, when the node starts draining, or when a request has an invalid correlation ID.
+/// ends, when the node drains or is cut off, or when a request has an invalid correlation ID.
 pub fn responses(
     api: Api,
     call: Call,
@@ -76,14 +75,14 @@ async fn receive(
     sender: mpsc::Sender<QueuedCheck>,
 ) -> Result<(), Failure> {
     let in_flight = Arc::new(Semaphore::new(limits::MAX_STREAM_IN_FLIGHT));
-    let drain = api.parts().drain.clone();
+    let mut end = pin!(api.until_streams_end());
     loop {
         let Ok(permit) = Arc::clone(&in_flight).acquire_owned().await else {
             return Ok(());
         };
         let request = tokio::select! {
             request = checks.next() => request,
-            () = drain.cancelled() => return Err(Unavailable::Draining.into()),
+            cause = &mut end => return Err(cause.into()),
         };
         let request = match request {
             None => return Ok(()),

@@ -1,6 +1,6 @@
 //! `WatchService`: streams committed events to subscribers.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
@@ -84,7 +84,7 @@ impl Api {
             .map(|batch| batch?.map_err(Failure::from))
             .map_ok(|batch| stream::iter(batch).map(Ok::<_, Failure>))
             .try_flatten()
-            .chain(feed.follow(from, filter, heartbeat).err_into())
+            .chain(self.end_if_cut_off(feed.follow(from, filter, heartbeat).err_into()))
             .then(move |item| {
                 let shared = Arc::clone(&shared);
                 async move {
@@ -93,6 +93,24 @@ impl Api {
                 }
             });
         Ok((from, items))
+    }
+
+    /// Ends a feed whose heartbeats would hide that the cluster has moved on without this node.
+    fn end_if_cut_off<S: Stream<Item = Result<Item, Failure>> + Send>(
+        &self,
+        items: S,
+    ) -> impl Stream<Item = Result<Item, Failure>> + Send + use<S> {
+        let authority = self.authority().clone();
+        async_stream::try_stream! {
+            let cut_off = pin!(authority.until_cut_off());
+            let mut items = Box::pin(items).take_until(cut_off);
+            while let Some(item) = items.next().await {
+                yield item?;
+            }
+            if let Some(cause) = items.take_result() {
+                Err(cause)?;
+            }
+        }
     }
 
     async fn watch_item(&self, item: Item, view: &View) -> WatchResponse {

@@ -64,7 +64,7 @@ pub async fn check_stream(api: Api, request: HttpRequest) -> HttpResult {
     let api = &api;
     let handler = tower::service_fn(move |request: Request<_>| async move {
         let arrival_time = request.extensions().get().cloned();
-        let (call, checks) = api.open(request)?;
+        let (call, checks) = api.open_stream(request)?;
         let responses = check_stream::responses(api.clone(), call, checks, arrival_time);
         Ok::<_, Status>(Response::new(responses.boxed()))
     });
@@ -86,7 +86,7 @@ pub async fn import_opt_outs(api: Api, request: HttpRequest) -> HttpResult {
 pub async fn report_processing(api: Api, request: HttpRequest) -> HttpResult {
     let api = &api;
     let handler = tower::service_fn(move |request| async move {
-        let (call, batches) = api.open(request)?;
+        let (call, batches) = api.open_stream(request)?;
         let responses = reports::responses(api.clone(), call, batches);
         Ok::<_, Status>(Response::new(responses.boxed()))
     });

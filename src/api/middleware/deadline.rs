@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderValue};
+use axum::http::{Extensions, HeaderMap, HeaderValue};
 use refrain_config::Deadlines;
 use tokio::time::Instant;
 
@@ -10,9 +10,14 @@ use crate::limits::DEADLINE_MARGIN as MARGIN;
 
 const TIMEOUT: &str = "grpc-timeout";
 
-/// The deadline of a call.
+/// A request extension with the time at which the request reached the middleware.
+#[derive(Clone, Copy)]
+pub(super) struct Arrival(pub Instant);
+
+/// The arrival time and the deadline of a call.
 #[derive(Debug, Clone, Copy)]
 pub struct Deadline {
+    pub arrived_at: Instant,
     /// The caller's deadline for the whole call, if it set one.
     pub requested: Option<Instant>,
     /// Upper bound on the deadline of a unary call.
@@ -26,14 +31,21 @@ impl Deadline {
     /// now.
     pub fn of(headers: &HeaderMap, bounds: Deadlines) -> Self {
         let requested = headers.get(TIMEOUT).and_then(|value| parse(value.to_str().ok()?));
-        let deadline_after = |requested: Duration| {
-            Instant::now() + requested.saturating_sub(MARGIN.min(requested / 10))
-        };
+        let now = Instant::now();
+        let deadline_after =
+            |requested: Duration| now + requested.saturating_sub(MARGIN.min(requested / 10));
         Self {
+            arrived_at: now,
             requested: requested.map(deadline_after),
             max: deadline_after(bounds.max),
             step: bounds.default,
         }
+    }
+
+    /// Moves the arrival time back to before the request waited in the middleware.
+    #[must_use]
+    pub fn with_arrival(self, extensions: &Extensions) -> Self {
+        extensions.get().map_or(self, |&Arrival(arrived_at)| Self { arrived_at, ..self })
     }
 
     /// Returns the deadline for a unary call: the caller's deadline capped at the maximum, or the

@@ -25,7 +25,7 @@ use futures::{
     FutureExt as _, TryFutureExt as _,
     future::{self, BoxFuture, Either},
 };
-use refrain_auth::{AuthenticationError, Pool, StreamKind};
+use refrain_auth::{AuthenticationError, Permission, Pool, StreamKind};
 use refrain_authority::Unavailable;
 use refrain_config::Deadlines;
 use refrain_telemetry::metrics::Meters;
@@ -37,7 +37,7 @@ use tracing::Instrument as _;
 use self::{
     access::{AccessControl, CallerLimits},
     body_deadline::DeadlineBody,
-    deadline::Deadline,
+    deadline::{Arrival, Deadline},
     long_lived::{LongLivedBody, StreamQueue},
     policy::{CallPolicy, PoolKind, Streaming},
     read_ahead::ReadAhead,
@@ -160,6 +160,10 @@ where
     ) -> ResponseFuture {
         let Middleware(shared) = &self.middleware;
         let started = Instant::now();
+        // The arrival dates an opt-in. A check does without the allocation.
+        if policy.is_none_or(|policy| policy.permissions != [Permission::Check]) {
+            request.extensions_mut().get_or_insert(Arrival(started));
+        }
         // Wait for at most half of the timeout, which leaves the other half for the call itself.
         let wait_deadline = |headers: &HeaderMap| {
             started + (Deadline::of(headers, shared.deadlines).step() - started) / 2

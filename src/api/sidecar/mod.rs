@@ -29,12 +29,13 @@ use refrain_proto::{
 };
 use refrain_telemetry::metrics::MetricsPage;
 use tokio::time::Instant;
-use tonic::{body::Body, service::Routes};
+use tonic::{body::Body, codec::CompressionEncoding::Gzip, service::Routes};
 use tower::{Service as _, service_fn};
 
 use super::{
     connections,
     ingress::Ingress,
+    lifetime::Lifetimes,
     middleware::{error_response, is_grpc},
     proxy::{self, Decider as _},
     rest,
@@ -81,6 +82,7 @@ impl Sidecar {
     ) -> BoxFuture<'static, ()> {
         let sidecar = Arc::new(self);
         let mut decisions = DecisionServiceServer::new(checks::Decisions(Arc::clone(&sidecar)))
+            .accept_compressed(Gzip)
             .max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
         let envoy = AuthorizationServer::from_arc(Arc::clone(&sidecar));
         let mut routes = Routes::from(
@@ -104,7 +106,7 @@ impl Sidecar {
         });
         let incoming = Door::for_clients(None, true).let_in(incoming);
         let incoming = incoming.map(|connection| (connection, Ingress::Clients));
-        connections::serve(incoming, service, stop).boxed()
+        connections::serve(incoming, service, Lifetimes::unlimited(), stop).boxed()
     }
 }
 

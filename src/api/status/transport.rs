@@ -17,8 +17,8 @@ failures! {
         MessageMissing "MESSAGE_MISSING" ("the request body is missing");
         MethodUnknown "METHOD_UNKNOWN" ("unknown method")
             Unimplemented "correct the method name, or upgrade the node";
-        EncodingUnknown "ENCODING_UNKNOWN" ("compressed messages are not supported")
-            Unimplemented "send messages uncompressed";
+        EncodingUnknown "ENCODING_UNKNOWN" ("the compression algorithm is not supported")
+            Unimplemented "compress messages with gzip, or send them uncompressed";
         MessageSlow "MESSAGE_SLOW" ("timed out reading the request body")
             DeadlineExceeded "resend the request, and send the whole body without pausing";
         MediaTypeUnknown "MEDIA_TYPE_UNKNOWN"
@@ -62,6 +62,12 @@ impl Transport {
                 if message.contains("protocol error") || message.contains("compression flag") =>
             {
                 Self::MessageInvalid { why: "malformed gRPC frame".to_owned() }
+            }
+            Code::Internal if message.starts_with("Error decompressing") => {
+                Self::MessageInvalid { why: "malformed gzip data".to_owned() }
+            }
+            Code::ResourceExhausted if message.starts_with("Error decompressing") => {
+                Self::MessageTooLarge
             }
             Code::OutOfRange if message.starts_with("too many items") => Self::TooManyItems,
             Code::OutOfRange => Self::MessageTooLarge,

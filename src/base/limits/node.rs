@@ -76,6 +76,9 @@ pub const MAX_PEER_MESSAGE_BYTES: usize = 16 << 20;
 /// Maximum difference between the timestamp in a node-generated ID and the median of the members'
 /// clocks, in milliseconds.
 pub const MAX_ID_CLOCK_SKEW_MS: u64 = 1_000;
+/// Time for which an opt-in without a request ID can wait and still be dated by the log alone.
+/// After a longer wait, the node also asks for the leader's time, to date it by its arrival.
+pub const OPT_IN_PROMPT_WAIT: Duration = Duration::from_millis(100);
 
 // Background tasks
 

@@ -133,6 +133,8 @@ pub struct Core {
     pub(super) site_audit_file: report_file::ReportFile,
     pub(super) backups: backups::Backups,
     pub(super) health: watch::Sender<Health>,
+    /// See `tasks::cut_off`.
+    pub(super) cut_off: watch::Sender<bool>,
     pub(super) usage: Usage,
     pub(super) violations: ViolationBuffer,
     pub(super) report_store: Arc<ReportStore>,
@@ -279,6 +281,32 @@ impl Core {
 
     pub fn health(&self) -> watch::Receiver<Health> {
         self.health.subscribe()
+    }
+
+    /// Subscribes to whether this node has been without a quorum for longer than an election takes.
+    pub fn cut_off(&self) -> watch::Receiver<bool> {
+        self.cut_off.subscribe()
+    }
+
+    pub fn ensure_not_cut_off(&self) -> Result<(), Unavailable> {
+        if *self.cut_off.borrow() { Err(self.cut_off_cause()) } else { Ok(()) }
+    }
+
+    /// Waits until this node is cut off, and returns the error for its calls.
+    pub async fn until_cut_off(&self) -> Unavailable {
+        // The wait cannot fail, because `self` owns the sender.
+        let _ = self.cut_off().wait_for(|is_cut_off| *is_cut_off).await;
+        self.cut_off_cause()
+    }
+
+    fn cut_off_cause(&self) -> Unavailable {
+        if *self.health.borrow() == Err(Unavailable::Removed).into() {
+            Unavailable::Removed
+        } else if self.loss_detector.has_lost_log() {
+            Unavailable::Recovering
+        } else {
+            Unavailable::NoQuorum
+        }
     }
 
     pub fn usage(&self) -> &Usage {

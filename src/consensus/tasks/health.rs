@@ -79,8 +79,17 @@ async fn probe(core: &Core) -> Result<(), Unavailable> {
     }
     core.syncs.ensure_progress()?;
     let mut lost = core.loss_detector.lost();
+    let read = async {
+        // A cut-off node rejects the read at once, so wait here instead of probing in a tight loop.
+        let mut cut_off = core.cut_off();
+        if timeout(HEALTH_PROBE_TIMEOUT, cut_off.wait_for(|is_cut_off| !is_cut_off)).await.is_err()
+        {
+            return Err(Unavailable::NoQuorum);
+        }
+        core.read(Instant::now() + HEALTH_PROBE_TIMEOUT).await
+    };
     let read = tokio::select! {
-        read = core.read(Instant::now() + HEALTH_PROBE_TIMEOUT) => read,
+        read = read => read,
         _ = lost.wait_for(|lost| *lost) => return Err(Unavailable::Recovering),
     };
     match read {

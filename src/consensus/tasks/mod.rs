@@ -3,6 +3,7 @@
 
 mod backfill;
 mod compaction;
+mod cut_off;
 pub mod failover;
 mod handover;
 mod health;
@@ -43,6 +44,7 @@ pub fn spawn(
         leader_changes::publish(core.clone(), leader_changed).boxed(),
         reads::serve(core.clone(), reads).boxed(),
         health::watch(core.clone()).boxed(),
+        cut_off::watch(core.clone()).boxed(),
         recovery::recover(core.clone()).boxed(),
         leader::run(core.clone()).boxed(),
         failover::run(core.clone()).boxed(),

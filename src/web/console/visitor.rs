@@ -164,9 +164,10 @@ impl FromRequestParts<WebState> for Visitor {
         }
         let caller = demo_role(web, &caller, &parts.headers).unwrap_or(caller);
         let limiter = principals.rate_limiter(&caller);
+        let deadline = web.deadline(&parts.headers).with_arrival(&parts.extensions);
         Ok(Self {
             web: web.clone(),
-            call: Call::new(caller, web.deadline(&parts.headers), limiter),
+            call: Call::new(caller, deadline, limiter),
             signed_in: session.is_some(),
             revision: web.authority().revision(),
         })

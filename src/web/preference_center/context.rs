@@ -43,7 +43,7 @@ impl FromRequestParts<WebState> for PageContext {
         Ok(Self {
             web: web.clone(),
             request: parts.clone(),
-            deadline: web.deadline(&parts.headers),
+            deadline: web.deadline(&parts.headers).with_arrival(&parts.extensions),
             language: pages.language_for(&preferred).to_owned(),
             pages,
             query,

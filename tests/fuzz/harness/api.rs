@@ -124,6 +124,7 @@ async fn service() -> Service {
         clock,
         entropy: Arc::new(entropy),
         deadlines: Deadlines { default: Duration::from_secs(1), max: Duration::from_secs(1) },
+        connection_max_age: Duration::ZERO,
         stamp_ttl: Duration::from_secs(60),
         erasure_period: Duration::ZERO,
         override_max_minutes: 60,

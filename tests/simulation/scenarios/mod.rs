@@ -21,6 +21,7 @@ mod principals;
 mod purged_log;
 mod read_before_first_commit;
 mod reads_during_replay;
+mod rejection;
 mod removed_voter;
 mod retried_opt_in;
 mod silent_leader;

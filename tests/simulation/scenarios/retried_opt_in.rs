@@ -117,3 +117,48 @@ fn opt_in_without_id_applies_despite_clock_skew() {
         }
     });
 }
+
+/// Two opt-ins without a request ID wait on a node that is briefly partitioned. One person opted out
+/// just before the call, and the other one does so during the wait.
+#[test]
+fn waiting_opt_in_revokes_only_earlier_opt_outs() {
+    run_scenario(25, 3, None, |control| async move {
+        form(3).await;
+        let leader = find_leader(0).await;
+        let [follower, _] = others(leader);
+        for (round, (fast, offset_ms)) in
+            [(leader, 0), (follower, 4_000), (leader, 4_000)].into_iter().enumerate()
+        {
+            control
+                .with_sim(move |sim, hosts| {
+                    for (node, host) in hosts.iter_mut().enumerate() {
+                        let offset_ms = if node == fast { offset_ms } else { 0 };
+                        host.machine().clock.set(sim.elapsed(), offset_ms, 1_000);
+                    }
+                })
+                .await;
+            let (earlier, later) = (format!("earlier{round}"), format!("later{round}"));
+            for peer in others(follower) {
+                turmoil::hold(name(follower), name(peer));
+            }
+            opt_out(leader, &earlier).await;
+            let opt_in = async |subject: &str| {
+                let purposes = ["analytics".to_owned()];
+                calls::set(channel(follower), TIMEOUT, "", Change::OptIn, subject, &purposes).await
+            };
+            let meanwhile = async {
+                sleep(Duration::from_millis(300)).await;
+                opt_out(leader, &later).await;
+                sleep(Duration::from_millis(1_500)).await;
+                for peer in others(follower) {
+                    turmoil::release(name(follower), name(peer));
+                }
+            };
+            let (revoking, stale, ()) = join!(opt_in(&earlier), opt_in(&later), meanwhile);
+            assert!(revoking.is_ok(), "round {round}: {revoking:?}");
+            assert_eq!(wait_for_decision(leader, &earlier).await, Decision::Allow);
+            assert_eq!(wait_for_decision(leader, &later).await, Decision::Deny, "round {round}");
+            assert_eq!(reason(&stale.unwrap_err()), "OPTED_OUT_SINCE");
+        }
+    });
+}

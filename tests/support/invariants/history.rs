@@ -252,6 +252,8 @@ pub struct History {
     pub rules: BTreeMap<String, Rule>,
     /// All calls made to nodes.
     pub operations: Vec<Operation>,
+    /// For each opt-in that was sent without its request ID, a tick by which it had arrived.
+    pub arrivals: BTreeMap<String, Tick>,
     /// The checks that gates answered with ALLOW from their local replica. They are verified only
     /// against invariant I2 (no ALLOW after an acknowledged opt-out).
     pub at_gates: Vec<Operation>,

@@ -2,7 +2,8 @@
 //!
 //! An opt-in dates from the start of its first attempt, even if that attempt failed or never
 //! arrived. Any acknowledged opt-out that began later is the person's newer preference. This
-//! includes opt-outs that were no-ops.
+//! includes opt-outs that were no-ops. An opt-in without a request ID dates from its arrival, however
+//! long it then waits for a quorum.
 //!
 //! The checker considers only cases in which the opt-in was acknowledged and the opt-out was
 //! definitely applied before it. Normally, the revisions show which write was applied first. A
@@ -66,7 +67,7 @@ pub fn check(history: &History, findings: &mut Findings) {
         let opt_in_changes = entry.changes.iter();
         let opt_in_changes = opt_in_changes.filter(|(_, change)| **change == Change::OptIn);
         if let Some(request) = opt_ins.get(&entry.revision) {
-            let created = created[request.id];
+            let created = history.arrivals.get(request.id).copied().unwrap_or(created[request.id]);
             let revoked = opt_in_changes.flat_map(|(key, _)| {
                 let (namespace, token) = key.subject();
                 fold.denying(namespace, token, &key.purpose)

@@ -10,7 +10,6 @@ use std::time::Instant;
 
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use refrain_auth::{Permission, Requirements};
-use refrain_authority::Unavailable;
 use refrain_base::Pacer;
 use refrain_domain::{
     Access, Feature, ProcessingReport, PurposeName, Rejection, ServiceName,
@@ -33,7 +32,7 @@ use crate::{
     status::{Failure, Input, Transport},
 };
 
-/// Returns one response per batch, in order, until the input ends or the node starts draining.
+/// Returns one response per batch, in order. The stream ends if the node drains or is cut off.
 ///
 /// Batches that are already queued are merged and evaluated together. Violations are committed only
 /// once per second, so without merging, each batch would have to wait for a separate commit.
@@ -43,13 +42,12 @@ pub fn responses(
     batches: Streaming<ReportProcessingRequest>,
 ) -> impl Stream<Item = Result<ReportProcessingResponse, Status>> + Send {
     async_stream::try_stream! {
-        let drain = api.parts().drain.clone();
         let mut batches = Box::pin(batches.peekable());
         loop {
             let batch = tokio::select! {
                 batch = batches.next() =>
                     batch.transpose().map_err(|status| Transport::of(&status).into()),
-                () = drain.cancelled() => Err(Failure::from(Unavailable::Draining)),
+                cause = api.until_streams_end() => Err(Failure::from(cause)),
             };
             let Some(batch) = batch? else {
                 break;
