@@ -141,7 +141,7 @@ have_grpcurl() { conda_install grpcurl grpcurl && grpcurl -version; }
 
 have_java() {
     apt_install default-jdk-headless checkstyle protobuf-compiler protobuf-compiler-grpc-java-plugin libprotobuf-dev \
-        lib{grpc,protobuf,guava,netty,perfmark,geronimo-annotation-1.3-spec}-java
+        lib{grpc,protobuf,guava,google-gson,netty,perfmark,geronimo-annotation-1.3-spec}-java
     javac -version && command -v grpc_java_plugin
 }
 

@@ -10,6 +10,7 @@ import uuid
 
 import grpc
 import stubs
+from channel import connect
 from stamps import Denied, Keys
 
 PURPOSE = "personalization"
@@ -40,7 +41,7 @@ def stamped(decisions, identifier):
 
 
 def main(endpoint):
-    channel = grpc.insecure_channel(endpoint)
+    channel = connect(endpoint)
     decisions = stubs.decision_pb2_grpc.DecisionServiceStub(channel)
     preferences = stubs.preference_pb2_grpc.PreferenceServiceStub(channel)
     stamps = stubs.stamp_pb2_grpc.StampServiceStub(channel)

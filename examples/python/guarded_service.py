@@ -10,6 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import grpc
 import stubs
+from channel import connect
 
 PURPOSE = "personalization"
 types = stubs.types_pb2
@@ -58,7 +59,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def main(endpoint, listen):
-    Handler.decisions = stubs.decision_pb2_grpc.DecisionServiceStub(grpc.insecure_channel(endpoint))
+    Handler.decisions = stubs.decision_pb2_grpc.DecisionServiceStub(connect(endpoint))
     host, port = listen.rsplit(":", 1)
     with ThreadingHTTPServer((host, int(port)), Handler) as server:
         print("listening on {}:{}".format(*server.server_address), flush=True)

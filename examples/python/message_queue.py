@@ -13,6 +13,7 @@ import uuid
 
 import grpc
 import stubs
+from channel import connect
 from check import PURPOSE, may_use, stamped
 from stamps import Denied, LiveStamps
 
@@ -55,7 +56,7 @@ def by_check(decisions, event):
 
 
 def main(endpoint):
-    channel = grpc.insecure_channel(endpoint)
+    channel = connect(endpoint)
     decisions = stubs.decision_pb2_grpc.DecisionServiceStub(channel)
     preferences = stubs.preference_pb2_grpc.PreferenceServiceStub(channel)
     live = LiveStamps(channel)

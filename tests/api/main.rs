@@ -56,6 +56,7 @@ mod stamp;
 mod stamp_keys;
 mod stamp_subject;
 mod statistics;
+mod stock_clients;
 mod stop;
 mod stream;
 mod support;

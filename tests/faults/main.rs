@@ -20,6 +20,7 @@ mod paused_leader;
 mod record;
 mod run;
 mod slow_reader;
+mod stock_clients;
 mod synced;
 mod watchers;
 

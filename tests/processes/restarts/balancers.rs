@@ -1,7 +1,15 @@
 //! Rolling restarts behind the load balancers configured in `deploy/balancers`.
 
-use refrain::proto::v1::decision_service_client::DecisionServiceClient;
-use test_support::{Cluster, builders::check_request, channel, eventually, proxy::Proxy};
+use futures::{TryStreamExt as _, stream};
+use refrain::proto::v1::{CheckRequest, decision_service_client::DecisionServiceClient};
+use test_support::{
+    Cluster,
+    builders::{check_request, stream_request, value},
+    channel, eventually,
+    http::get,
+    proxy::Proxy,
+};
+use tokio::net::TcpStream;
 
 use super::{Calls, DELAY, restart_all};
 
@@ -18,6 +26,16 @@ fn start_balancer(program: &str, example: &str, cluster: &Cluster) -> Option<Pro
     Proxy::start(program, &format!("balancers/{example}"), "7500", &upstreams, cluster.dir.path())
 }
 
+/// Sends 2 MB of checks on one stream.
+async fn assert_carries_long_stream(balancer: &Proxy) {
+    let identifiers = (0..10).map(|number| value("account", &format!("{number:x<400}")));
+    let check = CheckRequest { identifiers: identifiers.collect(), ..check_request("", "sale") };
+    let requests = (0..500).map(move |number| stream_request(number.to_string(), check.clone()));
+    let mut client = DecisionServiceClient::new(channel(&balancer.address).unwrap());
+    let responses = client.check_stream(stream::iter(requests)).await.unwrap().into_inner();
+    assert_eq!(responses.try_collect::<Vec<_>>().await.unwrap().len(), 500);
+}
+
 /// Restarts each node under load and asserts that no call through the load balancer fails.
 async fn assert_loses_no_call(balancer: Proxy, mut cluster: Cluster) {
     let client = DecisionServiceClient::new(channel(&balancer.address).unwrap());
@@ -30,6 +48,7 @@ async fn assert_loses_no_call(balancer: Proxy, mut cluster: Cluster) {
         }
     };
     eventually("the load balancer forwards calls", || async { send_check(0).await.ok() }).await;
+    assert_carries_long_stream(&balancer).await;
     let mut calls = Calls::default();
     calls.start(send_check);
     restart_all(&mut cluster, &calls).await;
@@ -42,6 +61,11 @@ async fn assert_loses_no_call(balancer: Proxy, mut cluster: Cluster) {
 async fn haproxy_survives_rolling_restart() {
     let cluster = Cluster::start(3, &node_flags()).await;
     if let Some(balancer) = start_balancer("haproxy", "haproxy.cfg", &cluster) {
+        eventually("HAProxy listens", || async {
+            TcpStream::connect(&balancer.address).await.ok()
+        })
+        .await;
+        get(balancer.address.as_str(), "/livez").await.assert_status(200);
         assert_loses_no_call(balancer, cluster).await;
     }
 }

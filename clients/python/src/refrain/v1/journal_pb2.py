@@ -25,13 +25,14 @@ _sym_db = _symbol_database.Default()
 from refrain.v1 import types_pb2 as refrain_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18refrain/v1/journal.proto\x12\nrefrain.v1\x1a\x16refrain/v1/types.proto\"\x16\n\x14GetCheckpointRequest\"+\n\x15GetCheckpointResponse\x12\x12\n\ncheckpoint\x18\x01 \x01(\t\"\x18\n\x16ListJournalKeysRequest\"O\n\x17ListJournalKeysResponse\x12\x0e\n\x06origin\x18\x01 \x01(\t\x12$\n\x04keys\x18\x02 \x03(\x0b\x32\x16.refrain.v1.JournalKey\"Y\n\nJournalKey\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x14\n\x0cverifier_key\x18\x02 \x01(\t\x12\x10\n\x08\x61\x64\x64\x65\x64_at\x18\x03 \x01(\x04\x12\x12\n\nretired_at\x18\x04 \x01(\x04\"8\n\x11GetReceiptRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\":\n\x12GetReceiptResponse\x12$\n\x07receipt\x18\x01 \x01(\x0b\x32\x13.refrain.v1.Receipt\"f\n\x07Receipt\x12\x0c\n\x04leaf\x18\x01 \x01(\x0c\x12\x17\n\x0finclusion_proof\x18\x02 \x03(\x0c\x12\x12\n\ncheckpoint\x18\x03 \x01(\t\x12 \n\x05\x65vent\x18\x04 \x01(\x0b\x32\x11.refrain.v1.Event2\x8f\x02\n\x0eJournalService\x12T\n\rGetCheckpoint\x12 .refrain.v1.GetCheckpointRequest\x1a!.refrain.v1.GetCheckpointResponse\x12Z\n\x0fListJournalKeys\x12\".refrain.v1.ListJournalKeysRequest\x1a#.refrain.v1.ListJournalKeysResponse\x12K\n\nGetReceipt\x12\x1d.refrain.v1.GetReceiptRequest\x1a\x1e.refrain.v1.GetReceiptResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18refrain/v1/journal.proto\x12\nrefrain.v1\x1a\x16refrain/v1/types.proto\"\x16\n\x14GetCheckpointRequest\"+\n\x15GetCheckpointResponse\x12\x12\n\ncheckpoint\x18\x01 \x01(\t\"\x18\n\x16ListJournalKeysRequest\"O\n\x17ListJournalKeysResponse\x12\x0e\n\x06origin\x18\x01 \x01(\t\x12$\n\x04keys\x18\x02 \x03(\x0b\x32\x16.refrain.v1.JournalKey\"Y\n\nJournalKey\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x14\n\x0cverifier_key\x18\x02 \x01(\t\x12\x10\n\x08\x61\x64\x64\x65\x64_at\x18\x03 \x01(\x04\x12\x12\n\nretired_at\x18\x04 \x01(\x04\"8\n\x11GetReceiptRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\":\n\x12GetReceiptResponse\x12$\n\x07receipt\x18\x01 \x01(\x0b\x32\x13.refrain.v1.Receipt\"f\n\x07Receipt\x12\x0c\n\x04leaf\x18\x01 \x01(\x0c\x12\x17\n\x0finclusion_proof\x18\x02 \x03(\x0c\x12\x12\n\ncheckpoint\x18\x03 \x01(\t\x12 \n\x05\x65vent\x18\x04 \x01(\x0b\x32\x11.refrain.v1.Event2\x8f\x02\n\x0eJournalService\x12T\n\rGetCheckpoint\x12 .refrain.v1.GetCheckpointRequest\x1a!.refrain.v1.GetCheckpointResponse\x12Z\n\x0fListJournalKeys\x12\".refrain.v1.ListJournalKeysRequest\x1a#.refrain.v1.ListJournalKeysResponse\x12K\n\nGetReceipt\x12\x1d.refrain.v1.GetReceiptRequest\x1a\x1e.refrain.v1.GetReceiptResponseB$Z\"refrain.example/refrain/v1;refrainb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'refrain.v1.journal_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z\"refrain.example/refrain/v1;refrain'
   _globals['_GETCHECKPOINTREQUEST']._serialized_start=64
   _globals['_GETCHECKPOINTREQUEST']._serialized_end=86
   _globals['_GETCHECKPOINTRESPONSE']._serialized_start=88
