@@ -457,7 +457,7 @@ mod tests {
                 let all = [&spellings.value].into_iter().chain(&spellings.alternates);
                 all.map(|text| key.token(&namespace, &email, &value_sha256(text))).collect::<Vec<_>>()
             });
-            prop_assert_eq!(tokens, expected);
+            prop_assert_eq!(tokens, expected.map_err(|error| error.at_identifier(0, "email")));
         }
     }
 }

@@ -157,7 +157,8 @@ async fn undeclared_type_fails_checks_and_opt_ins_but_not_opt_outs() {
     assert!(!calls.configure("patron email", "").await.unwrap());
     calls.expect("patron:1 sha256_email:#a@example.com", Decision::Allow, "").await;
     let error = calls.try_check("patron:1 account:1").await.unwrap_err();
-    assert!(error.message().contains("`account`; use one of its types (email, patron)"), "{error}");
+    let expected = "`account` (identifier 2); use one of its types (email, patron)";
+    assert!(error.message().contains(expected), "{error}");
     let opted_in = calls.set("account:1", "", "sale").await;
     assert_rejected(opted_in, Code::InvalidArgument, "IDENTIFIER_TYPE_UNDECLARED");
     assert_eq!(calls.opt_out("account:1").await, "TYPE_UNDECLARED account");

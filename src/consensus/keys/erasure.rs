@@ -31,7 +31,7 @@ use crate::{
 };
 
 pub async fn erase(core: Arc<Core>) {
-    // Until the node has caught up, its state can list destroyed keys and omit keys that are in use.
+    // Until the node has caught up, its state can list destroyed keys and omit keys in use.
     if core.health().wait_for(|health| health.ready).await.is_err() {
         return;
     }

@@ -140,6 +140,11 @@ where
     logs
 }
 
+/// Makes a node wait 15 seconds for a quorum before it counts as cut off.
+pub fn delay_cut_off(config: &mut Config) {
+    config.timing.election_max = Duration::from_secs(5);
+}
+
 /// Checks a subject on a node.
 pub async fn check(node: usize, subject: &str) -> Result<Decision, Status> {
     let deadline = Duration::from_secs(2);

@@ -13,8 +13,8 @@ use test_support::{
 use tokio::time::sleep;
 
 use super::harness::{
-    SNAPSHOT_INSTALLED, SimControl, TIMEOUT, check, find_leader, id, opt_out, others, partition,
-    reconnect, run_scenario, wait_for_decision,
+    SNAPSHOT_INSTALLED, SimControl, TIMEOUT, check, delay_cut_off, find_leader, id, opt_out,
+    others, partition, reconnect, run_scenario, run_scenario_with_config, wait_for_decision,
 };
 use crate::operator::{form, status, wait_until};
 use crate::world::{channel, name};
@@ -74,7 +74,7 @@ fn overwritten_entry_is_not_acknowledged() {
 fn entry_committed_by_successor_is_not_reported_failed() {
     // Take frequent snapshots and retain no log entries, so that the old leader receives its own
     // pending entry only as part of a snapshot.
-    run_scenario(92, 3, Some((300, 0)), |control| async move {
+    run_scenario_with_config(92, 3, Some((300, 0)), delay_cut_off, |control| async move {
         form(3).await;
         let old = find_leader(0).await;
         let [new, other] = others(old);

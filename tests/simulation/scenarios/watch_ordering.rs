@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::harness::{
-    SNAPSHOT_INSTALLED, TIMEOUT, assert_converged, find_leader, id, import, opt_out, others,
-    partition, reconnect, revision, run_scenario,
+    SNAPSHOT_INSTALLED, TIMEOUT, assert_converged, delay_cut_off, find_leader, id, import, opt_out,
+    others, partition, reconnect, revision, run_scenario, run_scenario_with_config,
 };
 use crate::operator::{form, wait_until};
 use crate::world::channel;
@@ -103,7 +103,7 @@ fn stalled_watch_delivers_all_events_in_order() {
 
 #[test]
 fn watch_ahead_of_node_waits_or_is_rejected() {
-    run_scenario(162, 3, None, |control| async move {
+    run_scenario_with_config(162, 3, None, delay_cut_off, |control| async move {
         form(3).await;
         let initial_leader = find_leader(0).await;
         let behind = others(initial_leader)[0];
