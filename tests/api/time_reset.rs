@@ -113,7 +113,7 @@ async fn reset_to(shop: &Shop, offset_ms: u64) {
     assert!(cluster.reset_time(request).await.unwrap().get_ref().changed);
 }
 
-/// Asserts that a consent ends within a day of `day`. The node's time never goes back after a check.
+/// Asserts that a consent ends within a day of `day`. Check in order, because time cannot go back.
 async fn assert_consent_ends(shop: &Shop, address: &str, day: u64) {
     for (day, reason) in [(day - 1, Reason::OptedIn), (day + 1, Reason::ConsentEnded)] {
         shop.clock.0.store(day * DAY_MS, Relaxed);

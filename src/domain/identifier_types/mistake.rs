@@ -112,7 +112,7 @@ impl TypeRules {
         Rejection::Relayed { reason: rejection.reason(), message, kind: rejection.kind() }
     }
 
-    /// Returns the error of a check or an opt-in whose identifier at `index` has an undeclared type.
+    /// Returns the error of a check or an opt-in with an undeclared type at `index`.
     pub fn rejection(&self, index: usize, name: &IdentifierType) -> Rejection {
         let declared: Vec<_> = self.declared().iter().map(IdentifierType::as_str).collect();
         let (label, position) = (self.label(name), index + 1);
