@@ -3,13 +3,17 @@
 
 use std::time::Duration;
 
-use axum::http::{Request, Version};
+use axum::http::{Request, Version, header};
 use tokio::{
-    sync::{Notify, watch},
+    sync::{SetOnce, watch},
     time::{Instant, sleep_until},
 };
 
 use crate::{ingress::is_probe, limits};
+
+/// The user agents of gRPC libraries that fail calls when they receive a GOAWAY. The Rust and
+/// Python clients use them. Their connections have no maximum age.
+const FAIL_ON_GOAWAY: [&str; 2] = ["tonic/", "grpclib/"];
 
 /// The limits that a server's connections share.
 pub struct Lifetimes {
@@ -37,7 +41,7 @@ impl Lifetimes {
             may_close_at: now + limits::CONNECTION_MIN_AGE,
             expires_at: (!max_age.is_zero()).then(|| now + max_age),
             cut_off: self.cut_off.clone(),
-            http2_call: Notify::new(),
+            handles_goaway: SetOnce::new(),
         }
     }
 }
@@ -48,18 +52,23 @@ pub struct Lifetime {
     may_close_at: Instant,
     expires_at: Option<Instant>,
     cut_off: watch::Receiver<bool>,
-    http2_call: Notify,
+    /// Set by the first HTTP/2 call.
+    handles_goaway: SetOnce<bool>,
 }
 
 impl Lifetime {
     /// Notes a request, and returns whether its response must carry `Connection: close`. HTTP/1.1
     /// has no other way to close a connection without failing a request that is already on its way.
     pub fn is_last_request<B>(&self, request: &Request<B>) -> bool {
-        if is_probe(request.uri().path()) {
+        if self.handles_goaway.initialized() || is_probe(request.uri().path()) {
             return false;
         }
         if request.version() == Version::HTTP_2 {
-            self.http2_call.notify_one();
+            let agent = request.headers().get(header::USER_AGENT);
+            let agent = agent.and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+            // A connection passes on one request at a time, so the value is still unset.
+            let _ =
+                self.handles_goaway.set(!FAIL_ON_GOAWAY.iter().any(|name| agent.contains(name)));
             return false;
         }
         let now = Instant::now();
@@ -70,9 +79,9 @@ impl Lifetime {
     /// Waits until an HTTP/2 connection is due for its GOAWAY. A connection that carries only
     /// probes never is, because its client would merely reconnect.
     pub async fn until_goaway(&self) {
-        self.http2_call.notified().await;
+        let expires_at = if *self.handles_goaway.wait().await { self.expires_at } else { None };
         let expired = async {
-            sleep_until(self.expires_at?).await;
+            sleep_until(expires_at?).await;
             Some(())
         };
         let cut_off = async {

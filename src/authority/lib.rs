@@ -425,9 +425,9 @@ impl Authority {
 
     /// Returns a timestamp for the ID of a request that arrived at `arrived_at`.
     ///
-    /// Every write that was acknowledged before the arrival has an earlier timestamp, even if the
-    /// nodes' clocks differ. If the clocks agree, every later write has an equal or later
-    /// timestamp, unless it was acknowledged within [`limits::OPT_IN_PROMPT_WAIT`].
+    /// Every write that was acknowledged before the arrival has an earlier timestamp, even if this
+    /// node's clock is wrong. Writes from during a wait of more than [`limits::UNCAPPED_WAIT`] do
+    /// not. After such a wait, neither does a write that a former leader dated in the future.
     pub async fn linearizable_time(
         &self,
         arrived_at: Instant,
@@ -443,7 +443,7 @@ impl Authority {
             log_time.saturating_add(1).max(now.saturating_sub(limits::MAX_ID_CLOCK_SKEW_MS))
         };
         // Log time now includes the writes that other nodes acknowledged during the wait.
-        if arrived_at.elapsed() > limits::OPT_IN_PROMPT_WAIT {
+        if arrived_at.elapsed() > limits::UNCAPPED_WAIT {
             let Millis(arrival) = self.consensus.leader_time_at(arrived_at, deadline).await?;
             at = at.min(arrival.saturating_add(1));
         }
@@ -542,6 +542,10 @@ impl Authority {
     /// Subscribes to whether this node has been without a quorum for longer than an election takes.
     pub fn cut_off(&self) -> watch::Receiver<bool> {
         self.consensus.cut_off()
+    }
+
+    pub fn ensure_not_cut_off(&self) -> Result<(), Unavailable> {
+        self.consensus.ensure_not_cut_off()
     }
 
     /// Waits until this node is cut off, and returns the error for its calls.

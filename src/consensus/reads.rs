@@ -66,7 +66,12 @@ impl Core {
             self.ensure_not_cut_off()?;
             match timeout_at(deadline, self.reads.next_point()).await {
                 Ok(Ok(point)) => {
-                    self.await_applied(point.index, deadline).await?;
+                    // A node that the leader cannot reach never catches up.
+                    tokio::select! {
+                        biased;
+                        applied = self.await_applied(point.index, deadline) => applied?,
+                        cause = self.until_cut_off() => return Err(cause),
+                    }
                     let now = self.now().min(Millis::MAX);
                     return Ok(self.clocks.evaluation_time(now).max(now).max(point.leader_clock));
                 }

@@ -378,8 +378,8 @@ fn distinct(tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
     merge_repeated(tokens)
 }
 
-/// Merges identifiers that have the same primary token, and validates the result. Their other
-/// tokens can differ, because a value has spellings that its hash lacks.
+/// Validates a subject, and merges identifiers that have the same primary token. Their other tokens
+/// can differ, because a value has spellings that its hash lacks.
 fn merge_repeated(tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
     match check_tokens(&tokens) {
         Err(Rejection::DuplicateIdentifier) => {}

@@ -86,7 +86,7 @@ impl Load {
         assert!(calls.iter().all(|call| call.result != "WRONG"), "{phase}: an answer was wrong");
     }
 
-    /// Judges the fault that has just begun. nginx checks no health, so its failures are reported.
+    /// Evaluates the fault that has just begun. nginx checks no health, so it is only reported.
     async fn observe_fault(&self, fault: &str) {
         let (start, checked) = (SystemTime::now(), &ROUTES[..2]);
         self.wait_for_calls(checked, start + GRACE).await;
@@ -144,13 +144,16 @@ async fn generated_stubs_survive_restarts_and_faults() {
         // The clients and the balancers need some time to use the node again.
         load.wait_for_calls(&ROUTES, SystemTime::now() + Duration::from_secs(2)).await;
     };
+    let restart_all = async |harness: &mut Harness| {
+        for node in 0..3 {
+            harness.stop(node).await;
+            harness.restart_on_same_port(node).await;
+            recover(harness).await;
+        }
+    };
     recover(&mut harness).await;
 
-    for node in 0..3 {
-        harness.stop(node).await;
-        harness.restart_on_same_port(node).await;
-        recover(&mut harness).await;
-    }
+    restart_all(&mut harness).await;
     load.assert_succeeded("rolling restart", &ROUTES, UNIX_EPOCH);
 
     let leader = harness.leader().await;
@@ -171,5 +174,12 @@ async fn generated_stubs_survive_restarts_and_faults() {
         harness.links.open();
         recover(&mut harness).await;
     }
-    load.assert_succeeded("the end", &[], UNIX_EPOCH);
+
+    let start = SystemTime::now();
+    for node in 0..3 {
+        let max_age = ("REFRAIN_CONNECTION_MAX_AGE_MS".to_owned(), "500".to_owned());
+        harness.node_mut(node).env.push(max_age);
+    }
+    restart_all(&mut harness).await;
+    load.assert_succeeded("short-lived connections", &ROUTES, start);
 }

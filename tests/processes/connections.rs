@@ -6,10 +6,13 @@ use std::sync::{
 };
 use std::time::Instant;
 
+use http::Request;
+use http_body_util::BodyExt as _;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use refrain::proto::v1::{
-    WatchRequest, decision_service_client::DecisionServiceClient,
-    preference_service_client::PreferenceServiceClient, watch_response::Item,
-    watch_service_client::WatchServiceClient,
+    decision_service_client::DecisionServiceClient,
+    preference_service_client::PreferenceServiceClient,
 };
 use test_support::{
     Cluster, Node, assert_contains, builders::check_request, channel, eventually, expect,
@@ -70,19 +73,28 @@ async fn old_connections_are_closed_without_ending_their_streams() {
     let flags = ["--connection-max-age-ms", "300"];
     let node = Node::start(&dir.path().join("node"), &token_key(dir.path()), &flags).await;
     node.until_ready().await;
+    // tonic would fail a call after a GOAWAY, so its connection stays open.
     let (channel, connections) = relayed_channel(&node).await;
-    let watch = WatchServiceClient::new(channel.clone()).watch(WatchRequest::default()).await;
-    let mut watch = watch.unwrap().into_inner();
-    check_until_connections(&channel, &connections, 3).await;
+    let mut preferences = PreferenceServiceClient::new(channel);
+    opt_out_through(&mut preferences, "bob@example.com").await;
 
-    opt_out_through(&mut PreferenceServiceClient::new(channel), "ada@example.com").await;
-    loop {
-        if let Some(Item::Event(event)) = watch.message().await.unwrap().unwrap().item
-            && event.purposes == ["analytics"]
-        {
-            break;
-        }
+    let stream = TokioIo::new(TcpStream::connect(&node.client).await.unwrap());
+    let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+    tokio::spawn(connection);
+    let get = async |path: &str| {
+        let request = Request::get(format!("http://node{path}")).body(String::new());
+        sender.clone().send_request(request.unwrap()).await
+    };
+    let mut feed = get("/v1/default/changes").await.unwrap().into_body();
+    eventually("the node sends GOAWAY", || async { get("/livez").await.err() }).await;
+
+    opt_out_through(&mut preferences, "ada@example.com").await;
+    let mut events = String::new();
+    while !events.contains("event: change") {
+        let frame = feed.frame().await.unwrap().unwrap().into_data().unwrap();
+        events.push_str(std::str::from_utf8(&frame).unwrap());
     }
+    assert_eq!(connections.load(Relaxed), 1);
     until_connection_close(&node).await;
 }
 

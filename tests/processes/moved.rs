@@ -1,6 +1,10 @@
 //! Nodes that restart with their data on another address.
 
-use test_support::{Cluster, Node, assert_contains, eventually, expect};
+use refrain::proto::v1::decision_service_client::DecisionServiceClient;
+use test_support::{
+    Cluster, Node, TEST_TIMEOUT, assert_contains, builders::check_request, channel, eventually,
+    expect, workload::calls::reason,
+};
 
 async fn until_healthy(node: &Node) -> String {
     eventually("the cluster has no alarm", || async {
@@ -25,6 +29,13 @@ async fn new_peer_address_is_reported_with_the_command_that_records_it() {
     let old = std::mem::replace(&mut cluster.nodes[2].peer, "127.0.0.1:0".to_owned());
     cluster.nodes[2].restart().await;
     let (member, moved) = (&cluster.nodes[0], &cluster.nodes[2]);
+    // The node can reach the leader, but receives no log from it.
+    expect(&member.run(&["opt-out", "--email=ada@example.com", "--purpose=sale"]), 0);
+    let mut request = tonic::Request::new(check_request("ada@example.com", "sale"));
+    request.set_timeout(TEST_TIMEOUT);
+    let mut client = DecisionServiceClient::new(channel(&moved.client).unwrap());
+    assert_eq!(reason(&client.check(request).await.unwrap_err()), "NO_QUORUM");
+
     let command = format!("`refrain cluster add {}`", moved.peer);
     let report = expect(&moved.run(&["doctor", "--timeout=2s"]), 2);
     assert_contains(&report, &[&old, &command]);

@@ -168,7 +168,9 @@ impl Api {
         let (max_minutes, request_id) = match change.kind() {
             ChangeKind::Override => {
                 let deadline = call.deadline.step();
-                let request_id = self.linearizable_request_id(call, request_id, deadline).await?;
+                let arrived_at = call.deadline.arrived_at;
+                let request_id =
+                    self.linearizable_request_id(request_id, arrived_at, deadline).await?;
                 (self.parts().override_max_minutes, request_id)
             }
             ChangeKind::Registry => (0, self.request_id(request_id)?),

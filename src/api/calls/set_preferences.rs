@@ -150,7 +150,7 @@ impl Api {
         let request_id = if opt_in.is_empty() {
             self.request_id(id)?
         } else {
-            Box::pin(self.linearizable_request_id(call, id, deadline)).await?
+            Box::pin(self.linearizable_request_id(id, call.deadline.arrived_at, deadline)).await?
         };
         let set = SetPreference {
             request_id,

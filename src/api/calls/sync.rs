@@ -76,7 +76,7 @@ impl Api {
         for group in identifiers.chunks(limits::IDENTIFIERS_PER_GROUP) {
             for (identifier, tokens) in group.chunks(1).zip(converter.tokens_of_each(group)) {
                 if tokens.is_ok() {
-                    review.strictly(identifier, Access::Read)?;
+                    review.strictly_from(results.len(), identifier, Access::Read)?;
                 }
                 results.push(decide(&plan, &tokens, request.explain));
                 pacer.pace().await;

@@ -1,6 +1,6 @@
 //! `WatchService`: streams committed events to subscribers.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
@@ -95,20 +95,19 @@ impl Api {
         Ok((from, items))
     }
 
-    /// Ends a feed whose heartbeats would hide that the cluster has moved on without this node.
+    /// Ends a feed at its first heartbeat while the node is cut off. The heartbeat would hide that
+    /// the cluster has moved on without this node.
     fn end_if_cut_off<S: Stream<Item = Result<Item, Failure>> + Send>(
         &self,
         items: S,
     ) -> impl Stream<Item = Result<Item, Failure>> + Send + use<S> {
         let authority = self.authority().clone();
         async_stream::try_stream! {
-            let cut_off = pin!(authority.until_cut_off());
-            let mut items = Box::pin(items).take_until(cut_off);
-            while let Some(item) = items.next().await {
+            for await item in items {
+                if matches!(item, Ok(Item::Heartbeat(_))) {
+                    authority.ensure_not_cut_off()?;
+                }
                 yield item?;
-            }
-            if let Some(cause) = items.take_result() {
-                Err(cause)?;
             }
         }
     }

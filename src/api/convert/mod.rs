@@ -265,16 +265,16 @@ impl Api {
     /// Parses or generates the ID of a request that suspends or revokes opt-outs.
     ///
     /// The state machine uses the timestamp in the ID to determine which opt-outs the caller could
-    /// have seen. A generated ID is therefore newer than every write that was acknowledged before
-    /// `call` arrived, and older than those that were acknowledged while it waited for a quorum.
+    /// have seen. A generated ID is therefore dated by [`Authority::linearizable_time`].
+    ///
+    /// [`Authority::linearizable_time`]: refrain_authority::Authority::linearizable_time
     pub async fn linearizable_request_id(
         &self,
-        call: &Call,
         text: &str,
+        arrived_at: Instant,
         deadline: Instant,
     ) -> Result<RequestId, Failure> {
         if text.is_empty() {
-            let arrived_at = call.deadline.arrived_at;
             let at = self.authority().linearizable_time(arrived_at, deadline).await?;
             Ok(self.fresh_request_id(at))
         } else {

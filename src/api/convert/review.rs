@@ -47,6 +47,20 @@ impl Review<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
+        self.strictly_from(0, identifiers, access)
+    }
+
+    /// Like [`Self::strictly`], for a subject that starts at the call's identifier `first`.
+    #[inline]
+    pub fn strictly_from<'i, I>(
+        &mut self,
+        first: usize,
+        identifiers: &'i [I],
+        access: Access,
+    ) -> Result<Vec<IdentifierWarning>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
         if self.settings.types.is_beyond_doubt(identifiers) {
             return Ok(Vec::new());
         }
@@ -60,7 +74,7 @@ impl Review<'_> {
         if worst.kind == MistakeKind::TypeUndeclared {
             let name = &worst.identifier_type;
             let index = identifiers.iter().position(|one| one.into().r#type == name.as_str());
-            return Err(self.settings.types.rejection(index.unwrap_or_default(), name));
+            return Err(self.settings.types.rejection(first + index.unwrap_or_default(), name));
         }
         Ok(warnings)
     }

@@ -160,7 +160,7 @@ where
     ) -> ResponseFuture {
         let Middleware(shared) = &self.middleware;
         let started = Instant::now();
-        // The arrival dates an opt-in. A check does without the allocation.
+        // The arrival dates an opt-in. Checks skip it to avoid an allocation.
         if policy.is_none_or(|policy| policy.permissions != [Permission::Check]) {
             request.extensions_mut().get_or_insert(Arrival(started));
         }

@@ -78,7 +78,7 @@ pub const MAX_PEER_MESSAGE_BYTES: usize = 16 << 20;
 pub const MAX_ID_CLOCK_SKEW_MS: u64 = 1_000;
 /// Time for which an opt-in without a request ID can wait and still be dated by the log alone.
 /// After a longer wait, the node also asks for the leader's time, to date it by its arrival.
-pub const OPT_IN_PROMPT_WAIT: Duration = Duration::from_millis(100);
+pub const UNCAPPED_WAIT: Duration = Duration::from_millis(100);
 
 // Background tasks
 

@@ -292,7 +292,9 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
             let mut members = before.members.iter();
             let text = match members.find(|member| member.node_id == node && member.role == role) {
                 Some(member) if member.reachable || member.peer_address == peer => {
-                    format!("{peer} is already a member, as {role} {node}")
+                    format!(
+                        "{peer} is already a member, as {role} {node}; its addresses are up to date"
+                    )
                 }
                 Some(_) => format!("recorded {peer} as the address of {role} {node}"),
                 None => format!("{added} {peer} as {role} {node}"),

@@ -104,6 +104,7 @@ impl Core {
                 self.ensure_joined()?;
                 // A stalled node does not learn of a new leader.
                 self.syncs.ensure_progress()?;
+                self.ensure_not_cut_off()?;
                 let result = async {
                     match self.leader() {
                         None => Err(not_leader()),

@@ -14,6 +14,7 @@ use refrain_auth::Caller;
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{CommandOutcome, Signal, SubjectToken};
 use refrain_proto::v1::{Evidence, SetOptInRequest};
+use tokio::time::Instant;
 
 use super::{
     context::PageContext, holder::LinkHolder, mailer, one_click, receipts, site, switches::Switches,
@@ -71,7 +72,8 @@ impl LinkHolder {
         // Generate the form's request ID now, so that its timestamp is the page's render time. If
         // the person opts out again after this time, submitting the stale form cannot revoke that
         // opt-out.
-        let request_id = web.linearizable_request_id(&self.call, "", ctx.deadline.step()).await?;
+        let request_id =
+            web.linearizable_request_id("", Instant::now(), ctx.deadline.step()).await?;
         // A person can have several identifiers, and a service might use only one of them in a
         // check. Read the preferences for each identifier separately, so that the page shows every
         // purpose that is allowed for at least one identifier.

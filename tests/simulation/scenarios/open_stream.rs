@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::harness::{find_leader, opt_out, others, run_scenario};
+use super::harness::{delay_cut_off, find_leader, opt_out, others, run_scenario_with_config};
 use crate::operator::form;
 use crate::world::{channel, name};
 
@@ -23,7 +23,7 @@ fn numbered_check(number: usize) -> CheckStreamRequest {
 #[test]
 #[ignore = "slow: .ci/run full cluster"]
 fn open_stream_stops_allowing_after_leadership_loss() {
-    run_scenario(71, 3, None, |_| async move {
+    run_scenario_with_config(71, 3, None, delay_cut_off, |_| async move {
         form(3).await;
         let old = find_leader(0).await;
         let (sender, receiver) = mpsc::channel(64);

@@ -46,7 +46,8 @@ async fn assert_rejects_calls(node: usize, cut: impl FnOnce()) {
         DecisionServiceClient::new(channel(node)).check_stream(requests).await
     };
     let checks = open_checks().await.unwrap().into_inner();
-    let watch = WatchServiceClient::new(channel(node)).watch(WatchRequest::default()).await;
+    let watch = WatchRequest { heartbeat_interval_ms: 500, ..WatchRequest::default() };
+    let watch = WatchServiceClient::new(channel(node)).watch(watch).await;
     cut();
 
     let (subjects, purposes) = (["s1".to_owned()], ["analytics".to_owned()]);

@@ -118,8 +118,8 @@ fn opt_in_without_id_applies_despite_clock_skew() {
     });
 }
 
-/// Two opt-ins without a request ID wait on a node that is briefly partitioned. One person opted out
-/// just before the call, and the other one does so during the wait.
+/// Two opt-ins without a request ID wait on a node that is briefly partitioned. One person opted
+/// out just before the call, and the other one does so during the wait.
 #[test]
 fn waiting_opt_in_revokes_only_earlier_opt_outs() {
     run_scenario(25, 3, None, |control| async move {

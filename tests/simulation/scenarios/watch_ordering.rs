@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::harness::{
     SNAPSHOT_INSTALLED, TIMEOUT, assert_converged, delay_cut_off, find_leader, id, import, opt_out,
-    others, partition, reconnect, revision, run_scenario, run_scenario_with_config,
+    others, partition, reconnect, revision, run_scenario_with_config,
 };
 use crate::operator::{form, wait_until};
 use crate::world::channel;
@@ -57,7 +57,7 @@ async fn follow_to(node: usize, next: &mut Revision, last: Revision) {
 #[test]
 #[ignore = "slow: .ci/run full cluster"]
 fn stalled_watch_delivers_all_events_in_order() {
-    run_scenario(161, 3, Some((4_096, 0)), |control| async move {
+    run_scenario_with_config(161, 3, Some((4_096, 0)), delay_cut_off, |control| async move {
         form(3).await;
         let old = find_leader(0).await;
         let [watched, other] = others(old);

@@ -2,8 +2,8 @@
 //!
 //! An opt-in dates from the start of its first attempt, even if that attempt failed or never
 //! arrived. Any acknowledged opt-out that began later is the person's newer preference. This
-//! includes opt-outs that were no-ops. An opt-in without a request ID dates from its arrival, however
-//! long it then waits for a quorum.
+//! includes opt-outs that were no-ops. An opt-in without a request ID dates from its arrival,
+//! however long it then waits for a quorum.
 //!
 //! The checker considers only cases in which the opt-in was acknowledged and the opt-out was
 //! definitely applied before it. Normally, the revisions show which write was applied first. A

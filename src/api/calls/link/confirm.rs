@@ -44,7 +44,8 @@ impl Api {
         let tokens = converter.preference_tokens(identifiers)?;
         let purposes = convert::purposes(&request.opt_in)?;
         let (id, opaque_key) = self.idempotency_key(call, &request.request_id, true)?;
-        let request_id = self.linearizable_request_id(call, id, deadline).await?;
+        let request_id =
+            self.linearizable_request_id(id, call.deadline.arrived_at, deadline).await?;
         // The request time normally comes from the timestamp in the request ID. An opaque
         // idempotency key has no timestamp, so use `expressed_at` in that case.
         let expressed_at = if opaque_key.is_some() { request.expressed_at } else { None };

@@ -95,20 +95,23 @@ impl State {
         id: NamespaceId,
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
-        let is_linkable = |subject| self.namespaces.identifier(id, subject).is_some();
-        let are_linkable = if self.supports(Feature::IdentifierTypes) {
-            // The tokens of one identifier can have different types.
-            SubjectToken::identifiers(tokens).all(|group| group.iter().any(is_linkable))
-        } else {
-            tokens.iter().all(is_linkable)
+        let is_linkable =
+            |subject: &SubjectToken| self.namespaces.identifier(id, subject).is_some();
+        let is_rejected = |group: &[SubjectToken]| {
+            if self.supports(Feature::IdentifierTypes) {
+                // The tokens of one identifier can have different types.
+                !group.iter().any(is_linkable)
+            } else {
+                !group.iter().all(is_linkable)
+            }
         };
-        if are_linkable {
+        let mut groups = SubjectToken::identifiers(tokens).enumerate();
+        let Some((index, group)) = groups.find(|(_, group)| is_rejected(group)) else {
             return Ok(());
-        }
-        Err(Rejection::LinkInvalid {
-            why: "only the identifier types listed in the namespace's settings can be linked \
-                 (by default `email`, `phone` and `account`)",
-        })
+        };
+        let why = "only the identifier types listed in the namespace's settings can be linked \
+                   (by default `email`, `phone` and `account`)";
+        Err(Rejection::LinkInvalid { why }.at_identifier(index, group[0].identifier_type.as_str()))
     }
 
     /// Returns each person's tokens, except those that have been erased.
