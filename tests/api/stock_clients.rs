@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use test_support::{
     assert_contains,
     builders::{check_request, email, evidence, stream_request, value},
-    http::json,
+    http::{json, send},
     root,
 };
 use tonic::{Code, codec::CompressionEncoding::Gzip};
@@ -57,6 +57,11 @@ async fn gzip_is_accepted_within_the_size_limit() {
     health.check(HealthCheckRequest::default()).await.unwrap();
     let mut updates = health.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
     assert!(updates.message().await.unwrap().is_some());
+
+    // The advice for REST must not be to use gzip.
+    let headers = [("content-type", "application/json"), ("content-encoding", "gzip")];
+    let response = send(&node, "POST", "/v1/default/check", &headers, "{}".to_owned()).await;
+    assert_contains(&response.body, &["ENCODING_UNKNOWN", "send the request uncompressed"]);
 
     let large = CheckRequest { service: "x".repeat(8 << 20), ..check_request(ADA, "sale") };
     let rejected = decisions.check(large.clone()).await;

@@ -36,6 +36,8 @@ async fn new_peer_address_is_reported_with_the_command_that_records_it() {
     let mut client = DecisionServiceClient::new(channel(&moved.client).unwrap());
     assert_eq!(reason(&client.check(request).await.unwrap_err()), "NO_QUORUM");
 
+    let status = expect(&member.run(&["cluster", "status"]), 2);
+    assert_contains(&status, &[&format!("check its status at {}", moved.client)]);
     let command = format!("`refrain cluster add {}`", moved.peer);
     let report = expect(&moved.run(&["doctor", "--timeout=2s"]), 2);
     assert_contains(&report, &[&old, &command]);

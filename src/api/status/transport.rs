@@ -17,8 +17,8 @@ failures! {
         MessageMissing "MESSAGE_MISSING" ("the request body is missing");
         MethodUnknown "METHOD_UNKNOWN" ("unknown method")
             Unimplemented "correct the method name, or upgrade the node";
-        EncodingUnknown "ENCODING_UNKNOWN" ("the compression algorithm is not supported")
-            Unimplemented "compress messages with gzip, or send them uncompressed";
+        EncodingUnknown "ENCODING_UNKNOWN" ("the request's compression is not supported")
+            Unimplemented "send the request uncompressed; only gRPC calls can use gzip";
         MessageSlow "MESSAGE_SLOW" ("timed out reading the request body")
             DeadlineExceeded "resend the request, and send the whole body without pausing";
         MediaTypeUnknown "MEDIA_TYPE_UNKNOWN"

@@ -213,6 +213,12 @@ impl Core {
         let removals = self.with_state(State::removal_progress);
         let mut reports = Vec::new();
         for ((id, peer, is_voter), response) in members.into_iter().zip(responses) {
+            // A node that is cut off or has moved still answers its clients.
+            let advice = if response.is_err() {
+                format!("; if it is running, check its status at {}", peer.client_address)
+            } else {
+                String::new()
+            };
             let report = match response {
                 Ok(node) if node.node_id == id => {
                     Ok(with_pending_removal(with_pending_erasure(node, stale), removals))
@@ -234,7 +240,7 @@ impl Core {
             };
             if let Err(error) = &report {
                 alarms.push(format!(
-                    "{} ({}) is unreachable: {error}",
+                    "{} ({}) is unreachable: {error}{advice}",
                     NodeId(id),
                     peer.peer_address
                 ));

@@ -6,12 +6,13 @@ use test_support::{
     Cluster,
     builders::{check_request, stream_request, value},
     channel, eventually,
-    http::get,
+    http::{get, send_raw},
     proxy::Proxy,
 };
 use tokio::net::TcpStream;
 
 use super::{Calls, DELAY, restart_all};
+use crate::no_quorum::{link, until_quorum_lost};
 
 /// Returns the node flags for running behind a load balancer. The test configures no principals, so
 /// the nodes need `--insecure` to accept proxied calls.
@@ -68,6 +69,26 @@ async fn haproxy_survives_rolling_restart() {
         get(balancer.address.as_str(), "/livez").await.assert_status(200);
         assert_loses_no_call(balancer, cluster).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn haproxy_passes_unsubscribes_to_a_node_without_quorum() {
+    let mut cluster = Cluster::start(3, &node_flags()).await;
+    let link = link(&cluster.nodes[2], "ada@example.com");
+    cluster.nodes[0].kill();
+    cluster.nodes[1].kill();
+    until_quorum_lost(&cluster.nodes[2]).await;
+    let Some(balancer) = start_balancer("haproxy", "haproxy.cfg", &cluster) else {
+        return;
+    };
+    eventually("HAProxy has checked the nodes", || async {
+        let log = std::fs::read_to_string(&balancer.log).unwrap();
+        log.contains("backend 'nodes' has no server available").then_some(())
+    })
+    .await;
+    let form = "Content-Type: application/x-www-form-urlencoded\r\n";
+    let address = balancer.address.as_str();
+    send_raw(address, "POST", &link, form, b"List-Unsubscribe=One-Click").await.assert_status(202);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
