@@ -252,6 +252,17 @@ async fn resubmitted_form_keeps_newer_opt_out() {
 }
 
 #[tokio::test]
+async fn double_click_on_a_switch_reports_no_failure() {
+    let node = Node::start().await;
+    let mut page = Page::open(&node, json!({})).await;
+    let agree = page.form("on=ai_training");
+    for _ in 0..2 {
+        assert_eq!(page.send(agree.clone()).await, 200);
+        assert!(page.is_on("ai_training") && !page.response.body.contains("role=\"alert\""));
+    }
+}
+
+#[tokio::test]
 async fn outdated_consent_text_is_rejected_but_floor_is_ignored() {
     let node = Node::start().await;
     let mut page = Page::open(&node, json!({})).await;

@@ -50,7 +50,7 @@ pub async fn visit(
         if ctx.for_site && ctx.query.has("follow") {
             return Ok(site::stream::follow(ctx, holder));
         }
-        return holder.show(ctx, StatusCode::OK, "", &html! {}).await;
+        return holder.show(ctx).await;
     }
     ctx.read_form(body).await?;
     match (ctx.form.get("off"), ctx.form.get("on")) {
@@ -88,15 +88,9 @@ impl LinkHolder {
         Ok(per_identifier.map(|all| Switches::new(ctx, &all, &linked, is_parent, request_id)))
     }
 
-    async fn show(
-        &self,
-        ctx: &PageContext,
-        code: StatusCode,
-        pressed: &str,
-        notice: &Markup,
-    ) -> Result<Response, Failure> {
+    async fn show(&self, ctx: &PageContext) -> Result<Response, Failure> {
         Ok(match self.switches(ctx).await? {
-            Some(switches) => page(ctx, code, &switches.form(ctx, pressed, notice)),
+            Some(switches) => page(ctx, StatusCode::OK, &switches.form(ctx, "", &html! {})),
             None => expired(ctx),
         })
     }
@@ -128,10 +122,9 @@ impl LinkHolder {
         let Some(switches) = self.switches(ctx).await? else {
             return Ok(expired(ctx));
         };
-        let changed = html! { p.said role="alert" { (ctx.text("changed")) } };
         let consent = switches.consent(ctx, purpose);
         let Some(consent) = consent.filter(|_| switches.match_submitted_form(ctx)) else {
-            return Ok(page(ctx, StatusCode::CONFLICT, &switches.form(ctx, purpose, &changed)));
+            return Ok(outdated(ctx, &switches, purpose));
         };
         let request = SetOptInRequest {
             request_id: ctx.form.get("request_id").to_owned(),
@@ -154,15 +147,30 @@ impl LinkHolder {
             "REQUEST_ID_EXPIRED",
             "REQUEST_ID_REUSED",
         ];
-        let (code, notice) = match ctx.web.set_opt_in(self.call.clone(), request).await {
-            Ok(result) => (StatusCode::OK, receipts::saved(ctx, result.receipt.as_ref())),
+        let notice = match ctx.web.set_opt_in(self.call.clone(), request).await {
+            Ok(result) => Some(receipts::saved(ctx, result.receipt.as_ref())),
             Err(Failure::Rejected(rejection)) if stale_reasons.contains(&rejection.reason()) => {
-                (StatusCode::CONFLICT, changed)
+                None
             }
             Err(failure) => return Err(failure),
         };
-        self.show(ctx, code, purpose, &notice).await
+        Ok(match (self.switches(ctx).await?, notice) {
+            (Some(switches), Some(saved)) => {
+                page(ctx, StatusCode::OK, &switches.form(ctx, purpose, &saved))
+            }
+            (Some(switches), None) => outdated(ctx, &switches, purpose),
+            (None, _) => expired(ctx),
+        })
     }
+}
+
+/// Answers an outdated form. After a double click, the first request has turned the switch on.
+fn outdated(ctx: &PageContext, switches: &Switches, purpose: &str) -> Response {
+    if switches.is_on(purpose) {
+        return page(ctx, StatusCode::OK, &switches.form(ctx, purpose, &html! {}));
+    }
+    let changed = html! { p.said role="alert" { (ctx.text("changed")) } };
+    page(ctx, StatusCode::CONFLICT, &switches.form(ctx, purpose, &changed))
 }
 
 fn page(ctx: &PageContext, code: StatusCode, switches: &Markup) -> Response {

@@ -168,6 +168,12 @@ impl Switches {
         form.get("shown") == self.digest(ctx) && form.number("last_revision") == self.last_revision
     }
 
+    /// Returns whether a purpose has a switch, and it and those of its descendants are on.
+    pub fn is_on(&self, name: &str) -> bool {
+        let is_on = |switch: &Switch| switch.allowed && !switch.covers_hidden;
+        self.group(name).next().is_some() && self.group(name).all(is_on)
+    }
+
     /// Returns the switch for a purpose, followed by those of its descendants.
     fn group<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Switch> {
         self.items
