@@ -114,7 +114,8 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
         // Evidence that is lost cannot be recovered, so this must not fail every later run.
         findings.push(note(format!(
             "no reachable member can decrypt the consent evidence of {} of the opt-ins: start any \
-             members that are down; if all are running, the evidence is lost",
+             members that are down, and restore the sealing key of any whose log reports a change; \
+             otherwise, the evidence is lost",
             status.unreadable_evidence
         )));
     }

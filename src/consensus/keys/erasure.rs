@@ -50,8 +50,9 @@ pub async fn erase(core: Arc<Core>) {
             tracing::error!(
                 "this node's sealing key has changed, so the node cannot derive its wrapping key, \
                  which is needed to decrypt consent evidence and to rotate keys. Restart the node \
-                 with the previous sealing key. The node may also be able to recover the wrapping \
-                 key from another member."
+                 with the previous sealing key, and keep the new one if the node has accepted \
+                 evidence with it. The node may also be able to recover the wrapping key from \
+                 another member."
             );
         }
         let pending = pending_erasure(&core).unwrap_or_default();
