@@ -321,7 +321,7 @@ rpcs! {
     RemoveConnectorRequest: Calls Unary Inline [Watch, Cluster] => api(remove_connector);
     ListConnectorsRequest: Calls Unary Inline [Watch, Cluster, Audit] => api(list_connectors);
     WatchRequest: Watches Feed Offloaded [Watch]
-        => streaming(|api, head, request| api.watch(api.call_of(head)?, request).await?.1),
+        => streaming(|api, head, request| api.resumable_watch(api.call_of(head)?, request).await?),
         rest(changes: "GET /v1/{namespace=namespaces}/changes?from=from_revision\
             &purpose=purposes&token=tokens&heartbeat_ms=heartbeat_interval_ms&schema_version\
             &service" => event_stream::watch);

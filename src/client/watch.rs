@@ -64,11 +64,11 @@ impl Client {
     pub fn watch(&self, mut request: WatchRequest) -> BoxStream<'static, Result<Seen, Error>> {
         self.set_service(&mut request.service, &mut request.schema_version);
         let client = self.clone();
-        let heartbeat = match request.heartbeat_interval_ms {
-            0 => limits::DEFAULT_WATCH_HEARTBEAT_MS,
-            ms => ms,
-        };
-        let heartbeat = Duration::from_millis(heartbeat.into());
+        // With an explicit interval, the node starts with the position to resume from.
+        if request.heartbeat_interval_ms == 0 {
+            request.heartbeat_interval_ms = limits::DEFAULT_WATCH_HEARTBEAT_MS;
+        }
+        let heartbeat = Duration::from_millis(request.heartbeat_interval_ms.into());
         let timeouts = StreamTimeouts {
             open: self.0.settings.timeouts.attempt,
             idle: (heartbeat * IDLE_HEARTBEATS).max(MIN_IDLE_TIMEOUT),
@@ -123,7 +123,8 @@ struct Position {
 }
 
 impl Position {
-    /// Advances the position past `item`. Returns `None` for a duplicate event.
+    /// Advances the position past `item`. Returns `None` for a duplicate event, and for the
+    /// heartbeat that only provides the initial position.
     fn advance(&mut self, item: Item) -> Option<Seen> {
         match item {
             Item::Event(event) if event.revision < self.request.from_revision => None,
@@ -132,10 +133,11 @@ impl Position {
                 Some(Seen::Event(event))
             }
             Item::Heartbeat(heartbeat) => {
+                let is_initial = self.request.from_revision == 0 && !self.request.snapshot;
                 if !self.request.snapshot {
                     self.advance_past(heartbeat.revision);
                 }
-                Some(Seen::Heartbeat(heartbeat))
+                (!is_initial).then_some(Seen::Heartbeat(heartbeat))
             }
             Item::Standing(standing) => {
                 self.in_snapshot = true;
@@ -152,5 +154,18 @@ impl Position {
 
     fn advance_past(&mut self, revision: u64) {
         self.request.from_revision = self.request.from_revision.max(revision + 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn initial_heartbeat_sets_the_position_without_being_delivered() {
+        let mut position = Position { request: WatchRequest::default(), in_snapshot: false };
+        let initial = Heartbeat { revision: 7, sent_at: None };
+        assert_eq!(position.advance(Item::Heartbeat(initial)), None);
+        assert_eq!(position.request.from_revision, 8);
     }
 }

@@ -1,10 +1,12 @@
 //! What callers with generated stubs rely on: the service config, gzip, repeated identifiers, and
 //! errors that name the identifier.
 
+use prost_types::{FileDescriptorSet, MethodDescriptorProto};
 use refrain::node::domain::value_sha256;
 use refrain::proto::v1::{
     BatchCheckRequest, CheckRequest, DESCRIPTORS, Decision, Identifier, SetOptInRequest,
-    SetOptOutRequest, batch_check_item, identifier::Form,
+    SetOptOutRequest, WatchRequest, batch_check_item, identifier::Form, watch_response::Item,
+    watch_service_client::WatchServiceClient,
 };
 use serde_json::{Value, json};
 use test_support::{
@@ -26,7 +28,7 @@ use super::{
 fn service_config_retries_only_calls_that_are_safe_to_repeat() {
     let config = std::fs::read(root().join("proto/grpc_service_config.json")).unwrap();
     let config: Value = serde_json::from_slice(&config).unwrap();
-    let files: prost_types::FileDescriptorSet = prost::Message::decode(DESCRIPTORS).unwrap();
+    let files: FileDescriptorSet = prost::Message::decode(DESCRIPTORS).unwrap();
     let services: Vec<_> = files.file.iter().flat_map(|file| &file.service).collect();
     let safe = ["Check", "BatchCheck", "Get", "List", "Watch", "Verify", "CreateLink"];
     let safe = [&safe[..], &["CreatePageLink", "SetOptOut", "ReportSignal", "LinkIdentifiers"]];
@@ -34,7 +36,7 @@ fn service_config_retries_only_calls_that_are_safe_to_repeat() {
     for name in methods.iter().flat_map(|method| method["name"].as_array().unwrap()) {
         let is_named = |service: &str| name["service"] == format!("refrain.v1.{service}");
         let service = services.iter().find(|service| is_named(service.name())).unwrap();
-        let mut methods: Vec<_> = service.method.iter().map(|method| method.name()).collect();
+        let mut methods: Vec<_> = service.method.iter().map(MethodDescriptorProto::name).collect();
         methods.retain(|method| name["method"].is_null() || name["method"] == *method);
         let is_safe = |method: &&str| safe.concat().iter().any(|start| method.starts_with(start));
         assert!(!methods.is_empty() && methods.iter().all(is_safe), "{name}: {methods:?}");
@@ -148,4 +150,17 @@ async fn error_names_the_position_and_type_of_the_identifier() {
     let body = json!({ "identifiers": [{ "type": "account", "value": "42" }, { "type": "device", "value": "d-1" }] });
     let response = json(&node, "POST", "/v1/default/identifiers:link", &body).await;
     assert_contains(&response.body, &["LINK_INVALID", "identifier 2, type `device`"]);
+}
+
+#[tokio::test]
+async fn watch_of_new_events_starts_with_its_resume_position() {
+    let node = Node::start().await;
+    let request = WatchRequest { heartbeat_interval_ms: 60_000, ..WatchRequest::default() };
+    let watch = WatchServiceClient::new(node.channel.clone()).watch(request).await;
+    let revision = node.opt_out(ADA, "sale").await.revision;
+    let first = watch.unwrap().into_inner().message().await.unwrap().unwrap().item;
+    assert!(
+        matches!(first, Some(Item::Heartbeat(beat)) if beat.revision == revision - 1),
+        "{first:?}"
+    );
 }

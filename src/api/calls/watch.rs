@@ -95,6 +95,20 @@ impl Api {
         Ok((from, items))
     }
 
+    /// Like [`Self::watch`], but starts with the position if the caller has none and expects
+    /// heartbeats. Without a position, an early disconnect would skip events.
+    pub async fn resumable_watch(
+        &self,
+        call: Call,
+        request: WatchRequest,
+    ) -> Result<impl Stream<Item = Result<WatchResponse, Failure>> + Send + use<>, Failure> {
+        let needs_position =
+            request.from_revision == 0 && !request.snapshot && request.heartbeat_interval_ms > 0;
+        let (from, items) = self.watch(call, request).await?;
+        let position = WatchResponse { item: Some(self.heartbeat_item(from - 1)) };
+        Ok(stream::iter(needs_position.then_some(Ok(position))).chain(items))
+    }
+
     /// Ends a feed at its first heartbeat while the node is cut off. The heartbeat would hide that
     /// the cluster has moved on without this node.
     fn end_if_cut_off<S: Stream<Item = Result<Item, Failure>> + Send>(
@@ -112,6 +126,11 @@ impl Api {
         }
     }
 
+    fn heartbeat_item(&self, revision: Revision) -> watch_response::Item {
+        let sent_at = Some(responses::timestamp(self.parts().clock.now()));
+        watch_response::Item::Heartbeat(Heartbeat { revision, sent_at })
+    }
+
     async fn watch_item(&self, item: Item, view: &View) -> WatchResponse {
         let item = match item {
             Item::Preference(row) => {
@@ -121,10 +140,7 @@ impl Api {
             Item::Event(event) => {
                 watch_response::Item::Event(self.visible_event(*event, view).await)
             }
-            Item::Heartbeat(revision) => watch_response::Item::Heartbeat(Heartbeat {
-                revision,
-                sent_at: Some(responses::timestamp(self.parts().clock.now())),
-            }),
+            Item::Heartbeat(revision) => self.heartbeat_item(revision),
         };
         WatchResponse { item: Some(item) }
     }
