@@ -11,7 +11,6 @@ import queue
 import sys
 import uuid
 
-import grpc
 import stubs
 from channel import connect
 from check import PURPOSE, may_use, stamped
