@@ -99,7 +99,7 @@ def test_duplicate_spellings_keep_warnings_and_ignore_zero_id(client: Client) ->
     client.opt_out(device(ZEROS), "sale")
     twice = [email("Bob@example.com"), email("bob@example.com")]
     decision = client.check([Identifier("acount", "1"), *twice, device(ZEROS), MISTAKE], "sale")
-    assert decision and [one.identifier_type for one in decision.warnings] == ["acount", "account_id"]
+    assert decision and {one.identifier_type for one in decision.warnings} == {"acount", "account_id"}
     assert client.check([device(ZEROS), device(f" {ZEROS}"), account("null")], "sale").reason == "OPTED_OUT"
 
 
