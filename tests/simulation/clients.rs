@@ -101,6 +101,8 @@ impl Client {
             let overtake = async {
                 // A response on the same connection proves that the opt-in has arrived.
                 if status(connection, Duration::from_millis(300)).await.is_ok() {
+                    // A node knows the leader's time at the arrival only to within a round trip.
+                    sleep(Duration::from_millis(300)).await;
                     let arrived_by = other.record.borrow().history.ticks;
                     other.record.borrow_mut().history.arrivals.insert(opt_in, arrived_by);
                     other.set_with_retries(&opt_out, Change::OptOut, &subject, &purposes).await;
