@@ -257,7 +257,12 @@ pub async fn bulk_writes(driver: &Driver, import_id: String) -> Result<()> {
         driver.stream(name, OPERATOR, messages, |_| true).await?;
     let appended = fetch!(driver, "SyncService/AppendOptOuts" -> AppendOptOutsResponse,
         AppendOptOutsRequest, list: "appended", rows: rows(BATCHED + items));
-    let rejected = [report.refusals, appended.refusals].concat();
+    let entries = rows(BATCHED + 2 * items).into_iter().map(|row| v1::ImportEntry::new(row, false));
+    let header = message!(ImportHeader, import_id: data::import(0, &[]).0, list: "list0");
+    let batch = fetch!(driver, "PreferenceService/ImportEntries" -> ImportEntriesResponse,
+        ImportEntriesRequest, header: header, entries: entries.collect::<Vec<_>>());
+    let batch = batch.report.unwrap_or_default();
+    let rejected = [report.refusals, appended.refusals, batch.refusals].concat();
     ensure!(rejected.is_empty(), "rejected rows: {rejected:?}");
 
     rpc!(driver, "PreferenceService/GetImport", GetImportRequest, import_id: import_id.clone());

@@ -24,6 +24,28 @@ type IdentifierLink struct {
 	// JoinedAccounts reports that a shared address joined two accounts into one person.
 	JoinedAccounts bool     `json:"joined_accounts"`
 	Warnings       Warnings `json:"warnings"`
+	// RemainingOptOuts lists the purposes that are denied for the person after the link.
+	RemainingOptOuts *RemainingOptOuts `json:"remaining_opt_outs"`
+}
+
+// RemainingOptOuts is held by pointer, which keeps [IdentifierLink] comparable.
+type RemainingOptOuts []RemainingOptOut
+
+// List returns the opt-outs whose purposes the caller may check, or nil if there are none.
+func (r *RemainingOptOuts) List() []RemainingOptOut {
+	if r == nil {
+		return nil
+	}
+	return *r
+}
+
+// RemainingOptOut is an opt-out that is in effect after an opt-in or a link.
+type RemainingOptOut struct {
+	Purpose string `json:"purpose"`
+	// Named is false if the purpose is denied only for a linked identifier.
+	Named bool `json:"named"`
+	// Outranked reports that a check that includes the request's address allows the purpose anyway.
+	Outranked bool `json:"outranked"`
 }
 
 func (l *IdentifierLink) valid() bool {

@@ -61,6 +61,8 @@ type Change struct {
 	Receipt          json.RawMessage `json:"receipt"`
 	ConfirmationPath string          `json:"confirmation_path"`
 	Warnings         Warnings        `json:"warnings"`
+	// RemainingOptOuts lists the opted-in purposes that an opt-out still denies.
+	RemainingOptOuts *RemainingOptOuts `json:"remaining_opt_outs"`
 }
 
 func (c *Change) valid() bool { return c.EventID != "" && c.Revision > 0 }

@@ -211,6 +211,7 @@ rpcs! {
 
     // Imports.
     ImportOptOutsRequest: Calls Upload Offloaded [Import] => typed(import_opt_outs);
+    ImportEntriesRequest: Calls Unary Offloaded [Import] => api(import_entries);
     GetImportRequest: Calls Unary Inline [Import] => api(get_import);
     ListImportsRequest: Calls Unary Offloaded [Import] => api(list_imports),
         rest(imports: "GET /v1/{namespace}/imports");

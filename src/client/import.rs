@@ -8,10 +8,11 @@ use std::{future::ready, pin::pin, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
 use prost::Message as _;
-use refrain_proto::Payload as _;
+use refrain_proto::Payload;
 use refrain_proto::v1::{
-    ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow,
-    ImportRowResult, ImportRows, import_opt_outs_request::Part,
+    GetImportRequest, ImportEntriesRequest, ImportEntriesResponse, ImportEntry, ImportHeader,
+    ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow, ImportRowResult,
+    ImportRows, import_opt_outs_request::Part,
 };
 
 use self::{order::StepOrder, pending::PendingSteps};
@@ -123,6 +124,27 @@ impl Client {
         Box::pin(self.import_observed(header, rows, |_| {}, on_step)).await
     }
 
+    /// Like [`Self::import`], for addresses that have bounced. Each row must have one identifier,
+    /// and denies no other. Requires feature level 19.
+    pub async fn import_bounces(
+        &self,
+        header: ImportHeader,
+        rows: impl Stream<Item = TaggedRow>,
+        on_step: impl FnMut(&ImportStep),
+    ) -> Result<Import, Error> {
+        let rows = rows.map(|row| (row, true));
+        Box::pin(self.import_steps(1, u64::MAX, header, rows, |_, _| {}, on_step)).await
+    }
+
+    /// Returns whether [`Self::import_bounces`] is available in a namespace. An empty name means
+    /// the client's namespace.
+    pub async fn accepts_bounces(&self, namespace: &str) -> Result<bool, Error> {
+        let mut request =
+            GetImportRequest { import_id: self.new_request_id(), namespace: namespace.to_owned() };
+        self.set_namespace(&mut request.namespace);
+        Ok(self.call(SideEffect::Read, request).await?.accepts_bounces)
+    }
+
     /// Like [`Self::import`], but also calls `on_commit` as soon as each step is durable, possibly
     /// before all gates have applied it.
     ///
@@ -136,7 +158,7 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
-        self.import_steps(1, u64::MAX, header, rows, on_commit, on_step).await
+        self.import_steps(1, u64::MAX, header, rows.map(opt_out), on_commit, on_step).await
     }
 
     /// Like [`Self::import_observed`], but faster, because it keeps two steps in flight.
@@ -151,7 +173,7 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
-        self.import_steps(2, u64::MAX, header, rows, on_commit, on_step).await
+        self.import_steps(2, u64::MAX, header, rows.map(opt_out), on_commit, on_step).await
     }
 
     /// Like [`Self::import_pipelined`], but passes the result of each applied row to `on_commit`.
@@ -164,18 +186,18 @@ impl Client {
         rows: impl Stream<Item = TaggedRow>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
-        self.import_steps(2, u64::MAX, header, rows, on_commit, |_| {}).await
+        self.import_steps(2, u64::MAX, header, rows.map(opt_out), on_commit, |_| {}).await
     }
 
     /// Like [`Self::import_with_results`], but keeps three steps in flight and resumes no later
     /// than `first_row`. The cluster skips the rows that it has applied, and reports the rejected
-    /// ones again.
+    /// ones again. Each row comes with whether it is a bounce.
     #[doc(hidden)]
     pub async fn import_from(
         &self,
         first_row: u64,
         header: ImportHeader,
-        rows: impl Stream<Item = TaggedRow>,
+        rows: impl Stream<Item = (TaggedRow, bool)>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
         self.import_steps(3, first_row, header, rows, on_commit, |_| {}).await
@@ -186,7 +208,7 @@ impl Client {
         in_flight: usize,
         latest_start: u64,
         mut header: ImportHeader,
-        rows: impl Stream<Item = TaggedRow>,
+        rows: impl Stream<Item = (TaggedRow, bool)>,
         mut on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
@@ -245,6 +267,33 @@ impl Client {
         CallTimeouts { call: deadline, attempt: STEP_ATTEMPT_TIMEOUT.min(deadline) }
     }
 
+    /// Sends the result of [`encode_step`], once or until the deadline.
+    async fn exchange_step(
+        &self,
+        call: &EncodedCall,
+        retries: bool,
+    ) -> Result<ImportOptOutsResponse, Error> {
+        if matches!(call.kind, CallKind::Import { .. }) {
+            return self.send_import(call, retries).await;
+        }
+        let response: ImportEntriesResponse = self.send_import(call, retries).await?;
+        Ok(response.report.unwrap_or_default())
+    }
+
+    async fn send_import<R: Payload + Default>(
+        &self,
+        call: &EncodedCall,
+        retries: bool,
+    ) -> Result<R, Error> {
+        let (timeouts, mut response) = (self.import_timeouts(), R::default());
+        if retries {
+            self.send(timeouts, SideEffect::Write, call, &mut response).await?;
+        } else {
+            self.send_once(timeouts.attempt, SideEffect::Write, call, &mut response).await?;
+        }
+        Ok(response)
+    }
+
     /// Commits one step, retrying until the deadline.
     async fn send_step(
         &self,
@@ -253,25 +302,8 @@ impl Client {
         batch: Batch,
     ) -> Result<(ImportStep, Vec<TaggedResult>, ImportOptOutsResponse), Error> {
         let (first_row, next_row) = (batch.first_row, batch.next_row());
-        let rows = ImportRows { first_row, rows: batch.rows };
-        let [first, rows] = [Part::Header(header.clone()), Part::Rows(rows)]
-            .map(|part| ImportOptOutsRequest { part: Some(part) });
-        let timeouts = self.import_timeouts();
-        let call = EncodedCall {
-            kind: CallKind::Import { header: first.to_bytes() },
-            ..EncodedCall::new(&rows)
-        };
-        drop(rows);
-        let once = async {
-            let mut response = ImportOptOutsResponse::default();
-            self.send_once(timeouts.attempt, SideEffect::Write, &call, &mut response).await?;
-            Ok(response)
-        };
-        let in_turn = async {
-            let mut response = ImportOptOutsResponse::default();
-            self.send(timeouts, SideEffect::Write, &call, &mut response).await?;
-            Ok(response)
-        };
+        let call = encode_step(header, first_row, batch.rows, &batch.bounces);
+        let (once, in_turn) = (self.exchange_step(&call, false), self.exchange_step(&call, true));
         let mut response = order.send(first_row, Box::pin(once), Box::pin(in_turn)).await?;
         self.warn_once(&response.warnings);
         check_reached(response.next_row, next_row)?;
@@ -317,6 +349,31 @@ impl Import {
     }
 }
 
+/// Uses `ImportEntries` only for a step with a bounce, because older nodes lack that call.
+fn encode_step(
+    header: &ImportHeader,
+    first_row: u64,
+    rows: Vec<ImportRow>,
+    bounces: &[bool],
+) -> EncodedCall {
+    if bounces.contains(&true) {
+        let entries = rows.into_iter().zip(bounces);
+        return EncodedCall::new(&ImportEntriesRequest {
+            header: Some(header.clone()),
+            first_row,
+            entries: entries.map(|(row, is_bounce)| ImportEntry::new(row, *is_bounce)).collect(),
+            return_at_commit: true,
+        });
+    }
+    let [first, rows] = [Part::Header(header.clone()), Part::Rows(ImportRows { first_row, rows })]
+        .map(|part| ImportOptOutsRequest { part: Some(part) });
+    EncodedCall { kind: CallKind::Import { header: first.to_bytes() }, ..EncodedCall::new(&rows) }
+}
+
+fn opt_out(row: TaggedRow) -> (TaggedRow, bool) {
+    (row, false)
+}
+
 fn check_reached(position: u64, sent: u64) -> Result<(), Error> {
     if position < sent {
         return Err(Error::invalid_response(
@@ -335,6 +392,7 @@ fn check_reached(position: u64, sent: u64) -> Result<(), Error> {
 struct Batch {
     first_row: u64,
     rows: Vec<ImportRow>,
+    bounces: Vec<bool>,
     tags: Vec<u64>,
     bytes: usize,
 }
@@ -346,13 +404,13 @@ impl Batch {
 
     /// Reads the rows of the next step. The batch is empty at the end of the stream.
     async fn read(
-        rows: &mut (impl Stream<Item = TaggedRow> + Unpin),
+        rows: &mut (impl Stream<Item = (TaggedRow, bool)> + Unpin),
         first_row: u64,
     ) -> Result<Self, Error> {
         let mut batch = Self { first_row, ..Self::default() };
         while batch.rows.len() < STEP_ROWS
             && batch.bytes < STEP_BYTES
-            && let Some(next) = rows.next().await
+            && let Some((next, is_bounce)) = rows.next().await
         {
             let bytes = next.row.encoded_len();
             if bytes > ROW_BYTES_MAX {
@@ -362,6 +420,7 @@ impl Batch {
                 )));
             }
             batch.rows.push(next.row);
+            batch.bounces.push(is_bounce);
             batch.tags.push(next.tag);
             batch.bytes += bytes;
         }

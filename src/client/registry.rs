@@ -155,6 +155,7 @@ impl Client {
             Some(Change::Settings(settings)) => self.set_namespace(&mut settings.namespace),
             Some(Change::Unlink(unlink)) => self.set_namespace(&mut unlink.namespace),
             Some(Change::UnlinkWithOptions(unlink)) => self.set_namespace(&mut unlink.namespace),
+            Some(Change::Mark(marked)) => self.set_namespace(&mut marked.namespace),
             Some(Change::UndoImport(undo)) => self.set_namespace(&mut undo.namespace),
             _ => {}
         }

@@ -168,12 +168,45 @@ pub struct Unlink {
     pub keep_opt_outs: bool,
     /// Whether the identifiers stay linked to each other.
     pub together: bool,
+    /// The tokens of the numbers and addresses that connected the identifiers to the others. They
+    /// are marked as shared. The proposing node finds them.
+    pub shared: Vec<SubjectToken>,
+    /// The mark that the identifiers get. [`Mark::Personal`] unlinks nothing.
+    pub mark: Option<Mark>,
+}
+
+/// What an identifier says about who a person is. See `v1::Mark`, which uses the same numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Mark {
+    Personal = 1,
+    Placeholder = 2,
+    Shared = 3,
 }
 
 impl Unlink {
     /// Creates a request to remove wrong links.
     pub fn new(namespace: Namespace, tokens: Vec<SubjectToken>) -> Self {
-        Self { namespace, tokens, keep_opt_outs: false, together: false }
+        Self {
+            namespace,
+            tokens,
+            keep_opt_outs: false,
+            together: false,
+            shared: Vec::new(),
+            mark: None,
+        }
+    }
+
+    fn validate(&self) -> Result<(), Rejection> {
+        check_tokens(&self.tokens)?;
+        let why = if self.mark.is_some() && (self.together || self.keep_opt_outs) {
+            "a change that marks identifiers has no other options"
+        } else if self.shared.len() > if self.together { limits::MAX_LINKED_TOKENS } else { 0 } {
+            "the unlink has too many shared identifiers"
+        } else {
+            return Ok(());
+        };
+        Err(Rejection::LinkInvalid { why })
     }
 }
 
@@ -359,6 +392,9 @@ impl ProposedChange {
         match self {
             Self::Purpose(purpose) => purpose.required_feature(),
             Self::Settings(settings) => settings.required_feature(),
+            Self::Unlink(unlink) if unlink.mark.is_some() || !unlink.shared.is_empty() => {
+                Some(Feature::Marks)
+            }
             Self::Unlink(unlink) if unlink.keep_opt_outs || unlink.together => {
                 Some(Feature::Inheritance)
             }
@@ -385,7 +421,7 @@ impl ProposedChange {
             Self::Purpose(purpose) => purpose.validate(),
             Self::SchemaFloor(floor) => floor.validate(),
             Self::Settings(settings) => settings.validate(),
-            Self::Unlink(unlink) => check_tokens(&unlink.tokens),
+            Self::Unlink(unlink) => unlink.validate(),
             Self::UndoImport(_) => Ok(()),
         }
     }

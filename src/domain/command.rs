@@ -256,6 +256,8 @@ pub enum ImportRow {
         expressed_at: Option<Millis>,
         /// See [`SetPreference`].
         children: TokensByNamespace,
+        /// Whether the address cannot be reached, which is no wish of the person.
+        is_bounce: bool,
     },
     /// A placeholder for a row that was already rejected by the node that received the request.
     /// That node reports the error to the caller. The placeholder keeps the row numbers contiguous.

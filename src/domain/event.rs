@@ -2,7 +2,7 @@
 //! state is built by applying events in order.
 
 use super::anomaly::{Anomaly, AnomalySettings};
-use super::change::{Basis, NamespaceSettings, Parent, ProposedChange, SchemaFloor};
+use super::change::{Basis, Mark, NamespaceSettings, Parent, ProposedChange, SchemaFloor};
 use super::command::{Change, Channel, Create, Decision, ReplaceKey, Signal};
 use super::erasure::ErasedEvidence;
 use super::evidence_access::EvidenceRead;
@@ -66,6 +66,19 @@ pub enum Derivation {
     Redated = 3,
     Restated = 4,
     Split = 5,
+    Placeholder = 6,
+    Shared = 7,
+    Unmarked = 8,
+}
+
+impl From<Mark> for Derivation {
+    fn from(mark: Mark) -> Self {
+        match mark {
+            Mark::Personal => Self::Unmarked,
+            Mark::Placeholder => Self::Placeholder,
+            Mark::Shared => Self::Shared,
+        }
+    }
 }
 
 /// A subject token in an event, with a pointer to the previous event for the same token.
@@ -269,23 +282,37 @@ impl Event {
                 | EvidenceRead
         );
         let has_subject = self.subjects().next().is_some();
-        is_personal && has_subject && self.change_id.is_none() && !self.is_erasure()
+        is_personal
+            && has_subject
+            && self.change_id.is_none()
+            && !self.is_erasure()
+            && self.mark().is_none()
+    }
+
+    /// Returns the mark that the event gives to its identifiers.
+    pub fn mark(&self) -> Option<Mark> {
+        let marks = [Mark::Personal, Mark::Placeholder, Mark::Shared];
+        marks.into_iter().find(|mark| self.derivation == Some(Derivation::from(*mark)))
     }
 
     /// Returns the tokens of [`Self::subjects`], and those in a proposed change.
     pub fn mentions(&self) -> impl Iterator<Item = Token> {
-        let proposed = match &self.detail {
+        let proposed: [&[SubjectToken]; 2] = match &self.detail {
             Detail::Proposed(change) => match &**change {
-                ProposedChange::Override(terms) => terms.subject.as_slice(),
-                ProposedChange::Unlink(unlink) => &unlink.tokens,
+                ProposedChange::Override(terms) => [terms.subject.as_slice(), &[]],
+                ProposedChange::Unlink(unlink) => [&unlink.tokens, &unlink.shared],
                 ProposedChange::Purpose(_)
                 | ProposedChange::SchemaFloor(_)
                 | ProposedChange::Settings(_)
-                | ProposedChange::UndoImport(_) => &[],
+                | ProposedChange::UndoImport(_) => [&[], &[]],
             },
-            _ => &[],
+            _ => [&[], &[]],
         };
-        self.subjects().chain(proposed).map(|subject| subject.token)
+        self.subjects().chain(proposed.into_iter().flatten()).map(|subject| subject.token)
+    }
+
+    pub fn is_bounce(&self) -> bool {
+        self.list.as_ref().is_some_and(|list| list.is_bounce)
     }
 
     pub fn is_erasure(&self) -> bool {

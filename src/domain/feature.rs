@@ -138,6 +138,19 @@ features! {
     ClockRepair = 18,
     /// Only memory limits the number of evidence keys.
     UnlimitedEvidence = 18,
+
+    /// A purpose can have a deciding identifier type, whose consent counts for the other
+    /// identifiers in a check. An opt-in records which kinds of identifiers it named.
+    DecidingTypes = 19,
+    /// A list entry can be a bounce, which nobody inherits.
+    Bounces = 19,
+    /// An identifier can be marked as a placeholder or as shared, and is then never linked. A link
+    /// records which number or address connected two people.
+    Marks = 19,
+    /// A double opt-in is recorded even if an opt-out or an ended consent denies its purpose.
+    PendingOptIns = 19,
+    /// A write reports when two children use one account ID with different addresses.
+    AccountCollisions = 19,
 }
 
 /// The highest feature level that this build supports.
@@ -194,6 +207,11 @@ const LEVEL_SUMMARIES: &[(u32, &str)] = &[
         18,
         "the cluster's time can be reset after a clock jump, and more than 16 million opt-ins can \
          be stored",
+    ),
+    (
+        19,
+        "an address's consent can count for the other identifiers in a check, a bounce denies only \
+         its address, and a shared number or a placeholder can be kept from linking people",
     ),
 ];
 

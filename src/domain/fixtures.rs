@@ -50,6 +50,7 @@ pub fn purpose(text: &str) -> Purpose {
         regions: Vec::new(),
         consent_text: String::new(),
         consent_since: 0,
+        deciding_type: None,
     }
 }
 
@@ -92,6 +93,11 @@ pub fn initial_purposes(feature_level: u32) -> Vec<Purpose> {
     // `advertising.contextual` was added at level 3. Omit it at lower levels so that existing
     // golden data still matches.
     purposes.retain(|purpose| feature_level > 2 || purpose.name != name("advertising.contextual"));
+    if feature_level < Feature::DecidingTypes.level() {
+        for purpose in &mut purposes {
+            purpose.deciding_type = None;
+        }
+    }
     purposes
 }
 

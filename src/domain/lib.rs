@@ -51,8 +51,8 @@ pub use self::{
 pub use anomaly::AnomalySettings;
 pub use anomaly::{Anomaly, AnomalyKind, ConfigureAnomalies};
 pub use change::{
-    Approve, ChangeKind, Credential, NamespaceSettings, Override, OverrideTerms, Parent, Pending,
-    Propose, ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
+    Approve, ChangeKind, Credential, Mark, NamespaceSettings, Override, OverrideTerms, Parent,
+    Pending, Propose, ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
 };
 pub use command::{
     AddNamespace, AppendRows, BackfillLinks, BackfillTypes, Body, Change, Channel, CleanUpUndone,
@@ -89,7 +89,7 @@ pub use normalize::{
 };
 pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use person_erasure::{ErasePerson, Erasure, EventCounts, Removal, RestateOptOuts, Tally};
-pub use purpose::{Purpose, default_purposes};
+pub use purpose::{Purpose, default_purposes, usual_deciding_type};
 pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};

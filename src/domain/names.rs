@@ -202,7 +202,11 @@ impl PurposeName {
 impl IdentifierType {
     /// The type under which a value such as `null` is recorded, so that it is not linked.
     pub const PLACEHOLDER: Self = Self(SmolStr::new_inline("placeholder"));
+    pub const EMAIL: Self = Self(SmolStr::new_inline("email"));
     pub const PHONE: Self = Self(SmolStr::new_inline("phone"));
+    pub const ACCOUNT: Self = Self(SmolStr::new_inline("account"));
+    /// The deciding type of a purpose that has none, although its parent may have one.
+    pub const NONE: Self = Self(SmolStr::new_inline("none"));
 
     /// Returns whether this is the type of a device, which people share and replace.
     pub fn is_device(&self) -> bool {
@@ -212,7 +216,7 @@ impl IdentifierType {
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         // Nearly every check and event has this type.
         if text == "email" {
-            Ok(const { Self(SmolStr::new_inline("email")) })
+            Ok(Self::EMAIL)
         } else if text.len() <= limits::MAX_IDENTIFIER_TYPE_BYTES && is_word(text.as_bytes()) {
             Ok(Self(text.into()))
         } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::feature::Feature;
 use super::ids::{Millis, Revision};
-use super::names::PurposeName;
+use super::names::{IdentifierType, PurposeName};
 use super::region::Region;
 use super::rejection::Rejection;
 use super::validate::has_duplicates;
@@ -46,6 +46,9 @@ pub struct Purpose {
     /// The revision at which the consent text last changed, or 0 if it has never changed. Opt-ins
     /// from before this revision are no longer valid.
     pub consent_since: Revision,
+    /// The type of the identifier that receives the message. `None` inherits the parent's type, and
+    /// [`IdentifierType::NONE`] stops that.
+    pub deciding_type: Option<IdentifierType>,
 }
 
 impl Purpose {
@@ -64,6 +67,7 @@ impl Purpose {
             regions,
             consent_text,
             consent_since,
+            deciding_type,
             default_deny: _,
         } = self;
         let why = if name.is_root() {
@@ -92,6 +96,10 @@ impl Purpose {
         } else if *essential && !(regions.is_empty() && consent_text.is_empty()) {
             "an essential purpose does not require consent; leave `regions` and `consent_text` \
              empty"
+        } else if *essential && deciding_type.is_some() {
+            "an essential purpose does not require consent; leave `deciding_type` empty"
+        } else if *deciding_type == Some(IdentifierType::PLACEHOLDER) {
+            "`deciding_type` must be the type of an address, such as `email` or `phone`, or `none`"
         } else if regions.len() > limits::MAX_PURPOSE_REGIONS {
             "`regions` must have at most 64 entries"
         } else if has_duplicates(regions, |(region, _)| *region) {
@@ -111,6 +119,7 @@ impl Purpose {
             also_denied_by,
             regions,
             consent_text,
+            deciding_type,
             name: _,
             description: _,
             default_deny: _,
@@ -122,6 +131,9 @@ impl Purpose {
             removed: _,
             consent_since: _,
         } = self;
+        if deciding_type.is_some() {
+            return Some(Feature::DecidingTypes);
+        }
         let basic = also_denied_by.is_empty() && regions.is_empty() && consent_text.is_empty();
         (!basic).then_some(Feature::PurposeSettings)
     }
@@ -214,6 +226,15 @@ service.transaction    essential Orders, invoices, deliveries, payments.
 service.legal          essential Legal notices and duties.
 ";
 
+/// Returns the deciding type that a built-in purpose has in a new cluster.
+pub fn usual_deciding_type(purpose: &str) -> Option<IdentifierType> {
+    match purpose {
+        "marketing.email" => Some(IdentifierType::EMAIL),
+        "marketing.sms" | "marketing.phone" => Some(IdentifierType::PHONE),
+        _ => None,
+    }
+}
+
 pub fn default_purposes() -> Vec<Purpose> {
     // Malformed lines are skipped. A test verifies that there are none.
     let purpose = |line: &str| {
@@ -233,6 +254,7 @@ pub fn default_purposes() -> Vec<Purpose> {
             regions: Vec::new(),
             consent_text: String::new(),
             consent_since: 0,
+            deciding_type: usual_deciding_type(name),
         })
     };
     BUILT_IN_PURPOSES.lines().filter_map(purpose).collect()

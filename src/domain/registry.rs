@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hashbrown::HashMap;
 
 use super::ids::{Millis, Revision};
-use super::names::PurposeName;
+use super::names::{IdentifierType, PurposeName};
 use super::purpose::Purpose;
 use super::rejection::Rejection;
 use crate::limits;
@@ -166,6 +166,17 @@ impl Registry {
         self.purpose(id).map_or(0, |purpose| purpose.consent_since)
     }
 
+    /// Returns the type of the identifier whose consent counts for the others in a check.
+    pub(crate) fn deciding_type(&self, id: PurposeId) -> Option<&IdentifierType> {
+        let nearest = self.path(id).find_map(|step| self.purpose(step)?.deciding_type.as_ref());
+        nearest.filter(|name| **name != IdentifierType::NONE)
+    }
+
+    /// Returns whether identifiers of a type have the last word for a purpose.
+    pub fn is_decided_by(&self, purpose: &PurposeName, name: &IdentifierType) -> bool {
+        self.id(purpose).and_then(|id| self.deciding_type(id)) == Some(name)
+    }
+
     /// Returns the latest revision at which any descendant of `id` that is denied by default was
     /// registered or redefined. An opt-in to `id` that predates this revision does not grant
     /// consent for the new or redefined purpose.
@@ -299,6 +310,7 @@ impl Registry {
             also_denied_by,
             regions,
             consent_text,
+            deciding_type,
             schema_version: _,
             since: _,
             since_at: _,
@@ -311,7 +323,7 @@ impl Registry {
         }
         let next_version = self.schema_version.saturating_add(1);
         let Some(id) = self.id(name) else {
-            self.parent_of(name)?;
+            let parent = self.parent_of(name)?;
             if self.is_full() {
                 return Err(Rejection::RegistryFull {
                     what: "purposes",
@@ -319,11 +331,12 @@ impl Registry {
                 });
             }
             // A new purpose requires approval if it could bypass an existing restriction. There are
-            // three such cases:
+            // four such cases:
             //
             // - The purpose is essential, so even an opt-out of `*` does not apply to it.
             // - The purpose is allowed by default, but an ancestor is denied by default.
             // - The purpose was removed earlier and is being registered again with looser rules.
+            // - The purpose has a deciding type that it would not inherit.
             let removed = self.removed(name).cloned().map(|mut removed| {
                 removed.also_denied_by.retain(|other| self.id(other).is_some());
                 removed
@@ -331,6 +344,7 @@ impl Registry {
             return Ok(Some(PurposePlan {
                 widens: *essential
                     || self.allows_more_than_ancestor(put)
+                    || sets_deciding_type(self.deciding_type(parent), put)
                     || removed.is_some_and(|previous| allows_more(&previous, put)),
                 purpose: Purpose {
                     schema_version: next_version,
@@ -356,6 +370,7 @@ impl Registry {
         if same_meaning
             && same_text
             && current.description == *description
+            && current.deciding_type == *deciding_type
             && current.also_denied_by == *also_denied_by
         {
             return Ok(None);
@@ -366,7 +381,7 @@ impl Registry {
             (next_version, at)
         };
         Ok(Some(PurposePlan {
-            widens: allows_more(current, put),
+            widens: allows_more(current, put) || sets_deciding_type(self.deciding_type(id), put),
             purpose: Purpose {
                 schema_version,
                 since,
@@ -546,6 +561,13 @@ fn consent_since(current: &Purpose, put: &Purpose, revision: Revision) -> Revisi
     }
 }
 
+/// Returns whether `put` names a deciding type other than the one in effect.
+fn sets_deciding_type(current: Option<&IdentifierType>, put: &Purpose) -> bool {
+    put.deciding_type
+        .as_ref()
+        .is_some_and(|new| *new != IdentifierType::NONE && Some(new) != current)
+}
+
 /// Returns whether replacing `current` with `put` would allow processing that is currently denied.
 fn allows_more(current: &Purpose, put: &Purpose) -> bool {
     // Destructured, so that a new setting cannot escape approval.
@@ -555,6 +577,8 @@ fn allows_more(current: &Purpose, put: &Purpose) -> bool {
         // Compared by `allows_more_than`.
         default_deny: _,
         regions: _,
+        // Compared by `sets_deciding_type`.
+        deciding_type: _,
         name: _,
         description: _,
         schema_version: _,

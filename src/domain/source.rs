@@ -44,4 +44,12 @@ pub struct ListRef {
     pub name: ListName,
     pub import_id: Option<RequestId>,
     pub number: u32,
+    pub is_bounce: bool,
+}
+
+impl ListRef {
+    /// Refers to a list's opt-outs, but to none of its imports.
+    pub fn new(name: ListName) -> Self {
+        Self { name, import_id: None, number: 0, is_bounce: false }
+    }
 }

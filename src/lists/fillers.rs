@@ -1,8 +1,6 @@
 //! Recognizes placeholders in email and phone columns.
 
-use std::{collections::HashMap, sync::LazyLock};
-
-use refrain_domain::is_valid_phone;
+use refrain_domain::{Placeholder, is_valid_phone};
 
 use super::{columns::simplified, phones::digits};
 
@@ -16,27 +14,44 @@ pub enum Filler {
     Yes,
 }
 
-/// The names before the `@` that suggest a made-up address.
-static FILLER_NAMES: LazyLock<HashMap<&str, Filler>> = LazyLock::new(|| {
-    let certain = "keineemail keinemail noaddress noemail noemailaddress nomail notavailable \
-        notprovided placeholder sinemail";
-    let possible = "abc asdf customer declined donotreply dummy email fake guest na no nobody none \
-        noreply null refused test unknown x xx xxx";
-    let certain = certain.split_whitespace().map(|name| (name, Filler::Yes));
-    certain.chain(possible.split_whitespace().map(|name| (name, Filler::Possibly))).collect()
-});
+/// The names before the `@` that suggest a made-up address, but are no [`Placeholder`].
+const SUSPICIOUS_NAMES: [&str; 21] = [
+    "abc",
+    "asdf",
+    "customer",
+    "declined",
+    "donotreply",
+    "dummy",
+    "email",
+    "fake",
+    "guest",
+    "na",
+    "no",
+    "nobody",
+    "none",
+    "noreply",
+    "null",
+    "refused",
+    "test",
+    "unknown",
+    "x",
+    "xx",
+    "xxx",
+];
 
 pub fn address_filler(text: &str) -> Filler {
     let Some((user, host)) = text.split_once('@') else {
         return Filler::No;
     };
+    if Placeholder::of_type("email", text).is_some() {
+        return Filler::Yes;
+    }
     let user = simplified(user.split('+').next().unwrap_or_default());
     let user = user.trim_end_matches(|c: char| c.is_ascii_digit());
     let is_filler_host = ["noemail.", "nomail.", "none."]
         .iter()
         .any(|name| host.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name)));
-    let by_host = if is_filler_host { Filler::Possibly } else { Filler::No };
-    FILLER_NAMES.get(user).copied().unwrap_or(by_host)
+    if is_filler_host || SUSPICIOUS_NAMES.contains(&user) { Filler::Possibly } else { Filler::No }
 }
 
 /// Classifies a number by its digit pattern. `parsed` is its normalized form, if it has one.
@@ -44,10 +59,13 @@ pub fn phone_filler(text: &str, parsed: Option<&str>) -> Filler {
     let digits = digits(text);
     let tail = |length: usize| &digits[digits.len().saturating_sub(length)..];
     let is_repeated = |tail: &str| tail.bytes().all(|digit| Some(digit) == tail.bytes().next());
-    let is_pattern = is_repeated(tail(9)) || matches!(tail(9), "123456789" | "234567890");
     match digits.len() {
         0 => Filler::No,
-        ..=12 if is_pattern && !parsed.is_some_and(is_valid_phone) => Filler::Yes,
+        _ if Placeholder::of_type("phone", text).is_some()
+            && !parsed.is_some_and(is_valid_phone) =>
+        {
+            Filler::Yes
+        }
         _ if is_repeated(tail(7))
             || ["1234567", "4567890", "3456789", "5551212", "6543210"].contains(&tail(7)) =>
         {

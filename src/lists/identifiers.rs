@@ -127,17 +127,13 @@ pub fn parse_value(kind: &str, text: String, countries: Countries) -> Parsed {
             let expanded = phones::expand_exponent(&text).filter(|_| text.contains('+'));
             let value = expanded.unwrap_or_else(|| Ok(text.clone()));
             let value = value.and_then(|value| normalized(kind, &value, None).map(|_| value));
-            let is_zero = text.bytes().all(|byte| matches!(byte, b'0' | b'-'));
-            (
-                value,
-                if is_zero || is_placeholder(&text) {
-                    Filler::Yes
-                } else if Placeholder::of(&text).is_some() {
-                    Filler::Possibly
-                } else {
-                    Filler::No
-                },
-            )
+            let filler = match Placeholder::of_type(kind, &text) {
+                _ if is_placeholder(&text) => Filler::Yes,
+                Some(Placeholder::Zeros | Placeholder::Filler) => Filler::Yes,
+                Some(Placeholder::Word) => Filler::Possibly,
+                None => Filler::No,
+            };
+            (value, filler)
         }
     };
     Parsed {

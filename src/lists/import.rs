@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     Input, Mapping, Question, ROW_ABOVE_FIRST, ROW_TOO_LONG, RejectedRow, RowError, TableError,
+    bounces::address_type,
     cell::is_comment,
     columns::{ColumnKind, position, simplified},
     identifiers::may_be_identifier,
@@ -55,6 +56,8 @@ pub enum Remark {
     /// The row repeats a line, for a possible placeholder or the second reading of a phone number.
     /// The identifier is imported on its own, because linking it could join different people.
     Unlinked,
+    /// The row reports a bounce, and no wish of the person.
+    Bounce,
     /// A phone number is in no known range of its country, but fits the country's general pattern.
     NewRange,
     /// The opt-out time is invalid, so the current time is used instead.
@@ -341,7 +344,10 @@ impl Table {
             self.pending.push(Line::Rejected(rejected));
         }
         let line = match outcome {
-            Outcome::Row(row, remarks, unlinked) => {
+            Outcome::Row(row, remarks, mut unlinked) => {
+                if remarks.contains(&Remark::Bounce) {
+                    unlinked.retain(|one| one.r#type == address_type(&row));
+                }
                 self.pending.extend(unlinked.into_iter().map(|identifier| {
                     let row = ImportRow { identifiers: vec![identifier], ..row.clone() };
                     Line::Row(record.line, row, vec![Remark::Unlinked])

@@ -8,6 +8,7 @@ use refrain_proto::v1::{Identifier, ImportRow};
 
 use super::{
     DateOrder, Question, Remark, RowError,
+    bounces::Bounces,
     cell::{UNCALCULATED, cell, is_comment},
     columns::{ColumnKind, is_placeholder},
     fillers::Filler,
@@ -66,6 +67,7 @@ pub struct RowReader {
     default_purposes: Vec<String>,
     pub selection: Selection,
     pub opt_ins: OptIns,
+    bounces: Bounces,
     time_column: Option<usize>,
     /// Columns such as `Complaint Date`, whose times count if they are later.
     other_time_columns: Vec<usize>,
@@ -95,6 +97,7 @@ impl RowReader {
             default_purposes: mapping.purposes.clone(),
             selection: Selection::new(mapping, &layout.names),
             opt_ins: OptIns::new(resolved, &layout.names),
+            bounces: Bounces::new(mapping, &layout.names),
             time_column: resolved.time_column,
             date_order: mapping.date_format,
             country_column: resolved.country_column,
@@ -222,6 +225,9 @@ impl RowReader {
             remark => remarks.extend(remark),
         }
         let row = ImportRow { identifiers, purposes, expressed_at };
+        if !is_misaligned && self.bounces.is_bounce(&row, fields, &self.selection) {
+            remarks.push(Remark::Bounce);
+        }
         Outcome::Row(row, remarks, unlinked)
     }
 

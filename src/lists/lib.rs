@@ -7,6 +7,7 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![allow(clippy::should_implement_trait, reason = "`next` is fallible, unlike `Iterator::next`")]
 
+mod bounces;
 mod cell;
 mod column_names;
 pub mod columns;
@@ -46,6 +47,7 @@ use unicode_normalization::UnicodeNormalization as _;
 #[cfg(any(test, feature = "test-util"))]
 pub use self::fuzz::tables;
 pub use self::{
+    bounces::prepare_bounce,
     cell::{csv_line, escape_formula},
     error::TableError,
     import::{Line, Remark, Table},

@@ -1,11 +1,21 @@
 //! Conversions between API messages.
 
-use crate::v1::{SetOptInResponse, SetOptOutResponse, SetPreferencesResponse};
+use crate::v1::{
+    ImportEntry, ImportRow, SetOptInResponse, SetOptOutResponse, SetPreferencesResponse,
+    import_entry::Kind,
+};
+
+impl ImportEntry {
+    /// Wraps a row as a bounce or as an opt-out.
+    pub fn new(row: ImportRow, is_bounce: bool) -> Self {
+        Self { kind: Some(if is_bounce { Kind::Bounce(row) } else { Kind::OptOut(row) }) }
+    }
+}
 
 /// Implements conversions from `SetPreferencesResponse`, whose fields are a superset of those in
 /// `SetOptOutResponse` and `SetOptInResponse`.
 macro_rules! impl_from_preferences_response {
-    ($($answer:ident { $($own:ident)? }),+) => {
+    ($($answer:ident { $($own:ident),* }),+) => {
         $(impl From<SetPreferencesResponse> for $answer {
             fn from(set: SetPreferencesResponse) -> Self {
                 Self {
@@ -20,11 +30,14 @@ macro_rules! impl_from_preferences_response {
                     effective: set.effective,
                     joined_accounts: set.joined_accounts,
                     warnings: set.warnings,
-                    $($own: set.$own,)?
+                    $($own: set.$own,)*
                 }
             }
         })+
     };
 }
 
-impl_from_preferences_response!(SetOptOutResponse {}, SetOptInResponse { confirmation_path });
+impl_from_preferences_response!(
+    SetOptOutResponse {},
+    SetOptInResponse { confirmation_path, remaining_opt_outs }
+);

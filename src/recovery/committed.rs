@@ -291,7 +291,7 @@ impl OptOut {
         let own = &self.record;
         let is_as_late = cluster.repeated_at(stored).unwrap_or(stored.stated_at) >= own.stated_at;
         match &stored.list {
-            _ if stored.unconfirmed => false,
+            _ if stored.unconfirmed || stored.is_bounce && !own.is_bounce => false,
             _ if stored.change == Change::OptIn => is_as_late && self.is_shared,
             // The cluster replaces a time in the future with its own.
             Some(list) if list.as_str() == self.list() => {

@@ -66,9 +66,16 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
             extended.parent_token = *parent_token;
             tokens.extend((*kind == linked.identifier_type).then_some(extended));
         }
-        let mut denied = state.preferences_of(&tokens, query)?.decisions;
-        denied.retain(|(_, one)| one.decision != Decision::Allow && one.refused_part.is_none());
-        Ok((linked, denied.iter().map(|one| one.0.to_string()).collect()))
+        let denied = |tokens: &[SubjectToken]| {
+            let mut all = state.preferences_of(tokens, query)?.decisions;
+            all.retain(|(_, one)| one.decision != Decision::Allow && one.refused_part.is_none());
+            Ok::<Vec<_>, Rejection>(all.iter().map(|one| one.0.to_string()).collect())
+        };
+        // The subject's address may have the last word.
+        let with_subject = denied(&[query.tokens, &tokens].concat())?;
+        let mut alone = denied(&tokens)?;
+        alone.retain(|name| with_subject.contains(name));
+        Ok((linked, alone))
     };
     let linked = others(query.namespace, query.tokens)?;
     linked.into_iter().map(evaluate).collect()

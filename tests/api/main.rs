@@ -72,3 +72,4 @@ mod violated_requests;
 mod walk;
 mod watch;
 mod website;
+mod wishes;

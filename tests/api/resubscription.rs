@@ -138,6 +138,17 @@ async fn preference_center_hints_in_every_language() {
 }
 
 #[tokio::test]
+async fn no_hint_if_the_address_has_the_last_word() {
+    let shop = Shop::start("default").await;
+    shop.cli(&format!("opt-out {BOTH} --purpose marketing.email")).await;
+    let page = shop.opt_in("marketing.email", "").await;
+    assert!(!page.body.contains("Denied for a linked"));
+    assert!(!shop.center(EMAIL, "en").await.contains(HINT));
+    let of_account = shop.center("--id account:4711", "en").await;
+    assert!(of_account.contains(r#"name="off" value="marketing.email""#), "{of_account}");
+}
+
+#[tokio::test]
 async fn child_shows_and_revokes_opt_out_of_parent() {
     let shop = Shop::start("brand").await;
     shop.cli(&format!("identifiers link {BOTH}")).await;

@@ -11,17 +11,19 @@ use super::{
     support::Node,
 };
 
-/// The namespace `default` with the children `brand` and `sibling`. `owner` manages only `brand`.
-struct Family(Node);
+/// The namespace `default` with the children `brand` and `sibling`. `owner` manages only `brand`,
+/// and `form` can only opt in.
+pub struct Family(pub Node);
 
 impl Family {
-    async fn start() -> Self {
+    pub async fn start() -> Self {
         let users = [("root", None), ("second", None), ("owner", Some(&["brand"][..]))];
         let users = users.map(|(name, scope)| {
             let all = scope.map_or(&Permission::ALL[..], |_| &[Permission::Registry]);
             (name.to_owned(), vec![grant(all, scope, None)])
         });
-        let family = Self(with_principals(users).await);
+        let form = ("form".to_owned(), vec![grant(&[Permission::OptIn], None, None)]);
+        let family = Self(with_principals(users.into_iter().chain([form])).await);
         for name in ["brand", "sibling"] {
             family.cli(&format!("namespace add {name}")).await;
             family.cli(&format!("namespace configure {name} --parent default")).await;
@@ -29,17 +31,17 @@ impl Family {
         family
     }
 
-    async fn run(&self, user: &str, line: &str) -> (i32, String, String) {
+    pub async fn run(&self, user: &str, line: &str) -> (i32, String, String) {
         run(command_for(&self.0, line).env("REFRAIN_TOKEN", user)).await
     }
 
-    async fn json(&self, user: &str, line: &str) -> Value {
+    pub async fn json(&self, user: &str, line: &str) -> Value {
         let (status, stdout, stderr) = self.run(user, &format!("{line} -o json")).await;
         assert_eq!(status, 0, "{line}: {stderr}");
         serde_json::from_str(&stdout).unwrap()
     }
 
-    async fn cli(&self, line: &str) -> String {
+    pub async fn cli(&self, line: &str) -> String {
         let (status, stdout, stderr) = self.run("root", line).await;
         assert_eq!(status, 0, "{line}: {stderr}");
         stdout + &stderr

@@ -60,6 +60,7 @@ const CALLS: [(&[Permission], &[&str]); 21] = [
         &[Permission::Import],
         &[
             "PreferenceService/ImportOptOuts",
+            "PreferenceService/ImportEntries",
             "PreferenceService/GetImport",
             "PreferenceService/ListImports",
             "SyncService/AppendOptOuts",

@@ -458,6 +458,7 @@ async fn bring_in_rejects_replaced_import_and_sends_other_opt_outs() {
         purposes: vec!["analytics".parse().unwrap()],
         expressed_at: None,
         children: Vec::new(),
+        is_bounce: false,
     }];
     let import = Proposal::internal(Body::ImportChunk(ImportChunk {
         import_id: RequestId::new(LONG_AGO, [2; 10]),

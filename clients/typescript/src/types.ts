@@ -106,6 +106,8 @@ export interface Change {
   requestId: string;
   receipt?: Record<string, unknown>;
   confirmationPath?: string;
+  /** The opted-in purposes that an opt-out still denies. Requires the `check` permission. */
+  remainingOptOuts?: RemainingOptOut[];
   warnings?: IdentifierWarning[];
 }
 
@@ -140,7 +142,18 @@ export interface IdentifierLink {
   requestId: string;
   /** Whether a shared address joined two accounts into one person. */
   joinedAccounts?: boolean;
+  /** The purposes that are denied for the person after the link. */
+  remainingOptOuts?: RemainingOptOut[];
   warnings?: IdentifierWarning[];
+}
+
+/** An opt-out that is in effect after an opt-in or a link. */
+export interface RemainingOptOut {
+  purpose: string;
+  /** False if the purpose is denied only for a linked identifier. */
+  named: boolean;
+  /** Whether a check that includes the request's address allows the purpose anyway. */
+  outranked: boolean;
 }
 
 /** In a preview, `eventId` and `confirmation` are empty, and `revision` is 0. */

@@ -3,8 +3,8 @@
 use refrain_auth::{Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_domain::{
-    Approve, Body, ChangeKind, EventId, Namespace, Pending, Propose, ProposedChange, Rejection,
-    RequestId, State, SubjectToken, UndoImport, Unlink, Withdraw,
+    Approve, Body, ChangeKind, EventId, Mark, Namespace, Pending, Propose, ProposedChange,
+    Rejection, RequestId, State, SubjectToken, UndoImport, Unlink, Withdraw,
 };
 use refrain_proto::v1::{
     self, ApproveChangeRequest, ApproveChangeResponse, ListPendingChangesRequest,
@@ -59,9 +59,14 @@ impl Api {
         change: Change,
     ) -> Result<(ProposedChange, Option<u64>), Failure> {
         let mut digest = None;
-        let (keep_opt_outs, together) = match &change {
-            Change::UnlinkWithOptions(unlink) => (unlink.keep_opt_outs, unlink.together),
-            _ => (false, false),
+        let (keep_opt_outs, together, mark) = match &change {
+            Change::UnlinkWithOptions(unlink) => (unlink.keep_opt_outs, unlink.together, None),
+            Change::Mark(marked) => {
+                let why = "`mark` must be MARK_PLACEHOLDER, MARK_SHARED or MARK_PERSONAL";
+                let mark = Mark::try_from(marked.mark).or(Err(Rejection::LinkInvalid { why }))?;
+                (false, false, Some(mark))
+            }
+            _ => (false, false, None),
         };
         let change = match change {
             Change::Purpose(purpose) => {
@@ -81,7 +86,8 @@ impl Api {
                 import_id: RequestId::parse(&undo.import_id)?,
             }),
             Change::Unlink(UnlinkIdentifiers { namespace, identifiers })
-            | Change::UnlinkWithOptions(v1::UnlinkWithOptions { namespace, identifiers, .. }) => {
+            | Change::UnlinkWithOptions(v1::UnlinkWithOptions { namespace, identifiers, .. })
+            | Change::Mark(v1::MarkIdentifiers { namespace, identifiers, .. }) => {
                 let identifiers = RawIdentifiers(identifiers);
                 let namespace = convert::namespace(&namespace)?;
                 let (permission, deadline) = (Permission::Registry, call.deadline.step());
@@ -90,7 +96,12 @@ impl Api {
                 digest = converter.digest();
                 let tokens = converter.write_tokens(&identifiers)?;
                 let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
-                ProposedChange::Unlink(Unlink { namespace, tokens, keep_opt_outs, together })
+                let mut unlink =
+                    Unlink { keep_opt_outs, together, mark, ..Unlink::new(namespace, tokens) };
+                // The converter has brought the local state up to date.
+                unlink.shared =
+                    self.authority().with_local_state(|state| state.connectors(&unlink));
+                ProposedChange::Unlink(unlink)
             }
         };
         Ok((change, digest))
@@ -273,6 +284,14 @@ fn pending(pending: &Pending, unlink_effect: Option<v1::UnlinkEffect>) -> Option
             namespace: settings.namespace.to_string(),
             settings: Some(responses::settings(settings)),
         }),
+        ProposedChange::Unlink(Unlink { namespace, tokens, mark: Some(mark), .. }) => {
+            let identifiers = SubjectToken::identifiers(tokens);
+            Change::Mark(v1::MarkIdentifiers {
+                namespace: namespace.to_string(),
+                identifiers: identifiers.map(responses::identifier_from_tokens).collect(),
+                mark: (*mark).into(),
+            })
+        }
         ProposedChange::Unlink(unlink) if unlink.keep_opt_outs || unlink.together => {
             Change::UnlinkWithOptions(v1::UnlinkWithOptions {
                 namespace: unlink.namespace.to_string(),

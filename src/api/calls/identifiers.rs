@@ -2,8 +2,8 @@
 
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::{
-    Access, Body, CommandOutcome, IdentifierType, LinkIdentifiers, Rejection, ServiceName,
-    SubjectToken,
+    Access, Body, CommandOutcome, IdentifierRef, IdentifierType, LinkIdentifiers, Namespace,
+    Placeholder, PurposeName, Rejection, ServiceName, SubjectToken,
 };
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 
@@ -29,22 +29,30 @@ impl Api {
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let mut tokens = converter.write_tokens(identifiers)?;
             tokens.retain(|subject| subject.identifier_type != IdentifierType::PLACEHOLDER);
-            if SubjectToken::identifiers(&tokens).count() < identifiers.len().min(2) {
+            let service = ServiceName::none();
+            let has_too_few = SubjectToken::identifiers(&tokens).count() < identifiers.len().min(2);
+            // A program that sends `null` has a bug, but a till passes on what the clerk has typed.
+            let is_filler =
+                |one| IdentifierRef::from(one).placeholder() == Some(Placeholder::Filler);
+            if has_too_few && !identifiers.iter().any(is_filler) {
                 let why = "at least two different identifiers are required that are not \
                            placeholders such as `null`";
                 return Err(Rejection::LinkInvalid { why }.into());
             }
-            let service = ServiceName::none();
-            let warnings = self
+            let mut warnings = self
                 .review(&converter.settings, &service)
                 .add(identifiers, Access::Write)
                 .warnings();
+            self.warn_of_marks(namespace, &tokens, &mut warnings);
             let link = LinkIdentifiers {
                 request_id,
                 namespace: namespace.clone(),
                 tokens,
                 children: converter.child_tokens_for_linking(identifiers).await,
             };
+            if has_too_few {
+                return Ok((self.empty_link(call, namespace).await?, link, warnings));
+            }
             let body = Body::LinkIdentifiers(link.clone());
             let written = self.write_converted(call, &converter, body, deadline);
             Ok((written.await?, link, warnings))
@@ -53,12 +61,16 @@ impl Api {
         self.verify_link(call, &link).await?;
         let (event_id, revision, joined_accounts) = match outcome {
             CommandOutcome::Registry { event_id, revision, .. } => (event_id, revision, false),
+            CommandOutcome::Done { revision } => (None, revision, false),
             CommandOutcome::Preference(done) => {
                 (Some(done.event_id), done.revision, done.joined_accounts)
             }
             _ => return Err(Failure::Panicked),
         };
+        let all = [PurposeName::root()];
+        let remaining = self.remaining_opt_outs(call, (namespace, &link.tokens), &all, revision);
         Ok(LinkIdentifiersResponse {
+            remaining_opt_outs: remaining.await,
             event_id: convert::responses::event_id(event_id),
             revision,
             changed: event_id.is_some(),
@@ -66,6 +78,20 @@ impl Api {
             joined_accounts,
             warnings,
         })
+    }
+
+    /// Returns the outcome of a link that has fewer than two real identifiers.
+    async fn empty_link(
+        &self,
+        call: &Call,
+        namespace: &Namespace,
+    ) -> Result<CommandOutcome, Failure> {
+        let requirement = Requirement::over(Permission::OptOut, Some(namespace));
+        self.read(call, requirement, |state, _| {
+            super::check_namespace(state, namespace)?;
+            Ok(CommandOutcome::Done { revision: state.revision() })
+        })
+        .await
     }
 
     /// Fails if a committed link is incomplete. The state machine links the identifiers that fit

@@ -10,12 +10,13 @@ use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_base::Pacer;
 use refrain_domain::{
-    Access, Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Rejection,
+    Access, Body, CommandOutcome, Feature, ImportChunk, ImportRow, ListName, Namespace, Rejection,
     RequestId, ServiceName, TokenRole, hashed_type, national_suffix, value_sha256,
 };
 use refrain_proto::v1::{
     self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
-    ImportOptOutsResponse, ImportRefusal, identifier::Form, import_opt_outs_request::Part,
+    ImportOptOutsResponse, ImportRefusal, identifier::Form, import_entry::Kind,
+    import_opt_outs_request::Part,
 };
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -44,7 +45,9 @@ impl Api {
     ) -> Result<ImportOptOutsResponse, Failure> {
         let header = match next_message(call, &mut messages).await? {
             Some(Part::Header(header)) => header,
-            Some(Part::Rows(_)) | None => return Err(Input::ImportHeaderRequired.into()),
+            Some(Part::Rows(_)) | None => {
+                return Err(Input::ImportHeaderRequired.into());
+            }
         };
         let mut import = Import::begin(self, call, &header).await?;
         let imported = import.run(&mut messages).await;
@@ -75,22 +78,36 @@ impl Api {
         effective.await.map_err(Failure::Unknown)
     }
 
+    pub async fn import_entries(
+        &self,
+        call: Call,
+        request: v1::ImportEntriesRequest,
+    ) -> Result<v1::ImportEntriesResponse, Failure> {
+        let header = request.header.ok_or(Input::ImportHeaderRequired)?;
+        let mut report =
+            self.import_rows(&call, &header, request.first_row, &request.entries).await?;
+        if report.gates_pending && !request.return_at_commit {
+            self.await_imported(&call).await?;
+            report.gates_pending = false;
+        }
+        Ok(v1::ImportEntriesResponse { report: Some(report) })
+    }
+
     /// Commits one batch of rows. If `gates_pending` is set in the response to the final batch,
     /// call [`Self::await_imported`] before reporting success.
     pub async fn import_rows(
         &self,
         call: &Call,
         header: &ImportHeader,
-        rows: v1::ImportRows,
+        first_row: u64,
+        entries: &[v1::ImportEntry],
     ) -> Result<ImportOptOutsResponse, Failure> {
         let mut import = Import::begin(self, call, header).await?;
         loop {
             let imported = usize::try_from(import.report.rows).unwrap_or(usize::MAX);
-            let remaining = v1::ImportRows {
-                first_row: rows.first_row.saturating_add(import.report.rows),
-                rows: rows.rows.iter().skip(imported).cloned().collect(),
-            };
-            let sent = match import.add(remaining).await {
+            let first_row = first_row.saturating_add(import.report.rows);
+            let remaining = entries.iter().skip(imported).cloned().map(Row::from).collect();
+            let sent = match import.add(first_row, remaining).await {
                 Ok(()) => import.flush().await,
                 failed => failed,
             };
@@ -143,7 +160,11 @@ impl Api {
         let namespace = convert::namespace(&request.namespace)?;
         let deadline = call.deadline.step();
         let next_row = self.next_row(&call, &namespace, &import_id, deadline);
-        Ok(GetImportResponse { next_row: next_row.await? })
+        Ok(GetImportResponse { next_row: next_row.await?, accepts_bounces: self.accepts_bounces() })
+    }
+
+    pub fn accepts_bounces(&self) -> bool {
+        self.authority().with_local_state(|state| state.supports(Feature::Bounces))
     }
 
     async fn next_row(
@@ -180,7 +201,7 @@ fn partial(failure: Failure, report: &ImportOptOutsResponse) -> Failure {
 pub(super) async fn review_rows(
     api: &Api,
     converter: &Converter<'_>,
-    rows: &[v1::ImportRow],
+    rows: impl IntoIterator<Item = &v1::ImportRow>,
 ) -> Vec<v1::IdentifierWarning> {
     let service = ServiceName::none();
     let (mut review, mut pacer) = (api.review(&converter.settings, &service), Pacer::start());
@@ -195,6 +216,7 @@ pub(super) async fn review_rows(
 pub(super) async fn convert_row(
     converter: &Converter<'_>,
     row: v1::ImportRow,
+    is_bounce: bool,
 ) -> Result<ImportRow, Rejection> {
     let mut identifiers = RawIdentifiers(row.identifiers);
     if identifiers.len() > limits::MAX_IDENTIFIERS {
@@ -216,6 +238,7 @@ pub(super) async fn convert_row(
         // lost. The row is then treated like one without a timestamp.
         expressed_at: row.expressed_at.and_then(|at| convert::time(&at).ok()),
         children: converter.child_tokens(&identifiers).await,
+        is_bounce,
     })
 }
 
@@ -255,6 +278,22 @@ async fn next_message(
         None => Ok(None),
         Some(ImportOptOutsRequest { part: Some(part) }) => Ok(Some(part)),
         Some(ImportOptOutsRequest { part: None }) => Err(Input::ImportPartRequired.into()),
+    }
+}
+
+struct Row {
+    row: v1::ImportRow,
+    is_bounce: bool,
+}
+
+impl From<v1::ImportEntry> for Row {
+    fn from(entry: v1::ImportEntry) -> Self {
+        match entry.kind {
+            Some(Kind::OptOut(row)) => Self { row, is_bounce: false },
+            Some(Kind::Bounce(row)) => Self { row, is_bounce: true },
+            // Validation rejects the row, because it has no identifier.
+            None => Self { row: v1::ImportRow::default(), is_bounce: false },
+        }
     }
 }
 
@@ -344,7 +383,10 @@ impl<'a> Import<'a> {
             match message {
                 None => break,
                 Some(Part::Header(_)) => return Err(Input::ImportHeaderRepeated.into()),
-                Some(Part::Rows(rows)) => self.add(rows).await?,
+                Some(Part::Rows(v1::ImportRows { first_row, rows })) => {
+                    let rows = rows.into_iter().map(|row| Row { row, is_bounce: false });
+                    self.add(first_row, rows.collect()).await?;
+                }
             }
         }
         self.flush().await
@@ -352,27 +394,27 @@ impl<'a> Import<'a> {
 
     /// Buffers the rows of one message. An invalid row keeps its row number and is reported,
     /// without affecting the other rows.
-    async fn add(&mut self, message: v1::ImportRows) -> Result<(), Failure> {
-        match message.rows.len() {
+    async fn add(&mut self, first_row: u64, rows: Vec<Row>) -> Result<(), Failure> {
+        match rows.len() {
             0 => return Err(Rejection::ImportRowsRequired.into()),
             1..=limits::MAX_IMPORT_CHUNK_ROWS => {}
             _ => return Err(Rejection::ImportChunkTooLarge.into()),
         }
-        self.call.throttle_items(message.rows.len()).await?;
-        let after = message.first_row.checked_add(message.rows.len() as u64);
+        self.call.throttle_items(rows.len()).await?;
+        let after = first_row.checked_add(rows.len() as u64);
         if after.is_none() {
             return Err(Rejection::ImportChunkTooLarge.into());
         }
         let expected = self.first_row + self.rows.len() as u64;
-        if self.rows.is_empty() || expected != message.first_row {
+        if self.rows.is_empty() || expected != first_row {
             // The rows in a chunk must be consecutive, so start a new chunk here. The state machine
             // handles any gap or overlap between chunks.
             self.flush().await?;
-            self.first_row = message.first_row;
+            self.first_row = first_row;
         }
-        self.review(&message.rows).await;
+        self.review(&rows).await;
         let mut pacer = Pacer::start();
-        for row in message.rows {
+        for Row { row, is_bounce } in rows {
             pacer.pace().await;
             if self.rows.is_empty() {
                 // The settings may have changed since the previous chunk.
@@ -380,7 +422,7 @@ impl<'a> Import<'a> {
                 self.converter = self.api.write_converter(&self.namespace, deadline).await?;
             }
             let number = self.first_row + self.rows.len() as u64;
-            let row = convert_row(&self.converter, row).await;
+            let row = convert_row(&self.converter, row, is_bounce).await;
             let row = row.unwrap_or_else(|rejection| {
                 self.rejected.push((number, rejection));
                 ImportRow::Refused
@@ -394,7 +436,8 @@ impl<'a> Import<'a> {
     }
 
     /// Adds the warnings for `rows` to the report.
-    async fn review(&mut self, rows: &[v1::ImportRow]) {
+    async fn review(&mut self, rows: &[Row]) {
+        let rows: Vec<_> = rows.iter().map(|one| &one.row).collect();
         for warning in review_rows(self.api, &self.converter, rows).await {
             let warnings = &mut self.report.warnings;
             if warnings.len() < limits::MAX_IDENTIFIER_WARNINGS && !warnings.contains(&warning) {

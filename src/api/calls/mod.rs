@@ -1,6 +1,7 @@
 //! Transport-independent implementations of the API calls, as methods of [`Api`] that operate on
 //! decoded messages.
 
+mod aftermath;
 mod audit;
 mod backup;
 mod changes;

@@ -119,7 +119,7 @@ impl Api {
     ) -> Result<SetPreferencesResponse, Failure> {
         let channel = checked_channel(request)?;
         let service = ServiceName::parse(&request.service)?;
-        let warnings = self.review_change(&converter, &service, identifiers, request)?;
+        let mut warnings = self.review_change(&converter, &service, identifiers, request)?;
         if request.confirm {
             let requested =
                 self.request_confirmation(call, request, identifiers, &converter, deadline);
@@ -173,6 +173,9 @@ impl Api {
             opaque_key,
             channel,
         };
+        self.warn_of_marks(namespace, set.recorded_tokens(), &mut warnings);
+        let consenting =
+            if opt_in.is_empty() { Vec::new() } else { set.recorded_tokens().to_vec() };
         let written = self
             .write_preference(
                 call,
@@ -190,11 +193,13 @@ impl Api {
             written?,
             request.receipt,
         );
-        Ok(SetPreferencesResponse {
-            warnings,
-            effective: !request.return_at_commit,
-            ..response.await?
-        })
+        let mut response = response.await?;
+        if !opt_in.is_empty() {
+            let remaining =
+                self.remaining_opt_outs(call, (namespace, &consenting), opt_in, response.revision);
+            response.remaining_opt_outs = Box::pin(remaining).await;
+        }
+        Ok(SetPreferencesResponse { warnings, effective: !request.return_at_commit, ..response })
     }
 
     /// Returns the warnings for a change. Only an opt-in can be rejected for its types.
@@ -245,6 +250,7 @@ impl Api {
             receipt_missing,
             confirmation_path: String::new(),
             warnings: Vec::new(),
+            remaining_opt_outs: Vec::new(),
             committed: true,
             effective: true,
             joined_accounts: done.joined_accounts,

@@ -3,8 +3,8 @@
 use refrain_auth::Permission;
 use refrain_authority::{Signer, StampKeys};
 use refrain_domain::{
-    Decision, IdentifierType, Millis, NodeId, PurposeName, ServiceName, StampKey, SubjectToken,
-    TokenRole, Verdict, check_tokens,
+    Decision, IdentifierType, Millis, NodeId, PurposeName, ServiceName, StampKey, State,
+    SubjectToken, TokenRole, Verdict, check_tokens,
 };
 use refrain_proto::v1::{self, ListStampKeysResponse, VerifyStampRequest, VerifyStampResponse};
 use refrain_stamp::{Claims, KeySet, PublicKey, StampError, Stamped};
@@ -68,7 +68,9 @@ impl Api {
                 [] => Vec::new(),
                 named => self.tokens_at(state, &check.params.namespace, named)?,
             };
-            Ok((StampKeys::of(state, at)?, expected, check.decide(state, at)))
+            let typed = with_types(state, tokens, &expected);
+            let verdict = Check::new(params, typed.as_ref().unwrap_or(tokens)).decide(state, at);
+            Ok((StampKeys::of(state, at)?, expected, verdict))
         });
         let (keys, expected, verdict) = read.await?;
         let claims = key_set(&keys).verify(&request.stamp, seconds(keys.at))?;
@@ -197,9 +199,30 @@ fn with_roles(decision_id: &str, tokens: &[SubjectToken]) -> String {
     format!("{decision_id}.{}", letters.collect::<String>())
 }
 
+/// Returns a stamp's tokens with the types that the request or their links give them, unless an
+/// identifier's type remains unknown.
+fn with_types(
+    state: &State,
+    stamped: &[SubjectToken],
+    named: &[SubjectToken],
+) -> Option<Vec<SubjectToken>> {
+    let type_of = |one: &SubjectToken| match named.iter().find(|named| named.token == one.token) {
+        Some(named) => Some(named.identifier_type.clone()),
+        None => one.parts().find_map(|token| state.linked_type(token)),
+    };
+    let mut typed = Vec::with_capacity(stamped.len());
+    for identifier in SubjectToken::identifiers(stamped) {
+        let known = identifier.iter().find_map(type_of)?;
+        typed.extend(identifier.iter().map(|one| SubjectToken {
+            identifier_type: type_of(one).unwrap_or_else(|| known.clone()),
+            ..one.clone()
+        }));
+    }
+    Some(typed)
+}
+
 fn tokens(claims: &Claims) -> Result<Vec<SubjectToken>, Failure> {
-    // Stamps do not record identifier types, and decisions do not depend on them, so use a
-    // placeholder.
+    // Stamps do not record identifier types. Without them, no address has the last word.
     let stamped = IdentifierType::parse("stamped")?;
     let (_, letters) = claims.decision_id.split_once('.').unwrap_or_default();
     let mut letters = letters.bytes();

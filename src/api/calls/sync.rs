@@ -111,7 +111,7 @@ impl Api {
             let list = convert::optional_list(&append.list)?.ok_or(Rejection::ListInvalid)?;
             for row in append.rows {
                 pacer.pace().await;
-                let row = super::import::convert_row(converter, row).await;
+                let row = super::import::convert_row(converter, row, false).await;
                 let body = Body::AppendRows(AppendRows {
                     namespace: namespace.clone(),
                     list: list.clone(),
@@ -155,7 +155,7 @@ impl Api {
         let (mut rows, mut rejected, mut pacer) = (Vec::new(), Vec::new(), Pacer::start());
         for (number, row) in (0..).zip(request.rows) {
             pacer.pace().await;
-            let row = super::import::convert_row(&converter, row).await;
+            let row = super::import::convert_row(&converter, row, false).await;
             rows.push(row.unwrap_or_else(|rejection| {
                 rejected.push((number, rejection));
                 ImportRow::Refused

@@ -113,6 +113,10 @@ pub fn purpose(message: v1::Purpose) -> Result<Purpose, Failure> {
             .collect::<Result<_, Rejection>>()?,
         consent_text: message.consent_text,
         consent_since: message.consent_since,
+        deciding_type: match &*message.deciding_type {
+            "" => None,
+            name => Some(IdentifierType::parse(name)?),
+        },
     })
 }
 

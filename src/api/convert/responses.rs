@@ -71,7 +71,12 @@ fn purpose_rule(purpose: &Purpose) -> v1::PurposeRule {
         denied_in: regions(true),
         allowed_in: regions(false),
         consent_text: purpose.consent_text.clone(),
+        deciding_type: deciding_type(purpose),
     }
+}
+
+fn deciding_type(purpose: &Purpose) -> String {
+    purpose.deciding_type.as_ref().map_or_else(String::new, ToString::to_string)
 }
 
 fn change(change: Change) -> v1::Change {
@@ -97,6 +102,7 @@ pub fn current_preference(stored: &StoredPreference, effect: &PreferenceEffect) 
         valid_until: stored.valid_until.map(timestamp),
         unconfirmed: stored.unconfirmed,
         inherited: stored.inherited,
+        bounce: stored.is_bounce,
         ended: effect.ended,
         denies: effect.denies.iter().map(ToString::to_string).collect(),
         allows: effect.allows.iter().map(ToString::to_string).collect(),
@@ -168,6 +174,7 @@ pub fn purpose(purpose: &Purpose, schema_floor: u32) -> v1::Purpose {
             .map(|(region, deny)| v1::RegionalDefault { region: region.to_string(), deny: *deny })
             .collect(),
         consent_text: purpose.consent_text.clone(),
+        deciding_type: deciding_type(purpose),
         consent_since: purpose.consent_since,
     }
 }
@@ -184,6 +191,7 @@ pub fn preferences(found: Preferences) -> v1::GetPreferencesResponse {
         received_at: Some(timestamp(record.received_at)),
         stated_at: Some(timestamp(record.stated_at)),
         inherited: record.inherited,
+        bounce: record.is_bounce,
         signalled: record.from_signal,
         valid_until: record.valid_until.map(timestamp),
         unconfirmed: record.unconfirmed,

@@ -4,7 +4,7 @@ use prost_reflect::{FieldDescriptor, Kind};
 
 /// The messages used in request bodies. Each entry contains the message name, the `OpenAPI` schema
 /// name and the required fields. `*` means that all fields are required.
-pub(super) const BODIES: [(&str, &str, &str); 30] = [
+pub(super) const BODIES: [(&str, &str, &str); 31] = [
     ("AnomalySettings", "AnomalySettings", "*"),
     ("BatchCheckRequest", "Batch", "items"),
     ("CheckRequest", "Question", "identifiers purpose"),
@@ -22,6 +22,7 @@ pub(super) const BODIES: [(&str, &str, &str); 30] = [
     ("NamespaceSettings", "Settings", ""),
     ("OverrideScope", "ScopeWish", "namespace purposes services"),
     ("PendingChange", "ChangeWish", ""),
+    ("MarkIdentifiers", "ToMark", "namespace identifiers mark"),
     ("Processing", "Processing", "identifiers purpose processed_at"),
     ("ProposeOverrideRequest", "OverrideWish", "scope reason expires_at"),
     ("Purpose", "Meaning", "default_deny essential"),
@@ -42,7 +43,8 @@ pub(super) const BODIES: [(&str, &str, &str); 30] = [
 pub(super) fn json_name(field: &FieldDescriptor) -> Option<&str> {
     match (field.parent_message().name(), field.name()) {
         (
-            "OverrideScope" | "UndoImport" | "UnlinkIdentifiers" | "UnlinkWithOptions",
+            "MarkIdentifiers" | "OverrideScope" | "UndoImport" | "UnlinkIdentifiers"
+            | "UnlinkWithOptions",
             "namespace",
         )
         | ("ConfigureAnomaliesRequest", "request_id") => Some(field.name()),

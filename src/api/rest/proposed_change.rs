@@ -21,6 +21,7 @@ pub(super) enum ChangeBody {
     Settings(NamedSettings),
     Unlink(NestedBody<v1::UnlinkIdentifiers>),
     UnlinkWithOptions(NestedBody<v1::UnlinkWithOptions>),
+    Mark(NestedBody<v1::MarkIdentifiers>),
     UndoImport(NestedBody<v1::UndoImport>),
 }
 
@@ -66,6 +67,10 @@ impl ChangeBody {
             Self::UnlinkWithOptions(unlink) => {
                 buffer.rejection = buffer.rejection.take().or(unlink.rejection);
                 Change::UnlinkWithOptions(unlink.message)
+            }
+            Self::Mark(marked) => {
+                buffer.rejection = buffer.rejection.take().or(marked.rejection);
+                Change::Mark(marked.message)
             }
             Self::UndoImport(undo) => Change::UndoImport(undo.message),
             Self::Settings(named) => Change::Settings(v1::NamespaceChange {

@@ -65,7 +65,7 @@ pub fn read(
             }
             Err(error) => return Err(error),
         };
-        if let Some((line, row)) = report.record_line(line) {
+        if let Some((refrain_client::TaggedRow { tag: line, row }, _)) = report.record_line(line) {
             preview.warnings.predict(&row, types, table.mapping().region);
             // A line can produce several rows.
             preview.usable += u64::from(std::mem::replace(&mut previous, line) != line);

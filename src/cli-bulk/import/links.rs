@@ -168,7 +168,11 @@ async fn link(
     }
     let is_linked = (!identifiers.is_empty()).then_some(false);
     let problems = remarks.into_iter().filter_map(|remark| match remark {
-        Remark::Comment | Remark::Contradicted | Remark::NewRange | Remark::UnusableTime(_) => None,
+        Remark::Bounce
+        | Remark::Comment
+        | Remark::Contradicted
+        | Remark::NewRange
+        | Remark::UnusableTime(_) => None,
         Remark::NotOptedOut | Remark::Held | Remark::Superseded => {
             Some("the mapping skips the row")
         }

@@ -38,6 +38,13 @@ pub struct MappingArgs {
     #[arg(long, conflicts_with = "opted_out_if")]
     all_rows: bool,
 
+    /// Import the selected rows as bounces, which deny only the address itself
+    ///
+    /// A row that also states an unsubscribe or a complaint remains an opt-out. Without this flag,
+    /// a row is a bounce if its status or reason says so.
+    #[arg(long)]
+    bounces: bool,
+
     /// Column with the time at which each person unsubscribed [default: detected by name, such as
     /// `unsubscribed_at`]
     #[arg(long, value_name = "NAME")]
@@ -76,6 +83,7 @@ impl MappingArgs {
             mapping.purposes.clone_from(&self.purpose);
         }
         mapping.all_rows = self.all_rows || (mapping.all_rows && self.opted_out_if.is_empty());
+        mapping.bounces |= self.bounces;
         mapping.set_rules(self.opted_out_if.clone());
         for (column, _) in &self.only_if {
             mapping.only_if.remove(column);

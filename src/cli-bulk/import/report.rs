@@ -4,8 +4,8 @@
 use std::{fs::File, path::Path};
 
 use refrain_cli_shared::{CommandError, escape_formula, exit, pluralize};
-use refrain_lists::{Line, RejectedRow, Remark};
-use refrain_proto::v1::ImportRow;
+use refrain_client::TaggedRow;
+use refrain_lists::{Line, RejectedRow, Remark, prepare_bounce};
 use serde_json::{Value, json};
 
 const MAX_PRINTED_ROWS: usize = 20;
@@ -61,6 +61,11 @@ pub struct RowReport {
     has_missed_identifier: bool,
     /// Identifiers that were imported without a link because they may belong to someone else.
     unlinked: u64,
+    bounces: u64,
+    /// Whether the cluster's feature level is too low for bounces.
+    pub lacks_bounces: bool,
+    /// Whether the list's name mentions bounces.
+    pub is_named_bounces: bool,
     subscribed: u64,
     /// Rows that depend on the answer to a question.
     held: u64,
@@ -120,18 +125,19 @@ impl RowReport {
         }
     }
 
-    /// Counts a parsed line and records its warnings. Returns the line number and row if the row
-    /// should be imported.
-    pub fn record_line(&mut self, line: Line) -> Option<(u64, ImportRow)> {
+    /// Counts a parsed line and records its warnings. Returns the row to import, if any, and
+    /// whether to send it as a bounce.
+    pub fn record_line(&mut self, line: Line) -> Option<(TaggedRow, bool)> {
         let is_repeated =
             matches!(&line, Line::Row(_, _, remarks) if *remarks == [Remark::Unlinked]);
         self.rows += u64::from(!is_repeated && !matches!(line, Line::Remark(_, Remark::Comment)));
         match line {
-            Line::Row(line, row, remarks) => {
+            Line::Row(line, mut row, remarks) => {
+                let is_bounce = prepare_bounce(&mut row, &remarks, !self.lacks_bounces);
                 for remark in remarks {
                     self.remark(line, remark);
                 }
-                Some((line, row))
+                Some((TaggedRow { tag: line, row }, is_bounce))
             }
             Line::Rejected(rejected) => {
                 self.add(rejected);
@@ -152,6 +158,7 @@ impl RowReport {
     fn remark(&mut self, line: u64, remark: Remark) {
         match remark {
             Remark::Comment => self.comments += 1,
+            Remark::Bounce => self.bounces += 1,
             Remark::Unlinked => self.unlinked += 1,
             Remark::NotOptedOut => self.subscribed += 1,
             Remark::NewRange => self.new_ranges.add(line, "check that the country is right"),
@@ -224,7 +231,20 @@ impl RowReport {
         let new_ranges = new_ranges.into_iter().chain(self.new_ranges.lines());
         let conflicts = counted(self.conflicts.count, "opt-out")
             .map(|rows| format!("found {rows} in conflict with an opt-in in the same file"));
+        let bounces = counted(self.bounces, "bounce").map(|bounces| {
+            if self.lacks_bounces {
+                format!("imported {bounces} as opt-outs, which also deny linked identifiers, because the cluster is below feature level 19")
+            } else {
+                format!("found {bounces}; a bounce denies only its address")
+            }
+        });
+        let bounces = bounces.or_else(|| {
+            let hint = "no row is marked as a bounce, so each also denies linked identifiers; if \
+                        the list has only bounces, undo this import and repeat it with --bounces";
+            self.is_named_bounces.then(|| hint.to_owned())
+        });
         skipped
+            .chain(bounces)
             .chain(conflicts)
             .chain(self.conflicts.lines())
             .chain(untimed)
@@ -235,7 +255,7 @@ impl RowReport {
 
     /// Returns the number of skipped rows and warnings in each category, paired with the category's
     /// JSON field name.
-    pub fn remark_counts(&self) -> [(&'static str, u64); 7] {
+    pub fn remark_counts(&self) -> [(&'static str, u64); 8] {
         [
             ("untimed", self.untimed.count),
             ("unusable", self.unusable.count),
@@ -244,6 +264,7 @@ impl RowReport {
             ("held", self.held),
             ("conflicts", self.conflicts.count),
             ("comments", self.comments),
+            ("bounces", self.bounces),
         ]
     }
 

@@ -7,8 +7,8 @@ use std::{
 };
 
 use futures::stream;
-use refrain_client::{Client, Error, Import, ImportStep, TaggedResult, TaggedRow};
-use refrain_lists::{Line, Question, RejectedRow, Table, TableError};
+use refrain_client::{Client, Error, Import, ImportStep, TaggedResult};
+use refrain_lists::{Line, Question, RejectedRow, Remark, Table, TableError};
 use refrain_proto::v1::ImportHeader;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
@@ -53,18 +53,33 @@ pub async fn send(
     let end = Cell::new((Some(interrupted), None));
     // The hash of the file up to each recent row, newest first, and the number of rows read.
     let hashes = RefCell::new((VecDeque::new(), 0_u64));
+    // Whether the cluster has been asked if it accepts bounces, and the error if that failed.
+    let (has_asked, call_error) = (Cell::new(false), Cell::new(None));
+    let namespace = header.namespace.clone();
+    report.borrow_mut().is_named_bounces = header.list.to_lowercase().contains("bounce");
     let rows = stream::unfold(spawn_reader(table), |mut receiver| async {
         loop {
             match receiver.recv().await? {
                 Read::Line(line, sha256) => {
-                    let Some((tag, row)) = report.borrow_mut().record_line(line) else {
+                    let is_bounce = matches!(&line, Line::Row(_, _, remarks) if remarks.contains(&Remark::Bounce));
+                    if is_bounce && !has_asked.replace(true) {
+                        match client.accepts_bounces(&namespace).await {
+                            Ok(accepts) => report.borrow_mut().lacks_bounces = !accepts,
+                            Err(error) => {
+                                call_error.set(Some(error));
+                                end.set((None, None));
+                                return None;
+                            }
+                        }
+                    }
+                    let Some(row) = report.borrow_mut().record_line(line) else {
                         continue;
                     };
                     let (recent, read) = &mut *hashes.borrow_mut();
                     recent.truncate(RECENT_HASHES - 1);
                     recent.push_front(sha256);
                     *read += 1;
-                    return Some((TaggedRow { tag, row }, receiver));
+                    return Some((row, receiver));
                 }
                 Read::End(error, date_question) => {
                     end.set((error, date_question));
@@ -83,6 +98,7 @@ pub async fn send(
         on_step(step, results, state.map(|state| state.clone().finalize().into()));
     };
     let import = client.import_from(first_unreported, header, rows, on_step).await;
+    let import = call_error.take().map_or(import, Err);
     let (error, date_question) = end.take();
     let (read_error, questions) = match error {
         Some(TableError::Ambiguous(questions)) => (None, questions),

@@ -13,8 +13,8 @@ use refrain_cli_shared::{
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
 use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
-use refrain_domain::escaped;
-use refrain_proto::v1::{Connector, StatusResponse};
+use refrain_domain::{Feature, escaped, usual_deciding_type};
+use refrain_proto::v1::{Connector, Purpose, StatusResponse};
 use serde_json::{Value, json};
 
 use super::verified;
@@ -62,6 +62,13 @@ impl DoctorArgs {
                     format!("cannot list the connectors: {}", error.message()),
                 )),
             }
+            match session.client.purposes().await {
+                Ok(list) => findings.extend(missing_deciding_types(&status, &list.purposes)),
+                Err(error) => findings.push((
+                    Severity::Note,
+                    format!("cannot list the purposes: {}", error.message()),
+                )),
+            }
             // The links of former customers cannot be sent again, so this must not fail every run.
             let unshared = unshared_links(None, session).await.into_iter();
             findings.extend(unshared.map(|text| (Severity::Note, text)));
@@ -80,6 +87,24 @@ impl DoctorArgs {
         let fix = findings.iter().any(|finding| finding.0 == Severity::Fix);
         Ok(if fix { exit::ALARM } else { exit::OK })
     }
+}
+
+/// Suggests the deciding types that a new cluster would have.
+fn missing_deciding_types(status: &StatusResponse, purposes: &[Purpose]) -> Vec<Finding> {
+    if status.feature_level < Feature::DecidingTypes.level() {
+        return Vec::new();
+    }
+    let unset =
+        purposes.iter().filter(|purpose| purpose.deciding_type.is_empty() && !purpose.essential);
+    let findings = unset.filter_map(|Purpose { name, .. }| {
+        let usual = usual_deciding_type(name)?;
+        let text = format!(
+            "people who subscribe to {name} again stay denied in checks that include their account; \
+             run `refrain purpose put {name} --deciding-type {usual} --propose`, or set `none`"
+        );
+        Some((Severity::Note, text))
+    });
+    findings.collect()
 }
 
 /// Describes a connector that may not be enforcing recent opt-outs.

@@ -123,6 +123,7 @@ fn incomplete(why: &str) -> CommandError {
 fn consent_status(row: &Standing) -> String {
     match &row.valid_until {
         _ if row.unconfirmed => "  unconfirmed opt-in".to_owned(),
+        _ if row.bounce => "  bounce".to_owned(),
         _ if row.ended => "  ended".to_owned(),
         Some(end) => format!("  until {}", rfc3339(Some(end))),
         None => String::new(),

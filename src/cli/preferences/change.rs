@@ -8,8 +8,10 @@ use refrain_cli_shared::{
     CallerArgs, CommandError, CommandResult, Good, JOINED_ACCOUNTS, RequestArgs, Session,
     SubjectArgs, exit, group_digits, json, one_of, revision, rfc3339, time, without,
 };
+use refrain_formats::labels;
 use refrain_proto::v1::{
-    Channel, Evidence, Receipt, SetOptInRequest, SetOptOutRequest, SetOptOutResponse, Signal,
+    Channel, Evidence, Receipt, RemainingOptOut, SetOptInRequest, SetOptOutRequest,
+    SetOptOutResponse, Signal,
 };
 
 use crate::proof::journal;
@@ -173,7 +175,7 @@ impl OptOutArgs {
         }
         let purposes = request.purposes.clone();
         let response = session.client.opt_out(request).await?;
-        finish(response, "opted out of", &purposes, receipt, session)
+        finish(response, "opted out of", &purposes, &[], receipt, session)
     }
 }
 
@@ -241,17 +243,10 @@ impl OptInArgs {
         let mut response = session.client.opt_in(request).await?;
         if self.confirm {
             let (path, purpose_list) = (&response.confirmation_path, purposes.join(", "));
-            let status = if response.changed {
-                format!(
-                    "purposes without an earlier preference are denied until the person confirms \
-                    the opt-in: {purpose_list}"
-                )
-            } else {
-                format!(
-                    "preferences remain unchanged until the person confirms the opt-in: \
-                    {purpose_list}"
-                )
-            };
+            let status = format!(
+                "until the person confirms the opt-in, earlier preferences apply, and purposes \
+                 without one are denied: {purpose_list}"
+            );
             let text = format!(
                 "{status}\n\
                  Append this path to your cluster's public URL and send the resulting link to the \
@@ -263,6 +258,7 @@ impl OptInArgs {
             session.output.show(text, fields)?;
             return write_receipt(proof, response.revision, receipt, session);
         }
+        let remaining = response.remaining_opt_outs;
         let response = SetOptOutResponse {
             event_id: response.event_id,
             revision: response.revision,
@@ -280,7 +276,7 @@ impl OptInArgs {
             "" => "opted in to".to_owned(),
             list => format!("removed from the list {list} for"),
         };
-        finish(response, &action, &purposes, receipt, session)
+        finish(response, &action, &purposes, &remaining, receipt, session)
     }
 
     fn statement(&self) -> Result<String, CommandError> {
@@ -316,6 +312,7 @@ fn finish(
     mut response: SetOptOutResponse,
     action: &str,
     purposes: &[String],
+    remaining: &[RemainingOptOut],
     path: Option<PathBuf>,
     session: &Session,
 ) -> CommandResult {
@@ -333,8 +330,12 @@ fn finish(
         paint.field("received", rfc3339(response.received_at.as_ref())),
     ];
     lines.extend(response.joined_accounts.then(|| JOINED_ACCOUNTS.to_owned()));
-    let json = without(json(&response), &["receipt_missing"]);
-    session.output.show(lines.join("\n"), json)?;
+    lines.extend(labels::remaining_opt_outs(remaining));
+    let mut fields = without(json(&response), &["receipt_missing"]);
+    if !remaining.is_empty() {
+        fields["remaining_opt_outs"] = remaining.iter().map(json).collect();
+    }
+    session.output.show(lines.join("\n"), fields)?;
     write_receipt(receipt, response.revision, path, session)
 }
 

@@ -7,7 +7,8 @@ use refrain_cli_shared::{
 };
 use refrain_formats::labels::describe_reason;
 use refrain_proto::v1::{
-    Decision, GetPreferencesRequest, GetPreferencesResponse, LinkedIdentifiers, ListEventsRequest,
+    Decision, Event, EventKind, GetPreferencesRequest, GetPreferencesResponse, LinkedIdentifiers,
+    ListEventsRequest, Signal,
 };
 use serde_json::{Value, json};
 
@@ -100,13 +101,15 @@ fn as_text(response: &GetPreferencesResponse, paint: Paint) -> String {
                 Decision::Deny | Decision::Unspecified => Bad.cell("DENY"),
             }),
             ("REASON", &|decision| {
-                let again = decision.ask_again_at.as_ref().map(|at| {
-                    let date = rfc3339(Some(at));
-                    format!(
-                        "; may be asked to opt in again on or after {}",
-                        date.split('T').next().unwrap_or_default()
-                    )
-                });
+                let is_denied = decision.decision() != Decision::Allow;
+                let again =
+                    is_denied.then_some(decision.ask_again_at.as_ref()).flatten().map(|at| {
+                        let date = rfc3339(Some(at));
+                        format!(
+                            "; may be asked to opt in again on or after {}",
+                            date.split('T').next().unwrap_or_default()
+                        )
+                    });
                 Plain.cell(
                     describe_reason(decision.reason()).to_owned() + &again.unwrap_or_default(),
                 )
@@ -123,6 +126,8 @@ fn as_text(response: &GetPreferencesResponse, paint: Paint) -> String {
                     let signalled = if preference.signalled { " (signal)" } else { "" };
                     let change = if preference.unconfirmed {
                         "UNCONFIRMED"
+                    } else if preference.bounce {
+                        "BOUNCE"
                     } else {
                         short_enum_name(preference.change().as_str_name(), "CHANGE_")
                     };
@@ -177,7 +182,7 @@ impl HistoryArgs {
             [
                 ("REVISION", &|event| Plain.cell(group_digits(event.revision))),
                 ("RECEIVED", &|event| Plain.cell(rfc3339(event.received_at.as_ref()))),
-                ("EVENT", &|event| Bold.cell(event::kind(event))),
+                ("EVENT", &|event| Bold.cell(event_label(event))),
                 ("PURPOSES", &|event| Plain.cell(event::summary(event))),
                 ("SIGNAL", &|event| Plain.cell(event::signal(event))),
                 ("BY", &|event| Plain.cell(&event.principal)),
@@ -189,5 +194,16 @@ impl HistoryArgs {
             next => format!("\n\nTo see older events, use --before {next}"),
         };
         session.output.show(groups + &table + &older, json)
+    }
+}
+
+/// Names the events that are stored as opt-outs, although the person did not opt out.
+fn event_label(event: &Event) -> &'static str {
+    if event.signal() == Signal::Unconfirmed {
+        "PENDING_OPT_IN"
+    } else if event.bounce && event.kind() == EventKind::OptOut {
+        "BOUNCE"
+    } else {
+        event::kind(event)
     }
 }

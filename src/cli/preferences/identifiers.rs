@@ -1,13 +1,15 @@
-//! `refrain identifiers`: links and unlinks identifiers that belong to the same person.
+//! `refrain identifiers`: links, unlinks and marks identifiers.
 
-use clap::Subcommand;
+use clap::{Subcommand, ValueEnum};
 use refrain_cli_bulk::import::links::LinkFileArgs;
 use refrain_cli_shared::{
     CommandResult, Good, JOINED_ACCOUNTS, ProposeArgs, RequestArgs, Session, SubjectArgs,
     group_digits, json,
 };
+use refrain_formats::labels;
 use refrain_proto::v1::{
-    LinkIdentifiersRequest, UnlinkIdentifiers, UnlinkWithOptions, pending_change::Change,
+    LinkIdentifiersRequest, Mark, MarkIdentifiers, UnlinkIdentifiers, UnlinkWithOptions,
+    pending_change::Change,
 };
 use tonic::Code;
 
@@ -42,6 +44,8 @@ pub enum IdentifiersCommand {
         keep_opt_outs: bool,
 
         /// Keep the named identifiers linked to each other, to separate two people
+        ///
+        /// The number or address that connected the two people is marked as shared.
         #[arg(long)]
         together: bool,
 
@@ -56,6 +60,35 @@ pub enum IdentifiersCommand {
         #[command(flatten)]
         subject: SubjectArgs,
     },
+    /// Propose that identifiers link nobody, or end that
+    ///
+    /// A marked identifier is unlinked, and later requests do not link it again. It is still
+    /// recorded and matched. A second principal must approve the change; see `refrain changes`.
+    Mark {
+        /// The new mark
+        mark: MarkName,
+
+        /// Reason for the change, shown to the approver and auditors; must not contain personal
+        /// data
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+
+        #[command(flatten)]
+        request: RequestArgs,
+
+        #[command(flatten)]
+        subject: SubjectArgs,
+    },
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum MarkName {
+    /// A value that staff or programs enter when they have no real one
+    Placeholder,
+    /// A number or an address that several people use
+    Shared,
+    /// One person's identifier; ends another mark
+    Personal,
 }
 
 impl IdentifiersCommand {
@@ -80,11 +113,21 @@ impl IdentifiersCommand {
                          identifiers applies to all of them\nexisting opt-outs were copied, \
                          unless the identifier has newer consent; those from erasures are not copied"
                     )
+                } else if response
+                    .warnings
+                    .iter()
+                    .any(|one| matches!(&*one.reason, "VALUE_PLACEHOLDER" | "VALUE_SHARED"))
+                {
+                    "nothing changed: a placeholder or a shared identifier is never linked"
+                        .to_owned()
                 } else {
                     "nothing changed: the identifiers are already linked".to_owned()
                 };
                 if response.joined_accounts {
                     text = format!("{text}\n{JOINED_ACCOUNTS}");
+                }
+                for sentence in labels::remaining_opt_outs(&response.remaining_opt_outs) {
+                    text = format!("{text}\n{sentence}");
                 }
                 session.output.show(text, json(&response))
             }
@@ -103,6 +146,19 @@ impl IdentifiersCommand {
                 warn_of_unshared_links(session).await;
                 let propose = true;
                 ProposeArgs { propose, request, reason }.propose(change, session).await
+            }
+            Self::Mark { mark, reason, request, subject } => {
+                let mark = match mark {
+                    MarkName::Placeholder => Mark::Placeholder,
+                    MarkName::Shared => Mark::Shared,
+                    MarkName::Personal => Mark::Personal,
+                };
+                let change = Change::Mark(MarkIdentifiers {
+                    namespace: String::new(),
+                    identifiers: subject.identifiers()?,
+                    mark: mark.into(),
+                });
+                ProposeArgs { propose: true, request, reason }.propose(change, session).await
             }
         }
     }

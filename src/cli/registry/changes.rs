@@ -142,6 +142,10 @@ fn as_json(pending: &Pending) -> Value {
             let tokens: Vec<_> = unlink.identifiers.iter().map(describe_identifier).collect();
             output["unlink_with_options"] = with(json(&unlink), json!({ "identifiers": tokens }));
         }
+        Some(Change::Mark(marked)) => {
+            let tokens: Vec<_> = marked.identifiers.iter().map(describe_identifier).collect();
+            output["mark"] = with(json(&marked), json!({ "identifiers": tokens }));
+        }
         Some(Change::UndoImport(undo)) => output["undo_import"] = json(&undo),
         None => {}
     }

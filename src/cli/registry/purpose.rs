@@ -90,6 +90,14 @@ pub struct PutArgs {
     #[arg(long, value_name = "VERSION")]
     consent_text: Option<String>,
 
+    /// Type of the identifier that receives the message, such as `email`, or `none` [default:
+    /// unchanged]
+    ///
+    /// Its consent also counts for the other identifiers in a check. Setting a type requires
+    /// --propose.
+    #[arg(long, value_name = "TYPE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    deciding_type: Option<String>,
+
     /// Skip the confirmation prompt
     ///
     /// The prompt appears when you add a purpose that is allowed by default, if people have opted
@@ -203,6 +211,11 @@ impl PutArgs {
                 Some(text) => text,
                 None if essential => String::new(),
                 None => existing.consent_text,
+            },
+            deciding_type: match self.deciding_type {
+                Some(name) => name,
+                None if essential => String::new(),
+                None => existing.deciding_type,
             },
             ..Default::default()
         };

@@ -94,6 +94,7 @@ fn rows(chunk: u64) -> Vec<ImportRow> {
             .to_vec(),
         expressed_at: None,
         children: Vec::new(),
+        is_bounce: false,
     };
     (0..1_000).map(row).collect()
 }

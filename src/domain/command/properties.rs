@@ -2,7 +2,9 @@
 //!
 //! The matches list every variant, so that a new command does not compile until it is classified.
 
-use super::{AppendRows, Body, ImportChunk, LinkIdentifiers, ReportSignal, SetPreference};
+use super::{
+    AppendRows, Body, ImportChunk, ImportRow, LinkIdentifiers, ReportSignal, SetPreference,
+};
 use crate::{
     erasure::EraseEvidence, evidence_access::ReadEvidence, feature::Feature, gate::ChangeGates,
     ids::OpaqueKey, names::Namespace, person_erasure::ErasePerson,
@@ -132,6 +134,12 @@ impl Body {
             Self::Propose(propose) => propose.required_feature(),
             Self::ReportSignal(report) => {
                 report.opaque_key.is_some().then_some(Feature::OpaqueKeys)
+            }
+            Self::ImportChunk(ImportChunk { rows, .. })
+            | Self::AppendRows(AppendRows { rows, .. })
+                if rows.iter().any(ImportRow::is_bounce) =>
+            {
+                Some(Feature::Bounces)
             }
             Self::ImportChunk(chunk) => chunk.list.is_some().then_some(Feature::Lists),
             Self::BackfillTypes(_) => Some(Feature::IdentifierTypes),

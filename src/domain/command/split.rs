@@ -73,6 +73,7 @@ mod tests {
                 purposes: names(&["sale"]),
                 expressed_at: None,
                 children: Vec::new(),
+                is_bounce: false,
             };
             let parts = ImportRow::split(vec![row; rows]);
             parts.iter().map(Vec::len).collect::<Vec<_>>()

@@ -218,12 +218,20 @@ fn check_rows(first_row: u64, rows: &[ImportRow]) -> Result<(), Rejection> {
 }
 
 impl ImportRow {
+    pub fn is_bounce(&self) -> bool {
+        matches!(self, Self::OptOut { is_bounce: true, .. })
+    }
+
     /// Runs the stateless checks for one row. This is separate from chunk validation so that an
     /// invalid row does not fail the whole chunk.
     pub fn validate(&self) -> Result<(), Rejection> {
         match self {
-            Self::OptOut { tokens, purposes, children, .. } => {
+            Self::OptOut { tokens, purposes, children, is_bounce, expressed_at: _ } => {
                 check_tokens(tokens)?;
+                if *is_bounce && crate::SubjectToken::identifiers(tokens).count() > 1 {
+                    let why = "a bounce must have exactly one identifier, the address that bounced";
+                    return Err(Rejection::IdentifierInvalid { why });
+                }
                 check_tokens_by_namespace(children)?;
                 check_purposes(purposes)
             }

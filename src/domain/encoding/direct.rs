@@ -69,11 +69,12 @@ fn read_leaf(bytes: &[u8]) -> Option<Event> {
     })?;
     let event_id = |value: Value<'_>| Some(EventId(Uuid::from_bytes(value.array()?)));
     let list = |value| {
-        let list = Fields::<4>::of(value)?;
+        let list = Fields::<5>::of(value)?;
         Some(ListRef {
             name: list.delimited(1).name()?,
             import_id: list.unless_empty(2, read_request_id)?,
             number: list.varint(3).number()?,
+            is_bounce: list.varint(4).number::<u64>()? != 0,
         })
     };
     Some(Event {
@@ -180,6 +181,7 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
             message.bytes(1, list.name.as_str());
             message.optional_bytes(2, list.import_id.map(|id| id.0));
             message.number(3, list.number);
+            message.number(4, list.is_bounce);
         });
     }
     leaf.optional(33, channel.map(|channel| channel as u64));
@@ -219,7 +221,7 @@ pub(super) fn read_region(value: Value<'_>) -> Option<Region> {
 /// Appends a row as a `persisted::ImportRow`.
 pub fn write_row(row: &ImportRow, buffer: &mut Vec<u8>) {
     let message = &mut Writer(buffer);
-    let ImportRow::OptOut { tokens, purposes, expressed_at, children } = row else {
+    let ImportRow::OptOut { tokens, purposes, expressed_at, children, is_bounce } = row else {
         return message.number(3, true);
     };
     for token in tokens {
@@ -233,6 +235,7 @@ pub fn write_row(row: &ImportRow, buffer: &mut Vec<u8>) {
         let child: persisted::Elsewhere = child.store();
         message.nested(5, |message| child.encode_raw(message.0));
     }
+    message.number(6, *is_bounce);
 }
 
 impl Stored<Bytes> for ImportRow {
@@ -245,6 +248,7 @@ impl Stored<Bytes> for ImportRow {
     fn load(message: &Bytes) -> Result<Self, DecodeError> {
         let (mut tokens, mut purposes) = (Vec::with_capacity(1), Vec::with_capacity(1));
         let (mut refused, mut expressed_at, mut children) = (false, None, Vec::new());
+        let mut is_bounce = false;
         let read = read_fields(message, |number, value| {
             match number {
                 1 => tokens.push(read_subject(value)?),
@@ -252,6 +256,7 @@ impl Stored<Bytes> for ImportRow {
                 3 => refused = value.number::<u64>()? != 0,
                 4 => expressed_at = Some(Millis(value.number()?)),
                 5 => children.push(decode::<persisted::Elsewhere, _>(value.bytes()?).ok()?),
+                6 => is_bounce = value.number::<u64>()? != 0,
                 _ => {}
             }
             Some(())
@@ -260,7 +265,7 @@ impl Stored<Bytes> for ImportRow {
         Ok(if refused {
             Self::Refused
         } else {
-            Self::OptOut { tokens, purposes, expressed_at, children }
+            Self::OptOut { tokens, purposes, expressed_at, children, is_bounce }
         })
     }
 }

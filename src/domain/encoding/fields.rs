@@ -44,7 +44,7 @@ messages! {
     }
     Purpose = leaf::Purpose {
         name, description, default_deny, essential, schema_version, also_denied_by, since,
-        removed, former_names, regions, consent_text, consent_since;
+        removed, former_names, regions, consent_text, consent_since, deciding_type;
         since_at = since_ms
     }
     Member = leaf::Member { node_id, peer_address, voter }
@@ -62,7 +62,7 @@ messages! {
         received_at = received_at_ms, expressed_at = expressed_at_ms, valid_until = valid_until_ms
     }
     EventToken = leaf::Token { subject, previous }
-    ListRef = leaf::List { name, import_id, number }
+    ListRef = leaf::List { name, import_id, number, is_bounce }
 }
 one_of! {
     Detail = DetailKind {
@@ -109,7 +109,7 @@ messages! {
         violated_id, violated;
         imported_at = imported_at_ms
     }
-    Unlink = leaf::Unlink { namespace, tokens, keep_opt_outs, together }
+    Unlink = leaf::Unlink { namespace, tokens, keep_opt_outs, together, shared, mark }
     UndoImport = leaf::UndoImport { namespace, import_id }
 }
 one_of! {

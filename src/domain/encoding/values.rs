@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{DecodeError, Stored};
 use crate::{
     anomaly::AnomalyKind,
-    change::{ChangeKind, Credential, Parent},
+    change::{ChangeKind, Credential, Mark, Parent},
     command::{Change, Channel, Decision, Signal},
     event::{Derivation, EventKind},
     evidence::WrappingId,
@@ -97,6 +97,7 @@ numbers!(
     Decision,
     Derivation,
     EventKind,
+    Mark,
     MistakeKind,
     RejectionKind,
     Signal,

@@ -78,8 +78,9 @@ impl TypeRules {
                  not match that type's opt-outs; check the value's format"
             ),
             MistakeKind::ValuePlaceholder => format!(
-                "an identifier of the type `{name}` is a placeholder, such as `null` or all \
-                 zeros, which many people share and which is never linked; omit it"
+                "an identifier of the type `{name}` is a placeholder, such as `null`, `0` or \
+                 `noemail@example.com`, which many people share and which is never \
+                 linked; omit it"
             ),
             MistakeKind::TokenUnverified => format!(
                 "a subject token of the type `{name}` may belong to another namespace, and then \

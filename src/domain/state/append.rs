@@ -16,7 +16,7 @@ impl Apply<'_> {
         let namespace = &append.namespace;
         self.state.namespaces.id(namespace)?;
         // Import number 0 makes an entry permanent, even if an import of the same list is undone.
-        let list = ListRef { name: append.list.clone(), import_id: None, number: 0 };
+        let list = ListRef::new(append.list.clone());
         let capacity = self.state.check_list_capacity(namespace, &append.list, &append.rows);
         let mut changed = 0;
         let mut unchanged = 0;

@@ -251,7 +251,7 @@ impl State {
             ProposedChange::Settings(settings) => {
                 self.plan_settings(settings)? == SettingsEffect::Widening
             }
-            ProposedChange::Unlink(unlink) if self.are_linked(unlink)? => true,
+            ProposedChange::Unlink(unlink) if self.has_effect(unlink)? => true,
             ProposedChange::UndoImport(undo) => {
                 self.import_to_undo(undo)?;
                 true
@@ -295,6 +295,7 @@ impl State {
                     regions: current.regions,
                     consent_text: current.consent_text,
                     consent_since: current.consent_since,
+                    deciding_type: current.deciding_type,
                 })
             }
             ProposedChange::SchemaFloor(floor) => {

@@ -6,7 +6,7 @@ use refrain_proto::v1::leaf;
 use refrain_sha256::Sha256;
 
 use crate::{
-    change::{ChangeKind, NamespaceSettings},
+    change::{ChangeKind, NamespaceSettings, ProposedChange},
     command::{Body, Command, SetPreference},
     encoding::encode,
     identifier_types::TypeSettings,
@@ -62,6 +62,7 @@ impl PartHasher {
             also_denied_by,
             regions,
             consent_text,
+            deciding_type,
             schema_version: _,
             since: _,
             since_at: _,
@@ -75,12 +76,15 @@ impl PartHasher {
             [] => parts,
             others => parts.purposes(others),
         };
+        // A consent text contains no space.
+        let deciding_type = deciding_type.as_ref().map(|name| format!("type {name}"));
         regions
             .iter()
             .fold(parts, |parts, (region, denies)| {
                 parts.part(region.as_str()).part([u8::from(*denies)])
             })
             .optional_part(consent_text)
+            .optional_part(&deciding_type.unwrap_or_default())
     }
 
     fn settings(self, settings: &NamespaceSettings) -> Self {
@@ -119,8 +123,8 @@ impl PartHasher {
 /// Returns a command's request ID and content digest, or `None` if the command has no request ID.
 ///
 /// The digest omits preconditions (the schema version and expected revisions). It also omits values
-/// supplied by the node rather than the caller, such as the purposes of a signal and the maximum
-/// duration of an override.
+/// supplied by the node rather than the caller, such as the purposes of a signal, the maximum
+/// duration of an override and the shared identifiers of an unlink.
 pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
     let parts = |kind: u8| {
         let mut hash = Sha256::default();
@@ -143,8 +147,11 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
             (set.request_id, parts(7).part(purpose).part(set.floor.version.to_be_bytes()))
         }
         Body::Propose(propose) => {
-            let change = encode::<leaf::ProposedChange>(&propose.change);
-            (propose.request_id, parts(8).part(change))
+            let mut change = propose.change.clone();
+            if let ProposedChange::Unlink(unlink) = &mut change {
+                unlink.shared.clear();
+            }
+            (propose.request_id, parts(8).part(encode::<leaf::ProposedChange>(&change)))
         }
         Body::Approve(approve) => {
             (approve.request_id, parts(9).reference(approve.change_id, approve.kind))

@@ -233,7 +233,7 @@ impl Apply<'_> {
         number: u64,
         row: &'r ImportRow,
     ) -> Option<Result<ValidRow<'r>, Rejection>> {
-        let ImportRow::OptOut { tokens, purposes, expressed_at, children } = row else {
+        let ImportRow::OptOut { tokens, purposes, expressed_at, children, is_bounce } = row else {
             return None;
         };
         let purposes = row.validate().and_then(|()| self.state.preferable(purposes));
@@ -242,6 +242,7 @@ impl Apply<'_> {
             tokens,
             purposes,
             expressed_at: *expressed_at,
+            is_bounce: *is_bounce,
             children,
         }))
     }
@@ -296,6 +297,7 @@ pub(super) struct ValidRow<'a> {
     purposes: Vec<PurposeId>,
     expressed_at: Option<Millis>,
     children: &'a TokensByNamespace,
+    is_bounce: bool,
 }
 
 impl ValidRow<'_> {
@@ -313,6 +315,7 @@ impl ValidRow<'_> {
             purposes: &self.purposes,
             stated_at: self.expressed_at,
             keeps_time: false,
+            is_bounce: self.is_bounce,
             children: self.children,
             list,
         }
@@ -336,7 +339,8 @@ impl Apply<'_> {
         name: &ListName,
         number: u32,
     ) -> Result<(NamespaceId, ListRef), Rejection> {
-        let mut list = ListRef { name: name.clone(), import_id: Some(chunk.import_id), number };
+        let mut list =
+            ListRef { import_id: Some(chunk.import_id), number, ..ListRef::new(name.clone()) };
         let partition = self.ensure_list_partition(&chunk.namespace, &list)?;
         let number = (number > 0).then_some(number);
         list.number = self.state.assign_import_number(partition, number);

@@ -224,6 +224,7 @@ mod tests {
                     purposes: names(&["sale"]),
                     expressed_at: None,
                     children: Vec::new(),
+                    is_bounce: false,
                 }],
                 keep_times: false,
             });

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{FormRef, IdentifierRef, Placeholder, Tokenizer};
+use super::{FormRef, IdentifierRef, Placeholder, Tokenizer, placeholder::may_be_filler_address};
 use crate::{
     identifier_types::{BUILT_IN, Mistake, MistakeKind, TypeRules},
     limits,
@@ -28,7 +28,11 @@ impl TypeRules {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        !self.questions_email && matches!(identifiers, [one] if one.into().is_address())
+        let is_real_address = |one: IdentifierRef<'_>| {
+            one.is_address()
+                && matches!(one.form, Some(FormRef::Value(raw)) if !may_be_filler_address(raw))
+        };
+        !self.questions_email && matches!(identifiers, [one] if is_real_address(one.into()))
     }
 }
 

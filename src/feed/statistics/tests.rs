@@ -136,6 +136,7 @@ fn saved_index_gives_the_same_statistics() {
         name: ListName::unnamed(),
         import_id: Some(harness.next_request_id()),
         number: 1,
+        is_bounce: false,
     };
     let revision = harness.state.revision() + 2;
     harness.events.push(Event {

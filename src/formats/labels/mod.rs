@@ -10,7 +10,7 @@ use refrain_proto::v1::{
 
 pub use registry::{
     change_effect, describe_default, describe_identifier, describe_pending, purpose_annotations,
-    settings, unseen_services,
+    remaining_opt_outs, settings, unseen_services,
 };
 pub use values::{day, days, delay, group_digits, pluralize, rfc3339, size, utc_minute};
 
@@ -81,7 +81,9 @@ pub fn event_kind(kind: EventKind) -> &'static str {
 /// Returns whether a `LINKED` event only stores pointers between the tokens of each identifier.
 pub fn links_nothing(event: &Event) -> bool {
     let sizes = event.linked.iter().map(|person| person.tokens.len());
-    event.kind() == EventKind::Linked && sizes.max().is_some_and(|size| size < 2)
+    event.kind() == EventKind::Linked
+        && event.derivation.is_none()
+        && sizes.max().is_some_and(|size| size < 2)
 }
 
 /// Like [`event_kind`], but distinguishes the causes of an event where the kind is ambiguous.
@@ -93,7 +95,12 @@ pub fn event_label(event: &Event) -> &'static str {
         }
         _ if event.erasure.is_some() => "Person erased; opted out of",
         _ if links_nothing(event) => "Identifiers registered for inherited opt-outs",
+        _ if is(Derivation::Placeholder) => "Identifiers marked as placeholders",
+        _ if is(Derivation::Shared) => "Identifiers marked as shared",
+        _ if is(Derivation::Unmarked) => "Identifiers marked as personal",
+        (EventKind::Released, _) if event.bounce => "Bounce removed for",
         _ if is(Derivation::Redated) => "Import undone: opt-out date changed for",
+        _ if event.bounce => "Bounced; address blocked for",
         _ if is(Derivation::Restated) => "Earlier opt-out recorded again for",
         (EventKind::Repeated, _) if event.derivation.is_some() => {
             "Newer opt-in outranks an inherited opt-out of"

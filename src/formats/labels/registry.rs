@@ -1,8 +1,8 @@
 //! Descriptions of purposes, namespace settings and proposals.
 
 use refrain_proto::v1::{
-    Identifier, NamespaceSettings, Pending, Purpose, UnlinkEffect, identifier::Form,
-    pending_change::Change,
+    Identifier, Mark, NamespaceSettings, Pending, Purpose, RemainingOptOut, UnlinkEffect,
+    identifier::Form, pending_change::Change,
 };
 
 /// Summarizes a change that is awaiting approval.
@@ -35,6 +35,16 @@ pub fn describe_pending(pending: &Pending) -> String {
             parts.extend(unlink.keep_opt_outs.then(|| "keeping opt-outs".to_owned()));
             format!("namespace {}: unlink {}", unlink.namespace, parts.join(", "))
         }
+        Some(Change::Mark(marked)) => {
+            let tokens: Vec<_> = marked.identifiers.iter().map(describe_identifier).collect();
+            let mark = match marked.mark() {
+                Mark::Placeholder => "a placeholder",
+                Mark::Shared => "shared",
+                Mark::Personal => "personal",
+                Mark::Unspecified => "something that this version does not know",
+            };
+            format!("namespace {}: mark {} as {mark}", marked.namespace, tokens.join(", "))
+        }
         Some(Change::UndoImport(undo)) => {
             format!("namespace {}: undo import {}", undo.namespace, undo.import_id)
         }
@@ -44,10 +54,15 @@ pub fn describe_pending(pending: &Pending) -> String {
     }
 }
 
-/// Describes the effect of a proposed unlink or undo in sentences. Returns none for other changes.
+/// Describes the effect of a proposed unlink, mark or undo. Returns nothing for other changes.
 pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
     match change {
-        Change::Unlink(_) | Change::UnlinkWithOptions(_) => {}
+        Change::Mark(marked) if marked.mark() == Mark::Personal => {
+            let effect = "Requests could link the identifiers again, and their consents could \
+                          count for the other identifiers in a check.";
+            return vec![effect.to_owned()];
+        }
+        Change::Unlink(_) | Change::UnlinkWithOptions(_) | Change::Mark(_) => {}
         Change::UndoImport(_) => {
             return vec!["Opt-outs inherited through the import's links would end too.".to_owned()];
         }
@@ -65,6 +80,7 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
             one.purposes.join(", ")
         )
     });
+    let is_separation = matches!(change, Change::UnlinkWithOptions(unlink) if unlink.together);
     let notes = [
         effect.ended.is_empty().then_some("No opt-outs would end."),
         effect.truncated.then_some("More opt-outs would end."),
@@ -74,12 +90,55 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
         effect.stays_linked.then_some(
             "A related namespace would still link the identifiers, so unlink them in the parent.",
         ),
+        (is_separation && effect.shared_types.is_empty()).then_some(
+            "If the two people share a number or an address, a later request can join them again. \
+             To prevent that, run `refrain identifiers mark shared` with it.",
+        ),
     ];
     let unknown = effect
         .unknown_types
         .iter()
         .map(|name| format!("A named {name} identifier has no links here; check its spelling."));
-    unknown.chain(ended).chain(notes.into_iter().flatten().map(String::from)).collect()
+    let shared = effect.shared_types.iter().map(|name| {
+        format!("The {name} identifier that connected the two people would be marked as shared, and would link nobody else.")
+    });
+    unknown
+        .chain(ended)
+        .chain(shared)
+        .chain(notes.into_iter().flatten().map(String::from))
+        .collect()
+}
+
+/// Describes the opt-outs that remain after an opt-in or a link, one sentence for each kind.
+pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
+    let kinds = [
+        (false, true, "An opt-out still denies", "for an identifier in this request."),
+        (
+            false,
+            false,
+            "An opt-out still denies",
+            "for a linked identifier, and so in every check that includes it.",
+        ),
+        (
+            true,
+            true,
+            "Only checks that include the consenting address allow",
+            "because another identifier in this request has an older opt-out.",
+        ),
+        (
+            true,
+            false,
+            "Only checks that include the consenting address allow",
+            "because a linked identifier has an older opt-out.",
+        ),
+    ];
+    let sentences = kinds.into_iter().filter_map(|(outranked, named, start, end)| {
+        let matching =
+            remaining.iter().filter(|one| one.outranked == outranked && one.named == named);
+        let purposes: Vec<&str> = matching.map(|one| one.purpose.as_str()).collect();
+        (!purposes.is_empty()).then(|| format!("{start} {} {end}", purposes.join(", ")))
+    });
+    sentences.collect()
 }
 
 /// Returns the warning for an override's unseen services, or `None` if there are none.
@@ -113,8 +172,8 @@ pub fn describe_default(purpose: &Purpose) -> String {
     decision(purpose.default_deny()).to_owned() + &regions.collect::<String>()
 }
 
-/// Describes a purpose's `also_denied_by` list, consent text and former names. Returns an empty
-/// string if none is set.
+/// Describes a purpose's `also_denied_by` list, consent text, deciding type and former names.
+/// Returns an empty string if none is set.
 pub fn purpose_annotations(purpose: &Purpose) -> String {
     let annotation = |prefix, names: &[String]| match names {
         [] => String::new(),
@@ -125,7 +184,11 @@ pub fn purpose_annotations(purpose: &Purpose) -> String {
         text => format!(" (consent text {text})"),
     };
     let denied = annotation("also denied by", &purpose.also_denied_by);
-    denied + &text + &annotation("formerly", &purpose.former_names)
+    let deciding = match &*purpose.deciding_type {
+        "" => String::new(),
+        name => format!(" (deciding type {name})"),
+    };
+    denied + &text + &deciding + &annotation("formerly", &purpose.former_names)
 }
 
 /// Describes namespace settings, omitting the fields that are unset.

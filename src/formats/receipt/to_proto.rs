@@ -54,6 +54,7 @@ pub fn event(event: Event) -> v1::Event {
         decisions: decisions.collect(),
         from_parent: event.from_parent,
         channel: event.channel.map(i32::from),
+        bounce: event.list.as_ref().is_some_and(|list| list.is_bounce),
         derivation: event.derivation.map(i32::from),
         list: text(event.list.as_ref().map(|list| &list.name)),
         import_id: text(event.list.as_ref().and_then(|list| list.import_id.as_ref())),

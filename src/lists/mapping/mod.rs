@@ -67,6 +67,8 @@ pub struct Mapping {
     pub is_region_implied: bool,
     /// Whether every row is an opt-out, regardless of the rules.
     pub all_rows: bool,
+    /// Whether every imported row is a bounce, unless it states a wish.
+    pub bounces: bool,
     /// The kind of each column, by column name, as accepted by `ColumnKind::parse`.
     pub columns: BTreeMap<String, String>,
     /// Conditions that a row must all meet to be considered, as accepted values by column name.
@@ -161,6 +163,9 @@ impl fmt::Display for Mapping {
         }
         if self.all_rows {
             writeln!(f, "all_rows = true")?;
+        }
+        if self.bounces {
+            writeln!(f, "bounces = true")?;
         }
         if !self.columns.is_empty() {
             writeln!(f, "\n[columns]")?;

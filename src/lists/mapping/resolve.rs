@@ -166,6 +166,7 @@ fn merge_export(mapping: &mut Mapping, export: &Export, names: &[String]) -> Vec
         (!used.contains(&index)).then(|| names[index].clone())
     };
     let defaults = &export.mapping;
+    mapping.bounces |= defaults.bounces;
     for (name, kind) in &defaults.columns {
         if let Some(name) = find(name).filter(|_| !(has_person && is_identifier(kind))) {
             mapping.columns.insert(name, kind.clone());

@@ -177,6 +177,7 @@ impl Header {
                     let name = self.vacant_path(&parent, key, index, fields);
                     self.flatten(&name, value, fields)?;
                 } else if is_opt_out
+                    || (key == "reason" && name.ends_with("suppression"))
                     || has_channel_status(key, value, SEARCH_DEPTH)
                     || (has_room && has_identifier_field(&join_path(name, key), value))
                 {

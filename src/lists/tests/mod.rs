@@ -1,5 +1,6 @@
 //! Tests for extracting identifiers from valid, unusual and malformed tables.
 
+mod bounces;
 mod exports;
 mod formats;
 mod guards;

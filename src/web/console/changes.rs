@@ -11,8 +11,8 @@ use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{Feature, Namespace, PurposeName, State};
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, Purpose, UndoImport,
-    pending_change::Change,
+    Mark, NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, Purpose,
+    UndoImport, pending_change::Change,
 };
 
 use super::{
@@ -152,6 +152,10 @@ pub async fn effect(
             Change::Settings(settings) => (settings_effect(visitor, settings, titles).await?),
             Change::Unlink(_) | Change::UnlinkWithOptions(_) => "These identifiers would no longer \
                  inherit opt-outs from the person's other identifiers.",
+            Change::Mark(marked) => {
+                @if marked.mark() == Mark::Personal { "These identifiers would lose their mark." }
+                @else { "These identifiers would be unlinked, and would never be linked again." }
+            }
             Change::UndoImport(undo) => {
                 (import(visitor, undo).await?)
                 "The opt-outs added by this import would be removed. Opt-outs that people \
@@ -196,6 +200,12 @@ fn purpose_effect(visitor: &Visitor, new: &Purpose, titles: &Titles) -> Markup {
                  longer covers it."
             }
         } @else { " This is a new purpose." }
+        @if !["", "none"].contains(&&*new.deciding_type)
+            && old.as_ref().is_none_or(|old| old.deciding_type != new.deciding_type)
+        {
+            " A consent for an identifier of the type " (new.deciding_type) " would outrank the \
+             older opt-outs of the other identifiers in a check."
+        }
         " " (looser_children(visitor, new, titles))
     }
 }

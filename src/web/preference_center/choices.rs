@@ -85,7 +85,8 @@ impl LinkHolder {
         let (call, subject) = (&self.call, &self.link.subject);
         let linked = denials(web, call, &subject.namespace, &subject.identifiers).await?;
         let is_parent = opt_in_skips_children(web, &self.namespace);
-        Ok(per_identifier.map(|all| Switches::new(ctx, &all, &linked, is_parent, request_id)))
+        Ok(per_identifier
+            .map(|all| Switches::new(ctx, &self.tokens, &all, &linked, is_parent, request_id)))
     }
 
     async fn show(&self, ctx: &PageContext) -> Result<Response, Failure> {

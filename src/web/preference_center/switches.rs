@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use refrain_base::{limits, purpose_tree};
-use refrain_domain::{Purpose, RequestId};
+use refrain_domain::{Purpose, RequestId, SubjectToken};
 use refrain_proto::v1::{Decision, GetPreferencesResponse, Reason};
 use sha2::{Digest as _, Sha256};
 
@@ -84,6 +84,7 @@ impl Switches {
     /// identifiers.
     pub fn new(
         ctx: &PageContext,
+        subject: &[SubjectToken],
         preferences: &[GetPreferencesResponse],
         linked: &Denials,
         is_parent: bool,
@@ -93,10 +94,19 @@ impl Switches {
         for decision in preferences.iter().flat_map(|response| &response.decisions) {
             decisions.entry(&decision.purpose).or_default().push(decision);
         }
+        let registry = ctx.web.authority().registry();
         let mut switches = Self::build(ctx, |purpose| {
             let decisions = decisions.get(purpose.name.as_str())?;
+            let decides =
+                |one: &SubjectToken| registry.is_decided_by(&purpose.name, &one.identifier_type);
+            // The page of an account must not say "Off" while messages reach its address.
+            let reaches_address = !subject.iter().any(decides)
+                && linked.iter().any(|(one, denied)| {
+                    decides(one) && denied.iter().all(|name| name != purpose.name.as_str())
+                });
             Some((
-                decisions.iter().any(|decision| decision.decision() == Decision::Allow),
+                reaches_address
+                    || decisions.iter().any(|decision| decision.decision() == Decision::Allow),
                 decisions.iter().any(|decision| is_denied_by_default(decision.reason())),
             ))
         });

@@ -276,14 +276,14 @@ async fn opt_in_with_confirm_reports_interim_decision() {
     );
     let (status, text, stderr) = run(&mut command_for(&node, &command)).await;
     assert_eq!(status, 0, "{stderr}");
-    assert!(text.contains("denied until the person confirms"), "{text}");
+    assert_contains(&text, &["until the person confirms", "without one are denied"]);
     assert!(receipt.exists());
     node.opt_out("bob@example.com", "marketing.email").await;
     let other =
         "opt-in --email bob@example.com --purpose marketing.email --evidence form --confirm";
     let (status, text, stderr) = run(&mut command_for(&node, other)).await;
     assert_eq!(status, 0, "{stderr}");
-    assert_contains(&text, &["unchanged until the person confirms"]);
+    assert_contains(&text, &["earlier preferences apply"]);
 }
 
 #[tokio::test]

@@ -139,7 +139,9 @@ async fn opaque_key_deduplicates_and_undated_opt_in_fails() {
     let order = [("idempotency-key", "order 4711")];
     let opted_out = set(&node, &out, &order).await.ok();
     assert_eq!(set(&node, &out, &order).await.ok(), opted_out);
-    assert_eq!(set(&node, &opt_in, &uuid_v4).await.ok(), first);
+    let remaining = json!([{ "purpose": "sale", "named": true, "outranked": false }]);
+    let repeated = set(&node, &opt_in, &uuid_v4).await.ok();
+    assert_eq!(repeated, with(first, "remaining_opt_outs", remaining));
     let undated = set(&node, &opt_in, &[("idempotency-key", "1")]).await;
     undated.assert_rejected(409, "EXPRESSED_AT_REQUIRED");
     let decision = node.check("ada@example.com", "sale").await.decision();

@@ -251,6 +251,13 @@ impl PreferenceService for Api {
         .await
     }
 
+    async fn import_entries(
+        &self,
+        _: Request<ImportEntriesRequest>,
+    ) -> Reply<ImportEntriesResponse> {
+        Err(Status::unimplemented("the fake has no bounces"))
+    }
+
     async fn get_import(&self, request: Request<GetImportRequest>) -> Reply<GetImportResponse> {
         let id = request.into_inner().import_id;
         let waits_for_gates = {
@@ -268,13 +275,16 @@ impl PreferenceService for Api {
                 if error.is_some() && !self.0.faults.lock().unwrap().is_empty() {
                     return pending().await;
                 }
-                return error.map_or(Ok(Response::new(GetImportResponse { next_row })), Err);
+                return error.map_or(
+                    Ok(Response::new(GetImportResponse { next_row, accepts_bounces: false })),
+                    Err,
+                );
             }
             None => {}
         }
         self.response(|model| {
             let next_row = model.imports.get(&id).copied().unwrap_or_default();
-            Ok(GetImportResponse { next_row })
+            Ok(GetImportResponse { next_row, accepts_bounces: false })
         })
         .await
     }
@@ -336,6 +346,7 @@ impl PreferenceService for Api {
             Ok(LinkIdentifiersResponse {
                 warnings: Vec::new(),
                 joined_accounts: false,
+                remaining_opt_outs: Vec::new(),
                 event_id,
                 revision,
                 changed,

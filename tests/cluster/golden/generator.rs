@@ -34,7 +34,8 @@ const SNAPSHOTS: usize = 2;
 
 /// Namespace and name of each person to query. The list covers people with stated preferences,
 /// people from imported lists, and one unknown person.
-const PEOPLE: [(&str, &str); 19] = [
+const PEOPLE: [(&str, &str); 20] = [
+    ("default", "bea"),
     ("default", "eve"),
     ("default", "ida"),
     ("default", "ruth"),
@@ -346,11 +347,36 @@ impl Generator<'_> {
             self.set("default", identifiers, json!({ "sale": "out" })).await;
         }
         self.add_consents().await;
+        self.add_bounce_and_marks().await;
         self.import_and_undo().await;
         // Write enough events after the snapshot to fill a journal bundle (256 events). On restart,
         // the node then has to rebuild that bundle, including its evidence.
         self.import_rows("sale", "shop");
         link
+    }
+
+    /// Adds a bounce, a pending resubscription, a placeholder and a shared number.
+    async fn add_bounce_and_marks(&self) {
+        let list = self.node.data.with_file_name("bounces.csv");
+        fs::write(&list, "email,status\nbea@example.com,bounced\n").unwrap();
+        self.run_import(&list, &["--purpose", "marketing.email"]);
+        let again = json!({ "marketing.email": "in" });
+        let mut again = preferences_body(&email_identifiers("eve@example.com"), &again);
+        again["confirm"] = json!(true);
+        self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &again).await;
+        let placeholder = json!({ "mark": {
+            "namespace": "default",
+            "identifiers": email_identifiers("none@example.com"),
+            "mark": "placeholder",
+        } });
+        let separation = json!({ "unlink_with_options": {
+            "namespace": "default",
+            "identifiers": [{ "type": "account", "value": "1" }],
+            "together": true,
+        } });
+        for change in [placeholder, separation] {
+            self.propose_and_approve("/admin/v1/changes", "change_id", &change).await;
+        }
     }
 
     /// Imports a list and undoes the import. One person on the list also opts out directly.

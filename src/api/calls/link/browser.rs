@@ -36,6 +36,7 @@ impl Api {
                         purposes: vec![purpose],
                         expressed_at: Some(at),
                         children: Vec::new(),
+                        is_bounce: false,
                     }),
                     None => skipped.push(name),
                 }

@@ -34,6 +34,7 @@ pub struct PurposeEntry {
     pub regions: Option<BTreeMap<String, DefaultDecision>>,
     pub also_denied_by: Option<Vec<String>>,
     pub consent_text: Option<String>,
+    pub deciding_type: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
@@ -119,6 +120,7 @@ impl From<&Purpose> for PurposeEntry {
             regions: Some(regions.collect()),
             also_denied_by: Some(purpose.also_denied_by.clone()),
             consent_text: Some(purpose.consent_text.clone()),
+            deciding_type: Some(purpose.deciding_type.clone()).filter(|name| !name.is_empty()),
         }
     }
 }

@@ -339,7 +339,11 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
         regions,
         also_denied_by,
         consent_text,
+        deciding_type,
     } = entry;
+    if deciding_type.as_deref() == Some("") {
+        return Err("`deciding_type` cannot be empty; use \"none\", or remove the key".into());
+    }
     let mut kept = current.map(PurposeEntry::from).unwrap_or_default();
     let description = description.clone().or(kept.description.take());
     let essential = essential.or(kept.essential) == Some(true);
@@ -365,6 +369,7 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
         regions: regions.collect(),
         also_denied_by: also_denied_by.unwrap_or_default(),
         consent_text: consent_text.unwrap_or_default(),
+        deciding_type: deciding_type.clone().or(kept.deciding_type).unwrap_or_default(),
         ..Purpose::default()
     })
 }

@@ -254,7 +254,7 @@ impl PartialReplica {
     /// Returns `None` if the check must be sent to a node, which happens in these cases:
     ///
     /// - The subject's records are not available locally.
-    /// - The result depends on the current time or on an override.
+    /// - The result depends on the current time, an override, an erasure or evidence.
     /// - A node would reject the request.
     pub fn decide(&self, query: &DecisionQuery<'_>) -> Option<Verdict> {
         if !self.may_have_records(query.tokens) {
@@ -273,6 +273,13 @@ impl PartialReplica {
                 .any(|record| record.valid_until().is_some())
         };
         let verdict = exact.decide(query).ok()?;
+        if query.tokens.len() > 1 {
+            let subject = exact.merge_subject(namespace, query.tokens);
+            let purpose = exact.registry.id(query.purpose)?;
+            if exact.extension_needs_node(&subject, purpose, verdict.decision == Decision::Allow) {
+                return None;
+            }
+        }
         let may_be_overridden = match verdict.reason {
             Reason::OptedOut | Reason::ConsentEnded => self.overrides,
             Reason::DefaultDeny

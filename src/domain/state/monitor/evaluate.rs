@@ -15,7 +15,7 @@ use crate::{
     rejection::Rejection,
     state::{
         State,
-        preferences::{MergedRecords, Record, Records},
+        preferences::{MergedSubject, Record, Records},
         registry::NamespaceId,
     },
     token::SubjectToken,
@@ -116,9 +116,19 @@ impl State {
         history: Option<&[Event]>,
     ) -> Result<Option<Vec<(&'a SubjectToken, Record)>>, Rejection> {
         let since = minus_grace(report.at);
-        let opt_out = |merged: MergedRecords| {
-            let denial = self.newest_denial(merged.view(Millis(0)), purpose)?;
-            Some(*denial.record).filter(Record::opts_out)
+        let identifiers = || SubjectToken::identifiers(&report.tokens);
+        let opt_outs = |records: &Records, owner: &dyn Fn(NamespaceId) -> NamespaceId| {
+            let mut merged =
+                identifiers().map(|tokens| (tokens, records.merge(self, namespace, owner, tokens)));
+            let subject = MergedSubject {
+                namespace,
+                first: merged.next(),
+                others: merged.collect(),
+                is_one_check: true,
+            };
+            let denials = self
+                .denials(&subject, purpose, Millis(0), |view| self.newest_denial(view, purpose));
+            denials.into_iter().map(|denial| denial.filter(Record::opts_out)).collect::<Vec<_>>()
         };
         let parent = self.namespaces.parent(namespace);
         let in_parent = |subject: &SubjectToken| subject.in_parent(parent?.0);
@@ -135,13 +145,11 @@ impl State {
                 .flat_map(|one| self.records_by_partition(id, one.token))
                 .any(|(_, of)| of.iter().any(|record| record.received_at() > since))
         });
-        let identifiers = SubjectToken::identifiers(&report.tokens);
         if !changed {
-            let owner = |id| self.namespaces.owner(id);
-            let merged = |tokens| self.records.merge(self, namespace, owner, tokens);
-            let opt_outs =
-                identifiers.filter_map(|tokens| Some((&tokens[0], opt_out(merged(tokens))?)));
-            return Ok(Some(opt_outs.collect()));
+            let found = identifiers().zip(opt_outs(&self.records, &|id| self.namespaces.owner(id)));
+            return Ok(Some(
+                found.filter_map(|(tokens, record)| Some((&tokens[0], record?))).collect(),
+            ));
         }
         let Some(events) = history else {
             return Ok(None);
@@ -157,18 +165,14 @@ impl State {
                     past.fold(self, id, event, tokens)?;
                 }
             }
-            let owner = |partition| past.owner(partition);
-            let identifiers = SubjectToken::identifiers(&report.tokens);
-            let merged =
-                identifiers.map(|tokens| past.records.merge(self, namespace, owner, tokens));
-            Ok(merged.map(opt_out).collect::<Vec<_>>())
+            Ok(opt_outs(&past.records, &|partition| past.owner(partition)))
         };
         let effective = events.partition_point(|event| event.received_at <= since);
         let processed = events.partition_point(|event| event.received_at <= report.at);
         let then = fold(&events[..effective])?;
         let now = fold(&events[effective..processed.max(effective)])?;
         // Ignore opt-outs that were revoked during the grace period.
-        let in_effect = identifiers
+        let in_effect = identifiers()
             .zip(then.into_iter().zip(now))
             .filter_map(|(token, (then, now))| now.and(then).map(|record| (&token[0], record)));
         Ok(Some(in_effect.collect()))
@@ -324,7 +328,8 @@ impl PastRecords {
         if !state.supports(Feature::Inheritance) {
             return self.records.legacy_fold(&state.registry, (owner, partition), event, tokens);
         }
-        self.records.fold(&state.registry, (owner, partition), event, tokens)
+        let named = state.named_by_opt_in(owner, event);
+        self.records.fold(&state.registry, (owner, partition), event, tokens, named.as_deref())
     }
 }
 

@@ -23,7 +23,7 @@ pub use read::census::PeopleCounts;
 pub use read::check::{CheckPlan, OptOutOrigin};
 pub use read::decide::{DecisionQuery, Reason, Verdict};
 pub use read::effect::PreferenceEffect;
-pub use read::merge::MergedRecords;
+pub use read::merge::MergedSubject;
 pub use read::query::{Preferences, StoredPreference};
 pub use store::record::{Key, Record};
 pub use store::records::{RecordPosition, Records};

@@ -32,11 +32,7 @@ impl Namespaces {
     /// Returns the `ListRef` that identifies the imported list `id` in events, or `None` if `id`
     /// does not refer to a list.
     pub fn origin(&self, id: NamespaceId) -> Option<ListRef> {
-        self.list_info(id).map(|list| ListRef {
-            name: list.name.clone(),
-            import_id: None,
-            number: 0,
-        })
+        self.list_info(id).map(|list| ListRef::new(list.name.clone()))
     }
 
     /// Returns the partition that an event modifies.

@@ -76,6 +76,10 @@ impl State {
     /// change.
     pub fn plan_purpose(&self, put: &Purpose) -> Result<Option<PurposePlan>, Rejection> {
         let at = purpose_since((self.revision + 1, self.log_time), self.feature_level());
+        // An empty type is unchanged even in a proposal, because older clients do not send it.
+        let current = if put.essential { None } else { self.registry.get(&put.name) };
+        let deciding_type = put.deciding_type.clone().or_else(|| current?.deciding_type.clone());
+        let put = &Purpose { deciding_type, ..put.clone() };
         let Some(mut plan) = self.registry.plan(put, at)? else {
             return Ok(None);
         };
@@ -150,6 +154,7 @@ impl State {
                 removed,
                 regions,
                 consent_text,
+                deciding_type,
                 since_at: _,
                 consent_since: _,
             } = purpose;
@@ -169,7 +174,8 @@ impl State {
                 || !also_denied_by.is_empty()
                 || !former_names.is_empty()
                 || !regions.is_empty()
-                || !consent_text.is_empty();
+                || !consent_text.is_empty()
+                || deciding_type.is_some();
             if has_extended_fields {
                 sum.add_stored::<leaf::Purpose>(RowTag::PurposeExtension, purpose);
             }
@@ -198,6 +204,8 @@ impl Apply<'_> {
             also_denied_by,
             regions,
             consent_text,
+            // Kept by `plan_purpose`.
+            deciding_type: _,
             description: _,
             default_deny: _,
             schema_version: _,

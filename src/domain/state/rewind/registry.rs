@@ -6,7 +6,7 @@ use std::iter;
 use crate::{
     change::{NamespaceSettings, Parent},
     event::{Detail, Event, EventKind},
-    names::{Namespace, PurposeName},
+    names::{IdentifierType, Namespace, PurposeName},
     purpose::Purpose,
     rejection::Rejection,
     state::State,
@@ -132,6 +132,7 @@ impl State {
             former_names,
             consent_text,
             consent_since,
+            deciding_type,
             description: _,
             default_deny: _,
             since_at: _,
@@ -155,6 +156,7 @@ impl State {
                 since: revision,
                 since_at: event.received_at,
                 consent_since: 0,
+                deciding_type: deciding_type.as_ref().map(|_| IdentifierType::NONE),
                 ..later.clone()
             });
         };
@@ -187,6 +189,9 @@ impl State {
         if current.essential || *since == event.revision && later.denies(None) {
             stricter.since = revision;
             stricter.since_at = event.received_at;
+        }
+        if deciding_type.is_some() && *deciding_type != current.deciding_type {
+            stricter.deciding_type = Some(IdentifierType::NONE);
         }
         if !consent_text.is_empty() {
             stricter.consent_text.clone_from(consent_text);

@@ -8,6 +8,7 @@ use crate::state::State;
 use crate::state::apply::Apply;
 use crate::state::preferences::{DecisionQuery, Key, Record, Subject};
 use crate::{
+    change::Mark,
     command::{Body, Decision, Proposal, RaiseFeatureLevel, Signal},
     event::{Derivation, Detail, Event, EventKind, EventToken, ListRef},
     feature::Feature,
@@ -43,7 +44,11 @@ impl State {
             .map_or(Some(namespace), |list| self.namespaces.list(namespace, &list.name))?;
         let records = self.records.get(&Key::new(partition, location.subject.token));
         let opt_outs = records.opt_outs(self.registry.id(location.purpose)?, location.from_signal);
-        opt_outs.max_by_key(|record| record.recency()).copied()
+        let is_bounce = location.list.is_some_and(|list| list.is_bounce);
+        opt_outs
+            .filter(|record| record.is_bounce() == is_bounce)
+            .max_by_key(|record| record.recency())
+            .copied()
     }
 
     /// Returns whether a check in `region` would be denied, based on the records in the subject's
@@ -104,6 +109,10 @@ impl Rewind {
         let Some(namespace) = event.namespace.clone() else {
             return Ok(());
         };
+        // Ending a mark can allow more.
+        if event.mark() == Some(Mark::Personal) {
+            return Ok(());
+        }
         let subjects: Vec<_> = event.tokens.iter().map(|token| token.subject.clone()).collect();
         if event.region.is_some() || event.opted_in_at().is_some() {
             let changed = subjects.iter().map(|subject| (namespace.clone(), subject.clone()));

@@ -28,6 +28,7 @@ fn census_matches_one_check_per_person() {
                         purposes: names(&[purpose]),
                         expressed_at: None,
                         children: Vec::new(),
+                        is_bounce: false,
                     }],
                     list: Some(ListName::parse("crm").unwrap()),
                 };

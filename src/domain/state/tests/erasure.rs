@@ -11,6 +11,7 @@ fn rows(people: &[u8]) -> Body {
             purposes: names(&["sale"]),
             expressed_at: None,
             children: Vec::new(),
+            is_bounce: false,
         }],
         keep_times: false,
     })

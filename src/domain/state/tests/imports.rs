@@ -8,6 +8,7 @@ fn row(n: u8, purpose: &str) -> ImportRow {
         purposes: names(&[purpose]),
         expressed_at: None,
         children: Vec::new(),
+        is_bounce: false,
     }
 }
 
@@ -45,12 +46,14 @@ fn invalid_row_does_not_block_other_rows() {
             purposes: names(&["sale"]),
             expressed_at: None,
             children: Vec::new(),
+            is_bounce: false,
         },
         ImportRow::OptOut {
             tokens: subjects(&[4, 4]),
             purposes: names(&["sale"]),
             expressed_at: None,
             children: Vec::new(),
+            is_bounce: false,
         },
         row(1, "sale"),
         row(5, "*"),
@@ -167,6 +170,7 @@ fn large_chunk_is_split_to_fit_log() {
             purposes: purposes.collect(),
             expressed_at: None,
             children: Vec::new(),
+            is_bounce: false,
         }
     };
     let whole = chunk(5, (0..1_000).map(long).collect());
@@ -198,6 +202,7 @@ fn backdated_row_keeps_later_opt_in() {
         purposes: names(&[purpose]),
         expressed_at: Some(Millis(START - 300 * DAY)),
         children: Vec::new(),
+        is_bounce: false,
     };
     let import_id = harness.next_request_id();
     let chunk = ImportChunk {

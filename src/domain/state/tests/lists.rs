@@ -31,6 +31,7 @@ pub(super) fn send_chunk(
         purposes: names(&[purpose]),
         expressed_at: offset_s.map(|at| Millis(START + at * 1_000)),
         children: Vec::new(),
+        is_bounce: false,
     };
     let reply = harness.send(Body::ImportChunk(ImportChunk {
         import_id,
@@ -92,6 +93,7 @@ fn append(harness: &mut StateHarness, number: u8, offset_s: u64, keep_times: boo
             purposes: names(&["sale"]),
             expressed_at: Some(Millis(START + offset_s * 1_000)),
             children: Vec::new(),
+            is_bounce: false,
         }],
         keep_times,
     };
@@ -470,6 +472,7 @@ fn unnamed_reimport_denies_by_phone_suffix() {
             purposes: names(&["sale"]),
             expressed_at: None,
             children: Vec::new(),
+            is_bounce: false,
         };
         let import_id = harness.next_request_id();
         let chunk = ImportChunk {

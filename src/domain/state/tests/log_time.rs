@@ -20,6 +20,7 @@ fn list(cluster: &mut StateHarness, subject: u8, at: u64) {
         purposes: names(&["sale"]),
         expressed_at: Some(Millis(at)),
         children: Vec::new(),
+        is_bounce: false,
     };
     let append = AppendRows {
         namespace: Namespace::default_namespace(),

@@ -128,6 +128,7 @@ fn imported_row_applies_from_expressed_at() {
             purposes: names(&["sale"]),
             expressed_at: Some(Millis(at)),
             children: Vec::new(),
+            is_bounce: false,
         };
         let chunk = ImportChunk {
             import_id,

@@ -256,6 +256,7 @@ fn child_import_links_in_parent_until_undone() {
             purposes: names(&["ai_training"]),
             expressed_at: None,
             children: Vec::new(),
+            is_bounce: false,
         }],
         list: Some(ListName::parse("crm").unwrap()),
     });

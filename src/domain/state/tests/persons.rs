@@ -299,6 +299,7 @@ fn imported_opt_out_survives_unlink() {
         purposes: names(&["sale"]),
         expressed_at: Some(Millis(START - 300 * DAY)),
         children: Vec::new(),
+        is_bounce: false,
     }];
     let import_id = harness.next_request_id();
     harness
@@ -418,6 +419,7 @@ fn row(harness: &mut StateHarness, n: u8, at: u64) {
         purposes: names(&["sale"]),
         expressed_at: Some(Millis(at)),
         children: Vec::new(),
+        is_bounce: false,
     };
     let import_id = harness.next_request_id();
     let chunk = ImportChunk {

@@ -46,6 +46,7 @@ fn import(
             purposes: names(&[purpose]),
             expressed_at: at.map(|at| Millis(START + at * 1_000)),
             children: Vec::new(),
+            is_bounce: false,
         }],
         list: Some(list("crm")),
     };

@@ -25,6 +25,7 @@ fn append(
     let children = harness.state.children(&owner).into_iter();
     let row = ImportRow::OptOut {
         children: children.map(|child| (child, vec![subject(200)])).collect(),
+        is_bounce: false,
         tokens: vec![token],
         purposes: names(&["sale"]),
         expressed_at: None,

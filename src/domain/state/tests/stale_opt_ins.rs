@@ -23,6 +23,7 @@ fn import(harness: &mut StateHarness) {
         purposes: names(&["sale"]),
         expressed_at: None,
         children: Vec::new(),
+        is_bounce: false,
     }];
     let import_id = harness.next_request_id();
     let chunk = ImportChunk {

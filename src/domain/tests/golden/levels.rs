@@ -75,6 +75,7 @@ fn random_body(rng: &mut SplitMix64, now: u64, number: u64, proposed: Option<Eve
                     purposes: rng.purposes(),
                     expressed_at: None,
                     children: Vec::new(),
+                    is_bounce: false,
                 })
                 .collect(),
             list: None,

@@ -66,6 +66,7 @@ fn expressed_at_matches_golden() {
             purposes: names(&["sale"]),
             expressed_at: Some(Millis(START - DAY)),
             children: Vec::new(),
+            is_bounce: false,
         }],
         list: None,
     };
@@ -92,6 +93,7 @@ fn appended_rows_match_golden() {
             purposes: names(&["sale"]),
             expressed_at: Some(Millis(START - DAY)),
             children: Vec::new(),
+            is_bounce: false,
         }],
         keep_times: true,
     }));

@@ -30,6 +30,7 @@ fn chunk() -> ImportChunk {
                 purposes: names(&["sale"]),
                 expressed_at: None,
                 children: Vec::new(),
+                is_bounce: false,
             },
             ImportRow::Refused,
         ],
@@ -98,12 +99,14 @@ fn basic_replies_match_golden() {
                 purposes: names(&["sale"]),
                 expressed_at: None,
                 children: Vec::new(),
+                is_bounce: false,
             },
             ImportRow::OptOut {
                 tokens: subjects(&[9]),
                 purposes: names(&["nothing"]),
                 expressed_at: None,
                 children: Vec::new(),
+                is_bounce: false,
             },
         ],
         ..chunk()

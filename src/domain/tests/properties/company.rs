@@ -300,6 +300,7 @@ impl Company {
                     purposes: names(&[purpose]),
                     expressed_at: back.map(|back| Millis(now - back)),
                     children,
+                    is_bounce: false,
                 }],
                 keep_times: *keep_times,
             }),
@@ -311,6 +312,7 @@ impl Company {
                     purposes: names(&[purpose]),
                     expressed_at: back.map(|back| Millis(now - back)),
                     children,
+                    is_bounce: false,
                 };
                 Body::ImportChunk(ImportChunk {
                     import_id: request_id,

@@ -244,6 +244,7 @@ fn events() -> impl Strategy<Value = Event> {
                     name: ListName::unnamed(),
                     import_id: expressed_at.map(|at| RequestId::new(at, [7; 10])),
                     number: u32::from(follows.0.as_bytes()[15] % 3) * 100,
+                    is_bounce: revision % 3 == 1,
                 }),
             },
         )
@@ -321,7 +322,8 @@ proptest! {
     #[test]
     fn import_rows_match_the_generated_message(row in rows()) {
         let expected = match &row {
-            ImportRow::OptOut { tokens, purposes, expressed_at, children } => persisted::ImportRow {
+            ImportRow::OptOut { tokens, purposes, expressed_at, children, is_bounce } => persisted::ImportRow {
+ is_bounce: *is_bounce,
                 tokens: tokens.store(),
                 purposes: purposes.store(),
                 refused: false,

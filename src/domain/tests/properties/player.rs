@@ -187,6 +187,7 @@ impl Player {
                         purposes: purposes.iter().map(|at| name(PURPOSES[*at])).collect(),
                         expressed_at: None,
                         children: Vec::new(),
+                        is_bounce: false,
                     },
                 });
                 Body::ImportChunk(ImportChunk {

@@ -39,6 +39,7 @@ fn rows() -> impl Strategy<Value = Vec<ImportRow>> {
             purposes: names(&PURPOSES[purpose..PURPOSES.len().min(purpose + count)]),
             expressed_at: offset.map(|offset| Millis(START + offset)),
             children: Vec::new(),
+            is_bounce: false,
         });
         prop::collection::vec(row, 1..40)
     })

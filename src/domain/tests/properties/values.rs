@@ -108,6 +108,7 @@ pub(super) fn purposes() -> impl Strategy<Value = Purpose> {
                 regions,
                 consent_text,
                 consent_since: since / 2,
+                deciding_type: (since % 3 == 1).then_some(IdentifierType::EMAIL),
             },
         )
 }
@@ -222,7 +223,8 @@ pub(super) fn rows() -> impl Strategy<Value = ImportRow> {
     )
     .prop_map(|row| {
         row.map_or(ImportRow::Refused, |(tokens, purposes, expressed_at, children)| {
-            ImportRow::OptOut { tokens, purposes, expressed_at, children }
+            let is_bounce = purposes.len() == 1;
+            ImportRow::OptOut { tokens, purposes, expressed_at, children, is_bounce }
         })
     })
 }

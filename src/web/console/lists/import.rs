@@ -12,11 +12,11 @@ use refrain_domain::{PurposeName, TypeRules};
 use refrain_formats::labels::{group_digits, pluralize};
 use refrain_lists::{
     Line, Mapping, Question, RejectedRow, Remark, Table, TableError, Tally, Warnings, csv_line,
-    list_name,
+    list_name, prepare_bounce,
 };
 use refrain_proto::v1::{
-    ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow,
-    ImportRows, identifier::Form,
+    ImportEntry, ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal,
+    ImportRow, identifier::Form,
 };
 
 use super::{
@@ -235,6 +235,9 @@ fn describe(remark: Remark) -> String {
         Remark::NotOptedOut | Remark::Held => {
             "skipped because the row is not an opt-out".to_owned()
         }
+        Remark::Bounce => {
+            "a bounce, which from feature level 19 blocks only its address".to_owned()
+        }
         Remark::Superseded => "skipped because a later row opts in again".to_owned(),
         Remark::Contradicted => "opted out, although the file also has an opt-in".to_owned(),
         Remark::NewRange => {
@@ -257,7 +260,8 @@ struct Batches {
     table: Table,
     summary: ImportSummary,
     /// The rows to write next.
-    rows: Vec<ImportRow>,
+    rows: Vec<ImportEntry>,
+    accepts_bounces: bool,
     /// The line number and the cells of each of these rows.
     lines: Vec<(u64, Vec<String>)>,
     /// Number of rows before the current batch.
@@ -296,12 +300,13 @@ impl Batches {
             && bytes < BATCH_BYTES
             && let Some(line) = self.table.next().map_err(invalid_file)?
         {
-            if let Line::Row(line, row, _) = line {
+            if let Line::Row(line, mut row, remarks) = line {
+                let is_bounce = prepare_bounce(&mut row, &remarks, self.accepts_bounces);
                 let cells = self.table.cells();
                 identifiers += row.identifiers.len();
                 purposes += row.purposes.len();
                 bytes += size_of_val(cells) + cells.iter().map(String::len).sum::<usize>();
-                self.rows.push(row);
+                self.rows.push(ImportEntry::new(row, is_bounce));
                 self.lines.push((line, cells.to_vec()));
             }
         }
@@ -321,11 +326,13 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
         },
     };
     form.begin_writing();
-    let batches = upload.blocking(|form| {
+    let accepts_bounces = web.accepts_bounces();
+    let batches = upload.blocking(move |form| {
         let batches = Batches {
             table: form.open(Table::open, &summary.mapping)?,
             summary,
             rows: Vec::new(),
+            accepts_bounces,
             lines: Vec::new(),
             sent: 0,
             accepted: 0,
@@ -338,8 +345,8 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
     let (mut changed, mut unchanged, mut gates_pending) = (0, 0, false);
     while !batches.rows.is_empty() {
         upload.progress(batches.sent, Some(batches.summary.rows));
-        let rows = ImportRows { first_row: batches.sent, rows: std::mem::take(&mut batches.rows) };
-        let response = web.import_rows(&upload.call, &header, rows).await?;
+        let rows = std::mem::take(&mut batches.rows);
+        let response = web.import_rows(&upload.call, &header, batches.sent, &rows).await?;
         changed += response.changed;
         unchanged += response.unchanged;
         gates_pending = response.gates_pending;

@@ -280,6 +280,9 @@ pub async fn submit_opt_in(visitor: Visitor, fields: Fields) -> Response {
     let notice = Notice::from_result(response.await, |response| {
         html! {
             p { "Opted in to " (Titles::new(&visitor).list(&purposes)) "." }
+            @for sentence in labels::remaining_opt_outs(&response.remaining_opt_outs) {
+                p { (sentence) }
+            }
             (receipt_link(response.revision, response.receipt.as_ref()))
         }
     });

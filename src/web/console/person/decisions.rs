@@ -172,6 +172,7 @@ fn records(preferences: &[Preference], titles: &Titles) -> Markup {
     let rows = preferences.iter().map(|record| {
         let status = match record.change() {
             _ if record.unconfirmed => "Opted in (unconfirmed)",
+            _ if record.bounce => "Bounced",
             Change::OptIn => "Opted in",
             Change::OptOut | Change::Unspecified => "Opted out",
         };

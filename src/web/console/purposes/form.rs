@@ -47,6 +47,7 @@ fn edited(fields: &Fields, current: &Purpose) -> Purpose {
         also_denied_by: current.also_denied_by.clone(),
         regions: current.regions.clone(),
         consent_text: current.consent_text.clone(),
+        deciding_type: current.deciding_type.clone(),
         ..Purpose::default()
     };
     if fields.has("rule") {
@@ -64,6 +65,9 @@ fn edited(fields: &Fields, current: &Purpose) -> Purpose {
     if is_given("consent_text") {
         fields.get("consent_text").clone_into(&mut purpose.consent_text);
     }
+    if fields.has("deciding_type") {
+        fields.get("deciding_type").clone_into(&mut purpose.deciding_type);
+    }
     purpose
 }
 
@@ -75,6 +79,7 @@ fn fingerprint(purpose: &Purpose) -> String {
         purpose.default_deny,
         purpose.essential,
         purpose.consent_text,
+        purpose.deciding_type,
         regions,
     ]);
     hex::encode(Sha256::digest(settings.to_string().as_bytes()))
@@ -161,6 +166,14 @@ pub fn render(
                     }
                     input name="consent_text" pattern="[!-~]{1,64}" value=(purpose.consent_text);
                 }
+                label { "Deciding identifier type"
+                    small { "The type that receives the message, such as email or phone. Its \
+                        consent also counts for the other identifiers in a check. To turn that \
+                        off, enter none."
+                    }
+                    input name="deciding_type" required[!purpose.deciding_type.is_empty()]
+                        value=(purpose.deciding_type);
+                }
                 @if needs_confirmation {
                     label.tick #confirm {
                         input type="checkbox" name="confirmed_text" value=(purpose.consent_text);
@@ -191,6 +204,7 @@ fn definition(fields: &Fields, current: &Purpose) -> Result<Purpose, Failure> {
         purpose.also_denied_by.clear();
         purpose.regions.clear();
         purpose.consent_text.clear();
+        purpose.deciding_type.clear();
     } else if purpose.consent_text.is_empty() && !current.consent_text.is_empty() {
         return Err(invalid(
             "a consent text version cannot be removed; keep the current one or enter a new one",

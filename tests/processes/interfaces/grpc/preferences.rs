@@ -5,11 +5,12 @@ use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
     BatchCheckRequest, CreateLinkRequest, CreatePageLinkRequest, Decision, EraseEvidenceRequest,
     ErasePersonRequest, Event, EventKind, GetImportRequest, GetPreferencesRequest,
-    GetTokensRequest, Identifier, ImportHeader, ImportOptOutsRequest, ImportRows,
-    LinkIdentifiersRequest, ListEventsRequest, ListImportsRequest, ListStampKeysRequest,
-    ReadEvidenceRequest, Reason, ReportSignalRequest, SetOptInRequest, SetOptOutRequest,
-    SetPreferencesRequest, Signal, VerifyStampRequest, WatchRequest, batch_check_item,
-    check_stream_response, decision_service_client::DecisionServiceClient, identifier::Form,
+    GetTokensRequest, Identifier, ImportEntriesRequest, ImportEntry, ImportHeader,
+    ImportOptOutsRequest, ImportRows, LinkIdentifiersRequest, ListEventsRequest,
+    ListImportsRequest, ListStampKeysRequest, ReadEvidenceRequest, Reason, ReportSignalRequest,
+    SetOptInRequest, SetOptOutRequest, SetPreferencesRequest, Signal, VerifyStampRequest,
+    WatchRequest, batch_check_item, check_stream_response,
+    decision_service_client::DecisionServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient, stamp_service_client::StampServiceClient,
     watch_service_client::WatchServiceClient,
 };
@@ -191,6 +192,13 @@ pub async fn import_and_watch(fixture: &Fixture) {
     assert_eq!(progress.next_row, 3);
     let listed = far.list_imports(ListImportsRequest::default()).await.unwrap();
     assert_eq!(listed.get_ref().imports[0].rows, 3);
+    let bounce = ImportEntriesRequest {
+        header: Some(ImportHeader { import_id: request_id(), ..ImportHeader::default() }),
+        entries: vec![ImportEntry::new(import_row("gone@example.com", "marketing.email"), true)],
+        ..ImportEntriesRequest::default()
+    };
+    let bounced = far.import_entries(bounce).await.unwrap().into_inner();
+    assert_eq!(bounced.report.unwrap().changed, 1);
     let mut seen = Vec::new();
     while seen.len() < 3 {
         let sent = timeout(TEST_TIMEOUT, stream.message()).await.unwrap().unwrap();

@@ -117,7 +117,7 @@ class SetOptInRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ...) -> None: ...
 
 class SetOptInResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings", "remaining_opt_outs")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -130,6 +130,7 @@ class SetOptInResponse(_message.Message):
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_OPT_OUTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -142,7 +143,8 @@ class SetOptInResponse(_message.Message):
     effective: bool
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    remaining_opt_outs: _containers.RepeatedCompositeFieldContainer[RemainingOptOut]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ...) -> None: ...
 
 class SetPreferencesRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "opt_out", "opt_in", "signal", "schema_version", "min_revision", "evidence", "service", "if_last_revision", "receipt", "expressed_at", "region", "valid_for_days", "consent_text", "confirm", "list", "return_at_commit", "channel", "reference")
@@ -191,7 +193,7 @@ class SetPreferencesRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., opt_out: _Optional[_Iterable[str]] = ..., opt_in: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetPreferencesResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings", "remaining_opt_outs")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -204,6 +206,7 @@ class SetPreferencesResponse(_message.Message):
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_OPT_OUTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -216,7 +219,8 @@ class SetPreferencesResponse(_message.Message):
     effective: bool
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    remaining_opt_outs: _containers.RepeatedCompositeFieldContainer[RemainingOptOut]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ...) -> None: ...
 
 class LinkIdentifiersRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers")
@@ -229,20 +233,32 @@ class LinkIdentifiersRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
 
 class LinkIdentifiersResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts", "warnings")
+    __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts", "warnings", "remaining_opt_outs")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_OPT_OUTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
     request_id: str
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    remaining_opt_outs: _containers.RepeatedCompositeFieldContainer[RemainingOptOut]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ...) -> None: ...
+
+class RemainingOptOut(_message.Message):
+    __slots__ = ("purpose", "named", "outranked")
+    PURPOSE_FIELD_NUMBER: _ClassVar[int]
+    NAMED_FIELD_NUMBER: _ClassVar[int]
+    OUTRANKED_FIELD_NUMBER: _ClassVar[int]
+    purpose: str
+    named: bool
+    outranked: bool
+    def __init__(self, purpose: _Optional[str] = ..., named: bool = ..., outranked: bool = ...) -> None: ...
 
 class ReportSignalRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "signal", "schema_version", "service")
@@ -335,6 +351,32 @@ class ImportOptOutsRequest(_message.Message):
     header: ImportHeader
     rows: ImportRows
     def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., rows: _Optional[_Union[ImportRows, _Mapping]] = ...) -> None: ...
+
+class ImportEntriesRequest(_message.Message):
+    __slots__ = ("header", "first_row", "entries", "return_at_commit")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    FIRST_ROW_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    RETURN_AT_COMMIT_FIELD_NUMBER: _ClassVar[int]
+    header: ImportHeader
+    first_row: int
+    entries: _containers.RepeatedCompositeFieldContainer[ImportEntry]
+    return_at_commit: bool
+    def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., first_row: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[ImportEntry, _Mapping]]] = ..., return_at_commit: bool = ...) -> None: ...
+
+class ImportEntriesResponse(_message.Message):
+    __slots__ = ("report",)
+    REPORT_FIELD_NUMBER: _ClassVar[int]
+    report: ImportOptOutsResponse
+    def __init__(self, report: _Optional[_Union[ImportOptOutsResponse, _Mapping]] = ...) -> None: ...
+
+class ImportEntry(_message.Message):
+    __slots__ = ("opt_out", "bounce")
+    OPT_OUT_FIELD_NUMBER: _ClassVar[int]
+    BOUNCE_FIELD_NUMBER: _ClassVar[int]
+    opt_out: ImportRow
+    bounce: ImportRow
+    def __init__(self, opt_out: _Optional[_Union[ImportRow, _Mapping]] = ..., bounce: _Optional[_Union[ImportRow, _Mapping]] = ...) -> None: ...
 
 class ImportHeader(_message.Message):
     __slots__ = ("import_id", "namespace", "schema_version", "list")
@@ -431,10 +473,12 @@ class GetImportRequest(_message.Message):
     def __init__(self, import_id: _Optional[str] = ..., namespace: _Optional[str] = ...) -> None: ...
 
 class GetImportResponse(_message.Message):
-    __slots__ = ("next_row",)
+    __slots__ = ("next_row", "accepts_bounces")
     NEXT_ROW_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_BOUNCES_FIELD_NUMBER: _ClassVar[int]
     next_row: int
-    def __init__(self, next_row: _Optional[int] = ...) -> None: ...
+    accepts_bounces: bool
+    def __init__(self, next_row: _Optional[int] = ..., accepts_bounces: bool = ...) -> None: ...
 
 class ListImportsRequest(_message.Message):
     __slots__ = ("namespace",)
@@ -483,7 +527,7 @@ class GetPreferencesRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., linked: bool = ..., region: _Optional[str] = ...) -> None: ...
 
 class Preference(_message.Message):
-    __slots__ = ("token", "type", "purpose", "change", "event_id", "revision", "received_at", "signalled", "valid_until", "unconfirmed", "list", "stated_at", "inherited")
+    __slots__ = ("token", "type", "purpose", "change", "event_id", "revision", "received_at", "signalled", "valid_until", "unconfirmed", "list", "stated_at", "inherited", "bounce")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
@@ -497,6 +541,7 @@ class Preference(_message.Message):
     LIST_FIELD_NUMBER: _ClassVar[int]
     STATED_AT_FIELD_NUMBER: _ClassVar[int]
     INHERITED_FIELD_NUMBER: _ClassVar[int]
+    BOUNCE_FIELD_NUMBER: _ClassVar[int]
     token: str
     type: str
     purpose: str
@@ -510,7 +555,8 @@ class Preference(_message.Message):
     list: str
     stated_at: _timestamp_pb2.Timestamp
     inherited: bool
-    def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: bool = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., list: _Optional[str] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., inherited: bool = ...) -> None: ...
+    bounce: bool
+    def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: bool = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., list: _Optional[str] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., inherited: bool = ..., bounce: bool = ...) -> None: ...
 
 class GetPreferencesResponse(_message.Message):
     __slots__ = ("preferences", "decisions", "revision", "last_revision", "linked", "warnings")

@@ -33,6 +33,16 @@ class Derivation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DERIVATION_REDATED: _ClassVar[Derivation]
     DERIVATION_RESTATED: _ClassVar[Derivation]
     DERIVATION_SPLIT: _ClassVar[Derivation]
+    DERIVATION_PLACEHOLDER: _ClassVar[Derivation]
+    DERIVATION_SHARED: _ClassVar[Derivation]
+    DERIVATION_UNMARKED: _ClassVar[Derivation]
+
+class Mark(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    MARK_UNSPECIFIED: _ClassVar[Mark]
+    MARK_PERSONAL: _ClassVar[Mark]
+    MARK_PLACEHOLDER: _ClassVar[Mark]
+    MARK_SHARED: _ClassVar[Mark]
 
 class Channel(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -146,6 +156,13 @@ DERIVATION_KEPT: Derivation
 DERIVATION_REDATED: Derivation
 DERIVATION_RESTATED: Derivation
 DERIVATION_SPLIT: Derivation
+DERIVATION_PLACEHOLDER: Derivation
+DERIVATION_SHARED: Derivation
+DERIVATION_UNMARKED: Derivation
+MARK_UNSPECIFIED: Mark
+MARK_PERSONAL: Mark
+MARK_PLACEHOLDER: Mark
+MARK_SHARED: Mark
 CHANNEL_UNSPECIFIED: Channel
 CHANNEL_EMAIL: Channel
 CHANNEL_PHONE: Channel
@@ -270,7 +287,7 @@ class EventToken(_message.Message):
     def __init__(self, type: _Optional[str] = ..., token: _Optional[str] = ..., previous_revision: _Optional[int] = ...) -> None: ...
 
 class Event(_message.Message):
-    __slots__ = ("id", "revision", "kind", "namespace", "tokens", "purposes", "signal", "principal", "received_at", "evidence_sha256", "opted_in_purposes", "change_id", "proposed_by", "lifted", "service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence", "expressed_at", "follows", "linked", "region", "valid_until", "consent_text", "decisions", "from_parent", "list", "import_id", "restored", "evidence_read", "override_terms", "schema_floor", "purpose_rule", "reason", "channel", "parent_namespace", "erasure", "removed_events", "derivation")
+    __slots__ = ("id", "revision", "kind", "namespace", "tokens", "purposes", "signal", "principal", "received_at", "evidence_sha256", "opted_in_purposes", "change_id", "proposed_by", "lifted", "service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence", "expressed_at", "follows", "linked", "region", "valid_until", "consent_text", "decisions", "from_parent", "list", "import_id", "restored", "evidence_read", "override_terms", "schema_floor", "purpose_rule", "reason", "channel", "parent_namespace", "erasure", "removed_events", "derivation", "bounce")
     ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -312,6 +329,7 @@ class Event(_message.Message):
     ERASURE_FIELD_NUMBER: _ClassVar[int]
     REMOVED_EVENTS_FIELD_NUMBER: _ClassVar[int]
     DERIVATION_FIELD_NUMBER: _ClassVar[int]
+    BOUNCE_FIELD_NUMBER: _ClassVar[int]
     id: str
     revision: int
     kind: EventKind
@@ -353,7 +371,8 @@ class Event(_message.Message):
     erasure: Erasure
     removed_events: int
     derivation: Derivation
-    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ..., derivation: _Optional[_Union[Derivation, str]] = ...) -> None: ...
+    bounce: bool
+    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ..., derivation: _Optional[_Union[Derivation, str]] = ..., bounce: bool = ...) -> None: ...
 
 class Erasure(_message.Message):
     __slots__ = ("is_first", "counts", "other_identifiers")
@@ -396,7 +415,7 @@ class OverrideTerms(_message.Message):
     def __init__(self, services: _Optional[_Iterable[str]] = ..., subject: _Optional[_Union[EventToken, _Mapping]] = ..., reason: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class PurposeRule(_message.Message):
-    __slots__ = ("default_deny", "essential", "removed", "description", "also_denied_by", "denied_in", "allowed_in", "consent_text")
+    __slots__ = ("default_deny", "essential", "removed", "description", "also_denied_by", "denied_in", "allowed_in", "consent_text", "deciding_type")
     DEFAULT_DENY_FIELD_NUMBER: _ClassVar[int]
     ESSENTIAL_FIELD_NUMBER: _ClassVar[int]
     REMOVED_FIELD_NUMBER: _ClassVar[int]
@@ -405,6 +424,7 @@ class PurposeRule(_message.Message):
     DENIED_IN_FIELD_NUMBER: _ClassVar[int]
     ALLOWED_IN_FIELD_NUMBER: _ClassVar[int]
     CONSENT_TEXT_FIELD_NUMBER: _ClassVar[int]
+    DECIDING_TYPE_FIELD_NUMBER: _ClassVar[int]
     default_deny: bool
     essential: bool
     removed: bool
@@ -413,7 +433,8 @@ class PurposeRule(_message.Message):
     denied_in: _containers.RepeatedScalarFieldContainer[str]
     allowed_in: _containers.RepeatedScalarFieldContainer[str]
     consent_text: str
-    def __init__(self, default_deny: bool = ..., essential: bool = ..., removed: bool = ..., description: _Optional[str] = ..., also_denied_by: _Optional[_Iterable[str]] = ..., denied_in: _Optional[_Iterable[str]] = ..., allowed_in: _Optional[_Iterable[str]] = ..., consent_text: _Optional[str] = ...) -> None: ...
+    deciding_type: str
+    def __init__(self, default_deny: bool = ..., essential: bool = ..., removed: bool = ..., description: _Optional[str] = ..., also_denied_by: _Optional[_Iterable[str]] = ..., denied_in: _Optional[_Iterable[str]] = ..., allowed_in: _Optional[_Iterable[str]] = ..., consent_text: _Optional[str] = ..., deciding_type: _Optional[str] = ...) -> None: ...
 
 class Restored(_message.Message):
     __slots__ = ("cluster_id", "former_cluster_id", "until_revision")

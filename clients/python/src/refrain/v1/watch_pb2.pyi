@@ -48,7 +48,7 @@ class Heartbeat(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., sent_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("namespace", "token", "purpose", "change", "event_id", "revision", "signalled", "list", "received_at", "stated_at", "opted_out_at", "valid_until", "unconfirmed", "inherited", "ended", "denies", "allows")
+    __slots__ = ("namespace", "token", "purpose", "change", "event_id", "revision", "signalled", "list", "received_at", "stated_at", "opted_out_at", "valid_until", "unconfirmed", "inherited", "ended", "denies", "allows", "bounce")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
@@ -66,6 +66,7 @@ class Standing(_message.Message):
     ENDED_FIELD_NUMBER: _ClassVar[int]
     DENIES_FIELD_NUMBER: _ClassVar[int]
     ALLOWS_FIELD_NUMBER: _ClassVar[int]
+    BOUNCE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     token: str
     purpose: str
@@ -83,7 +84,8 @@ class Standing(_message.Message):
     ended: bool
     denies: _containers.RepeatedScalarFieldContainer[str]
     allows: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., token: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., signalled: bool = ..., list: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., opted_out_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., inherited: bool = ..., ended: bool = ..., denies: _Optional[_Iterable[str]] = ..., allows: _Optional[_Iterable[str]] = ...) -> None: ...
+    bounce: bool
+    def __init__(self, namespace: _Optional[str] = ..., token: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., signalled: bool = ..., list: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., opted_out_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., inherited: bool = ..., ended: bool = ..., denies: _Optional[_Iterable[str]] = ..., allows: _Optional[_Iterable[str]] = ..., bounce: bool = ...) -> None: ...
 
 class Synced(_message.Message):
     __slots__ = ("revision",)

@@ -106,8 +106,8 @@ impl State {
         }
     }
 
-    /// Like [`Self::forget`], but keeps the token's pointers and its own opt-out of `*`, which new
-    /// links still inherit.
+    /// Like [`Self::forget`], but keeps the token's pointers, its mark and its own opt-out of `*`,
+    /// which new links still inherit.
     fn forget_choices(&mut self, key: Key, event: &Event) {
         let records = self.records.get(&key);
         let own = records.opt_outs(PurposeId::ROOT, false).filter(|record| {
@@ -132,6 +132,11 @@ impl State {
     /// Deletes a token's records, links and region in a namespace and its lists.
     pub fn forget(&mut self, id: NamespaceId, token: Token) {
         let others = self.linked_to(id, token);
+        for other in &others {
+            if self.connected_by(&other.key).any(|end| end == token) {
+                self.clear_connector(other.key);
+            }
+        }
         for partition in self.link_partitions(id, token) {
             if let Some(one) = self.records.linked(Key::new(partition, token)) {
                 self.records.unlink(one);

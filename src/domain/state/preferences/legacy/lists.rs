@@ -162,6 +162,7 @@ impl Apply<'_> {
                 let own = std::slice::from_ref(subject);
                 let persons = self.state.persons(partition, own);
                 let recorded = self.record_list_removal(&ListRemoval {
+                    is_bounce: false,
                     derivation: None,
                     namespace,
                     partition,
@@ -202,6 +203,7 @@ impl Apply<'_> {
         let mut ended_by = None;
         if !purposes.is_empty() {
             let ended = self.record_list_removal(&ListRemoval {
+                is_bounce: false,
                 derivation: None,
                 namespace,
                 partition,

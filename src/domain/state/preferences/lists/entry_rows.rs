@@ -2,9 +2,9 @@
 //!
 //! Most entries have one row, which the record itself describes.
 
-use crate::state::preferences::store::record::{ImportRange, Key, RecordKind};
+use crate::state::preferences::store::record::{ImportRange, Key, Selector};
 use crate::state::preferences::store::records::{Contribution, ContributionKind, Records};
-use crate::{Millis, limits, registry::PurposeId};
+use crate::{Millis, limits};
 
 /// Returns the date of an entry, or `None` if it has no rows.
 pub fn entry_time(rows: &[Contribution]) -> Option<Millis> {
@@ -37,18 +37,18 @@ pub fn add_row(rows: &mut Vec<Contribution>, new: Contribution, repeats: impl Fn
 }
 
 impl Records {
-    pub(crate) fn entry_rows(&self, key: &Key, purpose: PurposeId) -> Vec<Contribution> {
-        let Some(entry) =
-            self.get(key).at(purpose).filter(|entry| entry.kind() == RecordKind::OptOut)
+    pub(crate) fn entry_rows(&self, key: &Key, selector: Selector) -> Vec<Contribution> {
+        let Some(entry) = self.get(key).selected(selector).filter(|entry| entry.kind().is_entry())
         else {
             return Vec::new();
         };
         let mut rows = self.contributions(key).to_vec();
-        rows.retain(|row| !row.is_link() && row.tag == purpose.0);
+        rows.retain(|row| row.belongs_to(selector));
         if rows.is_empty() {
             rows.push(Contribution {
                 kind: ContributionKind::Dated,
-                tag: purpose.0,
+                tag: selector.purpose.0,
+                is_bounce: selector.is_bounce(),
                 at: entry.stated_at(),
                 imports: entry.import_range(),
             });
@@ -56,12 +56,11 @@ impl Records {
         rows
     }
 
-    pub(crate) fn set_entry_rows(&mut self, key: Key, purpose: PurposeId, rows: &[Contribution]) {
+    pub(crate) fn set_entry_rows(&mut self, key: Key, selector: Selector, rows: &[Contribution]) {
         let stored = if rows.len() > 1 { rows } else { &[] };
-        let is_replaced = |row: &Contribution| !row.is_link() && row.tag == purpose.0;
-        self.replace_contributions(key, is_replaced, stored.iter().copied());
+        self.replace_contributions(key, |row| row.belongs_to(selector), stored.iter().copied());
         if let Some(imports) = rows.iter().map(|row| row.imports).reduce(ImportRange::union)
-            && let Some(mut entry) = self.get(&key).at(purpose).copied()
+            && let Some(mut entry) = self.get(&key).selected(selector).copied()
             && entry.import_range() != imports
         {
             entry.set_import_range(imports);

@@ -82,6 +82,7 @@ impl State {
         for one in ring {
             let rows = (0..).zip(&own).filter(|(_, (keys, _))| keys.contains(&one.key)).map(
                 |(tag, (_, imports))| Contribution {
+                    is_bounce: false,
                     kind: ContributionKind::Link,
                     tag,
                     at: Millis(0),

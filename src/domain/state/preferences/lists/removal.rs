@@ -2,7 +2,7 @@
 
 use super::entry_rows::entry_time;
 use crate::state::preferences::people::{derived::Derived, graph::Graph, sources::Source};
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Record, RecordKind, Selector};
 use crate::state::{
     State,
     apply::Apply,
@@ -20,6 +20,7 @@ pub struct ListRemoval<'a> {
     pub partition: NamespaceId,
     pub subject: &'a SubjectToken,
     pub purposes: Vec<PurposeId>,
+    pub is_bounce: bool,
     pub evidence: Option<&'a SealedEvidence>,
     pub service: &'a ServiceName,
     pub event_id: EventId,
@@ -53,7 +54,7 @@ impl State {
         set: &SetPreference,
         list: &ListName,
         purposes: &[PurposeId],
-    ) -> Vec<(NamespaceId, SubjectToken, Option<Derivation>, Vec<PurposeId>)> {
+    ) -> Vec<(NamespaceId, SubjectToken, RecordKind, Vec<PurposeId>)> {
         // Remove only the opt-outs that the caller could have seen when making the request.
         let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
         let orphans = self.orphans(graph);
@@ -78,9 +79,7 @@ impl State {
                         one.kind()
                     }
                 };
-                for (kind, derivation) in
-                    [(RecordKind::OptOut, None), (RecordKind::Kept, Some(Derivation::Kept))]
-                {
+                for kind in [RecordKind::OptOut, RecordKind::Kept, RecordKind::Bounce] {
                     let mut listed = purposes.to_vec();
                     listed.retain(|id| {
                         records
@@ -88,7 +87,7 @@ impl State {
                             .any(|one| kind_of(one) == kind && one.stated_at() <= seen)
                     });
                     if !listed.is_empty() {
-                        entries.push((partition, subject.clone(), derivation, listed));
+                        entries.push((partition, subject.clone(), kind, listed));
                     }
                 }
             }
@@ -107,7 +106,7 @@ impl State {
         listed
             .filter(|list| number > 0 && !list.undone.contains(&number))
             .ok_or(Rejection::ImportUnknown)?;
-        Ok(ListRef { name, import_id: Some(undo.import_id), number })
+        Ok(ListRef { import_id: Some(undo.import_id), number, ..ListRef::new(name) })
     }
 }
 
@@ -136,11 +135,16 @@ impl Apply<'_> {
         }
         let before = self.begin_removal(graph)?;
         let mut first = None;
-        for (partition, subject, derivation, purposes) in entries {
-            if derivation.is_none() {
+        for (partition, subject, kind, purposes) in entries {
+            let is_bounce = kind == RecordKind::Bounce;
+            if kind.is_entry() {
                 let key = Key::new(partition, subject.token);
                 for purpose in &purposes {
-                    self.state.records.set_entry_rows(key, *purpose, &[]);
+                    self.state.records.set_entry_rows(
+                        key,
+                        Selector::entry(*purpose, is_bounce),
+                        &[],
+                    );
                 }
             }
             let recorded = self.record_list_removal(&ListRemoval {
@@ -151,7 +155,8 @@ impl Apply<'_> {
                 evidence: if first.is_none() { set.evidence.as_ref() } else { None },
                 service: &set.service,
                 event_id: if first.is_none() { self.command.event_id } else { self.derived_id() },
-                derivation,
+                is_bounce,
+                derivation: (kind == RecordKind::Kept).then_some(Derivation::Kept),
                 follows: None,
             })?;
             first = first.or(Some(recorded));
@@ -182,8 +187,7 @@ impl Apply<'_> {
         let PendingUndo { partition, ref list, undone_by } = *undo;
         let state = &*self.state;
         let key = Key::new(partition, subject.token);
-        let entries =
-            state.records.get(&key).iter().filter(|record| record.kind() == RecordKind::OptOut);
+        let entries = state.records.get(&key).iter().filter(|record| record.kind().is_entry());
         let rows = state.records.contributions(&key).iter().map(|row| row.imports);
         let mut imports =
             entries.map(Record::import_range).chain(rows).chain(state.records.link_imports(&key));
@@ -199,7 +203,8 @@ impl Apply<'_> {
         ))?;
         for member in &before.graph.members {
             for subject in member.subjects(self.state, list.owner) {
-                self.remove_undone_entries(undo, &subject)?;
+                self.remove_undone_entries(undo, &subject, RecordKind::OptOut)?;
+                self.remove_undone_entries(undo, &subject, RecordKind::Bounce)?;
             }
         }
         for rows in &mut before.rows {
@@ -212,21 +217,22 @@ impl Apply<'_> {
         &mut self,
         undo: &PendingUndo,
         subject: &SubjectToken,
+        kind: RecordKind,
     ) -> Result<(), Rejection> {
         let PendingUndo { partition, ref list, undone_by } = *undo;
         let key = Key::new(partition, subject.token);
         let mut entries: Vec<Record> = self.state.records.get(&key).iter().copied().collect();
-        entries.retain(|record| record.kind() == RecordKind::OptOut);
+        entries.retain(|record| record.kind() == kind);
         entries.sort_unstable_by_key(Record::purpose);
         let mut ended = Vec::new();
         let mut redated = Derived::default();
         for entry in entries {
             let purpose = entry.purpose();
-            let mut rows = self.state.records.entry_rows(&key, purpose);
+            let mut rows = self.state.records.entry_rows(&key, entry.selector());
             if rows.extract_if(.., |row| row.imports.are_all_undone(&list.undone)).count() == 0 {
                 continue;
             }
-            self.state.records.set_entry_rows(key, purpose, &rows);
+            self.state.records.set_entry_rows(key, entry.selector(), &rows);
             match entry_time(&rows) {
                 None => ended.push(purpose),
                 Some(at) if at == entry.stated_at() => {}
@@ -243,6 +249,7 @@ impl Apply<'_> {
                 partition,
                 subject,
                 purposes: purposes.to_vec(),
+                is_bounce: kind == RecordKind::Bounce,
                 evidence: None,
                 service: &ServiceName::none(),
                 event_id: self.derived_id(),
@@ -260,6 +267,7 @@ impl Apply<'_> {
     ) -> Result<Recorded, Rejection> {
         let partition = removal.partition;
         let subject = removal.subject;
+        let list = self.state.namespaces.origin(partition);
         let event = Event {
             id: removal.event_id,
             namespace: Some(removal.namespace.clone()),
@@ -273,7 +281,7 @@ impl Apply<'_> {
             service: removal.service.clone(),
             follows: removal.follows,
             derivation: removal.derivation,
-            list: self.state.namespaces.origin(partition),
+            list: list.map(|list| ListRef { is_bounce: removal.is_bounce, ..list }),
             ..self.event(EventKind::Released, Detail::None)
         };
         self.record_list_event(event, std::slice::from_ref(subject), removal.evidence)

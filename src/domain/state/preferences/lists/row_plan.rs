@@ -39,6 +39,7 @@ impl RowPlan {
             one.role == other.role && one.identifier_type == other.identifier_type
         };
         self.purposes == row.purposes
+            && self.event.is_bounce() == row.is_bounce
             && self.tokens.len() == row.tokens.len()
             && self.tokens.iter().zip(row.tokens).all(is_alike)
     }

@@ -7,7 +7,7 @@ use std::cell::LazyCell;
 
 use super::entry_rows::{add_row, entry_time};
 use crate::state::preferences::people::person::Subject;
-use crate::state::preferences::store::record::{ImportRange, Key, Record};
+use crate::state::preferences::store::record::{ImportRange, Key, Record, Selector};
 use crate::state::preferences::store::records::{Contribution, ContributionKind, SubjectRecords};
 use crate::state::{apply::Apply, registry::NamespaceId};
 use crate::{
@@ -27,11 +27,16 @@ pub struct ListRow<'a> {
     pub stated_at: Option<Millis>,
     /// Whether an existing entry keeps its time even if `stated_at` is later.
     pub keeps_time: bool,
+    pub is_bounce: bool,
     pub list: &'a ListRef,
     pub children: &'a [(Namespace, Vec<SubjectToken>)],
 }
 
 impl<'a> ListRow<'a> {
+    fn entry(&self, purpose: PurposeId) -> Selector {
+        Selector::entry(purpose, self.is_bounce)
+    }
+
     pub fn subject(&self) -> Subject<'a> {
         Subject {
             list: Some(self.list),
@@ -65,9 +70,8 @@ impl Apply<'_> {
         let keys = || row.tokens.iter().map(|one| Key::new(row.partition, one.token));
         let entries: Vec<_> = keys()
             .flat_map(|key| {
-                row.purposes
-                    .iter()
-                    .map(move |purpose| (key, *purpose, state.records.entry_rows(&key, *purpose)))
+                let entries = row.purposes.iter().map(|purpose| row.entry(*purpose));
+                entries.map(move |entry| (key, entry, state.records.entry_rows(&key, entry)))
             })
             .filter(|(.., rows)| !rows.is_empty())
             .collect();
@@ -102,9 +106,23 @@ impl Apply<'_> {
             // All imports without a list name share one list, although they may come from
             // different sources. If the person opted in after being added to that shared list,
             // treat an undated row as a new opt-out.
-            None => self.opted_in_since_listed(row, linked_opt_ins).then_some(self.state.log_time),
+            None if self.opted_in_since_listed(row, linked_opt_ins) => Some(self.state.log_time),
+            None if row.is_bounce => self.listed_before_bounce(row),
+            None => None,
         };
         ListRow { stated_at, ..*row }
+    }
+
+    /// Returns the date of the opt-out that an address's first bounce repeats. Earlier imports of
+    /// the same export stored its bounces as opt-outs, and the person may have opted in since.
+    fn listed_before_bounce(&self, row: &ListRow<'_>) -> Option<Millis> {
+        let entries = self.state.records.get(&Key::new(row.partition, row.tokens.first()?.token));
+        let dates =
+            row.purposes.iter().map(|purpose| match entries.selected(row.entry(*purpose)) {
+                Some(_) => None,
+                None => entries.at(*purpose).map(Record::stated_at),
+            });
+        dates.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
     /// Returns the time of a row that is dated `at`. A row that may be new also outranks the
@@ -118,8 +136,8 @@ impl Apply<'_> {
         let may_be_new = |subject: &SubjectToken| {
             let entries = state.records.get(&Key::new(row.partition, subject.token));
             row.purposes.iter().any(|purpose| {
-                entries.is_new_to_list(*purpose, Some(at))
-                    || entries.at(*purpose).is_some_and(|entry| {
+                entries.is_new_to_list(row.entry(*purpose), Some(at))
+                    || entries.selected(row.entry(*purpose)).is_some_and(|entry| {
                         entry.stated_at() != at && skewed.contains(entry.stated_at())
                     })
             })
@@ -139,30 +157,31 @@ impl Apply<'_> {
     fn add_to_entries(
         &mut self,
         row: &ListRow<'_>,
-        mut entries: Vec<(Key, PurposeId, Vec<Contribution>)>,
+        mut entries: Vec<(Key, Selector, Vec<Contribution>)>,
     ) {
         let state = &*self.state;
         let opt_ins = LazyCell::new(|| state.opt_ins_of_person(&row.subject()));
-        for (key, purpose, rows) in &mut entries {
+        for (key, entry, rows) in &mut entries {
             let is_later =
-                state.records.get(key).at(*purpose).map(Record::stated_at) > entry_time(rows);
+                state.records.get(key).selected(*entry).map(Record::stated_at) > entry_time(rows);
             let is_dated = is_later || row.stated_at.is_some() && !row.keeps_time;
             let new = Contribution {
                 kind: if is_dated { ContributionKind::Dated } else { ContributionKind::Undated },
-                tag: purpose.0,
+                tag: entry.purpose.0,
+                is_bounce: row.is_bounce,
                 at: row.stated_at.unwrap_or(state.log_time),
                 imports: ImportRange::including(None, row.list.number),
             };
             add_row(rows, new, |at| {
                 row.stated_at.is_none()
                     && SubjectRecords::of(&opt_ins)
-                        .consents(&state.registry, *purpose)
+                        .consents(&state.registry, entry.purpose)
                         .all(|opt_in| opt_in.stated_at() < at)
             });
         }
         drop(opt_ins);
-        for (key, purpose, rows) in entries {
-            self.state.records.set_entry_rows(key, purpose, &rows);
+        for (key, entry, rows) in entries {
+            self.state.records.set_entry_rows(key, entry, &rows);
         }
     }
 
@@ -173,13 +192,15 @@ impl Apply<'_> {
             |subject: &SubjectToken| state.records.get(&Key::new(row.partition, subject.token));
         let later_time = if row.keeps_time { None } else { row.stated_at };
         let is_new = |subject: &SubjectToken, purpose: &PurposeId| {
-            records(subject).is_new_to_list(*purpose, later_time)
+            records(subject).is_new_to_list(row.entry(*purpose), later_time)
         };
         let mut new_purposes = row.purposes.to_vec();
         new_purposes.retain(|purpose| row.tokens.iter().any(|subject| is_new(subject, purpose)));
         if new_purposes.is_empty() {
             let existing = row.tokens.iter().flat_map(|subject| {
-                row.purposes.iter().filter_map(move |purpose| records(subject).at(*purpose))
+                row.purposes
+                    .iter()
+                    .filter_map(move |purpose| records(subject).selected(row.entry(*purpose)))
             });
             let newest = existing.max_by_key(|record| record.revision());
             return newest.map(Record::unchanged).ok_or(Rejection::PurposesRequired);
@@ -199,7 +220,7 @@ impl Apply<'_> {
             purposes: state.names(&new_purposes),
             signal: Signal::Import,
             expressed_at: row.stated_at,
-            list: Some(row.list.clone()),
+            list: Some(ListRef { is_bounce: row.is_bounce, ..row.list.clone() }),
             from_parent: row.list.name.is_qualified(),
             ..self.event(EventKind::OptOut, Detail::None)
         };
@@ -234,8 +255,8 @@ impl Apply<'_> {
                     !is_complete && own.iter().next().is_none()
                         || consents.any(|own| own.revokes(listed))
                 };
-                let mut listed = row.purposes.iter().filter_map(|purpose| listed.at(*purpose));
-                listed.any(is_revoked)
+                let entry = |purpose| listed.selected(row.entry(purpose)).or(listed.at(purpose));
+                row.purposes.iter().copied().filter_map(entry).any(is_revoked)
             })
         };
         row.list.name == ListName::unnamed()

@@ -21,6 +21,7 @@ struct Header {
     is_revoked: bool,
     from_parent: bool,
     follows: EventId,
+    is_bounce: bool,
 }
 
 /// Changes that have yet to be recorded.
@@ -88,6 +89,7 @@ impl Header {
             is_revoked: false,
             from_parent: source.from_parent,
             follows: source.record.event_id(),
+            is_bounce: source.topic.is_bounce,
         }
     }
 }
@@ -135,11 +137,10 @@ impl Apply<'_> {
                         _ => Signal::Link,
                     },
                     service: service.map_or_else(ServiceName::none, |(_, name)| name.clone()),
-                    list: header.list.clone().map(|name| ListRef {
-                        name,
-                        import_id: None,
-                        number: 0,
-                    }),
+                    list: header
+                        .list
+                        .clone()
+                        .map(|name| ListRef { is_bounce: header.is_bounce, ..ListRef::new(name) }),
                     follows: Some(header.follows),
                     expressed_at: header.time,
                     from_parent: header.from_parent,

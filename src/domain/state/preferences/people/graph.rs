@@ -55,7 +55,7 @@ pub struct Graph {
 }
 
 impl Member {
-    fn keys(&self) -> impl Iterator<Item = Key> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
         self.shared.into_iter().chain(self.own.iter().copied())
     }
 

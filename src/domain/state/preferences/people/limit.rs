@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use super::graph::{Graph, Member, components};
 use super::links::{Identifier, Person};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
-use crate::{Rejection, SubjectToken, TokenRole, limits};
+use crate::{Feature, Mark, Rejection, SubjectToken, TokenRole, limits};
 
 /// The number of newer devices from which a repeated link is recorded, to renew its device.
 const RENEWAL_DISTANCE: usize = 4;
@@ -72,14 +72,18 @@ impl Graph {
 }
 
 impl State {
-    /// Returns the tokens that a partition can link. A list links no token that has been erased.
+    /// Returns the tokens that a partition can link. A list links no token that has been erased,
+    /// and nothing links a marked identifier.
     fn linkable(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> Vec<SubjectToken> {
         let is_list = self.namespaces.list_info(partition).is_some();
         let is_linkable = |one: &&SubjectToken| {
             self.namespaces.identifier(partition, one).is_some()
                 && !(is_list && self.is_forgotten(partition, one.token))
         };
-        tokens.iter().filter(is_linkable).cloned().collect()
+        let id = self.namespaces.owner(partition);
+        let personal =
+            SubjectToken::identifiers(tokens).filter(|one| self.mark(id, one) == Mark::Personal);
+        personal.flatten().filter(is_linkable).cloned().collect()
     }
 
     fn is_in_one_ring(&self, partition: NamespaceId, group: &[Identifier]) -> bool {
@@ -156,7 +160,15 @@ impl State {
 
     /// Links the tokens, as far as their types and the limit allow.
     pub fn link(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
-        for group in self.link_groups(partition, tokens) {
+        let groups = self.link_groups(partition, tokens);
+        if self.supports(Feature::Marks)
+            && self.may_have_links(partition, tokens)
+            && !self
+                .is_in_one_ring(partition, &groups.iter().flatten().copied().collect::<Person>())
+        {
+            self.note_connectors(partition, &self.linkable(partition, tokens));
+        }
+        for group in groups {
             if let Some(ring) = self.joined_ring(partition, &group) {
                 self.records.set_ring(&ring);
             }
@@ -181,7 +193,7 @@ impl State {
     pub fn fits_without_devices(&self, id: NamespaceId, tokens: &[SubjectToken]) -> bool {
         let tokens = self.linkable(id, tokens);
         let graph = Graph::new(self, id, &tokens, &[]);
-        graph.join_persons(&tokens, |at| !graph.is_old_device(*at)).len() == 1
+        graph.join_persons(&tokens, |at| !graph.is_old_device(*at)).len() <= 1
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
     encoding::DecodeError,
     event::Event,
     limits,
-    names::Namespace,
+    names::{IdentifierType, Namespace},
     token::{SubjectToken, Token, TokenRole},
 };
 
@@ -121,6 +121,13 @@ impl State {
             let one = Identifier { key: Key::new(first, token), type_number: 0 };
             self.records.person(one).len() * (1 + partitions.count())
         })
+    }
+
+    /// Returns the type under which a token is linked. Records do not store types.
+    pub fn linked_type(&self, token: Token) -> Option<IdentifierType> {
+        let partition = self.records.linked_in(token).min()?;
+        let linked = self.records.linked(Key::new(partition, token))?;
+        Some(self.namespaces.subject(linked)?.identifier_type)
     }
 
     /// Converts a subject token to an identifier.
@@ -291,6 +298,7 @@ mod tests {
                 purposes: names(&["sale"]),
                 expressed_at: None,
                 children: Vec::new(),
+                is_bounce: false,
             };
             let append = crate::Body::AppendRows(crate::AppendRows {
                 namespace: Namespace::default_namespace(),

@@ -1,10 +1,12 @@
 //! Links between identifiers, and the opt-outs that are inherited through them.
 
+pub mod connectors;
 pub mod derived;
 pub mod graph;
 pub mod inherit;
 pub mod limit;
 pub mod links;
+pub mod marks;
 pub mod old_copies;
 pub mod person;
 pub mod pointers;

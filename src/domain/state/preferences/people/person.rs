@@ -71,6 +71,10 @@ impl State {
         persons: &[Vec<SubjectToken>],
     ) -> Result<(), Rejection> {
         let partition = self.link_partition_of(event)?;
+        if let Some(mark) = event.mark() {
+            self.fold_mark(partition, event, mark);
+            return Ok(());
+        }
         for tokens in persons {
             self.link(partition, tokens);
             self.fold_link_import(event, partition, tokens);

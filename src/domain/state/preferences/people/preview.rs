@@ -32,9 +32,15 @@ impl State {
             (member.subject.role == TokenRole::Primary || named.contains(index))
                 && member.records(self) != member.records(&after)
         });
+        let shared = unlink.shared.iter().filter(|one| one.role == TokenRole::Primary);
         let mut effect = UnlinkEffect {
             stays_linked: after.stays_linked(home, unlink),
-            unknown_types: unknown_types(&graph, unlink),
+            unknown_types: if unlink.mark.is_none() {
+                unknown_types(&graph, unlink)
+            } else {
+                Vec::new()
+            },
+            shared_types: shared.map(|one| one.identifier_type.to_string()).collect(),
             ..UnlinkEffect::default()
         };
         let mut remaining = limits::MAX_PREVIEWED_OPT_OUTS;
@@ -67,7 +73,7 @@ impl State {
     }
 
     fn after_unlink(&self, pending: &Pending, unlink: &Unlink, at: Millis) -> Option<Self> {
-        let mut state = self.are_linked(unlink).ok()?.then(|| self.clone())?;
+        let mut state = self.has_effect(unlink).ok()?.then(|| self.clone())?;
         state.log_time = state.log_time.max(at);
         let command = Command {
             received_at: at,

@@ -18,6 +18,8 @@ pub struct Topic {
     pub list: Option<ListName>,
     pub is_signal: bool,
     pub(crate) purpose: PurposeId,
+    /// Set only when an undo changes the date of a bounce, because nobody inherits one.
+    pub is_bounce: bool,
 }
 
 /// An opt-out that can be inherited.
@@ -43,7 +45,12 @@ impl Source {
             // In a list, the field holds a range of imports instead of the time of a repeat.
             record.set_extra_time(Millis(0));
         }
-        let topic = Topic { list, is_signal: record.is_signal(), purpose: record.purpose() };
+        let topic = Topic {
+            list,
+            is_signal: record.is_signal(),
+            purpose: record.purpose(),
+            is_bounce: record.is_bounce(),
+        };
         Self { topic, key, record, from_parent: false }
     }
 
@@ -130,9 +137,11 @@ impl State {
         opt_ins.map(|(_, record)| record).collect()
     }
 
-    /// Returns whether a record is an opt-out that no erasure wrote.
+    /// Returns whether a record is an opt-out that no erasure or bounce wrote.
     pub fn is_inheritable(&self, key: &Key, record: &Record) -> bool {
-        record.opts_out() && record.layer() != Layer::Erasure && !self.erasures.wrote(key, record)
+        record.opts_out()
+            && !matches!(record.layer(), Layer::Erasure | Layer::Bounce)
+            && !self.erasures.wrote(key, record)
     }
 
     /// Returns a token's opt-outs of one topic, in all layers.

@@ -9,7 +9,8 @@ use crate::state::preferences::Key;
 use crate::state::preferences::lists::link_rows::LinkRows;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
-    Derivation, Detail, Event, EventId, EventKind, Feature, Rejection, Reply, SubjectToken, Unlink,
+    Derivation, Detail, Event, EventId, EventKind, Feature, IdentifierType, Mark, Rejection, Reply,
+    SubjectToken, Unlink,
 };
 
 /// The situation before links or statements are removed.
@@ -31,6 +32,11 @@ impl State {
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
         let partition = self.namespaces.partition_of(event)?;
+        let is_approved = event.change_id.is_some() && event.derivation.is_none();
+        if is_approved && self.supports(Feature::DecidingTypes) {
+            // The usual reason to unlink a number is that it has a new owner.
+            self.note_reused_numbers(partition, tokens);
+        }
         for subject in tokens {
             let partitions = match &event.list {
                 Some(_) => vec![partition],
@@ -51,8 +57,11 @@ impl State {
         Ok(())
     }
 
-    /// Returns whether any of the identifiers is linked to another one.
-    pub fn are_linked(&self, unlink: &Unlink) -> Result<bool, Rejection> {
+    /// Returns whether any of the identifiers is linked to another one, or gets a new mark.
+    pub fn has_effect(&self, unlink: &Unlink) -> Result<bool, Rejection> {
+        if let Some(mark) = unlink.mark {
+            return self.check_new_mark(unlink, mark).map(|()| true);
+        }
         let id = self.namespaces.id(&unlink.namespace)?;
         if !self.supports(Feature::Inheritance) {
             return Ok(self.legacy_are_linked(id, &unlink.tokens));
@@ -85,6 +94,9 @@ fn split(ring: Person, tokens: &[SubjectToken]) -> (Vec<Identifier>, Vec<Identif
 
 impl Apply<'_> {
     pub fn unlinked_event(&self, unlink: &Unlink) -> Event {
+        if let Some(mark) = unlink.mark {
+            return self.mark_event(&unlink.namespace, &unlink.tokens, mark);
+        }
         Event {
             namespace: Some(unlink.namespace.clone()),
             derivation: unlink.together.then_some(Derivation::Split),
@@ -98,8 +110,13 @@ impl Apply<'_> {
             return self.legacy_unlink(unlink, event);
         }
         let id = self.state.namespaces.id(&unlink.namespace)?;
+        let removed_by = (!unlink.keep_opt_outs).then_some(event.id);
+        if let Some(mark) = unlink.mark {
+            let reply = self.record_and_reply(Some(event))?;
+            self.unlink_marked(id, &unlink.tokens, mark, removed_by)?;
+            return Ok(reply);
+        }
         let removal = self.begin_removal(Graph::unshared(self.state, id, &unlink.tokens, &[]))?;
-        let event_id = event.id;
         let derivation = event.derivation;
         let reply =
             self.record_and_reply(Some(Event { revision: self.state.revision + 1, ..event }))?;
@@ -109,7 +126,15 @@ impl Apply<'_> {
             let tokens: Vec<_> = unlink.tokens.iter().map(SubjectToken::without_parent).collect();
             self.record_links(&Subject::new(id, &tokens))?;
         }
-        self.finish_removal(removal, (!unlink.keep_opt_outs).then_some(event_id))?;
+        self.finish_removal(removal, removed_by)?;
+        if !unlink.shared.is_empty() {
+            let marked = self.mark_event(&unlink.namespace, &unlink.shared, Mark::Shared);
+            self.record(Event { id: self.derived_id(), ..marked })?;
+            // An address may have been mistyped, so it stays with the person who has it now.
+            let mut numbers = unlink.shared.clone();
+            numbers.retain(|one| one.identifier_type == IdentifierType::PHONE);
+            self.unlink_marked(id, &numbers, Mark::Shared, removed_by)?;
+        }
         Ok(reply)
     }
 

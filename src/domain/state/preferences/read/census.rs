@@ -76,9 +76,8 @@ impl State {
     /// Counts people in every namespace except the probe's. This is a full scan, so call it on a
     /// clone of the state.
     pub fn count_people(&self, at: Millis) -> Result<BTreeMap<Namespace, PeopleCounts>, Rejection> {
-        // Records do not store the identifier type, and decisions do not depend on it.
-        let any_type = IdentifierType::parse("account")?;
-        let subject = |key: &Key| SubjectToken::new(any_type.clone(), key.token());
+        // Only links store the identifier type, which matters only if the person has opted in.
+        let subject = |key: &Key| SubjectToken::new(IdentifierType::ACCOUNT, key.token());
         let mut counts = BTreeMap::<NamespaceId, PeopleCounts>::new();
         // Without an opt-in, the order of a person's records is irrelevant. Such people are grouped
         // by their records, and only one of each group is evaluated.
@@ -88,7 +87,11 @@ impl State {
             let records = || keys.iter().flat_map(|key| self.records.get(key).iter());
             let tokens = || keys.iter().map(subject).collect::<Vec<_>>();
             if records().any(Record::opts_in) {
-                let reasons = self.reasons(owner, &tokens(), at);
+                let typed = keys.iter().map(|key| match self.linked_type(key.token()) {
+                    Some(name) => SubjectToken::new(name, key.token()),
+                    None => subject(key),
+                });
+                let reasons = self.reasons(owner, &typed.collect::<Vec<_>>(), at);
                 counts.entry(owner).or_default().add(&reasons, 1);
                 return;
             }

@@ -180,11 +180,26 @@ impl State {
 }
 
 impl Evaluation<'_> {
-    /// Evaluates each identifier and returns the most restrictive result.
+    /// Evaluates each identifier, and does so again if an address has the last word.
     fn evaluate(&self, subject: &MergedSubject<'_>) -> Verdict {
         if self.purpose.essential {
             return self.verdict(Decision::Allow, Reason::Essential, None);
         }
+        let (finding, holds_until) = self.strictest(subject);
+        if !subject.others.is_empty()
+            && !matches!(finding, Finding::OptedIn(_) | Finding::DefaultAllow)
+            && let Some(extended) = self.state.extend_consent(subject, self.id, self.at)
+            && let (found, _) = self.strictest(&extended)
+            && found.strictness() <= finding.strictness()
+        {
+            return self.conclude(found, holds_until);
+        }
+        self.conclude(finding, holds_until)
+    }
+
+    /// Returns the most restrictive finding, and the first expiry of any consent.
+    #[inline]
+    fn strictest<'r>(&'r self, subject: &'r MergedSubject<'_>) -> (Finding<'r>, Option<Millis>) {
         let mut strictest: Option<Finding<'_>> = None;
         let mut holds_until = None;
         for (tokens, merged) in subject.identifiers() {
@@ -194,7 +209,7 @@ impl Evaluation<'_> {
             holds_until = view.expiries().chain(holds_until).min();
         }
         // A query has at least one identifier. Fail closed anyway.
-        self.conclude(strictest.unwrap_or(Finding::DefaultDeny), holds_until)
+        (strictest.unwrap_or(Finding::DefaultDeny), holds_until)
     }
 
     /// Applies the decision rules to one identifier. The first rule that matches wins.

@@ -4,6 +4,7 @@
 use smallvec::SmallVec;
 
 use super::decide::DecisionQuery;
+use super::merge::MergedSubject;
 use crate::state::State;
 use crate::state::preferences::Record;
 use crate::{
@@ -47,7 +48,8 @@ impl State {
         let phone = tokens.iter().any(|subject| subject.identifier_type.as_str() == "phone");
         let is_complete =
             self.check_parent_tokens(id, tokens).is_ok() && !(phone && self.has_lists(id));
-        let subject = self.merge_subject(id, tokens);
+        // Consumers apply an event's decisions to each of its tokens.
+        let subject = MergedSubject { is_one_check: false, ..self.merge_subject(id, tokens) };
         let decided = self.affected_purposes(&event).into_iter().filter_map(|at| {
             let purpose = self.registry.purpose(at).filter(|purpose| !purpose.essential)?;
             let verdict = self.merged_verdict(&query, &subject, (at, purpose), false);

@@ -1,7 +1,7 @@
 //! Merges an identifier's records from all of its tokens and from imported lists.
 
 use crate::state::State;
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Record, RecordKind, Selector};
 use crate::state::preferences::store::records::{Records, SubjectRecords};
 use crate::state::registry::NamespaceId;
 use crate::{
@@ -43,6 +43,8 @@ pub struct MergedSubject<'a> {
     /// Most subjects have a single identifier, which is stored without an allocation.
     pub first: Option<(&'a [SubjectToken], MergedRecords)>,
     pub others: Vec<(&'a [SubjectToken], MergedRecords)>,
+    /// Whether the result is for the identifiers together, so that an address has the last word.
+    pub is_one_check: bool,
 }
 
 impl<'a> MergedSubject<'a> {
@@ -122,7 +124,12 @@ impl State {
     ) -> MergedSubject<'a> {
         let identifiers = SubjectToken::identifiers(tokens);
         let mut merged = identifiers.map(|tokens| (tokens, self.merge_records(namespace, tokens)));
-        MergedSubject { namespace, first: merged.next(), others: merged.collect() }
+        MergedSubject {
+            namespace,
+            first: merged.next(),
+            others: merged.collect(),
+            is_one_check: true,
+        }
     }
 
     /// Returns whether a token, or its counterpart in the parent, has any record or link.
@@ -183,6 +190,31 @@ impl State {
 }
 
 impl MergedRecords {
+    pub(super) fn of(view: RecordView<'_>) -> Self {
+        let copy = |records: SubjectRecords<'_>| records.iter().copied().collect();
+        Self {
+            is_populated: true,
+            own: copy(view.own),
+            inherited: copy(view.inherited),
+            listed: copy(view.listed),
+        }
+    }
+
+    /// Returns the records without bounces, and as if the identifier had given these opt-ins.
+    pub(super) fn extended<'a>(mut self, opt_ins: impl Iterator<Item = &'a Record>) -> Self {
+        self.listed.retain(|record| !record.is_bounce());
+        // An opt-out moves aside as it does in storage, so that precedence sees both records.
+        for record in &mut self.own {
+            if record.selector() == Selector::stated(record.purpose()) && record.opts_out() {
+                *record = record.with_kind(RecordKind::Separate);
+            }
+        }
+        let own = std::mem::take(&mut self.own);
+        keep_newest(&mut self.own, own.iter());
+        keep_newest(&mut self.own, opt_ins);
+        self
+    }
+
     /// Keeps an opt-out in force that was repeated after an opt-in under another token. Such a
     /// repeat only updated a timestamp, which precedence considers for listed records alone.
     fn honor_repeats(&mut self) {

@@ -132,6 +132,11 @@ impl<'a> RecordView<'a> {
         self.own.is_empty() && self.inherited.is_empty() && self.listed.is_empty()
     }
 
+    /// Returns whether an opt-out of `*` applies, as it does after an erasure.
+    pub(super) fn is_opted_out_of_all(self, registry: &Registry) -> bool {
+        self.denying_record(registry, PurposeId::ROOT, &Record::opts_out).is_some()
+    }
+
     /// Returns the future expiry times of all opt-ins, for any purpose and also in the parent
     /// namespace, because the end of any of them could change a decision.
     pub(super) fn expiries(self) -> impl Iterator<Item = Millis> {

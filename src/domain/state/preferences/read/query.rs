@@ -46,6 +46,7 @@ pub struct StoredPreference {
     pub unconfirmed: bool,
     /// The imported list that contains the record, if any.
     pub list: Option<ListName>,
+    pub is_bounce: bool,
 }
 
 /// A subject's preferences.
@@ -101,6 +102,9 @@ impl State {
             let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
             let mut active: Vec<StoredPreference> =
                 view.own.visible().filter_map(|record| self.resolve_record(&key, record)).collect();
+            let pending = self.records.get(&key).pending();
+            let pending = pending.map(|record| record.with_kind(RecordKind::Unconfirmed));
+            active.extend(pending.filter_map(|record| self.resolve_record(&key, &record)));
             // A list stores the same records under every token of an identifier, so it is enough to
             // read the first token that has records.
             let mut read = HashSet::new();
@@ -115,7 +119,12 @@ impl State {
                 }
             }
             active.sort_unstable_by(|a, b| {
-                (&a.purpose, a.from_signal, &a.list).cmp(&(&b.purpose, b.from_signal, &b.list))
+                (&a.purpose, a.from_signal, &a.list, a.revision).cmp(&(
+                    &b.purpose,
+                    b.from_signal,
+                    &b.list,
+                    b.revision,
+                ))
             });
             let typed = |preference| (subject.identifier_type.clone(), preference);
             records.extend(active.into_iter().map(typed));
@@ -132,11 +141,14 @@ impl State {
         let named = self.merge_subject(namespace_id, requested.tokens);
         let ask_again_at = self.registry.purposes().filter_map(|purpose| {
             let id = self.registry.id(&purpose.name)?;
-            let opt_out_times = named.identifiers().filter_map(|(tokens, merged)| {
-                let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
-                let record = self.newest_denial(view, id)?.record;
-                record.opts_out().then(|| record.received_at().max(record.repeated_at()))
-            });
+            let denials =
+                self.denials(&named, id, requested.at, |view| self.newest_denial(view, id));
+            let opt_outs = denials
+                .into_iter()
+                .flatten()
+                .filter(|record| record.opts_out() && !record.is_bounce());
+            let opt_out_times =
+                opt_outs.map(|record| record.received_at().max(record.repeated_at()));
             if purpose.essential {
                 return None;
             }
@@ -220,6 +232,7 @@ impl State {
             valid_until: record.valid_until(),
             unconfirmed: record.kind() == RecordKind::Unconfirmed,
             list: self.namespaces.list_info(key.namespace()).map(|list| list.name.clone()),
+            is_bounce: record.is_bounce(),
         })
     }
 

@@ -238,8 +238,16 @@ impl State {
         let import_time = change.import_time();
         let changes = |subject: &SubjectToken, purpose: &PurposeId| {
             records(subject).accepts(&self.registry, *purpose, kind, import_time)
+                || self.asks_to_resubscribe(change, subject, *purpose)
         };
-        change.denied.retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
+        let affected = tokens.iter().filter(|subject| {
+            change.is_direct_statement()
+                || change.denied.iter().any(|purpose| changes(subject, purpose))
+        });
+        let affected = affected.collect();
+        let mut denied = change.denied.clone();
+        denied.retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
+        change.denied = denied;
         let expressed_at = change.expressed_at;
         let expires = change.valid_for_days > 0;
         change.opt_in.retain(|purpose| {
@@ -247,11 +255,7 @@ impl State {
                 .iter()
                 .all(|subject| records(subject).has_newer_consent(*purpose, expressed_at, expires))
         });
-        let affected = tokens.iter().filter(|subject| {
-            change.is_direct_statement()
-                || change.denied.iter().any(|purpose| changes(subject, purpose))
-        });
-        affected.collect()
+        affected
     }
 
     /// Returns the time since which a browser signal has covered all of the change's purposes and

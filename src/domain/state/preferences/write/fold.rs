@@ -4,12 +4,14 @@
 use smallvec::SmallVec;
 
 use crate::state::State;
-use crate::state::preferences::store::record::{Key, Record, RecordKind, Selector};
+use crate::state::preferences::store::record::{Companions, Key, Record, RecordKind, Selector};
 use crate::state::preferences::store::records::{Records, SubjectRecords};
 use crate::state::registry::NamespaceId;
 use crate::{
+    change::Mark,
     command::{Change, Signal},
     event::{Derivation, Event, EventKind, ListRef},
+    feature::Feature,
     ids::Millis,
     names::Namespace,
     registry::{PurposeId, Registry},
@@ -22,7 +24,14 @@ impl State {
         let tokens = event.tokens.iter().map(|token| &token.subject);
         let partition = self.namespaces.partition_of(event)?;
         let owner = self.namespaces.owner(partition);
-        self.records.fold(&self.registry, (owner, partition), event, tokens)?;
+        let named = self.named_by_opt_in(owner, event);
+        self.records.fold(&self.registry, (owner, partition), event, tokens, named.as_deref())?;
+        if let Some(named) = &named
+            && SubjectToken::identifiers(named).count() == 1
+            && self.looks_shared(owner, named)
+        {
+            self.note_reused_numbers(owner, named);
+        }
         let opts_out = matches!(event.kind, EventKind::OptOut | EventKind::Preferences);
         let is_probe = event.namespace.as_ref().is_some_and(Namespace::is_probe);
         if opts_out && is_statement(event) && !is_probe {
@@ -30,6 +39,9 @@ impl State {
         }
         if let Some(at) = event.opted_in_at() {
             self.track_opt_in(at);
+        }
+        if event.signal == Signal::Unconfirmed && self.supports(Feature::PendingOptIns) {
+            self.fold_pending(partition, event)?;
         }
         if is_statement(event) {
             // Identifiers that appear in the same request belong to the same person, so link them.
@@ -42,6 +54,31 @@ impl State {
         }
         Ok(())
     }
+
+    /// Returns the tokens from which the companions of an event's opt-ins follow, if it has any.
+    pub fn named_by_opt_in(&self, id: NamespaceId, event: &Event) -> Option<Vec<SubjectToken>> {
+        if event.opted_in_at().is_none() || !self.supports(Feature::DecidingTypes) {
+            return None;
+        }
+        let tokens: Vec<_> = event.tokens.iter().map(|token| token.subject.clone()).collect();
+        let real = SubjectToken::identifiers(&tokens)
+            .filter(|one| self.mark(id, one) != Mark::Placeholder);
+        Some(real.flatten().cloned().collect())
+    }
+
+    /// Notes a double opt-in wherever an earlier preference kept it from being stored.
+    fn fold_pending(&mut self, id: NamespaceId, event: &Event) -> Result<(), Rejection> {
+        for update in Update::all(&self.registry, event)? {
+            for named in &event.tokens {
+                let key = Key::new(id, named.subject.token);
+                let record = update.record(None, update.stated_at);
+                if !self.records.get(&key).all().any(|stored| *stored == record) {
+                    self.records.put(key, record.with_kind(RecordKind::Pending));
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Returns whether a preference event comes from a request or a row, and needs no confirmation.
@@ -51,13 +88,14 @@ pub fn is_statement(event: &Event) -> bool {
 
 impl Records {
     /// Updates the records of `tokens` from a preference event. `partition` is the namespace
-    /// `owner` or one of its lists.
+    /// `owner` or one of its lists. `named` is the result of [`State::named_by_opt_in`].
     pub fn fold<'a>(
         &mut self,
         registry: &Registry,
         (owner, partition): (NamespaceId, NamespaceId),
         event: &Event,
         tokens: impl Iterator<Item = &'a SubjectToken>,
+        named: Option<&[SubjectToken]>,
     ) -> Result<(), Rejection> {
         let updates = Update::all(registry, event)?;
         for subject in tokens {
@@ -71,6 +109,17 @@ impl Records {
                     let mut record = update.record(replaced, update.time(replaced));
                     let stated = || self.get(&Key::new(owner, subject.token));
                     update.attribute_to_imports(&mut record, own, stated);
+                    if let Some(named) = named
+                        && record.opts_in()
+                    {
+                        // A backdated opt-in leaves the date of a newer one, and so its companions.
+                        record.set_companions(match replaced {
+                            Some(newer) if record.stated_at() > update.stated_at => {
+                                newer.companions().unwrap_or(Companions::ALL)
+                            }
+                            _ => Companions::beside(named, subject),
+                        });
+                    }
                     self.put_statement(registry, key, record);
                 }
             }
@@ -144,7 +193,7 @@ impl<'a> Update<'a> {
             return false;
         }
         match self.source_list() {
-            Some(_) => own.is_new_to_list(self.purpose, self.import_time()),
+            Some(_) => own.is_new_to_list(self.selector(), self.import_time()),
             None => own.accepts(registry, self.purpose, self.kind, self.import_time()),
         }
     }
@@ -156,9 +205,10 @@ impl<'a> Update<'a> {
         let is_signal = event.signal == Signal::Gpc;
         let new = |kind, at| Record::new(purpose, kind, event.id, event.revision, at);
         let rewritten = match derivation {
+            _ if event.is_bounce() => own.selected(self.selector()),
             Derivation::Redated => own.at(purpose),
             Derivation::Restated => {
-                own.opt_outs(purpose, is_signal).find(|old| own.is_visible(old))
+                own.opt_outs(purpose, is_signal).find(|old| own.is_visible(old) && !old.is_bounce())
             }
             _ => None,
         };
@@ -168,6 +218,7 @@ impl<'a> Update<'a> {
             return record;
         }
         let kind = match (derivation, event.kind, is_signal) {
+            _ if event.is_bounce() => self.kind,
             (Derivation::Inherited, EventKind::Released, false) => RecordKind::ReleasedInherited,
             (Derivation::Inherited, EventKind::Released, true) => {
                 RecordKind::ReleasedInheritedSignal
@@ -181,10 +232,14 @@ impl<'a> Update<'a> {
         new(kind, self.stated_at)
     }
 
+    fn selector(&self) -> Selector {
+        let is_signal = matches!(self.kind, RecordKind::SignalOptOut | RecordKind::LinkedSignal);
+        Selector { is_signal, ..Selector::entry(self.purpose, self.event.is_bounce()) }
+    }
+
     /// Returns the record that the update replaces.
     pub fn replaced<'r>(&self, own: SubjectRecords<'r>) -> Option<&'r Record> {
-        let is_signal = matches!(self.kind, RecordKind::SignalOptOut | RecordKind::LinkedSignal);
-        own.selected(Selector { is_signal, ..Selector::stated(self.purpose) })
+        own.selected(self.selector())
     }
 
     /// Returns the kind of the new record. Unlinking removes propagated records, so one that
@@ -245,7 +300,7 @@ impl<'a> Update<'a> {
         if let Some(list) = self.source_list() {
             // Earlier imports no longer count once an opt-in has revoked their record. Otherwise,
             // undoing this import would not remove the new record.
-            let before = own.at(self.purpose).filter(|before| {
+            let before = self.replaced(own).filter(|before| {
                 let consent = stated().at(self.purpose);
                 !before.kind().is_linked() && !consent.is_some_and(|own| own.revokes(before))
             });

@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use super::change::SubjectChange;
 use crate::state::State;
 use crate::state::preferences::read::merge::RecordView;
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Record, RecordKind, Selector};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::{
     feature::Feature,
@@ -74,7 +74,17 @@ impl State {
             let at = self.log_time;
             let view = self.identifier_view(change.namespace_id, token, &merged, at);
             for (purpose, kind) in change.record_kinds() {
-                let record = *self.matching_record(view, purpose, kind, change.import_time())?;
+                let record = if self.asks_to_resubscribe(change, subject, purpose) {
+                    let own = self.records.get(&Key::new(change.namespace_id, subject.token));
+                    *own.all().find(|one| {
+                        one.awaits_confirmation()
+                            && one.purpose() == purpose
+                            && one.revision() == own.last_revision()
+                            && self.is_recent(one)
+                    })?
+                } else {
+                    *self.matching_record(view, purpose, kind, change.import_time())?
+                };
                 // Unlike the erasure's opt-out, the person's own one propagates.
                 let is_erasure =
                     self.erasures.wrote(&Key::new(change.namespace_id, subject.token), &record);
@@ -150,6 +160,29 @@ impl State {
         newest
     }
 
+    fn is_recent(&self, record: &Record) -> bool {
+        let age = self.log_time.0.saturating_sub(record.received_at().0);
+        // After a reset of log time, an event ID can be in the future.
+        age < limits::REPEAT_WINDOW_MS
+            && (record.received_at() <= self.log_time || self.time_resets.is_empty())
+    }
+
+    /// Returns whether a change requests a double opt-in to a purpose that is denied for a token.
+    pub(super) fn asks_to_resubscribe(
+        &self,
+        change: &SubjectChange<'_>,
+        subject: &SubjectToken,
+        purpose: PurposeId,
+    ) -> bool {
+        if !change.awaits_confirmation() || !self.supports(Feature::PendingOptIns) {
+            return false;
+        }
+        let token = std::slice::from_ref(subject);
+        let merged = self.merge_records(change.namespace_id, token);
+        let view = self.identifier_view(change.namespace_id, token, &merged, self.log_time);
+        self.denial_at(view, purpose, &|_| true).is_some()
+    }
+
     fn matching_record<'a>(
         &self,
         view: RecordView<'a>,
@@ -165,12 +198,7 @@ impl State {
         if kind == RecordKind::Unconfirmed {
             return records.deciding_record(registry, purpose);
         }
-        let is_recent = |record: &&Record| {
-            let age = self.log_time.0.saturating_sub(record.received_at().0);
-            // After a reset of log time, an event ID can be in the future.
-            age < limits::REPEAT_WINDOW_MS
-                && (record.received_at() <= self.log_time || self.time_resets.is_empty())
-        };
+        let is_recent = |record: &&Record| self.is_recent(record);
         if kind == RecordKind::SignalOptOut {
             let signal = records.signal_at(purpose);
             // Match only a signal that was received for this identifier. A signal that was
@@ -231,9 +259,9 @@ impl<'a> SubjectRecords<'a> {
 
     /// Returns whether an imported row adds anything to its list. If the person is already on the
     /// list, the row is new only if it has a later date than the existing entry.
-    pub(crate) fn is_new_to_list(self, purpose: PurposeId, stated_at: Option<Millis>) -> bool {
+    pub(crate) fn is_new_to_list(self, entry: Selector, stated_at: Option<Millis>) -> bool {
         let existing =
-            self.at(purpose).filter(|record| record.opts_out() && !record.kind().is_linked());
+            self.selected(entry).filter(|record| record.opts_out() && !record.kind().is_linked());
         existing.is_none_or(|existing| stated_at.is_some_and(|at| existing.stated_at() < at))
     }
 

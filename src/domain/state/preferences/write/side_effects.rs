@@ -6,11 +6,15 @@ use refrain_proto::v1::ImportRowResult;
 use crate::state::State;
 use crate::state::apply::Apply;
 use crate::state::preferences::lists::rows::ListRow;
-use crate::state::preferences::people::links::Identifier;
+use crate::state::preferences::people::{graph::Graph, links::Identifier};
 use crate::state::preferences::store::record::{Key, Record};
 use crate::state::registry::NamespaceId;
 use crate::{
-    feature::Feature, names::Namespace, outcome::Recorded, registry::PurposeId, token::SubjectToken,
+    feature::Feature,
+    names::{IdentifierType, Namespace},
+    outcome::Recorded,
+    registry::PurposeId,
+    token::SubjectToken,
 };
 
 /// Two accounts that linking a request's identifiers would join.
@@ -18,6 +22,8 @@ pub struct Join {
     pub accounts: [Identifier; 2],
     /// The request's identifier that already belongs to an account that the request does not name.
     shared: SubjectToken,
+    /// Whether the accounts are those of two brands, with the same ID.
+    is_collision: bool,
 }
 
 /// An opt-in that allows a purpose.
@@ -56,13 +62,56 @@ impl State {
             let is_own = person.iter().filter(is_account).any(is_named);
             (is_own, !has_type(&person[0], "phone"))
         });
+        if let [(_, account)] = holders[..] {
+            return self.find_collision(partition, tokens, account);
+        }
         let [(person, account), (_, other), ..] = holders[..] else {
             return None;
         };
         if person.iter().filter(is_account).any(is_named) {
             return None;
         }
-        Some(Join { accounts: [account, other], shared: self.namespaces.subject(person[0])? })
+        Some(Join {
+            accounts: [account, other],
+            shared: self.namespaces.subject(person[0])?,
+            is_collision: false,
+        })
+    }
+
+    /// Returns an account ID that only a sibling has linked so far, if it did so with other
+    /// addresses. Two brands that number their customers independently then join strangers.
+    fn find_collision(
+        &self,
+        partition: NamespaceId,
+        tokens: &[SubjectToken],
+        account: Identifier,
+    ) -> Option<Join> {
+        let id = self.namespaces.owner(partition);
+        let parent = self.namespaces.parent(id)?;
+        if !self.supports(Feature::AccountCollisions) {
+            return None;
+        }
+        let named = tokens.iter().position(|one| one.token == account.key.token())?;
+        let graph = Graph::new(self, id, tokens, &[]);
+        let type_of = |at: &usize| &graph.members[*at].subject.identifier_type;
+        let is_address =
+            |at: &usize| [IdentifierType::EMAIL, IdentifierType::PHONE].contains(type_of(at));
+        let mut known = Vec::new();
+        for ring in graph.rings.iter().filter(|ring| ring.members.contains(&graph.named[named])) {
+            let maker = self.namespaces.owner(ring.identifiers[0].key.namespace());
+            if [id, parent].contains(&maker) && ring.members.iter().any(is_address) {
+                return None;
+            }
+            known.extend(ring.members.iter().copied().filter(is_address));
+        }
+        let differs = |new: &usize| known.iter().any(|old| type_of(old) == type_of(new));
+        let collides =
+            graph.named.iter().any(differs) && !graph.named.iter().any(|at| known.contains(at));
+        collides.then(|| Join {
+            accounts: [account; 2],
+            shared: tokens[named].without_parent(),
+            is_collision: true,
+        })
     }
 
     /// Returns the consents that `row` could revoke, including those of linked identifiers and
@@ -76,7 +125,7 @@ impl State {
             .filter_map(|(name, tokens)| Some((self.child(owner, name)?, &tokens[..])));
         for (namespace, tokens) in std::iter::once((owner, row.tokens)).chain(children) {
             let mut linked = Vec::new();
-            if self.may_have_links(namespace, tokens) {
+            if !row.is_bounce && self.may_have_links(namespace, tokens) {
                 let members = self
                     .persons(namespace, tokens)
                     .into_iter()
@@ -153,7 +202,8 @@ impl Apply<'_> {
         };
         let subjects: Vec<_> =
             join.accounts.iter().filter_map(|one| self.state.namespaces.subject(*one)).collect();
-        let is_joined = self.state.persons(join.accounts[0].key.namespace(), &subjects).len() == 1;
+        let is_joined = join.is_collision
+            || self.state.persons(join.accounts[0].key.namespace(), &subjects).len() == 1;
         if is_joined {
             self.count_join(namespace, &join);
         }

@@ -14,6 +14,11 @@ impl Script {
         let purposes = PURPOSES.map(|text| Purpose {
             default_deny: text == "profiling",
             essential: text == "service",
+            deciding_type: match text {
+                "marketing.email" if self.level >= 19 => Some(IdentifierType::EMAIL),
+                "marketing.sms" if self.level >= 19 => Some(IdentifierType::PHONE),
+                _ => None,
+            },
             ..purpose(text)
         });
         let namespaces = NAMESPACES.map(|text| Namespace::parse(text).unwrap());

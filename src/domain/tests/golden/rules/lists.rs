@@ -25,6 +25,7 @@ impl Script {
                 purposes: if self.one_in(4) { self.purposes() } else { purposes.clone() },
                 expressed_at: self.one_in(2).then(|| self.stated_time()),
                 children: self.children(&named),
+                is_bounce: self.since(19, 3),
             }
         };
         (0..=self.below(3)).map(row).collect()

@@ -94,6 +94,7 @@ impl Script {
                 purposes: names(&["sale"]),
                 expressed_at: None,
                 children,
+                is_bounce: false,
             }],
             list: Some(list.clone()),
         }));

@@ -44,6 +44,10 @@ impl Script {
         new.essential =
             new.name == name("service") || new.name == name("sharing") && self.one_in(3);
         match self.below(if self.level >= 3 { 7 } else { 2 }) {
+            _ if self.since(19, 4) => {
+                new.deciding_type =
+                    IdentifierType::parse(self.pick(&["email", "phone", "none"])).ok();
+            }
             0 => new.default_deny = self.one_in(2),
             1 => new.description = format!("Version {}.", self.below(3)),
             2 => new.also_denied_by = vec![self.purpose()],
@@ -177,11 +181,18 @@ impl Script {
                 if self.one_in(2) {
                     self.link_identifiers();
                 }
-                ProposedChange::Unlink(Unlink {
-                    keep_opt_outs: self.since(17, 3),
-                    together: self.since(17, 3),
-                    ..Unlink::new(namespace, tokens)
-                })
+                let mut unlink = Unlink::new(namespace, tokens);
+                if self.since(19, 4) {
+                    unlink.mark =
+                        Some(self.pick(&[Mark::Placeholder, Mark::Shared, Mark::Personal]));
+                } else {
+                    (unlink.keep_opt_outs, unlink.together) =
+                        (self.since(17, 3), self.since(17, 3));
+                }
+                if unlink.together && self.since(19, 1) {
+                    unlink.shared = self.tokens(&self.identifiers());
+                }
+                ProposedChange::Unlink(unlink)
             }
             8 if self.level >= 4 => self.undo(),
             9..12 => ProposedChange::Purpose(self.changed_purpose()),

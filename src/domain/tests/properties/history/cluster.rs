@@ -23,18 +23,12 @@ fn region_code(region: steps::Region) -> Region {
 }
 
 fn list_name(list: List) -> ListName {
-    ListName::parse(["crm", "complaints"][list as usize]).unwrap()
+    ListName::parse(["crm", "complaints", "crm"][list as usize]).unwrap()
 }
 
 pub fn token(space: Space, id: Id) -> SubjectToken {
-    let kind = match id {
-        Id::Email | Id::WorkEmail => "email",
-        Id::Account => "account",
-        Id::Phone | Id::Digits => "phone",
-        Id::Device => "device",
-    };
     let token = subject(space as u8 * 10 + id as u8).token;
-    SubjectToken::new(IdentifierType::parse(kind).unwrap(), token)
+    SubjectToken::new(IdentifierType::parse(id.kind()).unwrap(), token)
 }
 
 /// A check with its names and tokens resolved. It is valid until a parent changes.
@@ -222,6 +216,8 @@ impl Cluster {
             purposes: vec![purpose_name(purpose)],
             expressed_at: time(ago),
             children: children.clone(),
+            is_bounce: matches!(action, Action::Import(List::Bounces, ..))
+                && self.harness.state.supports(Feature::Bounces),
         };
         let body = match action {
             Action::OptOut(purpose, region) => Body::SetPreference(SetPreference {
@@ -257,14 +253,7 @@ impl Cluster {
                 children,
                 opaque_key: None,
             }),
-            Action::Unlink { keep_opt_outs, together } => {
-                return self.approve(ProposedChange::Unlink(Unlink {
-                    namespace,
-                    tokens: ids.iter().map(|id| token(space, *id)).collect(),
-                    keep_opt_outs: keep_opt_outs && self.inherits(),
-                    together: together && self.inherits(),
-                }));
-            }
+            Action::Unlink { .. } | Action::Mark { .. } => return self.unlink(space, ids, action),
             Action::Import(list, purpose, ago) => {
                 self.imports
                     .push(UndoImport { namespace: namespace.clone(), import_id: request_id });
@@ -297,6 +286,21 @@ impl Cluster {
             }),
         };
         self.send(body)
+    }
+
+    fn unlink(&mut self, space: Space, ids: &[Id], action: Action) -> Result<(), Rejection> {
+        let mut unlink =
+            Unlink::new(namespace(space), ids.iter().map(|id| token(space, *id)).collect());
+        match action {
+            Action::Unlink { keep_opt_outs, together } if self.inherits() => {
+                (unlink.keep_opt_outs, unlink.together) = (keep_opt_outs, together);
+            }
+            Action::Mark { .. } if !self.harness.state.supports(Feature::Marks) => return Ok(()),
+            Action::Mark { is_placeholder: true } => unlink.mark = Some(Mark::Placeholder),
+            Action::Mark { is_placeholder: false } => unlink.mark = Some(Mark::Personal),
+            _ => {}
+        }
+        self.approve(ProposedChange::Unlink(unlink))
     }
 
     fn are_related(&self, one: &Namespace, other: &Namespace) -> bool {

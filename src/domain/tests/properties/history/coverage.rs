@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::steps::{Action, Check, Id, Space, Step};
+use super::steps::{Action, Check, Id, List, Space, Step};
 use crate::Reason::{
     self, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut, Overridden,
     Unconfirmed,
@@ -16,7 +16,10 @@ pub struct StepEffect<'a> {
     pub after: Reason,
 }
 
-const FEATURES: [&str; 25] = [
+const FEATURES: [&str; 28] = [
+    "last word",
+    "bounce",
+    "mark",
     "signal through a link",
     "ten-digit hash through a link",
     "unlink together",
@@ -71,6 +74,8 @@ impl StepEffect<'_> {
             Action::OptIn(..) if allows => "revoked opt-out",
             Action::Unlink { together: true, .. } if allows => "unlink together",
             Action::Unlink { .. } if allows => "unlink",
+            Action::Mark { .. } if allows => "mark",
+            Action::Import(List::Bounces, ..) if denies => "bounce",
             Action::LeaveList(..) if allows => "removal from a list",
             _ if !denies => return None,
             _ if ids[0] == Id::Digits && self.check.ids == [Id::Email] => {
@@ -134,6 +139,10 @@ impl Coverage {
             assert!(FEATURES.contains(&feature), "add `{feature}` to FEATURES");
             self.missing_features.retain(|missing| *missing != feature);
         }
+    }
+
+    pub fn note_last_word(&mut self, has_decided: impl Fn() -> bool) {
+        self.missing_features.retain(|missing| *missing != "last word" || !has_decided());
     }
 
     /// Returns whether nothing is missing, and less than 2% of the steps were omitted.

@@ -3,7 +3,7 @@
 //!
 //! The histories have no changes to purposes or linked types, consent texts, `also_denied_by`,
 //! alternate tokens, unnamed lists, equal timestamps of opt-ins and opt-outs, or requests with
-//! several purposes. They stay below the limit on a person's identifiers.
+//! several purposes. They stay below the limit on a person's identifiers, and mark none as shared.
 
 mod cluster;
 mod coverage;
@@ -23,7 +23,7 @@ use self::model::Model;
 use self::steps::{Check, IDS, Id, Purpose, Region, SPACES, Step, history};
 use crate::{Decision, FEATURE_LEVEL, Reason};
 
-/// Returns checks for each identifier of a history, and for two identifiers together.
+/// Returns checks for each identifier of a history, and for several together.
 fn checks(history: &[Step]) -> Vec<Check> {
     let mut named = IDS.to_vec();
     named.retain(|id| {
@@ -44,10 +44,15 @@ fn checks(history: &[Step]) -> Vec<Check> {
             add(one, Purpose::Sms, Some(Region::Texas));
             add(one, Purpose::Profiling, None);
         }
-        if let Some(pair) = named.get(..2).filter(|pair| pair[1] != Id::Digits) {
-            add(pair, Purpose::Mail, None);
-            add(pair, Purpose::Sms, Some(Region::Germany));
-            add(pair, Purpose::Service, None);
+        let real = named.strip_suffix(&[Id::Digits]).unwrap_or(&named);
+        let mut groups: Vec<_> =
+            [real.get(..2), real.get(1..3), Some(real)].into_iter().flatten().collect();
+        groups.sort_unstable();
+        groups.dedup();
+        for group in groups.into_iter().filter(|group| group.len() > 1) {
+            add(group, Purpose::Mail, None);
+            add(group, Purpose::Sms, Some(Region::Germany));
+            add(group, Purpose::Service, None);
         }
     }
     checks
@@ -106,6 +111,7 @@ fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> R
                     ));
                 }
                 let before = std::mem::replace(answer, after);
+                coverage.note_last_word(|| !model::strictest(views, check).contains(&after));
                 coverage.note(&StepEffect { step, check, before, after });
             }
         }

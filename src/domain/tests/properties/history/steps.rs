@@ -27,15 +27,26 @@ pub enum Id {
     Phone,
     WorkEmail,
     Device,
+    OtherAccount,
     /// The hash of the last ten digits of `Phone`. Requests name it alone.
     Digits,
 }
 
-pub const IDS: [Id; 6] = [Id::Email, Id::Account, Id::Phone, Id::WorkEmail, Id::Device, Id::Digits];
+pub const IDS: [Id; 7] =
+    [Id::Email, Id::Account, Id::Phone, Id::WorkEmail, Id::Device, Id::OtherAccount, Id::Digits];
 
 impl Id {
     pub fn is_linkable(self) -> bool {
         self != Self::Device
+    }
+
+    pub fn kind(self) -> &'static str {
+        match self {
+            Self::Email | Self::WorkEmail => "email",
+            Self::Account | Self::OtherAccount => "account",
+            Self::Phone | Self::Digits => "phone",
+            Self::Device => "device",
+        }
     }
 }
 
@@ -71,6 +82,8 @@ pub enum Region {
 pub enum List {
     Crm,
     Complaints,
+    /// The bounces in `Crm`. Only children and `Shop` import them, one identifier at a time.
+    Bounces,
 }
 
 /// The approximate age of a timestamp in hours.
@@ -105,6 +118,10 @@ pub enum Action {
     Unlink {
         keep_opt_outs: bool,
         together: bool,
+    },
+    /// Declares one identifier to be a placeholder, or ends that.
+    Mark {
+        is_placeholder: bool,
     },
     /// An import of one row.
     Import(List, Purpose, Option<Ago>),
@@ -151,7 +168,7 @@ pub type Outcome = Result<(), &'static str>;
 pub fn history(seed: u64) -> Vec<Step> {
     use Purpose::{All, Mail, Marketing, Profiling, Sms};
     let mut rng = SmallRng::seed_from_u64(seed);
-    let ids = some(&mut rng, &IDS[..5], 2);
+    let ids = some(&mut rng, &IDS[..6], 2);
     let mut generator = Generator {
         spaces: some(&mut rng, &SPACES, 1),
         purposes: some(&mut rng, &[All, Marketing, Mail, Sms, Profiling], 1),
@@ -196,9 +213,16 @@ impl Generator {
     }
 
     fn request(&mut self, space: Space) -> Step {
-        let (action, rng) = (self.action(), &mut self.rng);
+        let (mut action, rng) = (self.action(), &mut self.rng);
         let mut ids = some(rng, &self.ids, 2);
+        if let Action::Import(list, ..) = &mut action
+            && space != Space::Company
+            && rng.random_bool(0.3)
+        {
+            *list = List::Bounces;
+        }
         match action {
+            Action::Import(List::Bounces, ..) | Action::Mark { .. } => ids.truncate(1),
             Action::Link | Action::Unlink { together: true, .. } => ids.truncate(2),
             Action::Import(..) | Action::LeaveList(..) | Action::OptOut(..)
                 if self.has_digits && rng.random_bool(0.3) =>
@@ -221,7 +245,7 @@ impl Generator {
         let region = [Region::Germany, Region::Texas].get(rng.random_range(0..8)).copied();
         let ago = [1, 2, 4, 9, 30].get(rng.random_range(0..16)).copied().map(Ago);
         let list = if rng.random_bool(0.75) { List::Crm } else { List::Complaints };
-        match rng.random_range(0..48) {
+        match rng.random_range(0..49) {
             0..8 => Action::OptOut(purpose, region),
             8..20 => Action::OptIn(
                 purpose,
@@ -238,6 +262,7 @@ impl Generator {
             42 => Action::Append(list, purpose, ago),
             43 => Action::AppendIfNew(list, purpose, ago),
             44..46 => Action::LeaveList(list, purpose),
+            46 => Action::Mark { is_placeholder: rng.random_bool(0.7) },
             _ => Action::Erase { linked: rng.random(), related: rng.random() },
         }
     }

@@ -1,4 +1,4 @@
-//! Raises the feature level after a history at level 15.
+//! Raises the feature level after a history at an earlier one.
 
 use super::cluster::Cluster;
 use super::steps::{Action, Step};
@@ -11,7 +11,10 @@ fn only_restricts(step: &Step) -> bool {
     };
     !matches!(
         action,
-        Action::OptIn(..) | Action::LeaveList(..) | Action::Unlink { keep_opt_outs: false, .. }
+        Action::OptIn(..)
+            | Action::Mark { .. }
+            | Action::LeaveList(..)
+            | Action::Unlink { keep_opt_outs: false, .. }
     )
 }
 
@@ -49,5 +52,27 @@ fn raise_and_later_restrictions_keep_denials() {
     assert_all(seeds(1280), |history| {
         let (earlier, later) = history.split_at(history.len() * 2 / 3);
         keeps_denials(start.clone(), earlier, later)
+    });
+}
+
+#[test]
+fn raise_from_level_18_changes_no_decision() {
+    let start = Cluster::at_level(18);
+    assert_all(seeds(640), |history| {
+        let mut cluster = start.clone();
+        for step in history {
+            let _ = cluster.apply(step);
+        }
+        let reasons = |cluster: &Cluster| -> Vec<_> {
+            checks(history)
+                .iter()
+                .map(|check| cluster.decide(&cluster.query(check)).reason)
+                .collect()
+        };
+        let before = reasons(&cluster);
+        cluster.raise_level();
+        (reasons(&cluster) == before)
+            .then_some(())
+            .ok_or_else(|| "the raise changes a decision".to_owned())
     });
 }

@@ -1,5 +1,6 @@
 //! The packed in-memory preference record.
 
+mod companions;
 mod rows;
 
 use std::{cmp::Ordering, collections::BTreeSet};
@@ -16,6 +17,7 @@ use crate::{
     token::Token,
 };
 
+pub use companions::Companions;
 pub use rows::{REPEAT_BYTES, ROW_BYTES, from_repeat_row, from_row, repeat_row, row};
 
 /// The sequence numbers of the first and last imports that wrote a preference record or an
@@ -94,6 +96,12 @@ pub enum RecordKind {
     ParentToken = 35,
     ChildToken = 36,
     SuffixToken = 37,
+    Bounce = 38,
+    ReleasedBounce = 39,
+    Pending = 40,
+    ConnectsFrom = 41,
+    ConnectsTo = 42,
+    Mark = 43,
 }
 
 /// Records in different layers never replace each other.
@@ -109,7 +117,14 @@ pub enum Layer {
     Kept,
     /// The opt-out of `*` that an erasure leaves. It is never inherited.
     Erasure,
-    /// A pointer to another token, with its `RecordKind`. See `people::pointers`.
+    /// A list's report that the address cannot be reached. It is never inherited.
+    Bounce,
+    /// A double opt-in that was requested while the purpose was denied. It affects no decision.
+    Pending,
+    /// One of the two identifiers that a token connected, with its `RecordKind`. See
+    /// `people::connectors`.
+    Connector(u8),
+    /// A mark, or a pointer to another token, with its `RecordKind`. See `people::pointers`.
     Pointer(u8),
 }
 
@@ -128,6 +143,8 @@ impl RecordKind {
     pub fn for_event(event: &Event, change: Change) -> Self {
         let direct = Self::for_change(change, event.signal);
         match (event.kind, direct) {
+            (EventKind::Released, _) if event.is_bounce() => Self::ReleasedBounce,
+            _ if event.is_bounce() => Self::Bounce,
             (EventKind::Released, Self::SignalOptOut) => Self::ReleasedSignal,
             (EventKind::Released, _) => Self::Released,
             // An opt-out that comes from the parent namespace is stored as a direct opt-out, not as
@@ -149,13 +166,23 @@ impl RecordKind {
             | Self::ReleasedInheritedSignal => Layer::Inherited,
             Self::Kept | Self::KeptSignal | Self::ReleasedKept => Layer::Kept,
             Self::Erasure => Layer::Erasure,
-            Self::ParentToken | Self::ChildToken | Self::SuffixToken => Layer::Pointer(self as u8),
+            Self::Bounce | Self::ReleasedBounce => Layer::Bounce,
+            Self::Pending => Layer::Pending,
+            Self::ConnectsFrom | Self::ConnectsTo => Layer::Connector(self as u8),
+            Self::ParentToken | Self::ChildToken | Self::SuffixToken | Self::Mark => {
+                Layer::Pointer(self as u8)
+            }
             _ => Layer::Stated,
         }
     }
 
     pub fn opts_in(self) -> bool {
         matches!(self, Self::OptIn | Self::OptInUntil)
+    }
+
+    /// Returns whether the record is what an imported row writes, if it is in a list.
+    pub fn is_entry(self) -> bool {
+        matches!(self, Self::OptOut | Self::Bounce)
     }
 
     /// Returns whether the record is a copy from before feature level 17.
@@ -185,6 +212,16 @@ impl Selector {
     pub(crate) fn stated(purpose: PurposeId) -> Self {
         Self { purpose, is_signal: false, layer: Layer::Stated }
     }
+
+    /// Selects a list's opt-out or bounce.
+    pub(crate) fn entry(purpose: PurposeId, is_bounce: bool) -> Self {
+        let layer = if is_bounce { Layer::Bounce } else { Layer::Stated };
+        Self { layer, ..Self::stated(purpose) }
+    }
+
+    pub fn is_bounce(self) -> bool {
+        self.layer == Layer::Bounce
+    }
 }
 
 /// A subject's preference for one purpose. Packed into 37 unaligned bytes, because there can be
@@ -192,6 +229,7 @@ impl Selector {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Record {
     event_id: [u8; 16],
+    /// The revision, below the four bits of an opt-in's [`Companions`].
     revision: U48,
     stated_at: U48,
     /// The meaning depends on the kind of record:
@@ -207,8 +245,10 @@ pub struct Record {
     kind: RecordKind,
 }
 
-/// A 48-bit integer, which is enough for a revision (8,900 years at 1,000 events per second) and
-/// for a `UUIDv7` timestamp.
+/// The bits of a revision, which are enough for 550 years at 1,000 events per second.
+const REVISION_BITS: u32 = 44;
+
+/// A 48-bit integer, which is enough for a `UUIDv7` timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct U48([u8; 6]);
 
@@ -277,7 +317,7 @@ impl PartialOrd for Key {
 }
 
 impl Record {
-    /// Packs a record. The timestamp and the revision both fit in 48 bits: `apply` caps timestamps,
+    /// Packs a record. The timestamp and the revision fit in their fields: `apply` caps timestamps,
     /// and revisions cannot grow that large in practice.
     pub(crate) fn new(
         purpose: PurposeId,
@@ -413,7 +453,7 @@ impl Record {
         (self.stated_at(), self.revision())
     }
 
-    /// Returns `false` for a tombstone or a pointer.
+    /// Returns `false` for a record that is no preference, such as a tombstone or a pointer.
     pub fn is_active(&self) -> bool {
         use RecordKind as Kind;
         !matches!(
@@ -426,6 +466,11 @@ impl Record {
                 | Kind::ParentToken
                 | Kind::ChildToken
                 | Kind::SuffixToken
+                | Kind::ReleasedBounce
+                | Kind::Pending
+                | Kind::ConnectsFrom
+                | Kind::ConnectsTo
+                | Kind::Mark
         )
     }
 
@@ -444,6 +489,14 @@ impl Record {
         )
     }
 
+    pub fn awaits_confirmation(&self) -> bool {
+        matches!(self.kind, RecordKind::Unconfirmed | RecordKind::Pending)
+    }
+
+    pub fn is_bounce(&self) -> bool {
+        self.kind == RecordKind::Bounce
+    }
+
     pub(crate) fn selector(&self) -> Selector {
         Selector { purpose: self.purpose(), is_signal: self.is_signal(), layer: self.layer() }
     }
@@ -453,7 +506,7 @@ impl Record {
     }
 
     pub fn revision(&self) -> Revision {
-        self.revision.get()
+        self.revision.get() & ((1 << REVISION_BITS) - 1)
     }
 
     /// Returns the time at which the person stated the preference. This is usually the time at

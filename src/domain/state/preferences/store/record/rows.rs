@@ -28,7 +28,7 @@ pub fn row(key: &Key, record: &Record) -> [u8; ROW_BYTES] {
     row[5..7].copy_from_slice(&key.generation.to_be_bytes());
     row[7..23].copy_from_slice(&key.token);
     row[23..39].copy_from_slice(&record.event_id);
-    row[39..47].copy_from_slice(&record.revision().to_be_bytes());
+    row[39..47].copy_from_slice(&record.revision.get().to_be_bytes());
     row[47..55].copy_from_slice(&record.stated_at().0.to_be_bytes());
     row
 }

@@ -7,10 +7,13 @@ use std::sync::Arc;
 use refrain_proto::persisted::UsageSection;
 
 use super::{CompactMap, Records};
-use crate::state::preferences::store::record::{ImportRange, Key};
+use crate::state::preferences::store::record::{ImportRange, Key, Selector};
 use crate::{encoding::DecodeError, ids::Millis, state::snapshot::batches};
 
 const ROW_BYTES: usize = 39;
+
+/// The bit of a row's kind that marks a bounce.
+const BOUNCE_FLAG: u8 = 0x80;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 pub enum ContributionKind {
@@ -28,6 +31,7 @@ pub struct Contribution {
     pub kind: ContributionKind,
     /// The purpose of an entry, or the number of a link's row.
     pub tag: u16,
+    pub is_bounce: bool,
     pub at: Millis,
     pub imports: ImportRange,
 }
@@ -35,6 +39,10 @@ pub struct Contribution {
 impl Contribution {
     pub fn is_link(&self) -> bool {
         self.kind == ContributionKind::Link
+    }
+
+    pub fn belongs_to(&self, entry: Selector) -> bool {
+        !self.is_link() && self.tag == entry.purpose.0 && self.is_bounce == entry.is_bounce()
     }
 }
 
@@ -87,7 +95,8 @@ impl Records {
                 let numbers = [row.at.0, row.imports.0].map(u64::to_be_bytes);
                 let key = key.to_bytes();
                 let tag = row.tag.to_be_bytes();
-                [&key[..], &[row.kind as u8], &tag, numbers.as_flattened()].concat()
+                let kind = row.kind as u8 | if row.is_bounce { BOUNCE_FLAG } else { 0 };
+                [&key[..], &[kind], &tag, numbers.as_flattened()].concat()
             })
         });
         batches(rows, Vec::len).map(|rows| UsageSection {
@@ -101,7 +110,8 @@ impl Records {
             let (&[key @ .., kind, high, low], rest) = row.split_first_chunk::<23>()?;
             let (at, imports) = rest.split_first_chunk()?;
             let row = Contribution {
-                kind: i32::from(kind).try_into().ok()?,
+                kind: i32::from(kind & !BOUNCE_FLAG).try_into().ok()?,
+                is_bounce: kind & BOUNCE_FLAG != 0,
                 tag: u16::from_be_bytes([high, low]),
                 at: Millis(u64::from_be_bytes(*at)),
                 imports: ImportRange(u64::from_be_bytes(imports.try_into().ok()?)),

@@ -445,7 +445,12 @@ fn count_index(record: &Record) -> usize {
         | RecordKind::Erasure => 0,
         RecordKind::OptIn | RecordKind::OptInUntil => 1,
         RecordKind::SignalOptOut | RecordKind::LinkedSignal | RecordKind::InheritedSignal => 2,
-        RecordKind::ParentToken | RecordKind::ChildToken | RecordKind::SuffixToken => 4,
+        RecordKind::ParentToken
+        | RecordKind::ChildToken
+        | RecordKind::SuffixToken
+        | RecordKind::ConnectsFrom
+        | RecordKind::ConnectsTo
+        | RecordKind::Mark => 4,
         _ => 3,
     }
 }

@@ -62,14 +62,27 @@ impl<'a> SubjectRecords<'a> {
     pub fn is_visible(self, record: &Record) -> bool {
         let rank =
             |one: &Record| (one.kind() != RecordKind::Unconfirmed, one.recency(), one.layer());
-        let hides =
-            |other: &Record| other.is_signal() == record.is_signal() && rank(other) > rank(record);
+        let hides = |other: &Record| {
+            other.is_signal() == record.is_signal()
+                && other.is_bounce() == record.is_bounce()
+                && rank(other) > rank(record)
+        };
         record.is_active() && !self.of_purpose(record.purpose()).any(hides)
     }
 
-    /// Returns the preference and the signal that take precedence for each purpose.
+    /// Returns the preference, the signal and the bounce that take precedence for each purpose.
     pub fn visible(self) -> impl Iterator<Item = &'a Record> {
         self.all().filter(move |record| self.is_visible(record))
+    }
+
+    /// Returns the double opt-ins that are hidden by a denial, and that nothing has followed.
+    pub fn pending(self) -> impl Iterator<Item = &'a Record> {
+        self.all().filter(move |record| {
+            let is_later = |other: &Record| {
+                other.purpose() == record.purpose() && other.revision() > record.revision()
+            };
+            record.awaits_confirmation() && !self.is_visible(record) && !self.all().any(is_later)
+        })
     }
 
     /// Returns the signal record for exactly this purpose.

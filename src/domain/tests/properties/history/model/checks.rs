@@ -1,7 +1,7 @@
 //! "How a check is evaluated".
 
 use super::super::steps::{Check, Id, Purpose, Region, Space};
-use super::{Kind, Model};
+use super::{Kind, Model, own};
 use crate::Reason::{
     self, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut, Overridden,
     Unconfirmed,
@@ -11,18 +11,25 @@ use crate::Reason::{
 type Dates = [u64; Purpose::Service as usize];
 
 /// Everything that decides the checks for one identifier in one namespace.
-#[derive(Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct View {
-    opt_outs: Dates,
-    consents: Dates,
-    ended: Dates,
-    unconfirmed: Dates,
-    region: Option<Region>,
-    is_overridden: bool,
+    pub(super) opt_outs: Dates,
+    /// The opt-outs without the bounces.
+    pub(super) wishes: Dates,
+    pub(super) consents: Dates,
+    /// The other identifiers that each consent named.
+    pub(super) companions: [Vec<Id>; Purpose::Service as usize],
+    pub(super) ended: Dates,
+    pub(super) unconfirmed: Dates,
+    pub(super) is_erased: bool,
+    pub(super) is_placeholder: bool,
+    pub(super) may_be_contested: bool,
+    pub(super) region: Option<Region>,
+    pub(super) is_overridden: bool,
 }
 
 /// Returns a purpose and its ancestors, most specific first.
-fn path(purpose: Purpose) -> &'static [Purpose] {
+pub(super) fn path(purpose: Purpose) -> &'static [Purpose] {
     use Purpose::{All, Mail, Marketing, Profiling, Service, Sms};
     match purpose {
         All => &[All],
@@ -38,16 +45,18 @@ fn newest(dates: &Dates, purpose: Purpose) -> u64 {
     path(purpose).iter().fold(0, |at, step| at.max(dates[*step as usize]))
 }
 
-/// Returns the correct reasons. There are two if both an opt-out and an ended consent deny.
-pub fn reasons(views: &[View], check: &Check) -> Vec<Reason> {
+/// The reasons, most restrictive first. An ended consent ranks with an opt-out.
+pub(super) const ORDER: [Reason; 7] =
+    [ConsentEnded, OptedOut, Unconfirmed, DefaultDeny, Overridden, OptedIn, DefaultAllow];
+
+/// Returns the most restrictive reason. There are two if both an opt-out and an ended consent deny.
+pub fn strictest(views: &[View], check: &Check) -> Vec<Reason> {
     if check.purpose == Purpose::Service {
         return vec![Essential];
     }
-    let order = [OptedOut, Unconfirmed, DefaultDeny, Overridden, OptedIn, DefaultAllow];
     let found = views.iter().map(|view| view.reason(check));
-    let strictest = found.min_by_key(|reason| order.iter().position(|one| one == reason));
-    let has_ended =
-        |view: &View| newest(&view.ended, check.purpose) > newest(&view.consents, check.purpose);
+    let strictest = found.min_by_key(|reason| ORDER.iter().position(|one| one == reason));
+    let has_ended = |view: &View| view.has_ended(check.purpose);
     match (strictest.unwrap(), views.iter().any(has_ended)) {
         (OptedOut, true) => vec![OptedOut, ConsentEnded],
         (_, true) => vec![ConsentEnded],
@@ -67,18 +76,20 @@ impl Model {
                 .overrides
                 .iter()
                 .any(|(own, until)| *own == space && self.now < *until),
+            is_placeholder: self.is_placeholder(own(space, id)),
+            may_be_contested: id == Id::Phone && self.may_be_contested,
             ..View::default()
         };
         let mut members = self.extended(space, id);
         if id == Id::Phone {
             members |= self.extended(space, Id::Digits);
         }
-        let own = self.statements.iter().filter(|one| match one.kind {
+        let stated = self.statements.iter().filter(|one| match one.kind {
             _ if one.holder.id != id => false,
             Kind::Erasure => self.is_within(space, one.holder.space),
             _ => one.holder.space == space,
         });
-        for one in own.chain(self.sources(space, members)) {
+        for one in stated.chain(self.sources(space, members)) {
             let dates = match one.kind {
                 Kind::OptIn { until: Some(until) } if until <= self.now => &mut view.ended,
                 Kind::OptIn { .. } => &mut view.consents,
@@ -86,13 +97,31 @@ impl Model {
                 _ => &mut view.opt_outs,
             };
             dates[one.purpose as usize] = dates[one.purpose as usize].max(one.at);
-            view.is_overridden &= !matches!(one.kind, Kind::Erasure);
+            let step = one.purpose as usize;
+            if one.opts_in() {
+                view.companions[step].clone_from(&self.companions[&(one.holder, one.purpose)]);
+            } else if one.kind != Kind::Unconfirmed && !one.is_bounce() {
+                view.wishes[step] = view.wishes[step].max(one.at);
+            }
+            view.is_erased |= one.kind == Kind::Erasure;
         }
+        view.is_overridden &= !view.is_erased;
         view
     }
 }
 
 impl View {
+    fn has_ended(&self, purpose: Purpose) -> bool {
+        newest(&self.ended, purpose) > newest(&self.consents, purpose)
+    }
+
+    /// Returns whether the identifier has a valid consent to a purpose without descendants.
+    pub(super) fn has_consent(&self, purpose: Purpose) -> bool {
+        self.opted_out_at(purpose) == 0
+            && !self.has_ended(purpose)
+            && newest(&self.consents, purpose) > 0
+    }
+
     /// Returns the date of the newest opt-out in force, or 0. A newer opt-in revokes an opt-out if
     /// its purpose is between the opted-out and the requested one.
     pub(super) fn opted_out_at(&self, purpose: Purpose) -> u64 {

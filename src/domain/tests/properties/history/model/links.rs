@@ -51,6 +51,11 @@ impl Model {
             let person = self.linked(self.members(link.holders.iter().copied()));
             self.persons.retain(|other| other & person == 0);
             self.persons.push(person);
+            let has = |id: Id| {
+                SPACES.iter().any(|space| person & 1 << (8 * *space as usize + id as usize) != 0)
+            };
+            self.may_be_contested |=
+                [Id::Phone, Id::Account, Id::OtherAccount].into_iter().all(has);
         }
     }
 
@@ -145,7 +150,39 @@ impl Model {
 
     pub(super) fn share_and_link(&mut self, request: &Request) {
         self.share(request);
-        self.link(Source::Requests, request.holders().collect());
+        self.link_named(Source::Requests, request.holders().collect());
+    }
+
+    /// "A placeholder is nobody": links the identifiers of a request or a row.
+    pub(super) fn link_named(&mut self, source: Source, mut holders: Vec<Holder>) {
+        holders.retain(|holder| !self.is_placeholder(*holder));
+        if let Some(phone) = holders.iter().find(|one| one.id == Id::Phone) {
+            self.may_be_contested |= holders.len() > 1 && self.has_linked_phone;
+            self.has_linked_phone |= holders.iter().any(|one| one != phone);
+        }
+        self.link(source, holders);
+    }
+
+    pub(super) fn is_placeholder(&self, holder: Holder) -> bool {
+        self.placeholders
+            .iter()
+            .any(|one| one.id == holder.id && self.is_within(holder.space, one.space))
+    }
+
+    /// A new placeholder loses its links, if it has any.
+    pub(super) fn mark(&mut self, request: &Request, is_placeholder: bool) -> Outcome {
+        let holder = own(request.space, request.ids[0]);
+        let is_new = if is_placeholder {
+            self.placeholders.insert(holder)
+        } else {
+            self.placeholders.remove(&holder)
+        };
+        if is_new && is_placeholder {
+            let may_be_contested = self.may_be_contested;
+            let _ = self.unlink(request, false, false);
+            self.may_be_contested = may_be_contested;
+        }
+        is_new.then_some(()).ok_or("LINK_INVALID")
     }
 
     /// A namespace's requests are one source, and each row is another.
@@ -182,7 +219,9 @@ impl Model {
             }
         }
         if together {
-            self.link(Source::Requests, request.holders().collect());
+            self.link_named(Source::Requests, request.holders().collect());
+        } else {
+            self.may_be_contested |= request.ids.contains(&Id::Phone);
         }
         if keeps {
             self.keep(&before);

@@ -20,6 +20,19 @@ pub(super) struct Row {
     import: Option<usize>,
 }
 
+impl List {
+    fn name(self) -> Self {
+        if self == Self::Bounces { Self::Crm } else { self }
+    }
+}
+
+impl Kind {
+    /// Returns whether this is an opt-out or a bounce in a list.
+    fn is_in(self, list: Self) -> bool {
+        matches!(self, Self::Entry(space, own) if Self::Entry(space, own.name()) == list)
+    }
+}
+
 impl Row {
     fn is_for(&self, entry: &Statement) -> bool {
         entry.is_stated(self.entry.holder, self.entry.purpose) && entry.kind == self.entry.kind
@@ -38,12 +51,27 @@ impl Model {
         let kind = Kind::Entry(request.space, list);
         let import = matches!(action, Action::Import(..)).then_some(self.imports.len());
         self.imports.extend(import.map(|_| Import {
-            list: kind,
+            list: Kind::Entry(request.space, list.name()),
             ids: request.ids.to_vec(),
             is_undone: false,
         }));
         let is_dated = ago.is_some() && !matches!(action, Action::AppendIfNew(..));
-        let at = ago.map_or(self.now, |ago| ago.before(self.now));
+        // An address's first bounce repeats its opt-out on the same list, unless it has a date.
+        let entry_at = |list| {
+            let mut entries = self.of(own(request.space, request.ids[0]));
+            entries
+                .find(|one| {
+                    one.is_stated(one.holder, purpose)
+                        && one.kind == Kind::Entry(request.space, list)
+                })
+                .map(|one| one.at)
+        };
+        let listed_at = if list == List::Bounces && entry_at(list).is_none() {
+            entry_at(List::Crm)
+        } else {
+            None
+        };
+        let at = ago.map_or(listed_at.unwrap_or(self.now), |ago| ago.before(self.now));
         self.share(request);
         self.find_persons();
         let opted_in_at = self.last_opt_in_of_heirs(request, purpose);
@@ -61,7 +89,7 @@ impl Model {
         self.with_lists.insert(request.space);
         self.date_entries();
         let known = request.holders().filter(|one| !self.is_forgotten(*one));
-        self.link(Source::Row(import), known.collect());
+        self.link_named(Source::Row(import), known.collect());
     }
 
     fn last_opt_in_of_heirs(&self, request: &Request, purpose: Purpose) -> u64 {
@@ -97,7 +125,8 @@ impl Model {
         let named = self.members(self.named(request).into_iter());
         let mut entries = self.statements.clone();
         entries.retain(|one| {
-            (one.kind, one.purpose) == (Kind::Entry(request.space, list), purpose)
+            one.kind.is_in(Kind::Entry(request.space, list))
+                && one.purpose == purpose
                 && self.member(one.holder) & named != 0
         });
         self.statements.retain(|one| !entries.contains(one));
@@ -135,7 +164,7 @@ impl Model {
             return false;
         };
         let Import { list, ids, .. } = &self.imports[index];
-        let rows = self.rows.iter().filter(|row| row.entry.kind == *list);
+        let rows = self.rows.iter().filter(|row| row.entry.kind.is_in(*list));
         let is_crowded = |id: &Id| {
             rows.clone().filter(|row| row.entry.holder.id == *id).count() > MAX_CONTRIBUTIONS
         };

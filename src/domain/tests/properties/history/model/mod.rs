@@ -6,13 +6,14 @@
 
 mod checks;
 mod erasure;
+mod last_word;
 mod links;
 mod lists;
 mod statements;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::checks::reasons;
+pub use self::{checks::strictest, last_word::reasons};
 use super::steps::{
     Action, BEGIN, HOUR, IDS, Id, List, Outcome, Purpose, Region, SPACES, Space, Step,
 };
@@ -56,7 +57,11 @@ struct Statement {
 
 impl Statement {
     fn is_inheritable(&self) -> bool {
-        matches!(self.kind, Kind::OptOut | Kind::Signal | Kind::Entry(..))
+        matches!(self.kind, Kind::OptOut | Kind::Signal | Kind::Entry(..)) && !self.is_bounce()
+    }
+
+    fn is_bounce(&self) -> bool {
+        matches!(self.kind, Kind::Entry(_, List::Bounces))
     }
 
     fn opts_in(&self) -> bool {
@@ -99,6 +104,12 @@ pub struct Model {
     with_lists: BTreeSet<Space>,
     last_opt_out: u64,
     regions: [[Option<Region>; IDS.len()]; SPACES.len()],
+    /// The other identifiers that each holder's last opt-in to a purpose named.
+    companions: BTreeMap<(Holder, Purpose), Vec<Id>>,
+    placeholders: BTreeSet<Holder>,
+    /// Whether `Phone` was unlinked, or may have connected two people.
+    may_be_contested: bool,
+    has_linked_phone: bool,
     erased_at: BTreeMap<Holder, u64>,
     /// The namespace and the end of each override.
     overrides: Vec<(Space, u64)>,
@@ -130,6 +141,12 @@ impl Model {
             | Step::ByToken(space, ref ids, Action::OptIn(purpose, terms)) => {
                 let repeats = |id: &Id| self.may_keep_date(own(space, *id), purpose, terms);
                 ids.iter().all(repeats).then_some("repeated opt-in")
+            }
+            Step::ByValue(space, ref ids, Action::Mark { is_placeholder: false })
+            | Step::ByToken(space, ref ids, Action::Mark { is_placeholder: false }) => {
+                let holder = own(space, ids[0]);
+                let is_unmarked = holder.id == Id::Phone && !self.placeholders.contains(&holder);
+                (is_unmarked && self.may_be_contested).then_some("number that may be reused")
             }
             Step::ByValue(space, ref ids, action) | Step::ByToken(space, ref ids, action) => {
                 let is_row = matches!(
@@ -180,6 +197,7 @@ impl Model {
             | Action::AppendIfNew(list, purpose, ago) => {
                 self.add_row(request, action, list, purpose, ago);
             }
+            Action::Mark { is_placeholder } => self.mark(request, is_placeholder)?,
             Action::LeaveList(list, purpose) => self.leave_list(request, list, purpose)?,
             Action::Erase { linked, related } => self.erase(request, linked, related),
         }

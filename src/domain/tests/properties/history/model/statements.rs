@@ -53,6 +53,10 @@ impl Model {
                         && (old.opts_in() || old.kind == Kind::Unconfirmed))
                 });
                 self.state(holder, purpose, kind, at);
+                let others =
+                    request.holders().filter(|one| *one != holder && !self.is_placeholder(*one));
+                let others = others.map(|one| one.id).collect();
+                self.companions.insert((holder, purpose), others);
             }
             if newer.is_none_or(|newer| newer.kind == kind) {
                 self.set_region(request, terms.region);
@@ -69,13 +73,8 @@ impl Model {
                 && old.kept_at.is_none()
                 && !matches!(old.kind, Kind::Entry(..))
         };
-        // An erasure under the parent's token also makes the request redundant.
-        let is_redundant = request.holders().all(|holder| {
-            let borrowed = Holder { is_borrowed: self.is_child[holder.space as usize], ..holder };
-            self.of(holder).chain(self.of(borrowed)).any(is_preference)
-        });
         for holder in request.holders() {
-            if !is_redundant && !self.of(holder).any(is_preference) {
+            if !self.of(holder).any(is_preference) {
                 self.state(holder, purpose, Kind::Unconfirmed, self.now);
             }
         }

@@ -1,0 +1,176 @@
+//! Finds the number or address that has made two people one.
+//!
+//! A ring does not record which request made each link. So if a request reaches a person only
+//! through a number or an address, that token gets a pointer to an identifier on each side.
+
+use super::graph::Graph;
+use super::links::{Identifier, Person};
+use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
+use crate::state::{State, registry::NamespaceId};
+use crate::{Feature, IdentifierType, SubjectToken, Token, TokenRole, Unlink, limits};
+
+const ENDS: [RecordKind; 2] = [RecordKind::ConnectsFrom, RecordKind::ConnectsTo];
+
+/// The target of a pointer that has been cleared.
+const NOBODY: [u8; 16] = [0; 16];
+
+/// The number of a token's latest opt-ins that a search reads.
+const SEARCHED_OPT_INS: usize = 64;
+
+/// Returns the types that tell apart the people who share a token, best first.
+fn distinguishing_types(shared: &IdentifierType) -> &'static [IdentifierType] {
+    static TYPES: [IdentifierType; 2] = [IdentifierType::ACCOUNT, IdentifierType::EMAIL];
+    match shared.as_str() {
+        "phone" => &TYPES,
+        "email" => &TYPES[..1],
+        _ => &[],
+    }
+}
+
+impl State {
+    /// Stores the pointers for linkable `tokens` that are about to be linked.
+    pub(super) fn note_connectors(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
+        let id = self.namespaces.owner(partition);
+        let typed = |one: &Identifier| self.namespaces.subject(*one);
+        let named = tokens.iter().filter_map(|one| typed(&self.identifier(partition, one)?));
+        let named: Vec<SubjectToken> = named.collect();
+        let mut pointers = Vec::new();
+        for person in self.persons(partition, tokens) {
+            let person: Vec<SubjectToken> = person.iter().filter_map(typed).collect();
+            let is_in = |all: &[SubjectToken], one: &SubjectToken| {
+                all.iter().any(|other| other.token == one.token)
+            };
+            for connector in named.iter().filter(|one| is_in(&person, one)) {
+                let types = distinguishing_types(&connector.identifier_type);
+                let of_type = |name: &'static IdentifierType| {
+                    person.iter().filter(move |one| one.identifier_type == *name)
+                };
+                let Some(holders) =
+                    types.iter().map(of_type).find(|all| all.clone().next().is_some())
+                else {
+                    continue;
+                };
+                let newcomer = types.iter().find_map(|name| {
+                    named.iter().find(|one| one.identifier_type == *name && !is_in(&person, one))
+                });
+                // One customer of two brands has two accounts, but the same address.
+                let has_known_address = connector.identifier_type == IdentifierType::PHONE
+                    && of_type(&types[1]).any(|address| is_in(&named, address));
+                if let Some((holder, newcomer)) = holders.clone().next().zip(newcomer)
+                    && !has_known_address
+                    && !holders.clone().any(|holder| is_in(&named, holder))
+                {
+                    pointers.push((Key::new(id, connector.token), [holder.token, newcomer.token]));
+                }
+            }
+        }
+        for (key, ends) in pointers {
+            for (kind, end) in ENDS.into_iter().zip(ends) {
+                self.records.put(key, Record::pointer(kind, end, id));
+            }
+        }
+    }
+
+    /// Returns whether a number's links suggest that two people use it, although it has no
+    /// pointers. Links from before feature level 19 have none.
+    pub(crate) fn looks_shared(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
+        let is_unjudged = |key: Key| !self.is_connector(&key) && !self.has_mark_record(&key);
+        let is_household = |person: &Person| {
+            let members = person.iter().filter_map(|one| self.namespaces.subject(*one));
+            let members: Vec<_> = members.filter(|one| one.role == TokenRole::Primary).collect();
+            let count = |name| members.iter().filter(|one| one.identifier_type == name).count();
+            count(IdentifierType::ACCOUNT) > 1 && count(IdentifierType::EMAIL) != 1
+        };
+        identifier[0].identifier_type == IdentifierType::PHONE
+            && self.own_and_parent_keys(id, identifier).all(is_unjudged)
+            && self.persons(id, identifier).iter().any(is_household)
+    }
+
+    /// Points each number to itself, because its other user is unknown.
+    pub(crate) fn note_reused_numbers(&mut self, id: NamespaceId, tokens: &[SubjectToken]) {
+        for number in tokens.iter().filter(|one| one.identifier_type == IdentifierType::PHONE) {
+            let pointer = Record::pointer(RecordKind::ConnectsFrom, number.token, id);
+            self.records.put(Key::new(id, number.token), pointer);
+        }
+    }
+
+    /// Returns whether a number has had more than one user, in a namespace or its parent.
+    pub(crate) fn is_reused_number(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
+        identifier[0].identifier_type == IdentifierType::PHONE
+            && self.own_and_parent_keys(id, identifier).any(|key| self.is_connector(&key))
+    }
+
+    pub(super) fn is_connector(&self, key: &Key) -> bool {
+        self.connected_by(key).next().is_some()
+    }
+
+    /// Returns the two identifiers that a token has connected, if any.
+    pub(crate) fn connected_by(&self, key: &Key) -> impl Iterator<Item = Token> {
+        let records = self.records.get(key).all();
+        let pointers = records.filter(|record| matches!(record.layer(), Layer::Connector(_)));
+        let ends = pointers.filter_map(|pointer| pointer.target(key.token(), key.namespace()));
+        ends.filter(|end| end.bytes != NOBODY)
+    }
+
+    pub(crate) fn clear_connector(&mut self, key: Key) {
+        if self.is_connector(&key) {
+            let nobody = Token { bytes: NOBODY, ..key.token() };
+            for kind in ENDS {
+                self.records.put(key, Record::pointer(kind, nobody, key.namespace()));
+            }
+        }
+    }
+
+    /// Returns the value of [`Unlink::shared`] for an unlink that is about to be proposed.
+    pub fn connectors(&self, unlink: &Unlink) -> Vec<SubjectToken> {
+        let Ok(id) = self.namespaces.id(&unlink.namespace) else {
+            return Vec::new();
+        };
+        if !unlink.together || !self.supports(Feature::Marks) {
+            return Vec::new();
+        }
+        let graph = Graph::unshared(self, id, &unlink.tokens, &[]);
+        let person = graph.linked_to(self, None, &graph.named).into_iter();
+        let connectors = person.filter(|at| self.connects_both_sides(&graph, *at));
+        let tokens = connectors.flat_map(|at| graph.members[at].subjects(self, id));
+        tokens.map(|one| one.without_parent()).take(limits::MAX_LINKED_TOKENS).collect()
+    }
+
+    /// Returns whether a member was named both with the graph's named members and with the others.
+    /// For links from before feature level 19, only the evidence of opt-ins tells.
+    fn connects_both_sides(&self, graph: &Graph, member: usize) -> bool {
+        let subject = &graph.members[member].subject;
+        let types = distinguishing_types(&subject.identifier_type);
+        let mut requests: Vec<Vec<usize>> = Vec::new();
+        for key in graph.members[member].keys() {
+            let id = key.namespace();
+            let find = |token| {
+                let at = graph.find(id, token).or(graph.find(graph.namespaces[0], token))?;
+                let found = &graph.members[at].subject;
+                (found.role == TokenRole::Primary && types.contains(&found.identifier_type))
+                    .then_some(at)
+            };
+            let ends: Vec<usize> = self.connected_by(&key).filter_map(find).collect();
+            // The pointers name only two of the accounts that share a number.
+            let is_account = |at: &&usize| {
+                graph.members[**at].subject.identifier_type == IdentifierType::ACCOUNT
+            };
+            if subject.identifier_type == IdentifierType::PHONE
+                && ends.iter().filter(is_account).count() == ENDS.len()
+            {
+                return true;
+            }
+            requests.extend(ends.into_iter().map(|at| vec![at]));
+            let own = SubjectToken { token: key.token(), ..subject.clone() };
+            let revisions = self.evidence.revisions_of(id, &[own]).into_iter().rev();
+            let opt_ins = revisions.take(SEARCHED_OPT_INS).filter_map(|at| self.evidence.get(at));
+            requests.extend(
+                opt_ins.map(|entry| entry.tokens.iter().copied().filter_map(find).collect()),
+            );
+        }
+        [true, false].into_iter().all(|side| {
+            let is_on_side = |at: &usize| graph.named.contains(at) == side;
+            requests.iter().any(|named| !named.is_empty() && named.iter().all(is_on_side))
+        })
+    }
+}

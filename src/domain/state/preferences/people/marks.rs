@@ -1,0 +1,178 @@
+//! Identifiers that link nobody: placeholders that a namespace has declared, and shared ones.
+//!
+//! A mark is a record without an event, so gates receive it and an erasure keeps it.
+
+use uuid::Uuid;
+
+use super::graph::Graph;
+use super::sources::{Inheritance, Source, Topic};
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::{State, apply::Apply, registry::NamespaceId};
+use crate::{
+    Detail, Event, EventId, EventKind, IdentifierType, Mark, Millis, Namespace, Rejection,
+    SubjectToken, Unlink, registry::PurposeId,
+};
+
+impl State {
+    /// Returns the mark of each identifier among `tokens`.
+    pub fn marks(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Vec<Mark> {
+        let id = self.namespaces.id(namespace);
+        let mark = |identifier| id.as_ref().map_or(Mark::Personal, |id| self.mark(*id, identifier));
+        SubjectToken::identifiers(tokens).map(mark).collect()
+    }
+
+    /// Returns the mark that any token of an identifier has in a namespace or its parent.
+    pub(crate) fn mark(&self, id: NamespaceId, identifier: &[SubjectToken]) -> Mark {
+        let mut marks = self.own_and_parent_keys(id, identifier).map(|key| self.stored_mark(&key));
+        marks.find(|mark| *mark != Mark::Personal).unwrap_or(Mark::Personal)
+    }
+
+    pub(super) fn own_and_parent_keys(
+        &self,
+        id: NamespaceId,
+        identifier: &[SubjectToken],
+    ) -> impl Iterator<Item = Key> {
+        let parent = self.namespaces.parent(id);
+        let keys = identifier.iter().flat_map(move |one| {
+            let in_parent =
+                parent.and_then(|parent| Some(Key::new(parent, self.shared_token(id, one)?)));
+            [Some(Key::new(id, one.token)), in_parent]
+        });
+        keys.flatten()
+    }
+
+    /// Returns whether staff have given a token any mark, even [`Mark::Personal`].
+    pub(super) fn has_mark_record(&self, key: &Key) -> bool {
+        self.records.get(key).all().any(|record| record.kind() == RecordKind::Mark)
+    }
+
+    fn stored_mark(&self, key: &Key) -> Mark {
+        let record = self.records.get(key).all().find(|record| record.kind() == RecordKind::Mark);
+        let number = record.and_then(|record| i32::try_from(record.stated_at().0).ok());
+        number.and_then(|number| Mark::try_from(number).ok()).unwrap_or(Mark::Personal)
+    }
+
+    /// Fails unless the mark changes something for one of the tokens in the namespace itself.
+    pub(super) fn check_new_mark(&self, unlink: &Unlink, mark: Mark) -> Result<(), Rejection> {
+        let id = self.namespaces.id(&unlink.namespace)?;
+        let is_new = |one: &SubjectToken| {
+            let key = Key::new(id, one.token);
+            let is_reused = one.identifier_type == IdentifierType::PHONE && self.is_connector(&key);
+            self.stored_mark(&key) != mark || mark == Mark::Personal && is_reused
+        };
+        if unlink.tokens.iter().any(is_new) {
+            return Ok(());
+        }
+        let why = match mark {
+            Mark::Personal => {
+                "this namespace has marked none of the identifiers; if its parent has, end the \
+                 mark there"
+            }
+            Mark::Placeholder | Mark::Shared => "the identifiers already have this mark",
+        };
+        Err(Rejection::LinkInvalid { why })
+    }
+
+    pub(super) fn fold_mark(&mut self, id: NamespaceId, event: &Event, mark: Mark) {
+        // The record stores the mark in place of a time.
+        let number = Millis(mark as u64);
+        let record =
+            Record::new(PurposeId::ROOT, RecordKind::Mark, EventId(Uuid::nil()), 0, number);
+        for subject in event.named_tokens() {
+            let key = Key::new(id, subject.token);
+            self.records.put(key, record);
+            self.clear_connector(key);
+        }
+    }
+
+    /// Returns the purposes that together cover `purpose`, without those that a type other than
+    /// `own` decides.
+    fn without_other_types(&self, purpose: PurposeId, own: &IdentifierType) -> Vec<PurposeId> {
+        let registry = &*self.registry;
+        let is_other = |id| registry.deciding_type(id).is_some_and(|name| name != own);
+        if is_other(purpose) {
+            return Vec::new();
+        }
+        if !registry.ids().any(|id| registry.is_descendant(id, purpose) && is_other(id)) {
+            return vec![purpose];
+        }
+        let children = registry.ids().filter(|id| {
+            registry.path(*id).nth(1) == Some(purpose)
+                && registry.purpose(*id).is_some_and(|child| !child.essential)
+        });
+        children.flat_map(|child| self.without_other_types(child, own)).collect()
+    }
+
+    /// Returns what the named members of a graph keep of their inheritance once they are shared.
+    fn kept_by_shared(&self, graph: &Graph) -> Vec<Inheritance> {
+        let mut kept = Vec::new();
+        for Inheritance { namespace, heirs, mut sources } in graph.inheritances(self) {
+            let named = graph.named.iter().map(|at| &graph.members[*at]);
+            let named: Vec<_> = named.flat_map(|member| member.subjects(self, namespace)).collect();
+            sources.retain(|source| named.iter().all(|one| one.token != source.key.token()));
+            for heir in named.into_iter().filter(|one| heirs.contains(one)) {
+                let parts =
+                    sources.iter().flat_map(|source| self.kept_parts(namespace, &heir, source));
+                let sources = parts.collect();
+                kept.push(Inheritance { namespace, heirs: vec![heir], sources });
+            }
+        }
+        kept
+    }
+
+    /// Divides an opt-out into the parts that a shared identifier keeps.
+    fn kept_parts(&self, id: NamespaceId, heir: &SubjectToken, source: &Source) -> Vec<Source> {
+        let own = self.records.get(&Key::new(id, heir.token));
+        let whole = source.topic.purpose;
+        // An opt-in that has revoked the whole would not revoke a more specific part.
+        let is_revoked = |part: PurposeId| {
+            let mut between = self
+                .registry
+                .path(part)
+                .filter(|step| *step == whole || self.registry.is_descendant(*step, whole));
+            between.any(|step| own.at(step).is_some_and(|own| own.outranks(&source.record)))
+        };
+        let parts = self.without_other_types(whole, &heir.identifier_type).into_iter();
+        let with_purpose =
+            |purpose| Source { topic: Topic { purpose, ..source.topic.clone() }, ..source.clone() };
+        parts.filter(|part| !is_revoked(*part)).map(with_purpose).collect()
+    }
+}
+
+impl Apply<'_> {
+    pub(super) fn mark_event(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+        mark: Mark,
+    ) -> Event {
+        let groups = tokens.iter().map(|one| vec![one.without_parent()]).collect();
+        Event {
+            namespace: Some(namespace.clone()),
+            derivation: Some(mark.into()),
+            ..self.event(EventKind::Linked, Detail::Linked(groups))
+        }
+    }
+
+    /// Unlinks identifiers that have just been marked. For `removed_by`, see
+    /// [`Self::finish_removal`].
+    pub(super) fn unlink_marked(
+        &mut self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+        mark: Mark,
+        removed_by: Option<EventId>,
+    ) -> Result<(), Rejection> {
+        if tokens.is_empty() || mark == Mark::Personal {
+            return Ok(());
+        }
+        let removal = self.begin_removal(Graph::unshared(self.state, id, tokens, &[]))?;
+        let kept = match mark {
+            Mark::Shared => self.state.kept_by_shared(&removal.graph),
+            Mark::Personal | Mark::Placeholder => Vec::new(),
+        };
+        self.unlink_members(&removal.graph, id, &removal.graph.named, None)?;
+        self.keep_lost(&kept, &removal.graph.again(self.state))?;
+        self.finish_removal(removal, removed_by)
+    }
+}

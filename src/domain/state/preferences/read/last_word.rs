@@ -1,0 +1,191 @@
+//! Extends the consent of the address that receives a message to the other identifiers in a check.
+//! See "The address has the last word" in `docs/design/decisions.md`.
+
+use super::merge::{MergedRecords, MergedSubject, RecordView};
+use super::precedence::Denial;
+use crate::state::State;
+use crate::state::preferences::store::record::{Companions, Record};
+use crate::state::registry::NamespaceId;
+use crate::{Mark, Millis, SubjectToken, registry::PurposeId};
+
+/// The kinds of identifiers that say whose consent an opt-in is, even if a check lacks them.
+const OWNERS: Companions = Companions::ACCOUNT.union(Companions::EMAIL);
+
+/// One identifier in a check.
+#[derive(Clone, Copy)]
+struct Checked<'t, 'r> {
+    tokens: &'t [SubjectToken],
+    view: RecordView<'r>,
+}
+
+/// An address's opt-in, and the kinds of identifiers that its request also named.
+struct Consent {
+    record: Record,
+    companions: Companions,
+}
+
+impl Consent {
+    /// Returns whether the consent counts for an identifier of the kind `other`. `consenting` are
+    /// the kinds of the check's identifiers that have a consent of their own.
+    fn counts_for(&self, other: Companions, consenting: Companions) -> bool {
+        if other == Companions::NONE {
+            return true;
+        }
+        let is_other_account = other == Companions::ACCOUNT && self.companions.intersects(other);
+        !is_other_account
+            && (self.companions.intersects(consenting)
+                || !self.companions.intersects(OWNERS.union(other)))
+    }
+}
+
+impl State {
+    /// Returns the subject as the purpose's addresses leave it: the other identifiers have their
+    /// consent, and no bounces. With several addresses, an identifier appears once for each.
+    ///
+    /// Returns `None` if the rule does not apply.
+    pub(crate) fn extend_consent<'t>(
+        &self,
+        subject: &MergedSubject<'t>,
+        purpose: PurposeId,
+        at: Millis,
+    ) -> Option<MergedSubject<'t>> {
+        if subject.others.is_empty() || !subject.is_one_check {
+            return None;
+        }
+        let deciding = self.registry.deciding_type(purpose)?;
+        let id = subject.namespace;
+        let all = subject.identifiers().map(|(tokens, merged)| Checked {
+            tokens,
+            view: self.identifier_view(id, tokens, merged, at),
+        });
+        let (addresses, others): (Vec<_>, Vec<_>) = all.partition(|one| {
+            one.tokens.iter().any(|token| token.identifier_type == *deciding)
+                && self.mark(id, one.tokens) != Mark::Placeholder
+        });
+        if addresses.is_empty() || others.is_empty() {
+            return None;
+        }
+        let consents: Vec<Vec<Consent>> =
+            if addresses.iter().all(|one| self.has_consent(one.view, purpose)) {
+                addresses.iter().map(|one| self.consents_of(id, one, purpose)).collect()
+            } else {
+                vec![Vec::new()]
+            };
+        let consenting = others
+            .iter()
+            .filter(|one| self.has_consent(one.view, purpose))
+            .fold(Companions::NONE, |kinds, one| kinds.union(Companions::of(one.tokens)));
+        let mut extended: Vec<_> =
+            addresses.iter().map(|one| (one.tokens, MergedRecords::of(one.view))).collect();
+        for other in &others {
+            let kind = Companions::of(other.tokens);
+            let is_erased =
+                other.view.is_opted_out_of_all(&self.registry) && self.was_erased(id, other.tokens);
+            for of_address in &consents {
+                let counted =
+                    of_address.iter().filter(|one| !is_erased && one.counts_for(kind, consenting));
+                let records =
+                    MergedRecords::of(other.view).extended(counted.map(|one| &one.record));
+                extended.push((other.tokens, records));
+            }
+        }
+        Some(MergedSubject { namespace: id, first: None, others: extended, is_one_check: false })
+    }
+
+    /// Returns the result of `find` for each of a subject's identifiers, after
+    /// [`Self::extend_consent`].
+    pub(crate) fn denials(
+        &self,
+        subject: &MergedSubject<'_>,
+        purpose: PurposeId,
+        at: Millis,
+        find: impl Fn(RecordView<'_>) -> Option<Denial<'_>>,
+    ) -> Vec<Option<Record>> {
+        let extended = self.extend_consent(subject, purpose, at);
+        let evaluated = extended.as_ref().unwrap_or(subject);
+        let denial_of = |own: &[SubjectToken]| {
+            evaluated.identifiers().filter(|(tokens, _)| *tokens == own).find_map(
+                |(tokens, merged)| {
+                    Some(*find(self.identifier_view(subject.namespace, tokens, merged, at))?.record)
+                },
+            )
+        };
+        subject.identifiers().map(|(tokens, _)| denial_of(tokens)).collect()
+    }
+
+    fn has_consent(&self, view: RecordView<'_>, purpose: PurposeId) -> bool {
+        self.newest_denial(view, purpose).is_none()
+            && view.deciding_record(&self.registry, purpose).is_some_and(Record::opts_in)
+    }
+
+    /// Returns an address's valid opt-ins to the purpose, its ancestors, and the other purposes of
+    /// the same deciding type.
+    fn consents_of(
+        &self,
+        id: NamespaceId,
+        address: &Checked<'_, '_>,
+        purpose: PurposeId,
+    ) -> Vec<Consent> {
+        let registry = &*self.registry;
+        let is_relevant = |other: PurposeId| {
+            registry.path(purpose).any(|step| step == other)
+                || registry.deciding_type(other) == registry.deciding_type(purpose)
+        };
+        // A bare START from a number that two people have used could be from either.
+        let is_contested = self.mark(id, address.tokens) == Mark::Shared
+            || self.is_reused_number(id, address.tokens);
+        let valid = address.view.own.iter().filter(|record| {
+            record.opts_in()
+                && is_relevant(record.purpose())
+                && record.valid_until().is_none_or(|end| end > address.view.at)
+                && record.revision() > registry.consent_since(record.purpose())
+        });
+        let consent = |record: &Record| Consent {
+            record: *record,
+            companions: match record.companions() {
+                _ if is_contested => Companions::ALL,
+                Some(companions) => companions,
+                None if self.named_only(record, address.tokens)
+                    && !self.looks_shared(id, address.tokens) =>
+                {
+                    Companions::NONE
+                }
+                None => Companions::ALL,
+            },
+        };
+        valid.map(consent).collect()
+    }
+
+    /// Returns whether the evidence of an opt-in shows that its request named only one identifier.
+    fn named_only(&self, opt_in: &Record, identifier: &[SubjectToken]) -> bool {
+        self.evidence.get(opt_in.revision()).is_some_and(|entry| {
+            entry.tokens.iter().all(|token| identifier.iter().any(|own| own.token == *token))
+        })
+    }
+
+    /// Returns whether a gate could extend a consent differently than a node, because it knows
+    /// neither evidence nor erasures.
+    pub(crate) fn extension_needs_node(
+        &self,
+        subject: &MergedSubject<'_>,
+        purpose: PurposeId,
+        allows: bool,
+    ) -> bool {
+        let id = subject.namespace;
+        let views = || {
+            subject
+                .identifiers()
+                .map(|(tokens, merged)| self.identifier_view(id, tokens, merged, Millis(0)))
+        };
+        let is_old = |record: &Record| record.opts_in() && record.companions().is_none();
+        self.registry.deciding_type(purpose).is_some()
+            && !subject.others.is_empty()
+            && views().any(|view| {
+                if allows {
+                    view.is_opted_out_of_all(&self.registry)
+                } else {
+                    view.own.iter().any(is_old)
+                }
+            })
+    }
+}

@@ -1,0 +1,61 @@
+//! Reports the opt-outs that are still in effect after an opt-in or a link.
+
+use refrain_proto::v1::RemainingOptOut;
+
+use super::merge::{MergedSubject, RecordView};
+use crate::state::State;
+use crate::state::preferences::Record;
+use crate::{Millis, Namespace, PurposeName, Rejection, SubjectToken, TokenRole, limits};
+
+impl State {
+    /// Returns the `wanted` purposes that an opt-out denies for the subject or a linked identifier.
+    pub fn remaining_opt_outs(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+        wanted: &dyn Fn(&PurposeName) -> bool,
+        at: Millis,
+    ) -> Result<Vec<RemainingOptOut>, Rejection> {
+        let id = self.namespaces.id(namespace)?;
+        let at = self.evaluation_time(at);
+        let is_linked = |one: &SubjectToken| {
+            one.role == TokenRole::Primary && tokens.iter().all(|named| named.token != one.token)
+        };
+        let linked = self.identifiers(namespace, tokens)?.into_iter().flatten().filter(is_linked);
+        let all: Vec<SubjectToken> = tokens.iter().cloned().chain(linked).collect();
+        let person = MergedSubject { is_one_check: false, ..self.merge_subject(id, &all) };
+        let is_wish = |record: &Record| record.opts_out() && !record.is_bounce();
+        let has_opt_outs = person.identifiers().any(|(tokens, merged)| {
+            let view = self.identifier_view(id, tokens, merged, at);
+            view.own.iter().chain(view.inherited.iter()).chain(view.listed.iter()).any(is_wish)
+        });
+        if !has_opt_outs {
+            return Ok(Vec::new());
+        }
+        let named = SubjectToken::identifiers(tokens).count();
+        let purposes = self.registry.purposes().filter(|one| !one.essential && wanted(&one.name));
+        let remaining = purposes.filter_map(|purpose| {
+            let purpose_id = self.registry.id(&purpose.name)?;
+            let denials = |subject: &MergedSubject<'_>| {
+                self.denials(subject, purpose_id, at, |view: RecordView<'_>| {
+                    self.denial_at(view, purpose_id, &is_wish)
+                })
+            };
+            let denied = denials(&person).iter().position(Option::is_some)?;
+            // A check has the request's address, or else the person's.
+            let deciding = self.registry.deciding_type(purpose_id);
+            let is_address = |one: &SubjectToken| Some(&one.identifier_type) == deciding;
+            let names_address = tokens.iter().any(is_address);
+            let others =
+                all[tokens.len()..].iter().filter(|one| !(names_address && is_address(one)));
+            let checked: Vec<SubjectToken> = tokens.iter().chain(others).cloned().collect();
+            Some(RemainingOptOut {
+                purpose: purpose.name.to_string(),
+                named: denied < named,
+                outranked: checked.iter().any(is_address)
+                    && denials(&self.merge_subject(id, &checked)).iter().all(Option::is_none),
+            })
+        });
+        Ok(remaining.take(limits::MAX_PURPOSES_PER_REQUEST).collect())
+    }
+}

@@ -1,0 +1,74 @@
+//! "The address has the last word".
+
+use super::super::steps::{Check, Id, Purpose};
+use super::checks::{ORDER, View, path, strictest};
+use crate::Reason;
+
+/// Returns the correct reasons. The model does not know whether a number has connected two people,
+/// so it accepts both answers if that is possible.
+pub fn reasons(views: &[View], check: &Check) -> Vec<Reason> {
+    let plain = strictest(views, check);
+    let rank = |reasons: &[Reason]| ORDER.iter().position(|one| *one == reasons[0]).max(Some(1));
+    let answer = |is_contested| match extended(views, check, is_contested) {
+        Some(views) if rank(&strictest(&views, check)) >= rank(&plain) => strictest(&views, check),
+        _ => plain.clone(),
+    };
+    if check.purpose == Purpose::Sms && views.iter().any(|view| view.may_be_contested) {
+        [answer(false), answer(true)].concat()
+    } else {
+        answer(false)
+    }
+}
+
+/// Returns the views of the addresses, and of each other identifier with each address's consents.
+fn extended(views: &[View], check: &Check, is_contested: bool) -> Option<Vec<View>> {
+    let deciding = match check.purpose {
+        Purpose::Mail => "email",
+        Purpose::Sms => "phone",
+        _ => return None,
+    };
+    let all = check.ids.iter().copied().zip(views);
+    let (addresses, others): (Vec<_>, Vec<_>) =
+        all.partition(|(id, view)| id.kind() == deciding && !view.is_placeholder);
+    let all_consent = addresses.iter().all(|(_, view)| view.has_consent(check.purpose));
+    let consenting = others.iter().filter(|(_, view)| view.has_consent(check.purpose));
+    let consenting: Vec<Id> = consenting.map(|(id, _)| *id).collect();
+    let mut result: Vec<View> = addresses.iter().map(|(_, view)| (*view).clone()).collect();
+    for (_, address) in &addresses {
+        for (id, other) in &others {
+            let mut view = View { opt_outs: other.wishes, ..(*other).clone() };
+            let is_erased = other.is_erased && other.opted_out_at(Purpose::All) > 0;
+            for step in path(check.purpose).iter().map(|step| *step as usize) {
+                let named = if is_contested {
+                    &[Id::Account, Id::Email]
+                } else {
+                    &address.companions[step][..]
+                };
+                let at = address.consents[step];
+                if all_consent
+                    && !is_erased
+                    && counts_for(*id, named, &consenting)
+                    && at > view.ended[step]
+                {
+                    view.consents[step] = view.consents[step].max(at);
+                    (view.ended[step], view.unconfirmed[step]) = (0, 0);
+                }
+            }
+            result.push(view);
+        }
+    }
+    (!addresses.is_empty() && !others.is_empty()).then_some(result)
+}
+
+/// "A consent does not count for someone else."
+fn counts_for(other: Id, named: &[Id], consenting: &[Id]) -> bool {
+    let is_personal = |id: &&Id| matches!(id.kind(), "account" | "email");
+    let owners: Vec<&str> = named.iter().filter(is_personal).map(|id| id.kind()).collect();
+    match other.kind() {
+        "account" if owners.contains(&"account") => false,
+        "account" | "email" => {
+            owners.is_empty() || consenting.iter().any(|id| owners.contains(&id.kind()))
+        }
+        _ => true,
+    }
+}
