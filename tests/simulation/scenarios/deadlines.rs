@@ -135,19 +135,25 @@ fn starting_node_rejects_calls_before_deadline() {
         }
         assert!(rejected > 0, "the starting node never rejected a call");
         // Slow down the disk, so that the node receives the leader's commit index long before it
-        // has caught up to that index.
+        // has caught up to that index. An election can reverse that order, so allow several rounds.
         control.slow_disk(starting, Duration::from_secs(2)).await;
-        for subject in 3..43 {
-            opt_out(others(starting)[0], &format!("s{subject}")).await;
-        }
-        reconnect(starting, others(starting));
-        let open = channel(starting);
-        let mut replaying = 0;
-        loop {
-            let outcomes = send_all_calls(&open).await;
-            assert!(!outcomes.contains(&CallResult::GaveUp), "{outcomes:?}");
-            replaying += usize::from(outcomes[0] == CallResult::Rejected("REPLAYING".to_owned()));
-            if matches!(outcomes[0], CallResult::Success(_)) {
+        let (open, mut replaying) = (channel(starting), 0);
+        for round in 0..5 {
+            partition(starting, others(starting));
+            for subject in (3..43).map(|number| 100 * round + number) {
+                opt_out(others(starting)[0], &format!("s{subject}")).await;
+            }
+            reconnect(starting, others(starting));
+            loop {
+                let outcomes = send_all_calls(&open).await;
+                assert!(!outcomes.contains(&CallResult::GaveUp), "{outcomes:?}");
+                let is_replaying = outcomes[0] == CallResult::Rejected("REPLAYING".to_owned());
+                replaying += usize::from(is_replaying);
+                if matches!(outcomes[0], CallResult::Success(_)) {
+                    break;
+                }
+            }
+            if replaying > 0 {
                 break;
             }
         }
