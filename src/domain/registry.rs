@@ -366,9 +366,8 @@ impl Registry {
         let same_meaning = current.default_deny == *default_deny
             && current.essential == *essential
             && current.regions == *regions;
-        let same_text = current.consent_text == *consent_text;
         if same_meaning
-            && same_text
+            && current.consent_text == *consent_text
             && current.description == *description
             && current.deciding_type == *deciding_type
             && current.also_denied_by == *also_denied_by

@@ -38,13 +38,11 @@ impl Api {
         let local = self
             .authority()
             .with_local_state(|state| (state.revision() >= revision).then(|| query(state, now)));
-        let remaining = match local {
-            Some(remaining) => remaining.map_err(Into::into),
-            None => {
-                let requirement =
-                    Requirement::within(Permission::Check, namespace, AccessScope::Any);
-                self.read(call, requirement, query).await
-            }
+        let remaining = if let Some(remaining) = local {
+            remaining.map_err(Into::into)
+        } else {
+            let requirement = Requirement::within(Permission::Check, namespace, AccessScope::Any);
+            self.read(call, requirement, query).await
         };
         // The write is committed, so a failed read must not fail the call.
         remaining.unwrap_or_else(|failure| {

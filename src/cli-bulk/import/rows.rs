@@ -97,7 +97,7 @@ pub async fn send(
         let state: Option<&Sha256> = age.and_then(|age| recent.get(age));
         on_step(step, results, state.map(|state| state.clone().finalize().into()));
     };
-    let import = client.import_from(first_unreported, header, rows, on_step).await;
+    let import = Box::pin(client.import_from(first_unreported, header, rows, on_step)).await;
     let import = call_error.take().map_or(import, Err);
     let (error, date_question) = end.take();
     let (read_error, questions) = match error {

@@ -98,9 +98,14 @@ fn missing_deciding_types(status: &StatusResponse, purposes: &[Purpose]) -> Vec<
         purposes.iter().filter(|purpose| purpose.deciding_type.is_empty() && !purpose.essential);
     let findings = unset.filter_map(|Purpose { name, .. }| {
         let usual = usual_deciding_type(name)?;
+        let first = if usual.as_str() == "phone" {
+            "; first run `refrain identifiers mark shared` for each number that you have unlinked"
+        } else {
+            ""
+        };
         let text = format!(
             "people who subscribe to {name} again stay denied in checks that include their account; \
-             run `refrain purpose put {name} --deciding-type {usual} --propose`, or set `none`"
+             run `refrain purpose put {name} --deciding-type {usual} --propose`, or set `none`{first}"
         );
         Some((Severity::Note, text))
     });

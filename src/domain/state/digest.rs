@@ -146,13 +146,7 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
             let purpose = set.floor.purpose.as_ref().map_or("", PurposeName::as_str);
             (set.request_id, parts(7).part(purpose).part(set.floor.version.to_be_bytes()))
         }
-        Body::Propose(propose) => {
-            let mut change = propose.change.clone();
-            if let ProposedChange::Unlink(unlink) = &mut change {
-                unlink.shared.clear();
-            }
-            (propose.request_id, parts(8).part(encode::<leaf::ProposedChange>(&change)))
-        }
+        Body::Propose(propose) => (propose.request_id, parts(8).part(proposed(&propose.change))),
         Body::Approve(approve) => {
             (approve.request_id, parts(9).reference(approve.change_id, approve.kind))
         }
@@ -208,6 +202,15 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
         | Body::ResetTime(_) => return None,
     };
     Some((id, first_half(&parts.0.finish())))
+}
+
+/// Encodes the part of a proposed change that the caller has supplied.
+fn proposed(change: &ProposedChange) -> Vec<u8> {
+    let mut change = change.clone();
+    if let ProposedChange::Unlink(unlink) = &mut change {
+        unlink.shared.clear();
+    }
+    encode::<leaf::ProposedChange>(&change)
 }
 
 /// Hashes a preference change. The evidence is represented by its digest, because the ciphertext

@@ -58,8 +58,9 @@ pub fn describe_pending(pending: &Pending) -> String {
 pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
     match change {
         Change::Mark(marked) if marked.mark() == Mark::Personal => {
-            let effect = "Requests could link the identifiers again, and their consents could \
-                          count for the other identifiers in a check.";
+            let effect = "Requests could link the identifiers again, and their next consents \
+                          could count for any record that names them. Remove a recycled number \
+                          from its previous owner's record first.";
             return vec![effect.to_owned()];
         }
         Change::Unlink(_) | Change::UnlinkWithOptions(_) | Change::Mark(_) => {}

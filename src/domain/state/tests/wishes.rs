@@ -117,19 +117,24 @@ fn unlinked_number_releases_nobody_until_it_is_marked_personal() {
     family.set(OptIn, "a", NUMBER, SMS);
     assert!(family.allows("a", NUMBER, SMS) && !family.allows("a", ADA, SMS));
     family.mark("co", NUMBER, Mark::Personal);
+    assert!(!family.allows("a", ADA, SMS), "the consent is from before the mark");
+    family.set(OptOut, "a", NUMBER, SMS);
+    family.set(OptIn, "a", NUMBER, SMS);
     assert!(family.allows("a", ADA, SMS));
 }
 
 #[test]
 fn start_releases_nobody_in_a_household_from_before_the_upgrade() {
-    let mut family = Family::at_level(18);
-    assert!(family.link("solo", ADA) && family.link("solo", BOB));
-    family.play(&[(OptOut, "ada", SMS), (OptIn, NUMBER, SMS)]);
-    family.raise();
-    family.set_deciding_type(SMS, "phone");
-    assert!(!family.allows("solo", ADA, SMS));
-    family.play(&[(OptOut, NUMBER, SMS), (OptIn, NUMBER, SMS)]);
-    assert!(!family.allows("solo", ADA, SMS));
+    for partner in [BOB, "bob@ +12025550101"] {
+        let mut family = Family::at_level(18);
+        family.play(&[(OptIn, ADA, SMS), (OptIn, partner, SMS)]);
+        family.play(&[(OptOut, "ada", SMS), (OptIn, NUMBER, SMS)]);
+        family.raise();
+        family.set_deciding_type(SMS, "phone");
+        assert!(!family.allows("solo", ADA, SMS), "{partner}");
+        family.play(&[(OptOut, NUMBER, SMS), (OptIn, NUMBER, SMS)]);
+        assert!(!family.allows("solo", ADA, SMS), "{partner}");
+    }
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl State {
                 let of_type = |name: &'static IdentifierType| {
                     person.iter().filter(move |one| one.identifier_type == *name)
                 };
-                let Some(holders) =
+                let Some(owners) =
                     types.iter().map(of_type).find(|all| all.clone().next().is_some())
                 else {
                     continue;
@@ -56,9 +56,9 @@ impl State {
                 // One customer of two brands has two accounts, but the same address.
                 let has_known_address = connector.identifier_type == IdentifierType::PHONE
                     && of_type(&types[1]).any(|address| is_in(&named, address));
-                if let Some((holder, newcomer)) = holders.clone().next().zip(newcomer)
+                if let Some((holder, newcomer)) = owners.clone().next().zip(newcomer)
                     && !has_known_address
-                    && !holders.clone().any(|holder| is_in(&named, holder))
+                    && !owners.clone().any(|one| is_in(&named, one))
                 {
                     pointers.push((Key::new(id, connector.token), [holder.token, newcomer.token]));
                 }
@@ -75,15 +75,36 @@ impl State {
     /// pointers. Links from before feature level 19 have none.
     pub(crate) fn looks_shared(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
         let is_unjudged = |key: Key| !self.is_connector(&key) && !self.has_mark_record(&key);
-        let is_household = |person: &Person| {
-            let members = person.iter().filter_map(|one| self.namespaces.subject(*one));
-            let members: Vec<_> = members.filter(|one| one.role == TokenRole::Primary).collect();
-            let count = |name| members.iter().filter(|one| one.identifier_type == name).count();
-            count(IdentifierType::ACCOUNT) > 1 && count(IdentifierType::EMAIL) != 1
-        };
         identifier[0].identifier_type == IdentifierType::PHONE
             && self.own_and_parent_keys(id, identifier).all(is_unjudged)
-            && self.persons(id, identifier).iter().any(is_household)
+            && self.persons(id, identifier).iter().any(|one| self.is_household(id, identifier, one))
+    }
+
+    /// Returns whether a number's person has two accounts without a common address, or two
+    /// addresses that have opted in independently.
+    fn is_household(&self, id: NamespaceId, number: &[SubjectToken], person: &Person) -> bool {
+        let members = person.iter().filter_map(|one| self.namespaces.subject(*one));
+        let members: Vec<_> = members.filter(|one| one.role == TokenRole::Primary).collect();
+        let of_type = |name| -> Vec<Token> {
+            members.iter().filter(|one| one.identifier_type == name).map(|one| one.token).collect()
+        };
+        let accounts = of_type(IdentifierType::ACCOUNT);
+        let addresses = of_type(IdentifierType::EMAIL);
+        if addresses.len() < 2 || accounts.len() > 1 {
+            return accounts.len() > 1 && addresses.len() != 1;
+        }
+        let revisions = self.evidence.revisions_of(id, number).into_iter().rev();
+        let opt_ins: Vec<_> = revisions
+            .take(SEARCHED_OPT_INS)
+            .filter_map(|at| self.evidence.get(at))
+            .filter(|entry| entry.tokens.iter().any(|one| addresses.contains(one)))
+            .collect();
+        let is_personal = |one: &Token| addresses.contains(one) || accounts.contains(one);
+        opt_ins.iter().any(|first| {
+            opt_ins.iter().any(|second| {
+                !first.tokens.iter().any(|one| is_personal(one) && second.tokens.contains(one))
+            })
+        })
     }
 
     /// Points each number to itself, because its other user is unknown.

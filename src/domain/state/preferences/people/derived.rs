@@ -12,6 +12,7 @@ use crate::{
 
 /// The properties that the changes in one event have in common. Removals sort first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(clippy::struct_excessive_bools, reason = "independent properties")]
 struct Header {
     /// The date of the opt-outs, or `None` if they are removed.
     time: Option<Millis>,

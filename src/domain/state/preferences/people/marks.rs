@@ -10,8 +10,11 @@ use crate::state::preferences::store::record::{Key, Record, RecordKind};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
     Detail, Event, EventId, EventKind, IdentifierType, Mark, Millis, Namespace, Rejection,
-    SubjectToken, Unlink, registry::PurposeId,
+    Revision, SubjectToken, Unlink, registry::PurposeId,
 };
+
+/// A mark record stores the mark in this many bits, and [`State::shared_until`] above them.
+const MARK_BITS: u32 = 2;
 
 impl State {
     /// Returns the mark of each identifier among `tokens`.
@@ -41,15 +44,27 @@ impl State {
         keys.flatten()
     }
 
+    /// Returns the number that a token's mark record stores in place of a time.
+    fn mark_number(&self, key: &Key) -> Option<u64> {
+        let record = self.records.get(key).all().find(|record| record.kind() == RecordKind::Mark);
+        record.map(|record| record.stated_at().0)
+    }
+
     /// Returns whether staff have given a token any mark, even [`Mark::Personal`].
     pub(super) fn has_mark_record(&self, key: &Key) -> bool {
-        self.records.get(key).all().any(|record| record.kind() == RecordKind::Mark)
+        self.mark_number(key).is_some()
     }
 
     fn stored_mark(&self, key: &Key) -> Mark {
-        let record = self.records.get(key).all().find(|record| record.kind() == RecordKind::Mark);
-        let number = record.and_then(|record| i32::try_from(record.stated_at().0).ok());
+        let number = self.mark_number(key).map(|number| number & ((1 << MARK_BITS) - 1));
+        let number = number.and_then(|number| i32::try_from(number).ok());
         number.and_then(|number| Mark::try_from(number).ok()).unwrap_or(Mark::Personal)
+    }
+
+    /// Returns the revision at which an identifier stopped being shared or reused, or 0.
+    pub(crate) fn shared_until(&self, id: NamespaceId, identifier: &[SubjectToken]) -> Revision {
+        let keys = self.own_and_parent_keys(id, identifier);
+        keys.filter_map(|key| self.mark_number(&key)).max().unwrap_or(0) >> MARK_BITS
     }
 
     /// Fails unless the mark changes something for one of the tokens in the namespace itself.
@@ -74,12 +89,18 @@ impl State {
     }
 
     pub(super) fn fold_mark(&mut self, id: NamespaceId, event: &Event, mark: Mark) {
-        // The record stores the mark in place of a time.
-        let number = Millis(mark as u64);
-        let record =
-            Record::new(PurposeId::ROOT, RecordKind::Mark, EventId(Uuid::nil()), 0, number);
         for subject in event.named_tokens() {
             let key = Key::new(id, subject.token);
+            let is_reused =
+                subject.identifier_type == IdentifierType::PHONE && self.is_connector(&key);
+            let shared_until = if is_reused || self.stored_mark(&key) == Mark::Shared {
+                event.revision
+            } else {
+                self.mark_number(&key).unwrap_or(0) >> MARK_BITS
+            };
+            let number = Millis(shared_until << MARK_BITS | mark as u64);
+            let record =
+                Record::new(PurposeId::ROOT, RecordKind::Mark, EventId(Uuid::nil()), 0, number);
             self.records.put(key, record);
             self.clear_connector(key);
         }

@@ -134,6 +134,7 @@ impl State {
         // A bare START from a number that two people have used could be from either.
         let is_contested = self.mark(id, address.tokens) == Mark::Shared
             || self.is_reused_number(id, address.tokens);
+        let shared_until = self.shared_until(id, address.tokens);
         let valid = address.view.own.iter().filter(|record| {
             record.opts_in()
                 && is_relevant(record.purpose())
@@ -143,7 +144,7 @@ impl State {
         let consent = |record: &Record| Consent {
             record: *record,
             companions: match record.companions() {
-                _ if is_contested => Companions::ALL,
+                _ if is_contested || record.revision() < shared_until => Companions::ALL,
                 Some(companions) => companions,
                 None if self.named_only(record, address.tokens)
                     && !self.looks_shared(id, address.tokens) =>

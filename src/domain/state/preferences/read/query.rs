@@ -20,6 +20,7 @@ use crate::{
 
 /// An active preference record, with IDs resolved to names.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct StoredPreference {
     pub namespace: Namespace,
     pub token: Token,

@@ -5,7 +5,9 @@ use refrain_proto::v1::RemainingOptOut;
 use super::merge::{MergedSubject, RecordView};
 use crate::state::State;
 use crate::state::preferences::Record;
-use crate::{Millis, Namespace, PurposeName, Rejection, SubjectToken, TokenRole, limits};
+use crate::{
+    IdentifierType, Millis, Namespace, PurposeName, Rejection, SubjectToken, TokenRole, limits,
+};
 
 impl State {
     /// Returns the `wanted` purposes that an opt-out denies for the subject or a linked identifier.
@@ -21,7 +23,10 @@ impl State {
         let is_linked = |one: &SubjectToken| {
             one.role == TokenRole::Primary && tokens.iter().all(|named| named.token != one.token)
         };
-        let linked = self.identifiers(namespace, tokens)?.into_iter().flatten().filter(is_linked);
+        // A placeholder can have links from before feature level 19.
+        let mut real = tokens.to_vec();
+        real.retain(|one| one.identifier_type != IdentifierType::PLACEHOLDER);
+        let linked = self.identifiers(namespace, &real)?.into_iter().flatten().filter(is_linked);
         let all: Vec<SubjectToken> = tokens.iter().cloned().chain(linked).collect();
         let person = MergedSubject { is_one_check: false, ..self.merge_subject(id, &all) };
         let is_wish = |record: &Record| record.opts_out() && !record.is_bounce();

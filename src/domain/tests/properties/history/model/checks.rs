@@ -12,6 +12,7 @@ type Dates = [u64; Purpose::Service as usize];
 
 /// Everything that decides the checks for one identifier in one namespace.
 #[derive(Clone, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct View {
     pub(super) opt_outs: Dates,
     /// The opt-outs without the bounces.
