@@ -135,25 +135,24 @@ fn starting_node_rejects_calls_before_deadline() {
         }
         assert!(rejected > 0, "the starting node never rejected a call");
         // Slow down the disk, so that the node receives the leader's commit index long before it
-        // has caught up to that index. An election can reverse that order, so allow several rounds.
+        // has caught up to that index.
         control.slow_disk(starting, Duration::from_secs(2)).await;
-        let (open, mut replaying) = (channel(starting), 0);
-        for round in 0..5 {
-            partition(starting, others(starting));
-            for subject in (3..43).map(|number| 100 * round + number) {
+        for subject in 3..43 {
+            opt_out(others(starting)[0], &format!("s{subject}")).await;
+        }
+        reconnect(starting, others(starting));
+        let open = channel(starting);
+        let mut replaying = 0;
+        for subject in 43.. {
+            // The node can receive the whole backlog at once, so keep it behind for a while.
+            let is_writing = subject < 53;
+            if is_writing {
                 opt_out(others(starting)[0], &format!("s{subject}")).await;
             }
-            reconnect(starting, others(starting));
-            loop {
-                let outcomes = send_all_calls(&open).await;
-                assert!(!outcomes.contains(&CallResult::GaveUp), "{outcomes:?}");
-                let is_replaying = outcomes[0] == CallResult::Rejected("REPLAYING".to_owned());
-                replaying += usize::from(is_replaying);
-                if matches!(outcomes[0], CallResult::Success(_)) {
-                    break;
-                }
-            }
-            if replaying > 0 {
+            let outcomes = send_all_calls(&open).await;
+            assert!(!outcomes.contains(&CallResult::GaveUp), "{outcomes:?}");
+            replaying += usize::from(outcomes[0] == CallResult::Rejected("REPLAYING".to_owned()));
+            if !is_writing && matches!(outcomes[0], CallResult::Success(_)) {
                 break;
             }
         }
