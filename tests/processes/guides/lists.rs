@@ -2,23 +2,16 @@
 
 use test_support::script::Guide;
 
+use super::START_WITH_PRINCIPALS;
+
 #[test]
 fn import_and_scrub_guide_works() {
     Guide {
         page: "import-and-scrub.md",
         // Imports only the first rows of the sample list and the row for grace@example.com.
-        setup: r#"for name in proposer approver; do
-              hash=$(printf "$name-token" | sha256sum | cut -c1-64)
-              echo "[[principal]]
-                name = '$name'
-                token_sha256 = '$hash'
-                [[principal.grant]]
-                permissions = ['check', 'import', 'opt_in', 'registry']"
-            done > refrain.toml
-            export REFRAIN_TOKEN=proposer-token
-            start --config refrain.toml
-            printf 'email,status\nlin@example.com,paused\n' > contacts.csv
-            after() { sed -n "s/.*$1 \([0-9a-f-]*\).*/\1/p" "$2"; }
+        setup: &[
+            START_WITH_PRINCIPALS,
+            r#"printf 'email,status\nlin@example.com,paused\n' > contacts.csv
             mkdir examples
             grace=$(printf grace@example.com | sha256sum | cut -c1-64)
             sed -n "1,20p; /$grace/p" "$root/examples/suppression-list.csv" \
@@ -28,6 +21,8 @@ fn import_and_scrub_guide_works() {
             printf 'email\nada@example.com\ngrace@example.com\n' > customers.csv
             consume() { printf '{"email":"%s@example.com"}\n' grace ada; }
             send() { sed 's/^/sent /'; }"#,
+        ]
+        .join("\n"),
         replace: &[
             ("--mapping crm.toml", "--mapping crm.toml > imported 2>&1"),
             ("IMPORT_ID", "$(after 'import undo' imported) > proposed 2>&1"),

@@ -2,6 +2,8 @@
 
 use test_support::script::Guide;
 
+use super::START_WITH_PRINCIPALS;
+
 #[test]
 fn apply_guide_works() {
     Guide {
@@ -17,7 +19,10 @@ fn apply_guide_works() {
 fn upgrade_guide_works() {
     Guide {
         page: "upgrade.md",
-        setup: "start",
+        setup: &format!(
+            "{START_WITH_PRINCIPALS}
+            refrain purpose put marketing.email --deciding-type none"
+        ),
         expect: &["leader", "is active"],
         ..Guide::default()
     }
@@ -40,10 +45,17 @@ fn decision_examples_work() {
 fn identifiers_guide_works() {
     Guide {
         page: "identifiers.md",
-        setup: r"start
+        setup: &format!(
+            r"{START_WITH_PRINCIPALS}
             refrain namespace add brand
             refrain namespace configure brand --parent default
-            printf 'email,customer_id\nada@example.com,42\n' > customers.csv",
+            printf 'email,customer_id\nada@example.com,42\n' > customers.csv"
+        ),
+        replace: &[(
+            "shared --phone +12025550101",
+            "shared --phone +12025550101 > proposed 2>&1
+            REFRAIN_TOKEN=approver-token refrain changes approve $(after 'changes approve' proposed)",
+        )],
         finish: "refrain opt-out --email ada@example.com --all
             refrain check --id account_id:42 --purpose sale || true",
         expect: &["DENY"],
