@@ -31,12 +31,12 @@ impl State {
     /// Stores the pointers for linkable `tokens` that are about to be linked.
     pub(super) fn note_connectors(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
         let id = self.namespaces.owner(partition);
-        let typed = |one: &Identifier| self.namespaces.subject(*one);
-        let named = tokens.iter().filter_map(|one| typed(&self.identifier(partition, one)?));
+        let resolve = |one: &Identifier| self.namespaces.subject(*one);
+        let named = tokens.iter().filter_map(|one| resolve(&self.identifier(partition, one)?));
         let named: Vec<SubjectToken> = named.collect();
         let mut pointers = Vec::new();
         for person in self.persons(partition, tokens) {
-            let person: Vec<SubjectToken> = person.iter().filter_map(typed).collect();
+            let person: Vec<SubjectToken> = person.iter().filter_map(resolve).collect();
             let is_in = |all: &[SubjectToken], one: &SubjectToken| {
                 all.iter().any(|other| other.token == one.token)
             };
