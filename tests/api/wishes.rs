@@ -45,7 +45,7 @@ impl Family {
 }
 
 #[tokio::test]
-async fn resubscription_takes_effect_and_reports_what_remains() {
+async fn resubscription_takes_effect_and_reports_remaining_opt_outs() {
     let family = Family::resubscribed().await;
     assert!(family.allows(BOTH).await && !family.allows("--id account:4711").await);
     let again = format!("opt-in {EMAIL} {NEWS} --evidence form");

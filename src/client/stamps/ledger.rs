@@ -317,7 +317,7 @@ fn affects_all_subjects(event: &Event) -> bool {
         | EventKind::Released
         | EventKind::Repeated
         | EventKind::Region => event.tokens.is_empty(),
-        // The consent of a marked address no longer counts for other identifiers.
+        // The consent of a marked address does not count for other identifiers.
         EventKind::Linked if event.derivation.is_some() => true,
         // These events cannot turn an ALLOW into a DENY for any subject other than those listed in
         // the event:

@@ -184,7 +184,7 @@ fn answers_follow_wishes_in_both_directions() {
 }
 
 #[test]
-fn level_18_denies_many_who_said_yes() {
+fn level_18_denies_many_resubscriptions() {
     let score = simulate(Settings { level: 18, denies_by_default: false, confirms: false }, 1);
     assert!(score.wrong_allows == 0 && score.wrong_denies * 100 > score.consents * 25, "{score:?}");
 }

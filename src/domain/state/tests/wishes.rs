@@ -110,7 +110,7 @@ fn consent_never_releases_previous_owner_of_a_number() {
 }
 
 #[test]
-fn unlinked_number_releases_nobody_until_it_is_marked_personal() {
+fn unlinked_number_extends_no_consent_until_marked_personal() {
     let mut family = Family::new();
     family.set(OptOut, "a", ADA, SMS);
     family.unlink("co", NUMBER, false);
@@ -124,7 +124,7 @@ fn unlinked_number_releases_nobody_until_it_is_marked_personal() {
 }
 
 #[test]
-fn start_releases_nobody_in_a_household_from_before_the_upgrade() {
+fn start_is_not_extended_in_a_household_from_before_the_upgrade() {
     for partner in [BOB, "bob@ +12025550101"] {
         let mut family = Family::at_level(18);
         family.play(&[(OptIn, ADA, SMS), (OptIn, partner, SMS)]);
@@ -205,7 +205,7 @@ fn bounce_never_replaces_unsubscribe_on_the_same_list() {
 }
 
 #[test]
-fn placeholder_links_nobody_and_lets_the_others_link() {
+fn placeholder_is_not_linked_and_lets_the_others_link() {
     for placeholder in ["noemail@", "No.Email2@", "0", "+10000000000", "none@"] {
         let mut family = Family::new();
         family.mark("co", "none@", Mark::Placeholder);

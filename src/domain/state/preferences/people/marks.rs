@@ -67,13 +67,18 @@ impl State {
         keys.filter_map(|key| self.mark_number(&key)).max().unwrap_or(0) >> MARK_BITS
     }
 
+    /// Like [`Self::is_reused_number`], but ignores the parent namespace.
+    fn is_reused_here(&self, id: NamespaceId, subject: &SubjectToken) -> bool {
+        subject.identifier_type == IdentifierType::PHONE
+            && self.is_connector(&Key::new(id, subject.token))
+    }
+
     /// Fails unless the mark changes something for one of the tokens in the namespace itself.
     pub(super) fn check_new_mark(&self, unlink: &Unlink, mark: Mark) -> Result<(), Rejection> {
         let id = self.namespaces.id(&unlink.namespace)?;
         let is_new = |one: &SubjectToken| {
             let key = Key::new(id, one.token);
-            let is_reused = one.identifier_type == IdentifierType::PHONE && self.is_connector(&key);
-            self.stored_mark(&key) != mark || mark == Mark::Personal && is_reused
+            self.stored_mark(&key) != mark || mark == Mark::Personal && self.is_reused_here(id, one)
         };
         if unlink.tokens.iter().any(is_new) {
             return Ok(());
@@ -91,13 +96,12 @@ impl State {
     pub(super) fn fold_mark(&mut self, id: NamespaceId, event: &Event, mark: Mark) {
         for subject in event.named_tokens() {
             let key = Key::new(id, subject.token);
-            let is_reused =
-                subject.identifier_type == IdentifierType::PHONE && self.is_connector(&key);
-            let shared_until = if is_reused || self.stored_mark(&key) == Mark::Shared {
-                event.revision
-            } else {
-                self.mark_number(&key).unwrap_or(0) >> MARK_BITS
-            };
+            let shared_until =
+                if self.is_reused_here(id, subject) || self.stored_mark(&key) == Mark::Shared {
+                    event.revision
+                } else {
+                    self.mark_number(&key).unwrap_or(0) >> MARK_BITS
+                };
             let number = Millis(shared_until << MARK_BITS | mark as u64);
             let record =
                 Record::new(PurposeId::ROOT, RecordKind::Mark, EventId(Uuid::nil()), 0, number);
