@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tonic::{Status, transport::Channel};
 
 use super::harness::{
-    SimControl, find_leader, id, opt_out, others, partition, reconnect, run_scenario,
+    SimControl, TIMEOUT, find_leader, id, opt_out, others, partition, reconnect, run_scenario,
     wait_for_decision,
 };
 use crate::operator::form;
@@ -134,32 +134,23 @@ fn starting_node_rejects_calls_before_deadline() {
             }
         }
         assert!(rejected > 0, "the starting node never rejected a call");
-        // Slow down the disk, so that the node receives the leader's commit index long before it
-        // has caught up to that index.
         control.slow_disk(starting, Duration::from_secs(2)).await;
         for subject in 3..43 {
             opt_out(others(starting)[0], &format!("s{subject}")).await;
         }
         reconnect(starting, others(starting));
-        let open = channel(starting);
-        let mut replaying = 0;
+        // The node can receive the whole backlog at once. It falls behind again with a write that
+        // arrives during a sync, so write until a call has seen it catching up.
+        let (open, started) = (channel(starting), Instant::now());
         for subject in 43.. {
-            // The node can receive the whole backlog at once, so keep it behind for a while.
-            let is_writing = subject < 53;
-            if is_writing {
-                opt_out(others(starting)[0], &format!("s{subject}")).await;
-            }
+            assert!(started.elapsed() < TIMEOUT, "no call was rejected with REPLAYING");
+            opt_out(others(starting)[0], &format!("s{subject}")).await;
             let outcomes = send_all_calls(&open).await;
             assert!(!outcomes.contains(&CallResult::GaveUp), "{outcomes:?}");
-            replaying += usize::from(outcomes[0] == CallResult::Rejected("REPLAYING".to_owned()));
-            if !is_writing && matches!(outcomes[0], CallResult::Success(_)) {
+            if outcomes[0] == CallResult::Rejected("REPLAYING".to_owned()) {
                 break;
             }
         }
-        assert!(
-            replaying > 0,
-            "no call was rejected with REPLAYING while the node was catching up"
-        );
         assert_eq!(wait_for_decision(starting, "s3").await, Decision::Deny);
     });
 }
