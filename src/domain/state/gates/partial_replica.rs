@@ -254,7 +254,7 @@ impl PartialReplica {
     /// Returns `None` if the check must be sent to a node, which happens in these cases:
     ///
     /// - The subject's records are not available locally.
-    /// - The result depends on the current time, an override, an erasure or evidence.
+    /// - The result depends on the current time, an override, an erasure, evidence or a link.
     /// - A node would reject the request.
     pub fn decide(&self, query: &DecisionQuery<'_>) -> Option<Verdict> {
         if !self.may_have_records(query.tokens) {

@@ -170,16 +170,13 @@ fn simulate(settings: Settings, seed: u64) -> Score {
     score
 }
 
-/// The remaining wrong DENYs are customers who subscribed again and then changed their address.
 #[test]
 fn answers_follow_wishes_in_both_directions() {
     for (seed, (denies_by_default, confirms)) in
         (1..).zip([(false, false), (false, true), (true, false), (true, true)])
     {
         let score = simulate(Settings { level: FEATURE_LEVEL, denies_by_default, confirms }, seed);
-        assert_eq!(score.wrong_allows, 0);
-        let percent = if denies_by_default { 0 } else { 5 };
-        assert!(score.wrong_denies * 100 <= score.consents * percent, "{score:?}");
+        assert_eq!((score.wrong_allows, score.wrong_denies), (0, 0));
     }
 }
 

@@ -180,6 +180,50 @@ fn upgraded_cluster_needs_approval_and_extends_only_bare_consents() {
 }
 
 #[test]
+fn new_address_keeps_a_resubscription() {
+    for (unsubscribed, subscribed) in [("ada@", "ada@"), ("ada@", ADA), ("ada", "ada@")] {
+        let mut family = Family::new();
+        assert!(family.link("a", ADA));
+        family.set(OptOut, "co", unsubscribed, EMAIL);
+        family.set(OptIn, "a", subscribed, EMAIL);
+        family.import_row("a", "ada@", EMAIL, true);
+        let moved = "ada new@ +12025550101";
+        assert!(family.link("a", moved));
+        assert_eq!(family.reason("a", moved, EMAIL), Reason::OptedIn, "{subscribed}");
+        assert!(!family.allows("a", "new@", EMAIL) && !family.allows("b", moved, EMAIL));
+        family.set(OptOut, "a", "ada@", EMAIL);
+        assert!(!family.allows("a", moved, EMAIL));
+    }
+}
+
+#[test]
+fn earlier_consent_releases_nobody_else() {
+    let link = |who| (OptIn, who, "analytics");
+    let (off, on) = ((OptOut, "ada", EMAIL), (OptIn, "ada@", EMAIL));
+    let histories: [&[_]; 4] = [
+        // The consent came after the move, so it could be that of a partner who kept the address.
+        &[link(ADA), off, link("ada new@"), on],
+        // The new address has unsubscribed itself.
+        &[link(ADA), (OptOut, "new@", EMAIL), off, on, link("ada new@")],
+        // The address that consented is a partner's.
+        &[link("ada old@ +12025550101"), link("ada@ +12025550101"), off, on, link("ada new@")],
+        &[link("ada old@"), link("bob old@ ada@"), off, on, link("ada new@")],
+    ];
+    for steps in histories {
+        assert!(!Family::after(steps).allows("solo", "ada new@", EMAIL), "{steps:?}");
+    }
+}
+
+#[test]
+fn new_number_keeps_only_a_resubscription_that_named_its_owner() {
+    for (subscribed, expected) in [(ADA, true), (NUMBER, false)] {
+        let mut family = Family::after(&[(OptOut, ADA, SMS), (OptIn, subscribed, SMS)]);
+        assert!(family.link("solo", "ada +12025550102"));
+        assert_eq!(family.allows("solo", "ada ada@ +12025550102", SMS), expected);
+    }
+}
+
+#[test]
 fn bounce_denies_only_its_address_in_every_brand() {
     let mut family = Family::new();
     family.link("a", ADA);
@@ -266,7 +310,7 @@ fn remaining_opt_outs_tell_whether_the_address_outranks_them() {
     family.import_row("solo", "ada@", EMAIL, true);
     assert_eq!(family.remaining(ADA), []);
     family.link("solo", "ada new@");
-    assert_eq!(family.remaining("ada new@"), [(EMAIL.to_owned(), true, false)]);
+    assert_eq!(family.remaining("ada new@"), [(EMAIL.to_owned(), true, true)]);
 }
 
 #[test]

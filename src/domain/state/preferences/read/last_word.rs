@@ -13,15 +13,15 @@ const OWNERS: Companions = Companions::ACCOUNT.union(Companions::EMAIL);
 
 /// One identifier in a check.
 #[derive(Clone, Copy)]
-struct Checked<'t, 'r> {
-    tokens: &'t [SubjectToken],
-    view: RecordView<'r>,
+pub(super) struct Checked<'t, 'r> {
+    pub tokens: &'t [SubjectToken],
+    pub view: RecordView<'r>,
 }
 
 /// An address's opt-in, and the kinds of identifiers that its request also named.
-struct Consent {
-    record: Record,
-    companions: Companions,
+pub(super) struct Consent {
+    pub record: Record,
+    pub companions: Companions,
 }
 
 impl Consent {
@@ -65,18 +65,22 @@ impl State {
         if addresses.is_empty() || others.is_empty() {
             return None;
         }
-        let consents: Vec<Vec<Consent>> =
-            if addresses.iter().all(|one| self.has_consent(one.view, purpose)) {
-                addresses.iter().map(|one| self.consents_of(id, one, purpose)).collect()
-            } else {
-                vec![Vec::new()]
-            };
+        let mut extended: Vec<_> =
+            addresses.iter().map(|one| (one.tokens, MergedRecords::of(one.view))).collect();
+        let consents = if addresses.iter().all(|one| self.has_consent(one.view, purpose)) {
+            addresses.iter().map(|one| self.consents_of(id, one, purpose)).collect()
+        } else if let [address] = &addresses[..]
+            && let Some(earlier) = self.earlier_consent(id, address, purpose)
+        {
+            extended[0].1 = MergedRecords::of(address.view).without(|one| earlier.has_revoked(one));
+            vec![earlier.consents]
+        } else {
+            vec![Vec::new()]
+        };
         let consenting = others
             .iter()
             .filter(|one| self.has_consent(one.view, purpose))
             .fold(Companions::NONE, |kinds, one| kinds.union(Companions::of(one.tokens)));
-        let mut extended: Vec<_> =
-            addresses.iter().map(|one| (one.tokens, MergedRecords::of(one.view))).collect();
         for other in &others {
             let kind = Companions::of(other.tokens);
             let is_erased =
@@ -84,9 +88,8 @@ impl State {
             for of_address in &consents {
                 let counted =
                     of_address.iter().filter(|one| !is_erased && one.counts_for(kind, consenting));
-                let records =
-                    MergedRecords::of(other.view).extended(counted.map(|one| &one.record));
-                extended.push((other.tokens, records));
+                let wishes = MergedRecords::of(other.view).without(Record::is_bounce);
+                extended.push((other.tokens, wishes.extended(counted.map(|one| &one.record))));
             }
         }
         Some(MergedSubject { namespace: id, first: None, others: extended, is_one_check: false })
@@ -113,14 +116,14 @@ impl State {
         subject.identifiers().map(|(tokens, _)| denial_of(tokens)).collect()
     }
 
-    fn has_consent(&self, view: RecordView<'_>, purpose: PurposeId) -> bool {
+    pub(super) fn has_consent(&self, view: RecordView<'_>, purpose: PurposeId) -> bool {
         self.newest_denial(view, purpose).is_none()
             && view.deciding_record(&self.registry, purpose).is_some_and(Record::opts_in)
     }
 
     /// Returns an address's valid opt-ins to the purpose, its ancestors, and the other purposes of
     /// the same deciding type.
-    fn consents_of(
+    pub(super) fn consents_of(
         &self,
         id: NamespaceId,
         address: &Checked<'_, '_>,
@@ -132,8 +135,7 @@ impl State {
                 || registry.deciding_type(other) == registry.deciding_type(purpose)
         };
         // A bare START from a number that two people have used could be from either.
-        let is_contested = self.mark(id, address.tokens) == Mark::Shared
-            || self.is_reused_number(id, address.tokens);
+        let is_contested = self.is_contested(id, address.tokens);
         let shared_until = self.shared_until(id, address.tokens);
         let valid = address.view.own.iter().filter(|record| {
             record.opts_in()
@@ -157,6 +159,11 @@ impl State {
         valid.map(consent).collect()
     }
 
+    /// Returns whether two people are known to have used an identifier.
+    pub(super) fn is_contested(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
+        self.mark(id, identifier) == Mark::Shared || self.is_reused_number(id, identifier)
+    }
+
     /// Returns whether the evidence of an opt-in shows that its request named only one identifier.
     fn named_only(&self, opt_in: &Record, identifier: &[SubjectToken]) -> bool {
         self.evidence.get(opt_in.revision()).is_some_and(|entry| {
@@ -164,29 +171,27 @@ impl State {
         })
     }
 
-    /// Returns whether a gate could extend a consent differently than a node, because it knows
-    /// neither evidence nor erasures.
+    /// Returns whether a gate could extend a consent differently than a node, because it knows no
+    /// evidence, erasures or links.
     pub(crate) fn extension_needs_node(
         &self,
         subject: &MergedSubject<'_>,
         purpose: PurposeId,
         allows: bool,
     ) -> bool {
-        let id = subject.namespace;
-        let views = || {
-            subject
-                .identifiers()
-                .map(|(tokens, merged)| self.identifier_view(id, tokens, merged, Millis(0)))
+        let Some(deciding) = self.registry.deciding_type(purpose) else {
+            return false;
         };
         let is_old = |record: &Record| record.opts_in() && record.companions().is_none();
-        self.registry.deciding_type(purpose).is_some()
-            && !subject.others.is_empty()
-            && views().any(|view| {
+        !subject.others.is_empty()
+            && subject.identifiers().any(|(tokens, merged)| {
+                let view = self.identifier_view(subject.namespace, tokens, merged, Millis(0));
                 if allows {
-                    view.is_opted_out_of_all(&self.registry)
-                } else {
-                    view.own.iter().any(is_old)
+                    return view.is_opted_out_of_all(&self.registry);
                 }
+                let is_address = tokens.iter().any(|one| one.identifier_type == *deciding);
+                view.own.iter().any(is_old)
+                    || is_address && self.is_denied_by_inheritance(view, purpose)
             })
     }
 }

@@ -200,9 +200,14 @@ impl MergedRecords {
         }
     }
 
-    /// Returns the records without bounces, and as if the identifier had given these opt-ins.
+    pub(super) fn without(mut self, is_omitted: impl Fn(&Record) -> bool) -> Self {
+        self.own.retain(|record| !is_omitted(record));
+        self.listed.retain(|record| !is_omitted(record));
+        self
+    }
+
+    /// Returns the records as if the identifier had given these opt-ins.
     pub(super) fn extended<'a>(mut self, opt_ins: impl Iterator<Item = &'a Record>) -> Self {
-        self.listed.retain(|record| !record.is_bounce());
         // An opt-out moves aside as it does in storage, so that precedence sees both records.
         for record in &mut self.own {
             if record.selector() == Selector::stated(record.purpose()) && record.opts_out() {

@@ -1,6 +1,6 @@
 //! "How a check is evaluated".
 
-use super::super::steps::{Check, Id, Purpose, Region, Space};
+use super::super::steps::{Check, IDS, Id, Purpose, Region, Space};
 use super::{Kind, Model, own};
 use crate::Reason::{
     self, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut, Overridden,
@@ -17,6 +17,10 @@ pub struct View {
     pub(super) opt_outs: Dates,
     /// The opt-outs without the bounces.
     pub(super) wishes: Dates,
+    /// The opt-outs that were stated for this identifier.
+    pub(super) own_opt_outs: Dates,
+    /// For an address with opt-outs, the views of the linked addresses of its type.
+    pub(super) linked_addresses: Vec<View>,
     pub(super) consents: Dates,
     /// The other identifiers that each consent named.
     pub(super) companions: [Vec<Id>; Purpose::Service as usize],
@@ -67,7 +71,21 @@ pub fn strictest(views: &[View], check: &Check) -> Vec<Reason> {
 
 impl Model {
     pub fn views(&self, check: &Check) -> Vec<View> {
-        check.ids.iter().map(|id| self.view(check.space, *id)).collect()
+        let view = |id: &Id| {
+            let mut view = self.view(check.space, *id);
+            if check.ids.len() > 1 && view.opt_outs != view.own_opt_outs {
+                let person = self.linked(self.extended(check.space, *id));
+                let is_linked = |other: &&Id| {
+                    *other != id
+                        && other.kind() == id.kind()
+                        && person & self.extended(check.space, **other) != 0
+                };
+                let linked = IDS.iter().filter(is_linked);
+                view.linked_addresses = linked.map(|id| self.view(check.space, *id)).collect();
+            }
+            view
+        };
+        check.ids.iter().map(view).collect()
     }
 
     pub(super) fn view(&self, space: Space, id: Id) -> View {
@@ -103,6 +121,10 @@ impl Model {
                 view.companions[step].clone_from(&self.companions[&(one.holder, one.purpose)]);
             } else if one.kind != Kind::Unconfirmed && !one.is_bounce() {
                 view.wishes[step] = view.wishes[step].max(one.at);
+            }
+            let is_own = one.holder.id == id && one.kept_at.is_none();
+            if is_own && !one.opts_in() && one.kind != Kind::Unconfirmed {
+                view.own_opt_outs[step] = view.own_opt_outs[step].max(one.at);
             }
             view.is_erased |= one.kind == Kind::Erasure;
         }

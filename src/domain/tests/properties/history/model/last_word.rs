@@ -1,27 +1,44 @@
-//! "The address has the last word".
+//! "The address has the last word" and "A new address keeps a resubscription".
 
 use super::super::steps::{Check, Id, Purpose};
 use super::checks::{ORDER, View, path, strictest};
 use crate::Reason;
 
-/// Returns the correct reasons. The model does not know whether a number has connected two people,
-/// so it accepts both answers if that is possible.
+/// Returns the correct reasons. The model knows neither whether a number has connected two people
+/// nor when an address inherited an opt-out, so it accepts both answers if these matter.
 pub fn reasons(views: &[View], check: &Check) -> Vec<Reason> {
     let plain = strictest(views, check);
     let rank = |reasons: &[Reason]| ORDER.iter().position(|one| *one == reasons[0]).max(Some(1));
-    let answer = |is_contested| match extended(views, check, is_contested) {
+    let answer = |is_contested, earlier| match extended(views, check, is_contested, earlier) {
         Some(views) if rank(&strictest(&views, check)) >= rank(&plain) => strictest(&views, check),
         _ => plain.clone(),
     };
+    let mut reasons = answer(false, None);
     if check.purpose == Purpose::Sms && views.iter().any(|view| view.may_be_contested) {
-        [answer(false), answer(true)].concat()
-    } else {
-        answer(false)
+        reasons.extend(answer(true, None));
     }
+    if check.purpose == Purpose::Mail {
+        let all = check.ids.iter().zip(views);
+        let addresses: Vec<_> =
+            all.filter(|(id, view)| id.kind() == "email" && !view.is_placeholder).collect();
+        if let [(_, address)] = addresses[..]
+            && address.opted_out_at(check.purpose) > 0
+            && let [earlier] = &address.linked_addresses[..]
+        {
+            reasons.extend(answer(false, Some(earlier)));
+        }
+    }
+    reasons
 }
 
 /// Returns the views of the addresses, and of each other identifier with each address's consents.
-fn extended(views: &[View], check: &Check, is_contested: bool) -> Option<Vec<View>> {
+/// An `earlier` address with a consent stands in for the only one in the check.
+fn extended(
+    views: &[View],
+    check: &Check,
+    is_contested: bool,
+    earlier: Option<&View>,
+) -> Option<Vec<View>> {
     let deciding = match check.purpose {
         Purpose::Mail => "email",
         Purpose::Sms => "phone",
@@ -30,11 +47,18 @@ fn extended(views: &[View], check: &Check, is_contested: bool) -> Option<Vec<Vie
     let all = check.ids.iter().copied().zip(views);
     let (addresses, others): (Vec<_>, Vec<_>) =
         all.partition(|(id, view)| id.kind() == deciding && !view.is_placeholder);
-    let all_consent = addresses.iter().all(|(_, view)| view.has_consent(check.purpose));
+    let mut result: Vec<View> = addresses.iter().map(|(_, view)| (*view).clone()).collect();
+    let mut givers = result.clone();
+    if let Some(earlier) = earlier {
+        givers[0] = View { opt_outs: earlier.wishes, ..earlier.clone() };
+        if givers[0].has_consent(check.purpose) {
+            result[0].opt_outs = result[0].own_opt_outs;
+        }
+    }
+    let all_consent = givers.iter().all(|view| view.has_consent(check.purpose));
     let consenting = others.iter().filter(|(_, view)| view.has_consent(check.purpose));
     let consenting: Vec<Id> = consenting.map(|(id, _)| *id).collect();
-    let mut result: Vec<View> = addresses.iter().map(|(_, view)| (*view).clone()).collect();
-    for (_, address) in &addresses {
+    for address in &givers {
         for (id, other) in &others {
             let mut view = View { opt_outs: other.wishes, ..(*other).clone() };
             let is_erased = other.is_erased && other.opted_out_at(Purpose::All) > 0;
