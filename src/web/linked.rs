@@ -1,5 +1,7 @@
 //! The decisions of linked identifiers, which an opt-in does not reach unless it names them.
 
+use std::collections::BTreeSet;
+
 use refrain_api::{Api, Call, convert, status::Failure};
 use refrain_auth::{Permission, Requirement};
 use refrain_base::limits::{MAX_IDENTIFIERS, MAX_LINKED_TOKENS};
@@ -24,6 +26,39 @@ pub async fn denials(
     namespace: &str,
     subject: &[Identifier],
 ) -> Result<Denials, Failure> {
+    read(api, call, namespace, subject, find).await
+}
+
+/// Returns the purposes that a check allows if it has all of the subject's identifiers, with or
+/// without a linked one. An address can have the last word there, although each is denied alone.
+pub async fn allowed_together(
+    api: &Api,
+    call: &Call,
+    namespace: &str,
+    subject: &[Identifier],
+) -> Result<BTreeSet<PurposeName>, Failure> {
+    let find = |state: &State, query: &DecisionQuery<'_>| {
+        let settings = state.read_settings(query.namespace);
+        let mut linked = others(state, query.namespace, query.tokens)?;
+        linked.retain(|one| settings.matches_parent(one));
+        let mut allowed = BTreeSet::new();
+        for other in linked.chunks(1).chain([&[][..]]) {
+            let all = state.preferences_of(&[query.tokens, other].concat(), query)?.decisions;
+            let all = all.into_iter().filter(|(_, one)| one.decision == Decision::Allow);
+            allowed.extend(all.map(|(name, _)| name));
+        }
+        Ok(allowed)
+    };
+    read(api, call, namespace, subject, find).await
+}
+
+async fn read<T: Send>(
+    api: &Api,
+    call: &Call,
+    namespace: &str,
+    subject: &[Identifier],
+    find: fn(&State, &DecisionQuery<'_>) -> Result<T, Rejection>,
+) -> Result<T, Failure> {
     let (namespace, deadline) = (&convert::namespace(namespace)?, call.deadline().step());
     let need = Requirement::over(Permission::Check, Some(namespace));
     let read = api.read_all_purposes(call, deadline, need, MAX_LINKED_TOKENS, |state, at| {
@@ -42,18 +77,24 @@ pub async fn denials(
     read.await
 }
 
+/// Returns the primary tokens that are linked to `own`.
+fn others(
+    state: &State,
+    namespace: &Namespace,
+    own: &[SubjectToken],
+) -> Result<Vec<SubjectToken>, Rejection> {
+    let mut all = state.identifiers(namespace, own)?.concat();
+    all.retain(|one| one.role == TokenRole::Primary);
+    all.retain(|one| own.iter().all(|own| !own.is_same_as(one)));
+    all.truncate(MAX_IDENTIFIERS);
+    Ok(all)
+}
+
 fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> {
-    let others = |namespace, own: &[SubjectToken]| {
-        let mut all = state.identifiers(namespace, own)?.concat();
-        all.retain(|one| one.role == TokenRole::Primary);
-        all.retain(|one| own.iter().all(|own| !own.is_same_as(one)));
-        all.truncate(MAX_IDENTIFIERS);
-        Ok::<_, Rejection>(all)
-    };
     let (parent, mut candidates) = (state.read_settings(query.namespace).parent, Vec::new());
     if let Some((index, parent)) = &parent {
         let own = query.tokens.iter().filter_map(|one| one.in_parent(*index));
-        for one in others(parent, &own.collect::<Vec<_>>())? {
+        for one in others(state, parent, &own.collect::<Vec<_>>())? {
             let parent_token = [&index.to_be_bytes()[..], &one.token.bytes].concat();
             candidates.push((one.identifier_type, parent_token.try_into().ok()));
         }
@@ -77,6 +118,6 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
         alone.retain(|name| with_subject.contains(name));
         Ok((linked, alone))
     };
-    let linked = others(query.namespace, query.tokens)?;
+    let linked = others(state, query.namespace, query.tokens)?;
     linked.into_iter().map(evaluate).collect()
 }

@@ -138,6 +138,19 @@ async fn preference_center_hints_in_every_language() {
 }
 
 #[tokio::test]
+async fn preference_center_shows_a_resubscription_after_a_change_of_address() {
+    let shop = Shop::start("default").await;
+    shop.cli(&format!("opt-out {BOTH} --purpose marketing.email")).await;
+    shop.opt_in("marketing.email", "").await;
+    let moved = "--email new@example.com --id account:4711";
+    shop.cli(&format!("identifiers link {moved}")).await;
+    for subject in [moved, "--email new@example.com"] {
+        let page = shop.center(subject, "en").await;
+        assert!(page.contains(r#"name="off" value="marketing.email""#), "{subject}: {page}");
+    }
+}
+
+#[tokio::test]
 async fn no_hint_if_the_address_has_the_last_word() {
     let shop = Shop::start("default").await;
     shop.cli(&format!("opt-out {BOTH} --purpose marketing.email")).await;

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::{
     context::PageContext, holder::LinkHolder, mailer, one_click, receipts, site, switches::Switches,
 };
-use crate::linked::{denials, opt_in_skips_children};
+use crate::linked::{allowed_together, denials, opt_in_skips_children};
 
 pub async fn visit(
     ctx: &mut PageContext,
@@ -84,9 +84,12 @@ impl LinkHolder {
         let per_identifier: Option<Vec<_>> = per_identifier.into_iter().collect();
         let (call, subject) = (&self.call, &self.link.subject);
         let linked = denials(web, call, &subject.namespace, &subject.identifiers).await?;
+        let together =
+            allowed_together(web, call, &subject.namespace, &subject.identifiers).await?;
         let is_parent = opt_in_skips_children(web, &self.namespace);
-        Ok(per_identifier
-            .map(|all| Switches::new(ctx, &self.tokens, &all, &linked, is_parent, request_id)))
+        Ok(per_identifier.map(|all| {
+            Switches::new(ctx, &self.tokens, &all, &linked, &together, is_parent, request_id)
+        }))
     }
 
     async fn show(&self, ctx: &PageContext) -> Result<Response, Failure> {

@@ -1,11 +1,11 @@
 //! Renders a person's preferences as toggle switches, and builds the consent that is recorded when
 //! a switch is turned on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use refrain_base::{limits, purpose_tree};
-use refrain_domain::{Purpose, RequestId, SubjectToken};
+use refrain_domain::{Purpose, PurposeName, RequestId, SubjectToken};
 use refrain_proto::v1::{Decision, GetPreferencesResponse, Reason};
 use sha2::{Digest as _, Sha256};
 
@@ -87,6 +87,7 @@ impl Switches {
         subject: &[SubjectToken],
         preferences: &[GetPreferencesResponse],
         linked: &Denials,
+        allowed_together: &BTreeSet<PurposeName>,
         is_parent: bool,
         request_id: RequestId,
     ) -> Self {
@@ -106,6 +107,7 @@ impl Switches {
                 });
             Some((
                 reaches_address
+                    || allowed_together.contains(&purpose.name)
                     || decisions.iter().any(|decision| decision.decision() == Decision::Allow),
                 decisions.iter().any(|decision| is_denied_by_default(decision.reason())),
             ))

@@ -200,12 +200,15 @@ fn new_address_keeps_a_resubscription() {
 fn earlier_consent_releases_nobody_else() {
     let link = |who| (OptIn, who, "analytics");
     let (off, on) = ((OptOut, "ada", EMAIL), (OptIn, "ada@", EMAIL));
-    let histories: [&[_]; 4] = [
+    let histories: [&[_]; 6] = [
         // The consent came after the move, so it could be that of a partner who kept the address.
         &[link(ADA), off, link("ada new@"), on],
         // The new address has unsubscribed itself.
         &[link(ADA), (OptOut, "new@", EMAIL), off, on, link("ada new@")],
+        // The address that consented never had the opt-out.
+        &[off, on, link("ada ada@"), link("ada new@")],
         // The address that consented is a partner's.
+        &[link("ada old@ ada@"), (OptOut, "old@", EMAIL), on, link("ada new@")],
         &[link("ada old@ +12025550101"), link("ada@ +12025550101"), off, on, link("ada new@")],
         &[link("ada old@"), link("bob old@ ada@"), off, on, link("ada new@")],
     ];

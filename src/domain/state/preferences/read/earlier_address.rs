@@ -1,26 +1,31 @@
 //! Lets the consent of a person's earlier address stand in for their new one. See "A new address
 //! keeps a resubscription" in `docs/design/decisions.md`.
 
-use super::last_word::{Checked, Consent};
+use super::last_word::{Checked, Consent, OWNERS};
 use super::merge::{MergedRecords, RecordView};
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Companions, Layer, Record};
+use crate::state::preferences::store::record::{Layer, Record};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, SubjectToken, TokenRole, registry::PurposeId};
 
-/// The consent of an earlier address.
 pub(super) struct EarlierConsent {
     /// The opt-in that allows the purpose.
     opt_in: Record,
+    /// The opt-outs that the address had when it opted in.
+    revoked: Vec<Record>,
     pub consents: Vec<Consent>,
 }
 
 impl EarlierConsent {
     /// Returns whether a record is an opt-out that was inherited after this consent had revoked it.
     pub fn has_revoked(&self, record: &Record) -> bool {
+        let is_same = |revoked: &Record| {
+            revoked.purpose() == record.purpose() && revoked.last_stated() >= record.stated_at()
+        };
         is_inherited(record)
             && self.opt_in.outranks(record)
             && self.opt_in.revision() < record.revision()
+            && self.revoked.iter().any(is_same)
     }
 }
 
@@ -62,10 +67,22 @@ impl State {
         }
         let deciding = self.registry.deciding_type(purpose)?;
         let person = self.sole_person(id, address.tokens)?;
-        person
-            .iter()
-            .filter(|one| one.identifier_type == *deciding)
-            .filter_map(|one| self.lasting_consent(id, one, address.view, purpose))
+        let addresses = person.chunks(1).filter(|one| one[0].identifier_type == *deciding);
+        let mut consenting = Vec::new();
+        for tokens in addresses {
+            let stored = self.merge_records(id, tokens);
+            let stored = self.identifier_view(id, tokens, &stored, address.view.at);
+            // An earlier address may have bounced since.
+            let wishes = MergedRecords::of(stored).without(Record::is_bounce);
+            let view = wishes.view(stored.at);
+            // A consent at another address could be a partner's.
+            if self.is_denied_without(view, purpose, is_inherited) {
+                return None;
+            }
+            consenting.extend(self.lasting_consent(id, &Checked { tokens, view }, purpose));
+        }
+        consenting
+            .into_iter()
             .filter(|earlier| {
                 !self.is_denied_without(address.view, purpose, |one| earlier.has_revoked(one))
             })
@@ -85,26 +102,25 @@ impl State {
         (accounts.count() < 2 && !person.chunks(1).any(is_contested)).then_some(person)
     }
 
-    /// Returns the consent of an earlier address, which may have bounced since.
+    /// Returns an address's consent. Ignores one that can expire, and a bare START, which could be
+    /// from a number's next owner.
     fn lasting_consent(
         &self,
         id: NamespaceId,
-        earlier: &SubjectToken,
-        current: RecordView<'_>,
+        earlier: &Checked<'_, '_>,
         purpose: PurposeId,
     ) -> Option<EarlierConsent> {
-        let tokens = std::slice::from_ref(earlier);
-        let stored = self.merge_records(id, tokens);
-        let records = MergedRecords::of(self.identifier_view(id, tokens, &stored, current.at))
-            .without(Record::is_bounce);
-        let view = records.view(current.at);
+        let view = earlier.view;
         let opt_in = *view.deciding_record(&self.registry, purpose)?;
-        let consents = self.consents_of(id, &Checked { tokens, view }, purpose);
-        // A bare START could be from the number's next owner.
-        let is_anonymous = earlier.identifier_type == IdentifierType::PHONE
-            && consents.iter().any(|one| one.companions == Companions::NONE);
+        let consents = self.consents_of(id, earlier, purpose);
+        let is_anonymous = earlier.tokens[0].identifier_type == IdentifierType::PHONE
+            && opt_in.companions().is_none_or(|named| !named.intersects(OWNERS));
         let can_expire = consents.iter().any(|one| one.record.valid_until().is_some());
-        (self.has_consent(view, purpose) && !is_anonymous && !can_expire)
-            .then_some(EarlierConsent { opt_in, consents })
+        if !self.has_consent(view, purpose) || is_anonymous || can_expire {
+            return None;
+        }
+        let all = view.own.iter().chain(view.listed.iter());
+        let revoked = all.filter(|one| one.opts_out() && one.revision() < opt_in.revision());
+        Some(EarlierConsent { opt_in, revoked: revoked.copied().collect(), consents })
     }
 }

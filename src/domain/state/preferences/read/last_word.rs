@@ -9,7 +9,7 @@ use crate::state::registry::NamespaceId;
 use crate::{Mark, Millis, SubjectToken, registry::PurposeId};
 
 /// The kinds of identifiers that say whose consent an opt-in is, even if a check lacks them.
-const OWNERS: Companions = Companions::ACCOUNT.union(Companions::EMAIL);
+pub(super) const OWNERS: Companions = Companions::ACCOUNT.union(Companions::EMAIL);
 
 /// One identifier in a check.
 #[derive(Clone, Copy)]
