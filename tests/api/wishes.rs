@@ -53,6 +53,10 @@ async fn resubscription_takes_effect_and_reports_remaining_opt_outs() {
     assert_eq!(family.json("root", &again).await["remaining_opt_outs"], remaining);
     assert_eq!(family.json("form", &again).await.get("remaining_opt_outs"), None);
     let linked = family.cli("identifiers link --id account:4711 --email new@example.com").await;
+    assert!(linked.contains("still denies one of them alone"), "{linked}");
+    assert!(family.allows("--id account:4711 --email new@example.com").await);
+    family.cli(&format!("opt-out {EMAIL} {NEWS}")).await;
+    let linked = family.cli("identifiers link --id account:4711 --email third@example.com").await;
     assert!(linked.contains("An opt-out still denies marketing.email"), "{linked}");
 }
 

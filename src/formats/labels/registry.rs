@@ -123,8 +123,8 @@ pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
         (
             true,
             true,
-            "Only checks that include the consenting address allow",
-            "because another identifier in this request has an older opt-out.",
+            "A check with the address and the other identifiers allows",
+            "but an older opt-out still denies one of them alone.",
         ),
         (
             true,

@@ -272,6 +272,16 @@ fn placeholder_is_not_linked_and_lets_the_others_link() {
 }
 
 #[test]
+fn declared_placeholder_does_not_deny_a_real_address() {
+    let mut family = Family::new();
+    family.mark("solo", NUMBER, Mark::Placeholder);
+    family.play(&[(OptIn, BOB, "marketing"), (OptOut, "ada ada@ +12025550101 0", "marketing")]);
+    assert!(family.allows("solo", BOB, EMAIL) && !family.allows("solo", ADA, EMAIL));
+    assert!(!family.allows("solo", BOB, SMS) && !family.allows("solo", NUMBER, EMAIL));
+    assert!(!family.allows("solo", "0 bob@", EMAIL), "a built-in one could be a real ID");
+}
+
+#[test]
 fn separation_lasts_until_the_mark_ends() {
     for (level, named) in [(19, "ada ada@"), (19, "bob bob@"), (19, ADA), (18, "ada ada@")] {
         let mut family = Family::at_level(level);

@@ -40,7 +40,8 @@ impl Consent {
 
 impl State {
     /// Returns the subject as the purpose's addresses leave it: the other identifiers have their
-    /// consent, and no bounces. With several addresses, an identifier appears once for each.
+    /// consent and no bounces, and declared placeholders are gone. With several addresses, an
+    /// identifier appears once for each.
     ///
     /// Returns `None` if the rule does not apply.
     pub(crate) fn extend_consent<'t>(
@@ -58,11 +59,10 @@ impl State {
             tokens,
             view: self.identifier_view(id, tokens, merged, at),
         });
-        let (addresses, others): (Vec<_>, Vec<_>) = all.partition(|one| {
-            one.tokens.iter().any(|token| token.identifier_type == *deciding)
-                && self.mark(id, one.tokens) != Mark::Placeholder
-        });
-        if addresses.is_empty() || others.is_empty() {
+        let real = all.filter(|one| self.mark(id, one.tokens) != Mark::Placeholder);
+        let (addresses, others): (Vec<_>, Vec<_>) =
+            real.partition(|one| one.tokens.iter().any(|token| token.identifier_type == *deciding));
+        if addresses.is_empty() || addresses.len() == subject.identifiers().count() {
             return None;
         }
         let mut extended: Vec<_> =

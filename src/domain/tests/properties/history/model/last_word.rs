@@ -8,6 +8,9 @@ use crate::Reason;
 /// nor when an address inherited an opt-out, so it accepts both answers if these matter.
 pub fn reasons(views: &[View], check: &Check) -> Vec<Reason> {
     let plain = strictest(views, check);
+    if matches!(plain[..], [Reason::OptedIn | Reason::DefaultAllow]) {
+        return plain;
+    }
     let rank = |reasons: &[Reason]| ORDER.iter().position(|one| *one == reasons[0]).max(Some(1));
     let answer = |is_contested, earlier| match extended(views, check, is_contested, earlier) {
         Some(views) if rank(&strictest(&views, check)) >= rank(&plain) => strictest(&views, check),
@@ -44,9 +47,8 @@ fn extended(
         Purpose::Sms => "phone",
         _ => return None,
     };
-    let all = check.ids.iter().copied().zip(views);
-    let (addresses, others): (Vec<_>, Vec<_>) =
-        all.partition(|(id, view)| id.kind() == deciding && !view.is_placeholder);
+    let real = check.ids.iter().copied().zip(views).filter(|(_, view)| !view.is_placeholder);
+    let (addresses, others): (Vec<_>, Vec<_>) = real.partition(|(id, _)| id.kind() == deciding);
     let mut result: Vec<View> = addresses.iter().map(|(_, view)| (*view).clone()).collect();
     let mut givers = result.clone();
     if let Some(earlier) = earlier {
@@ -81,7 +83,7 @@ fn extended(
             result.push(view);
         }
     }
-    (!addresses.is_empty() && !others.is_empty()).then_some(result)
+    (!addresses.is_empty() && addresses.len() < views.len()).then_some(result)
 }
 
 /// "A consent does not count for someone else."
