@@ -44,7 +44,7 @@ type RemainingOptOut struct {
 	Purpose string `json:"purpose"`
 	// Named is false if the purpose is denied only for a linked identifier.
 	Named bool `json:"named"`
-	// Outranked reports that a check that includes the request's address allows the purpose anyway.
+	// Outranked reports that a check that includes the person's address allows the purpose anyway.
 	Outranked bool `json:"outranked"`
 }
 

@@ -152,7 +152,7 @@ export interface RemainingOptOut {
   purpose: string;
   /** False if the purpose is denied only for a linked identifier. */
   named: boolean;
-  /** Whether a check that includes the request's address allows the purpose anyway. */
+  /** Whether a check that includes the person's address allows the purpose anyway. */
   outranked: boolean;
 }
 
