@@ -101,7 +101,7 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
         .iter()
         .map(|name| format!("A named {name} identifier has no links here; check its spelling."));
     let shared = effect.shared_types.iter().map(|name| {
-        format!("The {name} identifier that connected the two people would be marked as shared, and would link nobody else.")
+        format!("The {name} identifier that connected the two people would be marked as shared, and would not be linked again.")
     });
     unknown
         .chain(ended)

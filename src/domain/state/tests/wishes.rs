@@ -197,7 +197,7 @@ fn new_address_keeps_a_resubscription() {
 }
 
 #[test]
-fn earlier_consent_releases_nobody_else() {
+fn earlier_consent_releases_no_other_person() {
     let link = |who| (OptIn, who, "analytics");
     let (off, on) = ((OptOut, "ada", EMAIL), (OptIn, "ada@", EMAIL));
     let histories: [&[_]; 6] = [
