@@ -141,13 +141,18 @@ async fn preference_center_hints_in_every_language() {
 async fn preference_center_shows_a_resubscription_after_a_change_of_address() {
     let shop = Shop::start("default").await;
     shop.cli(&format!("opt-out {BOTH} --purpose marketing.email")).await;
-    shop.opt_in("marketing.email", "").await;
+    shop.cli(&format!("opt-in {BOTH} --purpose marketing.email --evidence form")).await;
     let moved = "--email new@example.com --id account:4711";
     shop.cli(&format!("identifiers link {moved}")).await;
     for subject in [moved, "--email new@example.com"] {
         let page = shop.center(subject, "en").await;
         assert!(page.contains(r#"name="off" value="marketing.email""#), "{subject}: {page}");
+        assert!(page.contains(r#"name="on" value="marketing.email""#), "{subject}: {page}");
+        assert!(!page.contains(r#"name="on" value="marketing""#), "{subject}: {page}");
     }
+    shop.cli("purpose put marketing.email --default-deny=true").await;
+    let page = shop.center(moved, "en").await;
+    assert!(!page.contains(r#"name="off" value="marketing.email""#), "{page}");
 }
 
 #[tokio::test]

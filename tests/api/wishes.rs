@@ -53,7 +53,7 @@ async fn resubscription_takes_effect_and_reports_remaining_opt_outs() {
     assert_eq!(family.json("root", &again).await["remaining_opt_outs"], remaining);
     assert_eq!(family.json("form", &again).await.get("remaining_opt_outs"), None);
     let linked = family.cli("identifiers link --id account:4711 --email new@example.com").await;
-    assert!(linked.contains("still denies one of them alone"), "{linked}");
+    assert!(linked.contains("one of these identifiers alone still denies"), "{linked}");
     assert!(family.allows("--id account:4711 --email new@example.com").await);
     family.cli(&format!("opt-out {EMAIL} {NEWS}")).await;
     let linked = family.cli("identifiers link --id account:4711 --email third@example.com").await;
@@ -121,7 +121,8 @@ async fn imported_bounce_stays_with_its_address() {
 #[tokio::test]
 async fn placeholder_is_not_linked_and_causes_a_warning() {
     let family = Family::start().await;
-    family.approve("identifiers mark placeholder --email none@example.com").await;
+    let effect = family.approve("identifiers mark placeholder --email none@example.com").await;
+    assert!(effect.contains("Other checks that name it would still be denied"), "{effect}");
     for address in ["none@example.com", "noemail@example.com"] {
         for account in 1..=2 {
             let line = format!("identifiers link --email {address} --id account:{account}");
@@ -131,6 +132,16 @@ async fn placeholder_is_not_linked_and_causes_a_warning() {
     }
     family.cli(&format!("opt-out --id account:1 {NEWS} --namespace brand")).await;
     assert!(family.allows("--id account:2 --namespace brand").await);
+}
+
+#[tokio::test]
+async fn unlink_of_an_old_address_warns_about_its_resubscription() {
+    let family = Family::start().await;
+    family.cli(&format!("opt-out {BOTH} {NEWS}")).await;
+    let linked = family.cli(&format!("identifiers link {EMAIL} --email new@example.com")).await;
+    assert!(linked.contains("If the person has consented since"), "{linked}");
+    let effect = family.approve(&format!("identifiers unlink {EMAIL} --keep-opt-outs")).await;
+    assert!(effect.contains("first record that consent for their new one"), "{effect}");
 }
 
 #[tokio::test]

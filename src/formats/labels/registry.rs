@@ -82,8 +82,18 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
         )
     });
     let is_separation = matches!(change, Change::UnlinkWithOptions(unlink) if unlink.together);
+    let is_placeholder =
+        matches!(change, Change::Mark(marked) if marked.mark() == Mark::Placeholder);
     let notes = [
         effect.ended.is_empty().then_some("No opt-outs would end."),
+        is_placeholder.then_some(
+            "Checks for email, texts or calls that include a real address would ignore the \
+             placeholder's own opt-outs. Other checks that name it would still be denied by them.",
+        ),
+        matches!(change, Change::UnlinkWithOptions(unlink) if unlink.keep_opt_outs).then_some(
+            "If the person resubscribed at an address that is being unlinked, first record that \
+             consent for their new one, which would otherwise be denied.",
+        ),
         effect.truncated.then_some("More opt-outs would end."),
         effect
             .omits_namespaces
@@ -113,7 +123,13 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
 /// Describes the opt-outs that remain after an opt-in or a link, one sentence for each kind.
 pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
     let kinds = [
-        (false, true, "An opt-out still denies", "for an identifier in this request."),
+        (
+            false,
+            true,
+            "An opt-out still denies",
+            "for an identifier in this request. If the person has consented since, record that for \
+             each of their identifiers.",
+        ),
         (
             false,
             false,
@@ -124,7 +140,7 @@ pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
             true,
             true,
             "A check with the address and the other identifiers allows",
-            "but an older opt-out still denies one of them alone.",
+            "but a check of one of these identifiers alone still denies.",
         ),
         (
             true,

@@ -24,6 +24,7 @@ pub struct Switches {
     request_id: Option<RequestId>,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 struct Switch {
     name: String,
     title: String,
@@ -37,6 +38,8 @@ struct Switch {
     /// Whether this purpose is denied by default but has region-specific defaults. If so, a check
     /// that specifies the person's region might return ALLOW.
     by_region: bool,
+    /// Whether the switch is on, although a check of one of the link's identifiers alone denies.
+    lacks_consent: bool,
     /// The names of the texts that qualify "On" if another identifier or a brand may deny.
     hints: [Option<&'static str>; 2],
 }
@@ -101,21 +104,28 @@ impl Switches {
             let decides =
                 |one: &SubjectToken| registry.is_decided_by(&purpose.name, &one.identifier_type);
             // The page of an account must not say "Off" while messages reach its address.
-            let reaches_address = !subject.iter().any(decides)
-                && linked.iter().any(|(one, denied)| {
-                    decides(one) && denied.iter().all(|name| name != purpose.name.as_str())
-                });
+            let reaches_address = linked.iter().any(|(one, denied)| {
+                decides(one) && denied.iter().all(|name| name != purpose.name.as_str())
+            });
+            // The page of an address must not say "On" because another identifier is allowed.
+            let names_address = subject.iter().any(decides);
+            let mut own = SubjectToken::identifiers(subject).zip(decisions);
+            let is_allowed = own.any(|(tokens, decision)| {
+                decision.decision() == Decision::Allow
+                    && (!names_address || tokens.iter().any(decides))
+            });
             Some((
-                reaches_address
-                    || allowed_together.contains(&purpose.name)
-                    || decisions.iter().any(|decision| decision.decision() == Decision::Allow),
+                is_allowed
+                    || reaches_address && !names_address
+                    || allowed_together.contains(&purpose.name),
                 decisions.iter().any(|decision| is_denied_by_default(decision.reason())),
             ))
         });
         for switch in switches.items.iter_mut().filter(|switch| switch.allowed) {
             let mut own = decisions.get(switch.name.as_str()).into_iter().flatten();
             let skips_brands = is_parent && own.clone().any(|own| is_own_consent(own.reason()));
-            let is_denied = own.any(|own| own.decision() != Decision::Allow)
+            switch.lacks_consent = own.any(|own| own.decision() != Decision::Allow);
+            let is_denied = switch.lacks_consent
                 || linked.iter().any(|(_, names)| names.contains(&switch.name));
             let in_brands = skips_brands.then_some("off_in_brands");
             switch.hints = [is_denied.then_some("partly_on"), in_brands];
@@ -158,6 +168,7 @@ impl Switches {
                     covers_hidden: entry.covers_hidden,
                     allowed,
                     by_region: denied_by_default && !purpose.regions.is_empty(),
+                    lacks_consent: false,
                     hints: [None; 2],
                 });
             }
@@ -292,6 +303,8 @@ fn list_items(ctx: &PageContext, mut items: &[Switch], pressed: &str, notice: &M
                     // Show a switch as off only if the purpose and all its descendants are denied.
                     @let on = switch.allowed || descendants.iter().any(|member| member.allowed);
                     (toggle(ctx, switch, on, pressed))
+                    // An opt-in to a parent would also turn on the descendants that are off.
+                    @if switch.lacks_consent && descendants.is_empty() { (complete(ctx, switch)) }
                 }
                 @if switch.name == pressed { (notice) }
                 @if !descendants.is_empty() {
@@ -321,6 +334,17 @@ fn toggle(ctx: &PageContext, switch: &Switch, on: bool, pressed: &str) -> Markup
                 button.quiet type="submit" name="off" value=(switch.name) {
                     (ctx.text("by_region_button"))
                 }
+            }
+        }
+    }
+}
+
+/// Renders the button that turns a purpose on for all of the link's identifiers.
+fn complete(ctx: &PageContext, switch: &Switch) -> Markup {
+    html! {
+        @if !ctx.for_site && !switch.covers_hidden {
+            button.quiet type="submit" name="on" value=(switch.name) {
+                (ctx.text("partly_on_button"))
             }
         }
     }

@@ -197,6 +197,18 @@ fn new_address_keeps_a_resubscription() {
 }
 
 #[test]
+fn new_address_keeps_a_resubscription_that_linked_the_account() {
+    let mut family = Family::after(&[(OptOut, "ada", EMAIL), (OptIn, "ada ada@", EMAIL)]);
+    assert!(family.link("solo", "ada new@"));
+    assert!(family.allows("solo", "ada new@", EMAIL));
+    assert_eq!(family.remaining("ada new@"), [(EMAIL.to_owned(), true, true)]);
+    assert_eq!(family.remaining("ada@ new@"), family.remaining("ada new@"));
+    family.0.put(Purpose { default_deny: true, ..purpose(EMAIL) }).unwrap();
+    assert!(!family.allows("solo", "ada new@", EMAIL));
+    assert_eq!(family.remaining("ada new@"), [(EMAIL.to_owned(), true, false)]);
+}
+
+#[test]
 fn earlier_consent_releases_no_other_person() {
     let link = |who| (OptIn, who, "analytics");
     let (off, on) = ((OptOut, "ada", EMAIL), (OptIn, "ada@", EMAIL));

@@ -4,14 +4,14 @@
 use super::last_word::{Checked, Consent, OWNERS};
 use super::merge::{MergedRecords, RecordView};
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Layer, Record};
+use crate::state::preferences::store::record::{Companions, Layer, Record};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, SubjectToken, TokenRole, registry::PurposeId};
 
 pub(super) struct EarlierConsent {
     /// The opt-in that allows the purpose.
     opt_in: Record,
-    /// The opt-outs that the address had when it opted in.
+    /// The address's opt-outs, without those that may be another person's.
     revoked: Vec<Record>,
     pub consents: Vec<Consent>,
 }
@@ -119,8 +119,14 @@ impl State {
         if !self.has_consent(view, purpose) || is_anonymous || can_expire {
             return None;
         }
+        // An opt-out that arrived later through a link may be that of a partner.
+        let names_account =
+            opt_in.companions().is_some_and(|named| named.intersects(Companions::ACCOUNT));
+        let is_own = |one: &Record| {
+            names_account || !is_inherited(one) || one.revision() < opt_in.revision()
+        };
         let all = view.own.iter().chain(view.listed.iter());
-        let revoked = all.filter(|one| one.opts_out() && one.revision() < opt_in.revision());
+        let revoked = all.filter(|one| one.opts_out() && is_own(one));
         Some(EarlierConsent { opt_in, revoked: revoked.copied().collect(), consents })
     }
 }

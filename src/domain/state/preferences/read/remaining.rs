@@ -2,11 +2,13 @@
 
 use refrain_proto::v1::RemainingOptOut;
 
+use super::decide::{DecisionQuery, Reason};
 use super::merge::{MergedSubject, RecordView};
 use crate::state::State;
 use crate::state::preferences::Record;
 use crate::{
-    IdentifierType, Millis, Namespace, PurposeName, Rejection, SubjectToken, TokenRole, limits,
+    IdentifierType, Millis, Namespace, PurposeName, Rejection, ServiceName, SubjectToken,
+    TokenRole, limits,
 };
 
 impl State {
@@ -47,18 +49,38 @@ impl State {
                 })
             };
             let denied = denials(&person).iter().position(Option::is_some)?;
-            // A check has the request's address, or else the person's.
+            // A check has one of the request's addresses, or else the person's.
             let deciding = self.registry.deciding_type(purpose_id);
             let is_address = |one: &SubjectToken| Some(&one.identifier_type) == deciding;
-            let names_address = tokens.iter().any(is_address);
-            let others =
-                all[tokens.len()..].iter().filter(|one| !(names_address && is_address(one)));
-            let checked: Vec<SubjectToken> = tokens.iter().chain(others).cloned().collect();
+            let has_address = |one: &&[SubjectToken]| one.iter().any(is_address);
+            let with_others = |address| {
+                let others = SubjectToken::identifiers(&all).filter(|one| !has_address(one));
+                others.chain([address]).flatten().cloned().collect()
+            };
+            let addresses = SubjectToken::identifiers(tokens).filter(has_address);
+            let mut checks: Vec<Vec<SubjectToken>> = addresses.map(with_others).collect();
+            if checks.is_empty() && all.iter().any(is_address) {
+                checks.push(all.clone());
+            }
+            let allows = |checked: &Vec<SubjectToken>| {
+                let query = DecisionQuery {
+                    namespace,
+                    tokens: checked,
+                    purpose: &purpose.name,
+                    service: &ServiceName::none(),
+                    schema_version: 0,
+                    min_revision: 0,
+                    at,
+                    region: None,
+                };
+                denials(&self.merge_subject(id, checked)).iter().all(Option::is_none)
+                    && self.verdict(&query, id, purpose_id, purpose, false).reason
+                        != Reason::DefaultDeny
+            };
             Some(RemainingOptOut {
                 purpose: purpose.name.to_string(),
                 named: denied < named,
-                outranked: checked.iter().any(is_address)
-                    && denials(&self.merge_subject(id, &checked)).iter().all(Option::is_none),
+                outranked: !checks.is_empty() && checks.iter().all(allows),
             })
         });
         Ok(remaining.take(limits::MAX_PURPOSES_PER_REQUEST).collect())
