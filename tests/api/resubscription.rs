@@ -150,9 +150,10 @@ async fn preference_center_shows_a_resubscription_after_a_change_of_address() {
         assert!(page.contains(r#"name="on" value="marketing.email""#), "{subject}: {page}");
         assert!(!page.contains(r#"name="on" value="marketing""#), "{subject}: {page}");
     }
-    shop.cli("purpose put marketing.email --default-deny=true").await;
+    shop.cli("purpose put marketing.email --default-in EU=deny").await;
     let page = shop.center(moved, "en").await;
-    assert!(!page.contains(r#"name="off" value="marketing.email""#), "{page}");
+    assert!(page.contains(r#"aria-checked="false" name="on" value="marketing.email""#), "{page}");
+    assert!(page.contains("Turn it off everywhere"), "{page}");
 }
 
 #[tokio::test]

@@ -140,8 +140,11 @@ async fn unlink_of_an_old_address_warns_about_its_resubscription() {
     family.cli(&format!("opt-out {BOTH} {NEWS}")).await;
     let linked = family.cli(&format!("identifiers link {EMAIL} --email new@example.com")).await;
     assert!(linked.contains("If the person has consented since"), "{linked}");
-    let effect = family.approve(&format!("identifiers unlink {EMAIL} --keep-opt-outs")).await;
-    assert!(effect.contains("first record that consent for their new one"), "{effect}");
+    family.cli(&format!("opt-in {BOTH} {NEWS} --evidence form")).await;
+    let linked = family.cli(&format!("identifiers link {EMAIL} --email next@example.com")).await;
+    assert!(linked.contains("record the consent for each of them"), "{linked}");
+    let effect = family.approve(&format!("identifiers unlink {EMAIL}")).await;
+    assert!(effect.contains("First record that consent for the remaining address"), "{effect}");
 }
 
 #[tokio::test]

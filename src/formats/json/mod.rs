@@ -63,7 +63,12 @@ pub fn dynamic<M: Message + Name>(message: &M) -> DynamicMessage {
 pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
     matches!(
         field.name(),
-        "warnings" | "remaining_opt_outs" | "bounce" | "deciding_type" | "shared_types"
+        "warnings"
+            | "remaining_opt_outs"
+            | "bounce"
+            | "deciding_type"
+            | "denies_new_address"
+            | "shared_types"
     ) || matches!(
         field.full_name().trim_start_matches("refrain.v1."),
         "AddNamespaceResponse.event_id"

@@ -90,9 +90,9 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
             "Checks for email, texts or calls that include a real address would ignore the \
              placeholder's own opt-outs. Other checks that name it would still be denied by them.",
         ),
-        matches!(change, Change::UnlinkWithOptions(unlink) if unlink.keep_opt_outs).then_some(
-            "If the person resubscribed at an address that is being unlinked, first record that \
-             consent for their new one, which would otherwise be denied.",
+        effect.denies_new_address.then_some(
+            "A remaining address relies on the resubscription of one that is being unlinked, and \
+             would be denied. First record that consent for the remaining address.",
         ),
         effect.truncated.then_some("More opt-outs would end."),
         effect
@@ -140,7 +140,8 @@ pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
             true,
             true,
             "A check with the address and the other identifiers allows",
-            "but a check of one of these identifiers alone still denies.",
+            "but a check of one of these identifiers alone still denies. To end that, record the \
+             consent for each of them.",
         ),
         (
             true,

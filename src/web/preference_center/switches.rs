@@ -118,7 +118,11 @@ impl Switches {
                 is_allowed
                     || reaches_address && !names_address
                     || allowed_together.contains(&purpose.name),
-                decisions.iter().any(|decision| is_denied_by_default(decision.reason())),
+                // Beside an identifier that is allowed, only a default may deny a new address.
+                decisions.iter().any(|decision| {
+                    is_denied_by_default(decision.reason())
+                        || decision.decision() == Decision::Allow
+                }),
             ))
         });
         for switch in switches.items.iter_mut().filter(|switch| switch.allowed) {

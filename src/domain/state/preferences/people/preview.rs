@@ -50,6 +50,14 @@ impl State {
                 effect.omits_namespaces = true;
                 continue;
             };
+            effect.denies_new_address |= graph.members.iter().enumerate().any(|(index, member)| {
+                let tokens = member.subjects(self, id);
+                !graph.named.contains(&index)
+                    && !tokens.is_empty()
+                    && self.relies_on_earlier_address(id, &tokens, at)
+                    && !after.relies_on_earlier_address(id, &tokens, at)
+                    && !after.opt_outs_of(member, id, at).is_empty()
+            });
             for (index, member) in &changed {
                 if effect.truncated {
                     break;

@@ -6,7 +6,7 @@ use super::merge::{MergedRecords, RecordView};
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Companions, Layer, Record};
 use crate::state::{State, registry::NamespaceId};
-use crate::{IdentifierType, SubjectToken, TokenRole, registry::PurposeId};
+use crate::{IdentifierType, Millis, SubjectToken, TokenRole, registry::PurposeId};
 
 pub(super) struct EarlierConsent {
     /// The opt-in that allows the purpose.
@@ -87,6 +87,21 @@ impl State {
                 !self.is_denied_without(address.view, purpose, |one| earlier.has_revoked(one))
             })
             .max_by_key(|earlier| earlier.opt_in.recency())
+    }
+
+    /// Returns whether an earlier address stands in for this one, for any purpose.
+    pub fn relies_on_earlier_address(
+        &self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+        at: Millis,
+    ) -> bool {
+        let merged = self.merge_records(id, tokens);
+        let address = Checked { tokens, view: self.identifier_view(id, tokens, &merged, at) };
+        self.registry.ids().any(|purpose| {
+            self.registry.deciding_type(purpose) == Some(&tokens[0].identifier_type)
+                && self.earlier_consent(id, &address, purpose).is_some()
+        })
     }
 
     /// Returns the identifiers that are linked to an address, unless they could be two people's.
