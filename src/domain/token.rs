@@ -66,7 +66,7 @@ pub enum TokenRole {
     /// represents. Other people's numbers may end in the same digits, so lookups consider only the
     /// opt-outs stored under this token and ignore any opt-ins. Writes for the full number do not
     /// use this token.
-    PhoneSuffix,
+    Ambiguous,
     /// A token for the same value under another name of its type. Lookups consider only its
     /// opt-outs, so that adding an alias never allows anyone. Writes treat it as an alternate.
     Alias,
@@ -75,7 +75,7 @@ pub enum TokenRole {
 impl TokenRole {
     /// Returns whether lookups ignore the token's opt-ins and region.
     pub fn only_denies(self) -> bool {
-        matches!(self, Self::PhoneSuffix | Self::Alias)
+        matches!(self, Self::Ambiguous | Self::Alias)
     }
 }
 
@@ -96,7 +96,7 @@ impl SubjectToken {
         for part in parts {
             let (role, digits) = match part.split_at_checked(1) {
                 Some(("A", digits)) => (Some(TokenRole::Alternate), digits),
-                Some(("E", digits)) => (Some(TokenRole::PhoneSuffix), digits),
+                Some(("E", digits)) => (Some(TokenRole::Ambiguous), digits),
                 Some(("N", digits)) => (Some(TokenRole::Alias), digits),
                 _ => (None, part),
             };
@@ -144,7 +144,7 @@ impl SubjectToken {
                 TokenRole::Primary => text.push_str(&formatted),
                 role => {
                     text.push_str(match role {
-                        TokenRole::PhoneSuffix => ".E",
+                        TokenRole::Ambiguous => ".E",
                         TokenRole::Alias => ".N",
                         _ => ".A",
                     });

@@ -344,7 +344,7 @@ impl CallingCodes {
     pub fn add_suffixes(&self, tokens: &mut [SubjectToken]) {
         for group in tokens.chunk_by_mut(|_, next| next.role != TokenRole::Primary) {
             let code = self.0.iter().find(|(token, _)| *token == group[0].token);
-            let digits = group.iter().find(|one| one.role == TokenRole::PhoneSuffix);
+            let digits = group.iter().find(|one| one.role == TokenRole::Ambiguous);
             group[0].suffix = digits.map(|digits| {
                 Box::new(Suffix {
                     calling_code: code.map_or(0, |(_, code)| *code),
@@ -425,7 +425,7 @@ pub fn dedup_tokens(mut tokens: Vec<SubjectToken>) -> Vec<SubjectToken> {
     if seen.len() < tokens.len() {
         tokens.retain(|subject| {
             let new = !seen.contains(&subject.token);
-            if new && subject.role != TokenRole::PhoneSuffix {
+            if new && subject.role != TokenRole::Ambiguous {
                 seen.push(subject.token);
             }
             new || is_primary(&subject)

@@ -14,7 +14,7 @@ pub fn check_tokens(tokens: &[SubjectToken]) -> Result<(), Rejection> {
         Err(Rejection::TooManyIdentifiers)
     } else if { tokens.iter() }.enumerate().any(|(index, token)| {
         let shared = |other: &SubjectToken| {
-            token.role == TokenRole::PhoneSuffix && other.role == TokenRole::PhoneSuffix
+            token.role == TokenRole::Ambiguous && other.role == TokenRole::Ambiguous
         };
         let mut earlier = tokens[..index].iter();
         earlier.any(|other| other.token == token.token && !shared(other))

@@ -170,7 +170,7 @@ fn key_to_proto(key: &StampKey) -> Option<v1::StampKey> {
 pub fn covers_identifiers(stamped: &[String], tokens: &[SubjectToken]) -> bool {
     let stamped: Vec<&str> = stamped.iter().filter_map(|text| text.split('.').next()).collect();
     let is_stamped = |subject: &SubjectToken| {
-        subject.role != TokenRole::PhoneSuffix
+        subject.role != TokenRole::Ambiguous
             && stamped.contains(&subject.token.to_string().as_str())
     };
     SubjectToken::identifiers(tokens).all(|group| group.iter().any(is_stamped))
@@ -193,7 +193,7 @@ fn with_roles(decision_id: &str, tokens: &[SubjectToken]) -> String {
     let letters = tokens.iter().map(|subject| match subject.role {
         TokenRole::Primary => 'n',
         TokenRole::Alternate => 'a',
-        TokenRole::PhoneSuffix => 'e',
+        TokenRole::Ambiguous => 'e',
         TokenRole::Alias => 'o',
     });
     format!("{decision_id}.{}", letters.collect::<String>())
@@ -230,7 +230,7 @@ fn tokens(claims: &Claims) -> Result<Vec<SubjectToken>, Failure> {
     for text in &claims.tokens {
         let role = match letters.next() {
             Some(b'a') => TokenRole::Alternate,
-            Some(b'e') => TokenRole::PhoneSuffix,
+            Some(b'e') => TokenRole::Ambiguous,
             Some(b'o') => TokenRole::Alias,
             _ => TokenRole::Primary,
         };

@@ -67,7 +67,7 @@ pub fn writable_tokens(mut tokens: Vec<SubjectToken>, roles_supported: bool) -> 
     if roles_supported {
         return { tokens }
             .into_iter()
-            .filter(|subject| subject.role != TokenRole::PhoneSuffix)
+            .filter(|subject| subject.role != TokenRole::Ambiguous)
             .collect();
     }
     let named = SubjectToken::identifiers(&tokens).count();
@@ -79,7 +79,7 @@ pub fn writable_tokens(mut tokens: Vec<SubjectToken>, roles_supported: bool) -> 
             remaining -= usize::from(fits);
             fits
         }
-        TokenRole::PhoneSuffix => false,
+        TokenRole::Ambiguous => false,
     });
     let named = writable_tokens.map(|subject| SubjectToken { role: TokenRole::Primary, ..subject });
     named.collect()
@@ -210,7 +210,7 @@ impl Converter<'_> {
             return Ok(writable_tokens(tokens, false));
         }
         assign_write_roles(&mut tokens);
-        tokens.sort_by_key(|subject| subject.role == TokenRole::PhoneSuffix);
+        tokens.sort_by_key(|subject| subject.role == TokenRole::Ambiguous);
         Ok(tokens)
     }
 

@@ -206,7 +206,7 @@ impl Stored<bool> for ChangeKind {
     }
 }
 
-/// The `PhoneSuffix` role never appears in events. A change for a phone number is never stored
+/// The `Ambiguous` role never appears in events. A change for a phone number is never stored
 /// under the additional token that is derived from the number's last digits.
 impl Stored<u32> for TokenRole {
     fn store(&self) -> u32 {
@@ -214,7 +214,7 @@ impl Stored<u32> for TokenRole {
             Self::Primary => 0,
             // A write stores an alias token as an alternate.
             Self::Alternate | Self::Alias => 1,
-            Self::PhoneSuffix => 2,
+            Self::Ambiguous => 2,
         }
     }
 
@@ -222,7 +222,7 @@ impl Stored<u32> for TokenRole {
         match role {
             0 => Ok(Self::Primary),
             1 => Ok(Self::Alternate),
-            2 => Ok(Self::PhoneSuffix),
+            2 => Ok(Self::Ambiguous),
             _ => Err(DecodeError::Damaged("unknown subject token role")),
         }
     }

@@ -82,7 +82,7 @@ impl Tokenizer<'_> {
                     visit(name, Source::Text(role, alternate));
                 }
                 if let Some(suffix) = &spellings.suffix {
-                    visit(name, Source::Text(TokenRole::PhoneSuffix, suffix));
+                    visit(name, Source::Text(TokenRole::Ambiguous, suffix));
                 }
             }
         }

@@ -49,7 +49,7 @@ impl Api {
         // Exclude tokens derived from only the trailing digits of a phone number, because they may
         // also match other people.
         let person_tokens =
-            person_tokens.iter().filter(|subject| subject.role != TokenRole::PhoneSuffix);
+            person_tokens.iter().filter(|subject| subject.role != TokenRole::Ambiguous);
         let person_tokens: Vec<Token> = person_tokens.map(|subject| subject.token).collect();
         let violations =
             self.parts().feed.violations_of(person_tokens.clone(), violations, limit, deadline);

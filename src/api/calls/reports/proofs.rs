@@ -97,7 +97,7 @@ impl<'a> ProofVerifier<'a> {
             self.decisions.verify(id, &DecisionScope { tokens, ..*scope })
         };
         let each = SubjectToken::identifiers(scope.tokens).map(|group| {
-            group.iter().filter(|subject| subject.role != TokenRole::PhoneSuffix).find_map(verify)
+            group.iter().filter(|subject| subject.role != TokenRole::Ambiguous).find_map(verify)
         });
         each.collect::<Option<Vec<_>>>()?.pop()
     }

@@ -73,7 +73,7 @@ impl Family {
         let tokens = settings.tokenizer(&key).lasting_tokens(&identifiers, true, &|_| true);
         let (mut tokens, codes) = tokens.unwrap();
         codes.add_suffixes(&mut tokens);
-        tokens.retain(|one| one.role != TokenRole::PhoneSuffix);
+        tokens.retain(|one| one.role != TokenRole::Ambiguous);
         tokens
     }
 

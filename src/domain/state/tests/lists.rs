@@ -396,7 +396,7 @@ fn alternate_tokens_are_merged() {
     // If the second token represents only the last digits of a phone number, its opt-in never
     // counts as consent.
     assert_eq!(decision(&harness, TokenRole::Primary, "sale"), Decision::Deny);
-    assert_eq!(decision(&harness, TokenRole::PhoneSuffix, "ai_training"), Decision::Deny);
+    assert_eq!(decision(&harness, TokenRole::Ambiguous, "ai_training"), Decision::Deny);
 }
 
 #[test]
@@ -465,7 +465,7 @@ fn unnamed_reimport_denies_by_phone_suffix() {
     let mut harness = StateHarness::new();
     let phone = IdentifierType::parse("phone").unwrap();
     let token = |n: u8, role| SubjectToken { identifier_type: phone.clone(), role, ..subject(n) };
-    let query_tokens = [token(1, TokenRole::Primary), token(2, TokenRole::PhoneSuffix)];
+    let query_tokens = [token(1, TokenRole::Primary), token(2, TokenRole::Ambiguous)];
     let listed = |harness: &mut StateHarness| {
         let row = ImportRow::OptOut {
             tokens: vec![token(2, TokenRole::Primary)],
@@ -500,7 +500,7 @@ fn unnamed_reimport_denies_by_phone_suffix() {
     };
     opt_in(&mut harness, seen).unwrap();
     assert_eq!(decided(&harness), Decision::Allow);
-    let strangers = [token(3, TokenRole::Primary), token(2, TokenRole::PhoneSuffix)];
+    let strangers = [token(3, TokenRole::Primary), token(2, TokenRole::Ambiguous)];
     let both = [&query_tokens[..], &strangers].concat();
     let both = decide(&harness.state, "default", &both, "sale").unwrap();
     assert_eq!(both.decision, Decision::Deny, "the other number has not opted in");

@@ -135,11 +135,11 @@ fn with_level_4_features(
             set.list = off_list.then_some(list);
             set.tokens = with_extra_token(set.tokens, TokenRole::Alternate);
             set.tokens
-                .push(SubjectToken { role: TokenRole::PhoneSuffix, ..subject(60 + rng.byte(4)) });
+                .push(SubjectToken { role: TokenRole::Ambiguous, ..subject(60 + rng.byte(4)) });
             Body::SetPreference(set)
         }
         Body::ReportSignal(mut report) => {
-            report.tokens = with_extra_token(report.tokens, TokenRole::PhoneSuffix);
+            report.tokens = with_extra_token(report.tokens, TokenRole::Ambiguous);
             Body::ReportSignal(report)
         }
         Body::Propose(propose) if rng.below(4) == 0 => Body::Propose(Propose {

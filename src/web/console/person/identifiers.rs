@@ -124,7 +124,7 @@ impl Identifiers {
             return Ok(vec![self.entered.clone(); processing.reports.len()]);
         }
         let namespace = convert::namespace(&person.namespace)?;
-        let tokens = self.own.iter().filter(|own| own.role != TokenRole::PhoneSuffix);
+        let tokens = self.own.iter().filter(|own| own.role != TokenRole::Ambiguous);
         let tokens: Vec<_> = tokens.map(|own| own.token).collect();
         let deadline = visitor.call(LOOK_UP)?.deadline().step();
         let (mut own, nodes_missing) = visitor

@@ -196,9 +196,8 @@ impl Command {
                 found.is_some_and(|found| found.at >= self.received_at)
             };
             if tokens.iter().any(is_erased) {
-                tokens.retain(|subject| {
-                    !is_erased(subject) && subject.role != TokenRole::PhoneSuffix
-                });
+                tokens
+                    .retain(|subject| !is_erased(subject) && subject.role != TokenRole::Ambiguous);
                 tokens.iter_mut().take(1).for_each(|first| first.role = TokenRole::Primary);
                 children.clear();
             }

@@ -118,7 +118,7 @@ impl State {
     ) -> Result<(), Rejection> {
         let id = self.namespaces.id(&erase.namespace)?;
         let mut named = erase.tokens.clone();
-        named.retain(|subject| subject.role != TokenRole::PhoneSuffix);
+        named.retain(|subject| subject.role != TokenRole::Ambiguous);
         let graph = Graph::new(self, id, &named, &[&erase.related[..], scope].concat());
         let members = if erase.linked {
             graph.linked_to(self, erase.related.is_empty().then_some(id), &graph.named)
@@ -191,7 +191,7 @@ impl State {
         with_linked: bool,
     ) -> Vec<SubjectToken> {
         // Other people can have the same last digits.
-        let named = named.iter().filter(|subject| subject.role != TokenRole::PhoneSuffix);
+        let named = named.iter().filter(|subject| subject.role != TokenRole::Ambiguous);
         let mut tokens: Vec<SubjectToken> =
             named.clone().map(SubjectToken::without_parent).collect();
         let mut linked: Vec<SubjectToken> = Vec::new();

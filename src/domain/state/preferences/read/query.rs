@@ -266,7 +266,7 @@ impl State {
         // Below feature level 4, skip tokens derived from the last digits of a phone number,
         // because older nodes do not include those tokens in writes.
         let known = self.supports(Feature::AlternateTokens);
-        let known = tokens.iter().filter(|subject| known || subject.role != TokenRole::PhoneSuffix);
+        let known = tokens.iter().filter(|subject| known || subject.role != TokenRole::Ambiguous);
         known.flat_map(|subject| own(subject).chain(inherited(subject))).collect()
     }
 

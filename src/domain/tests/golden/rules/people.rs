@@ -103,7 +103,7 @@ impl Script {
             tokens.push(with_role((person, form), TokenRole::Primary));
             let (extra, role) = match form {
                 Form::SecondEmail => (Form::EmailHash, TokenRole::Alternate),
-                Form::Phone => (Form::PhoneSuffix, TokenRole::PhoneSuffix),
+                Form::Phone => (Form::PhoneSuffix, TokenRole::Ambiguous),
                 _ => continue,
             };
             if self.level >= 4 && named.iter().all(|(_, other)| *other != extra) {
@@ -116,7 +116,7 @@ impl Script {
     fn write_tokens(&self, namespace: &Namespace, named: &[Identifier]) -> Vec<SubjectToken> {
         let mut tokens = self.lookup_tokens(namespace, named);
         for at in (1..tokens.len()).filter(|_| self.level >= 17) {
-            if tokens[at].role == TokenRole::PhoneSuffix {
+            if tokens[at].role == TokenRole::Ambiguous {
                 tokens[at - 1].suffix = Some(Box::new(crate::Suffix {
                     calling_code: self.pick(&[0, 1, 44]),
                     token: tokens[at].token.bytes,
@@ -124,7 +124,7 @@ impl Script {
                 }));
             }
         }
-        tokens.retain(|subject| subject.role != TokenRole::PhoneSuffix);
+        tokens.retain(|subject| subject.role != TokenRole::Ambiguous);
         tokens
     }
 

@@ -74,7 +74,7 @@ impl Script {
         let named = self.identifiers();
         let mut tokens = self.tokens(&named);
         let lookup = self.lookup_tokens(&self.namespace, &named).into_iter();
-        tokens.extend(lookup.filter(|subject| subject.role == TokenRole::PhoneSuffix));
+        tokens.extend(lookup.filter(|subject| subject.role == TokenRole::Ambiguous));
         let (id, namespace) = (self.request_id(), self.namespace.clone());
         SetPreference {
             children: self.children(&named),

@@ -148,7 +148,7 @@ impl Cluster {
     /// Returns the additional token with which checks and opt-ins look up a phone number.
     fn digits(&self, space: Space, ids: &[Id]) -> Option<SubjectToken> {
         ids.contains(&Id::Phone).then(|| SubjectToken {
-            role: TokenRole::PhoneSuffix,
+            role: TokenRole::Ambiguous,
             ..self.extended(space, Id::Digits)
         })
     }
