@@ -2,6 +2,7 @@
 //! nodes, and deviations from a configuration template, and suggests fixes.
 
 mod identifiers;
+mod reach;
 mod serving;
 
 use std::collections::BTreeMap;

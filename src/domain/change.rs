@@ -6,7 +6,7 @@ use std::fmt;
 use sha2::{Digest as _, Sha256};
 
 use super::feature::Feature;
-use super::identifier_types::TypeSettings;
+use super::identifier_types::{TypeSettings, format_list, parse_list};
 use super::ids::{EventId, Millis, RequestId, Revision};
 use super::names::{IdentifierType, Namespace, Principal, PurposeName, ServiceName};
 use super::purpose::Purpose;
@@ -43,6 +43,32 @@ pub struct NamespaceSettings {
     /// The country assumed for phone numbers that have no country code.
     pub phone_country: Option<Region>,
     pub types: TypeSettings,
+    pub family_purposes: FamilyPurposes,
+    /// Whether a device inherits the opt-outs of the people with whom it was named.
+    pub devices_inherit: Option<bool>,
+}
+
+/// The purposes whose opt-outs apply in a parent and in all of its children. `None` means that the
+/// setting is unchanged, or was never configured.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FamilyPurposes(pub Option<Vec<PurposeName>>);
+
+/// The entry that stands for an empty list.
+const NO_PURPOSES: &str = "none";
+
+impl FamilyPurposes {
+    pub fn parse(entries: &[String]) -> Result<Self, Rejection> {
+        parse_list(entries, NO_PURPOSES, PurposeName::parse).map(Self)
+    }
+
+    /// Returns the value of the `family_purposes` field.
+    pub fn entries(&self) -> Vec<String> {
+        format_list(self.0.as_deref(), NO_PURPOSES)
+    }
+
+    pub fn names(&self) -> &[PurposeName] {
+        self.0.as_deref().unwrap_or_default()
+    }
 }
 
 /// The parent of a namespace. `None` means no parent and is written as `-`, which is not a valid
@@ -73,20 +99,7 @@ impl NamespaceSettings {
     }
 
     fn has_non_gpc_settings(&self) -> bool {
-        let Self {
-            linked_types,
-            ask_again_after_days,
-            parent,
-            phone_country,
-            types,
-            namespace: _,
-            gpc_purposes: _,
-        } = self;
-        !linked_types.is_empty()
-            || ask_again_after_days.is_some()
-            || parent.is_some()
-            || phone_country.is_some()
-            || !types.is_empty()
+        self.required_feature().is_some()
     }
 
     /// Validates the update, using only the checks that do not depend on the registry.
@@ -99,7 +112,12 @@ impl NamespaceSettings {
             parent,
             phone_country,
             types,
+            family_purposes,
+            devices_inherit: _,
         } = self;
+        if !family_purposes.names().is_empty() {
+            check_signal_purposes(family_purposes.names())?;
+        }
         if !(self.has_non_gpc_settings() && gpc_purposes.is_empty()) {
             check_signal_purposes(gpc_purposes)?;
         }
@@ -127,10 +145,16 @@ impl NamespaceSettings {
             parent,
             phone_country,
             types,
+            family_purposes,
+            devices_inherit,
             namespace: _,
             gpc_purposes: _,
         } = self;
-        if !types.is_empty() {
+        if family_purposes.0.is_some() {
+            Some(Feature::FamilyPurposes)
+        } else if devices_inherit.is_some() {
+            Some(Feature::Devices)
+        } else if !types.is_empty() {
             Some(Feature::IdentifierTypes)
         } else if phone_country.is_some() {
             Some(Feature::AlternateTokens)

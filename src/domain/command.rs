@@ -181,6 +181,9 @@ pub struct BackfillLinks {
     pub to: Revision,
     /// The identifiers in each event, grouped by namespace.
     pub persons: Vec<(Namespace, Vec<Vec<SubjectToken>>)>,
+    /// If not 0, the batch belongs to the family scan that ends at this revision. It then links
+    /// nothing, and only derives the inherited opt-outs of its identifiers.
+    pub spread_until: Revision,
 }
 
 /// A command that adds the identifier types from one batch of events before feature level 16.

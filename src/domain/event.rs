@@ -69,6 +69,8 @@ pub enum Derivation {
     Placeholder = 6,
     Shared = 7,
     Unmarked = 8,
+    InheritedPart = 9,
+    KeptPart = 10,
 }
 
 impl From<Mark> for Derivation {

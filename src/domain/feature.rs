@@ -151,6 +151,16 @@ features! {
     PendingOptIns = 19,
     /// A write reports when two children use one account ID with different addresses.
     AccountCollisions = 19,
+    /// A parent can list purposes whose opt-outs apply in its whole family.
+    FamilyPurposes = 19,
+    /// A device can inherit the opt-outs of the people with whom it was named.
+    Devices = 19,
+    /// An ID has the tokens of its other spellings.
+    IdSpellings = 19,
+    /// An erasure covers one customer, also if a number or an account ID leads to another.
+    OneCustomer = 19,
+    /// An import can be complete, and a row that returns to such a list is a new opt-out.
+    CompleteImports = 19,
 }
 
 /// The highest feature level that this build supports.
@@ -211,7 +221,8 @@ const LEVEL_SUMMARIES: &[(u32, &str)] = &[
     (
         19,
         "an address's consent can count for the other identifiers in a check, a bounce denies only \
-         its address, and a shared number or a placeholder can be kept from linking people",
+         its address, a shared number or a placeholder can be kept from linking people, and an \
+         opt-out can reach every brand, device and spelling of an ID",
     ),
 ];
 

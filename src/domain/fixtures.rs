@@ -64,6 +64,8 @@ pub fn unchanged_settings(namespace: Namespace) -> NamespaceSettings {
         parent: None,
         phone_country: None,
         types: TypeSettings::default(),
+        family_purposes: FamilyPurposes::default(),
+        devices_inherit: None,
     }
 }
 

@@ -51,8 +51,9 @@ pub use self::{
 pub use anomaly::AnomalySettings;
 pub use anomaly::{Anomaly, AnomalyKind, ConfigureAnomalies};
 pub use change::{
-    Approve, ChangeKind, Credential, Mark, NamespaceSettings, Override, OverrideTerms, Parent,
-    Pending, Propose, ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
+    Approve, ChangeKind, Credential, FamilyPurposes, Mark, NamespaceSettings, Override,
+    OverrideTerms, Parent, Pending, Propose, ProposedChange, SchemaFloor, UndoImport, Unlink,
+    Withdraw,
 };
 pub use command::{
     AddNamespace, AppendRows, BackfillLinks, BackfillTypes, Body, Change, Channel, CleanUpUndone,

@@ -102,6 +102,13 @@ pub const MAX_SEARCHED_TOKENS: usize = 512;
 /// The maximum number of phone numbers that inherit the opt-outs of one ten-digit hash.
 pub const MAX_NUMBERS_PER_SUFFIX: u16 = 32;
 
+/// The maximum number of device tokens that are attached to one identifier. An advertising ID has
+/// three tokens.
+pub const MAX_DEVICE_TOKENS: usize = 96;
+
+/// The maximum number of identifiers to which one device is attached.
+pub const MAX_DEVICE_OWNERS: usize = 32;
+
 /// The maximum number of different rows that are kept for undoing one list entry or link.
 pub const MAX_CONTRIBUTIONS: usize = 8;
 

@@ -202,6 +202,10 @@ impl PurposeName {
 impl IdentifierType {
     /// The type under which a value such as `null` is recorded, so that it is not linked.
     pub const PLACEHOLDER: Self = Self(SmolStr::new_inline("placeholder"));
+    /// The type of the token that all zero-padded spellings of a number share. It is never linked.
+    pub const PADDED: Self = Self(SmolStr::new_inline("zero_padded"));
+    pub const DEVICE: Self = Self(SmolStr::new_inline("device"));
+    pub const CTV: Self = Self(SmolStr::new_inline("ctv"));
     pub const EMAIL: Self = Self(SmolStr::new_inline("email"));
     pub const PHONE: Self = Self(SmolStr::new_inline("phone"));
     pub const ACCOUNT: Self = Self(SmolStr::new_inline("account"));

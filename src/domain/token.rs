@@ -62,10 +62,9 @@ pub enum TokenRole {
     /// An alternative hash of the same identifier as the preceding primary token, as computed by an
     /// earlier version or another system. Lookups merge the records of both tokens.
     Alternate,
-    /// A token for the trailing digits of the phone number that the preceding primary token
-    /// represents. Other people's numbers may end in the same digits, so lookups consider only the
-    /// opt-outs stored under this token and ignore any opt-ins. Writes for the full number do not
-    /// use this token.
+    /// A token that may stand for the same identifier or for someone else's, such as the last digits
+    /// of a phone number, or an ID without its leading zeros. Lookups consider only its opt-outs,
+    /// and writes do not use it.
     Ambiguous,
     /// A token for the same value under another name of its type. Lookups consider only its
     /// opt-outs, so that adding an alias never allows anyone. Writes treat it as an alternate.
@@ -76,6 +75,11 @@ impl TokenRole {
     /// Returns whether lookups ignore the token's opt-ins and region.
     pub fn only_denies(self) -> bool {
         matches!(self, Self::Ambiguous | Self::Alias)
+    }
+
+    /// Returns the role of another spelling of a token with this role.
+    pub(crate) fn of_other_spelling(self) -> Self {
+        if self == Self::Alias { self } else { Self::Alternate }
     }
 }
 
@@ -135,7 +139,7 @@ impl SubjectToken {
     }
 
     /// Formats all tokens of one identifier as a single dot-separated string. The primary token
-    /// comes first, and the others start with `A` (alternate), `E` (phone suffix) or `N` (alias).
+    /// comes first, and the others start with `A` (alternate), `E` (ambiguous) or `N` (alias).
     pub fn format_group(tokens: &[Self]) -> String {
         let mut text = String::new();
         for subject in tokens {

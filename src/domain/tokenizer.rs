@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::identifier_types::{TypeRules, hashed_type};
 use super::names::{IdentifierType, Namespace};
-use super::normalize::{has_country_code, is_canonical_address, is_uuid};
+use super::normalize::{has_country_code, is_canonical_address};
 use super::region::Region;
 use super::rejection::Rejection;
 use super::token::{SubjectToken, Suffix, Token, TokenKey, TokenRole, parent_part, value_sha256};
@@ -35,21 +35,6 @@ impl IdentifierRef<'_> {
     #[inline]
     fn is_address(&self) -> bool {
         matches!((self.r#type.as_bytes(), self.form), (b"email", Some(FormRef::Value(_))))
-    }
-
-    /// Returns whether this is a lowercase UUID or an address with a plain apostrophe. Every other
-    /// spelling is also recorded under this one.
-    fn is_usual_spelling(&self) -> bool {
-        match (self.r#type, self.form) {
-            ("phone" | "device" | "ctv", _) => false,
-            ("email", Some(FormRef::Value(raw))) => {
-                raw.is_ascii() && raw.trim().trim_matches('\'').contains('\'')
-            }
-            (_, Some(FormRef::Value(raw))) => {
-                is_uuid(raw.trim()) && !raw.contains(char::is_uppercase)
-            }
-            _ => false,
-        }
     }
 
     /// Returns whether the namespace's phone country can change the identifier's tokens.
@@ -180,6 +165,9 @@ impl TokenSettings {
     }
 }
 
+/// Tests whether a token has any record or link.
+type IsStored<'a> = &'a dyn Fn(&SubjectToken) -> bool;
+
 /// Converts identifiers to subject tokens for one namespace.
 pub struct Tokenizer<'a> {
     pub key: &'a TokenKey,
@@ -199,51 +187,59 @@ impl Tokenizer<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        // A read needs every spelling, as if all of them were stored.
-        let (tokens, _) = self.lasting_tokens(identifiers, true, &|_| true)?;
-        Ok(tokens)
+        let (tokens, _) = self.derive(identifiers, None, false)?;
+        self.finish(tokens, identifiers, true)
     }
 
-    /// Returns the tokens to record or to hand out. Unlike [`Self::tokens`], this does not isolate
-    /// placeholders unless `isolates` is set.
+    /// Returns the tokens to record if `is_write` is set, and otherwise those to hand out.
     ///
-    /// The usual spelling of a UUID or an apostrophe keeps its single token, unless the other
-    /// spelling `is_stored`. This saves memory, and stored tokens stay equal to those in events.
+    /// The usual spelling of an identifier keeps its single token, unless another spelling
+    /// `is_stored`. This saves memory, and stored tokens stay equal to those in events. A write
+    /// isolates placeholders, and starts with the usual spelling of an ID, so that its spellings
+    /// count as one account.
     pub fn lasting_tokens<'i, I>(
         &self,
         identifiers: &'i [I],
-        isolates: bool,
-        is_stored: &dyn Fn(&SubjectToken) -> bool,
+        is_write: bool,
+        is_stored: IsStored<'_>,
     ) -> Result<(Vec<SubjectToken>, CallingCodes), Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let (mut tokens, codes) = self.derive(identifiers)?;
+        let (tokens, codes) = self.derive(identifiers, Some(is_stored), is_write)?;
+        Ok((self.finish(tokens, identifiers, is_write)?, codes))
+    }
+
+    fn finish<'i, I>(
+        &self,
+        mut tokens: Vec<SubjectToken>,
+        identifiers: &'i [I],
+        isolates: bool,
+    ) -> Result<Vec<SubjectToken>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
         if tokens.len() == 1 {
-            return Ok((tokens, codes));
+            return Ok(tokens);
         }
-        let groups = SubjectToken::identifiers(&tokens).zip(identifiers);
-        let unused = groups.filter_map(|(group, identifier)| {
-            let mut others = group.iter().filter(|one| one.role == TokenRole::Alternate);
-            let only = others.next().filter(|_| others.next().is_none())?;
-            (identifier.into().is_usual_spelling() && !is_stored(only)).then(|| only.clone())
-        });
-        let unused: Vec<_> = unused.collect();
-        tokens.retain(|subject| !unused.contains(subject));
         if isolates {
             self.isolate_placeholders(&mut tokens, identifiers.iter().map(Into::into));
         }
-        Ok((distinct(tokens)?, codes))
+        distinct(tokens)
     }
 
+    /// Returns the tokens of every spelling, unless `is_stored` is given.
     fn derive<'i, I>(
         &self,
         identifiers: &'i [I],
+        is_stored: Option<IsStored<'_>>,
+        is_write: bool,
     ) -> Result<(Vec<SubjectToken>, CallingCodes), Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let mut tokens = Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
+        let mut tokens: Vec<SubjectToken> =
+            Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
         let mut codes = CallingCodes::default();
         self.parse(identifiers, |identifier_type, source| {
             let code = match (identifier_type.as_str(), &source) {
@@ -253,14 +249,17 @@ impl Tokenizer<'_> {
                 _ => None,
             };
             let (role, hash) = match source {
-                Source::Text(role, text) => (role, value_sha256(text)),
+                Source::Text(role, text) | Source::IfStored(role, text) => {
+                    (role, value_sha256(text))
+                }
+                Source::Usual(text) => (TokenRole::Alternate, value_sha256(text)),
                 Source::Hash(role, hash) => (role, *hash),
                 Source::Token(subject) => return tokens.push(subject),
             };
             let token_in = |namespace| self.key.token(namespace, identifier_type, &hash);
             let token = token_in(self.namespace);
             codes.0.extend(code.map(|code| (token, code)));
-            tokens.push(SubjectToken {
+            let mut subject = SubjectToken {
                 identifier_type: identifier_type.clone(),
                 token,
                 parent_token: self
@@ -268,7 +267,18 @@ impl Tokenizer<'_> {
                     .map(|(index, parent)| parent_part(*index, token_in(parent))),
                 role,
                 suffix: None,
-            });
+            };
+            match (source, tokens.last_mut()) {
+                (Source::IfStored(..), _) if is_stored.is_some_and(|test| !test(&subject)) => {
+                    return;
+                }
+                (Source::Usual(_), Some(primary)) if is_write => {
+                    std::mem::swap(primary, &mut subject);
+                    std::mem::swap(&mut primary.role, &mut subject.role);
+                }
+                _ => {}
+            }
+            tokens.push(subject);
         })?;
         Ok((tokens, codes))
     }
@@ -344,7 +354,9 @@ impl CallingCodes {
     pub fn add_suffixes(&self, tokens: &mut [SubjectToken]) {
         for group in tokens.chunk_by_mut(|_, next| next.role != TokenRole::Primary) {
             let code = self.0.iter().find(|(token, _)| *token == group[0].token);
-            let digits = group.iter().find(|one| one.role == TokenRole::Ambiguous);
+            let digits = group.iter().find(|one| {
+                one.role == TokenRole::Ambiguous && one.identifier_type == IdentifierType::PHONE
+            });
             group[0].suffix = digits.map(|digits| {
                 Box::new(Suffix {
                     calling_code: code.map_or(0, |(_, code)| *code),
@@ -360,6 +372,10 @@ impl CallingCodes {
 enum Source<'a> {
     /// A normalized value.
     Text(TokenRole, &'a str),
+    /// A spelling that a write needs only if it is in use.
+    IfStored(TokenRole, &'a str),
+    /// The usual spelling of the preceding primary token.
+    Usual(&'a str),
     /// The SHA-256 of a normalized value.
     Hash(TokenRole, &'a [u8; 32]),
     Token(SubjectToken),

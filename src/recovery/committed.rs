@@ -237,7 +237,10 @@ impl OptOut {
                 && depends_on_preferences(verdict.reason)
                 && purpose.is_within(&record.purpose)
         });
-        let is_inherited = matches!(event.derivation, None | Some(Derivation::Inherited));
+        let is_inherited = matches!(
+            event.derivation,
+            None | Some(Derivation::Inherited | Derivation::InheritedPart)
+        );
         Some(Self {
             subject: SubjectToken { role: TokenRole::Primary, ..subject.clone() },
             revoked: revoked.map(|(purpose, _)| purpose).collect(),

@@ -218,6 +218,7 @@ impl Api {
                 .namespaces()
                 .map(|name| Ok(responses::settings(&state.namespace_settings(name)?)));
             Ok(ListNamespacesResponse {
+                spreading: !state.family_backfill().is_done(),
                 shares_links: state.supports(Feature::Inheritance),
                 namespaces: state.namespaces().map(Namespace::to_string).collect(),
                 settings: settings.collect::<Result<_, Rejection>>()?,

@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
 use refrain_domain::{
-    EventId, Evidence, Feature, IdentifierType, ListName, Millis, Namespace, NamespaceSettings,
-    OpaqueKey, Parent, Purpose, PurposeName, Region, Rejection, RequestId, SEALING_RANDOM_BYTES,
-    SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token, TypeSettings,
-    check_purposes, require_known_key,
+    EventId, Evidence, FamilyPurposes, Feature, IdentifierType, ListName, Millis, Namespace,
+    NamespaceSettings, OpaqueKey, Parent, Purpose, PurposeName, Region, Rejection, RequestId,
+    SEALING_RANDOM_BYTES, SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token,
+    TypeSettings, check_purposes, require_known_key,
 };
 use refrain_proto::v1;
 use tokio::time::Instant;
@@ -142,6 +142,8 @@ pub fn settings(
         parent: parent.transpose()?,
         phone_country: region(&message.phone_country)?,
         types: TypeSettings::parse(&message.identifier_types, &message.type_aliases)?,
+        family_purposes: FamilyPurposes::parse(&message.family_purposes)?,
+        devices_inherit: message.devices_inherit,
     })
 }
 

@@ -131,6 +131,8 @@ pub fn settings(settings: &NamespaceSettings) -> v1::NamespaceSettings {
         linked_types: types.map(IdentifierType::to_string).collect(),
         identifier_types: settings.types.declared_names(),
         type_aliases: settings.types.alias_names(),
+        family_purposes: settings.family_purposes.entries(),
+        devices_inherit: settings.devices_inherit,
         ask_again_after_days: settings.ask_again_after_days,
         parent: parent.map_or_else(String::new, Parent::to_string),
         phone_country: settings

@@ -10,8 +10,8 @@ use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_base::Pacer;
 use refrain_domain::{
-    Body, CommandOutcome, IdentifierRef, Namespace, Placeholder, Rejection, State, SubjectToken,
-    TokenRole, TokenSettings, Tokenizer, TokensByNamespace,
+    Body, CommandOutcome, IdentifierRef, IdentifierType, Namespace, Placeholder, Rejection, State,
+    SubjectToken, TokenRole, TokenSettings, Tokenizer, TokensByNamespace,
 };
 use refrain_proto::v1::{Identifier, identifier::Form};
 use tokio::time::Instant;
@@ -90,7 +90,9 @@ pub fn writable_tokens(mut tokens: Vec<SubjectToken>, roles_supported: bool) -> 
 fn assign_write_roles(tokens: &mut [SubjectToken]) {
     for group in tokens.chunk_by_mut(|_, next| next.role != TokenRole::Primary) {
         let unwrapped = group.iter().position(|one| {
-            one.role == TokenRole::Alternate && one.identifier_type != group[0].identifier_type
+            one.role == TokenRole::Alternate
+                && ![&group[0].identifier_type, &IdentifierType::PADDED]
+                    .contains(&&one.identifier_type)
         });
         if let Some(at) = unwrapped {
             group.swap(0, at);

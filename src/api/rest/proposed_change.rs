@@ -49,6 +49,9 @@ pub(super) struct NamedSettings {
     identifier_types: Vec<String>,
     #[serde(default)]
     type_aliases: Vec<String>,
+    #[serde(default)]
+    family_purposes: Vec<String>,
+    devices_inherit: Option<bool>,
 }
 
 impl ChangeBody {
@@ -83,6 +86,8 @@ impl ChangeBody {
                     phone_country: named.phone_country,
                     identifier_types: named.identifier_types,
                     type_aliases: named.type_aliases,
+                    family_purposes: named.family_purposes,
+                    devices_inherit: named.devices_inherit,
                 }),
             }),
         };

@@ -49,7 +49,9 @@ impl DoctorArgs {
         };
         if is_serving {
             match identifier_types::report(&session.client).await {
-                Ok(report) => findings.extend(report.findings()),
+                Ok(report) => {
+                    findings.extend([report.findings(), report.reach_findings()].concat())
+                }
                 Err(error) => findings.push((
                     Severity::Note,
                     format!("cannot look for mistakes in identifiers: {}", error.message()),

@@ -1,5 +1,7 @@
 //! `refrain namespace`: manages namespaces (tenants) and their settings.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use refrain_cli_shared::{
     Bold, CommandError, CommandResult, Plain, ProposeArgs, RequestArgs, Session, group_digits,
@@ -13,6 +15,9 @@ use refrain_proto::v1::{
 };
 
 use super::identifier_types;
+
+const SPREADING_POLLS: u32 = 50;
+const SPREADING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
 pub enum NamespaceCommand {
@@ -81,6 +86,21 @@ pub struct ConfigureArgs {
     #[arg(long, value_name = "COUNTRY", default_value = "")]
     phone_country: String,
 
+    /// Comma-separated purposes whose opt-outs apply in this parent and all of its children,
+    /// wherever they arrive, or `none`
+    ///
+    /// Replaces the current list. A new family starts with the parent's GPC purposes. Removing a
+    /// purpose requires --propose.
+    #[arg(long, value_name = "PURPOSES", value_delimiter = ',')]
+    family_purposes: Vec<String>,
+
+    /// Whether a device inherits the opt-outs of the GPC purposes from the people with whom a write
+    /// has named it
+    ///
+    /// A new namespace starts with `true`. Turning it off requires --propose.
+    #[arg(long, value_name = "BOOL")]
+    devices_inherit: Option<bool>,
+
     #[command(flatten)]
     change: ProposeArgs,
 }
@@ -137,6 +157,12 @@ async fn list(session: &Session) -> CommandResult {
             }),
             ("TYPE ALIASES", &|(_, settings)| {
                 Plain.cell(non_empty_or(&settings.type_aliases.join(" "), "none"))
+            }),
+            ("FAMILY PURPOSES", &|(_, settings)| {
+                Plain.cell(non_empty_or(&settings.family_purposes.join(" "), "none"))
+            }),
+            ("DEVICES INHERIT", &|(_, settings)| {
+                Plain.cell(if settings.devices_inherit() { "yes" } else { "no" })
             }),
         ],
     );
@@ -197,6 +223,29 @@ fn has_type_settings(settings: &NamespaceSettings) -> bool {
 const RESEND_LINKS: &str = "note: existing people inherit opt-outs under this setting only after \
     their next write, or after `refrain identifiers link --file`";
 
+/// Fails if the node does not report the settings of feature level 19, which an older one ignores.
+async fn require_level_19(session: &Session) -> Result<(), CommandError> {
+    // Only a principal with access to all namespaces can list them.
+    let listed = session.client.namespaces().await.unwrap_or_default();
+    if listed.settings.iter().all(|settings| settings.devices_inherit.is_some()) {
+        return Ok(());
+    }
+    let message = "--family-purposes and --devices-inherit require feature level 19";
+    Err(CommandError::rejected(message)
+        .advise("upgrade all nodes, and run `refrain cluster upgrade`"))
+}
+
+/// Waits briefly until earlier opt-outs have spread in a family, and returns whether they have.
+async fn await_spreading(session: &Session) -> bool {
+    for _ in 0..SPREADING_POLLS {
+        match session.client.namespaces().await {
+            Ok(listed) if listed.spreading => tokio::time::sleep(SPREADING_POLL_INTERVAL).await,
+            result => return result.is_ok(),
+        }
+    }
+    false
+}
+
 impl ConfigureArgs {
     async fn run(self, session: &Session) -> CommandResult {
         let namespace = self.name.clone();
@@ -208,12 +257,14 @@ impl ConfigureArgs {
             phone_country: self.phone_country,
             identifier_types: self.identifier_types,
             type_aliases: self.type_aliases,
+            family_purposes: self.family_purposes,
+            devices_inherit: self.devices_inherit,
         };
         let summary = labels::settings(&settings);
         if summary.is_empty() {
             let message = "nothing to change; specify --gpc-purpose, --linked-types, \
-                 --identifier-types, --type-aliases, --ask-again-after, --parent or \
-                 --phone-country";
+                 --identifier-types, --type-aliases, --ask-again-after, --parent, \
+                 --phone-country, --family-purposes or --devices-inherit";
             return Err(CommandError::usage(message));
         }
         if let Some(text) = identifier_types::omitted(&session.client, &namespace, &settings).await
@@ -221,7 +272,13 @@ impl ConfigureArgs {
             session.output.note(format_args!("warning: {text}"));
         }
         let sets_parent = !["", "-"].contains(&&*settings.parent);
-        let affects_links = !settings.linked_types.is_empty() || !settings.phone_country.is_empty();
+        let affects_links = !settings.linked_types.is_empty()
+            || !settings.phone_country.is_empty()
+            || settings.devices_inherit == Some(true);
+        let sets_family = !settings.family_purposes.is_empty();
+        if sets_family || settings.devices_inherit.is_some() {
+            require_level_19(session).await?;
+        }
         let sets_types = has_type_settings(&settings);
         let sets_aliases = settings.type_aliases.iter().any(|one| one != "none");
         let settings = Some(settings);
@@ -270,6 +327,12 @@ impl ConfigureArgs {
         }
         if affects_links && response.changed {
             session.output.note(RESEND_LINKS);
+        }
+        if sets_family && !await_spreading(session).await {
+            session.output.note(
+                "note: earlier opt-outs reach the other namespaces in the background; \
+                 `refrain doctor` reports it until that has finished",
+            );
         }
         let outcome = if response.changed { "" } else { " (unchanged)" };
         let (name, revision) = (&self.name, group_digits(response.revision));

@@ -4,6 +4,8 @@
 //! - Level 3: links between identifiers that appeared in the same event, and the revision at which
 //!   each purpose received its current definition.
 //! - Level 16: the identifier types that have been written.
+//!
+//! It also scans the journal whenever a family gains a purpose, for the opt-outs that now spread.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use std::sync::Arc;
 use refrain_base::off_thread;
 use refrain_domain::{
     BackfillLinks, BackfillTypes, Body, DatePurposes, Detail, Event, JournalScan, Proposal,
-    Purpose, Revision, State, TypeHistory, linkable_identifiers,
+    Purpose, Revision, State, SubjectToken, TypeHistory, linkable_identifiers,
 };
 use refrain_proof::tiles::is_marker;
 use refrain_storage::journal::Journal;
@@ -33,23 +35,26 @@ pub async fn run(core: Arc<Core>) {
         while core.is_leader() {
             let links = core.with_state(State::link_backfill);
             let types = core.with_state(State::type_backfill);
+            let family = core.with_state(State::family_backfill);
             let (subject, scan, scanned) = if !links.is_done() {
-                ("links", links, backfill_links(&core, links).await)
+                ("identifier links", links, backfill_links(&core, links).await)
             } else if !types.is_done() {
-                ("types", types, backfill_types(&core, types).await)
+                ("identifier types", types, backfill_types(&core, types).await)
+            } else if !family.is_done() {
+                ("family opt-outs", family, backfill_family(&core, family).await)
             } else {
                 break;
             };
             match scanned {
                 Ok(to) if to >= scan.scan_until => {
-                    tracing::info!("finished backfilling identifier {subject} from earlier events");
+                    tracing::info!("finished backfilling {subject} from earlier events");
                 }
                 Ok(_) => {}
                 // Retry on the next tick. This node's journal may still be incomplete, or
                 // leadership may have changed.
                 Err(error) => {
                     if !std::mem::replace(&mut warned, true) {
-                        tracing::warn!(why = %error, "cannot backfill identifier {subject} from \
+                        tracing::warn!(why = %error, "cannot backfill {subject} from \
                              earlier events yet; retrying");
                     }
                     break;
@@ -97,6 +102,33 @@ fn read_types(journal: &Journal, scan: JournalScan) -> Result<BackfillTypes, Str
     }
     let found = found.into_values().collect();
     Ok(BackfillTypes { after, to, found })
+}
+
+/// Like [`backfill_types`], for the opt-outs that apply in a family.
+async fn backfill_family(core: &Core, scan: JournalScan) -> Result<Revision, String> {
+    let JournalScan { scanned_to: after, scan_until: spread_until } = scan;
+    let journal = core.journal();
+    let read = off_thread(move || events(&journal, after, spread_until)).await;
+    let mut persons = BTreeMap::<_, Vec<_>>::new();
+    let mut identifiers = 0;
+    let mut to = after;
+    for (revision, event) in read.map_err(|error| error.to_string())?? {
+        if let Some(event) = event
+            && core.with_state(|state| state.spreads_in_family(&event))
+            && let Some(namespace) = &event.namespace
+        {
+            identifiers += event.tokens.len();
+            if identifiers > MAX_BACKFILL_IDENTIFIERS {
+                break;
+            }
+            let tokens = event.subjects().map(SubjectToken::without_parent);
+            persons.entry(namespace.clone()).or_default().push(tokens.collect());
+        }
+        to = revision;
+    }
+    let batch = BackfillLinks { after, to, persons: persons.into_iter().collect(), spread_until };
+    let done = core.propose(&Proposal::internal(Body::BackfillLinks(batch))).await;
+    done.map(|_| to).map_err(|error| error.to_string())
 }
 
 /// Reads at least one of the events that follow `after`. A removed event is `None`.
@@ -175,6 +207,7 @@ fn read_links(
             _ => {}
         }
     }
-    let links = BackfillLinks { after, to, persons: persons.into_iter().collect() };
+    let links =
+        BackfillLinks { after, to, persons: persons.into_iter().collect(), spread_until: 0 };
     Ok((links, purposes))
 }

@@ -152,6 +152,7 @@ impl Body {
             Self::ChangeGates(_) => Some(Feature::Gates),
             Self::ReadEvidence(_) => Some(Feature::EvidenceReads),
             Self::CleanUpUndone(_) => Some(Feature::Lists),
+            Self::BackfillLinks(batch) if batch.spread_until > 0 => Some(Feature::FamilyPurposes),
             Self::LinkIdentifiers(_) | Self::BackfillLinks(_) => Some(Feature::LinkedIdentifiers),
             Self::RemoveNamespace(_) => Some(Feature::NamespaceSettings),
             Self::DatePurposes(_) | Self::RemovePurpose(_) | Self::RenamePurpose(_) => {

@@ -81,7 +81,8 @@ messages! {
     Restored = leaf::Restored { cluster_id, until, founder; former = former_cluster_id }
     SchemaFloor = v1::SchemaFloor { purpose, version }
     NamespaceSettings = leaf::NamespaceSettings {
-        namespace, gpc_purposes, linked_types, ask_again_after_days, parent, phone_country, types
+        namespace, gpc_purposes, linked_types, ask_again_after_days, parent, phone_country, types,
+        family_purposes, devices_inherit
     }
     OverrideTerms = leaf::OverrideTerms {
         namespace, purposes, services, subject, reason;
@@ -131,7 +132,7 @@ pairs! {
 // Other commands.
 messages! {
     LinkIdentifiers = persisted::LinkIdentifiers { request_id, namespace, tokens, children }
-    BackfillLinks = persisted::BackfillLinks { after, to, persons }
+    BackfillLinks = persisted::BackfillLinks { after, to, persons, spread_until }
     ReportSignal = persisted::ReportSignal {
         request_id, namespace, tokens, signal, schema_version, service, children, opaque_key
     }
@@ -147,7 +148,8 @@ messages! {
     RemoveNamespace = persisted::AddNamespace { request_id, namespace }
     AddNamespace = persisted::AddNamespace { request_id, namespace }
     NamespaceSettings = persisted::ConfigureNamespace {
-        namespace, gpc_purposes, linked_types, ask_again_after_days, parent, phone_country, types
+        namespace, gpc_purposes, linked_types, ask_again_after_days, parent, phone_country, types,
+        family_purposes, devices_inherit
     }
     SetSchemaFloor = persisted::SetSchemaFloor { request_id, floor }
     ConfigureAnomalies = persisted::ConfigureAnomalies { request_id, settings }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{DecodeError, Stored};
 use crate::{
     anomaly::AnomalyKind,
-    change::{ChangeKind, Credential, Mark, Parent},
+    change::{ChangeKind, Credential, FamilyPurposes, Mark, Parent},
     command::{Change, Channel, Decision, Signal},
     event::{Derivation, EventKind},
     evidence::WrappingId,
@@ -243,6 +243,16 @@ impl Stored<i32> for MembershipChange {
                 Err(DecodeError::Damaged("MembershipAct"))
             }
         }
+    }
+}
+
+impl Stored<Vec<String>> for FamilyPurposes {
+    fn store(&self) -> Vec<String> {
+        self.entries()
+    }
+
+    fn load(stored: &Vec<String>) -> Result<Self, DecodeError> {
+        Self::parse(stored).or(Err(DecodeError::Damaged("FamilyPurposes")))
     }
 }
 

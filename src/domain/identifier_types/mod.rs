@@ -13,6 +13,7 @@ pub use mistake::{Mistake, MistakeKind};
 pub(crate) use rules::NamespaceTypes;
 pub use rules::TypeRules;
 pub use settings::{TypeAlias, TypeSettings};
+pub(crate) use settings::{format_list, parse_list};
 pub use similarity::is_similar;
 
 /// The types that need not be written or configured to be known.

@@ -58,6 +58,7 @@ impl NamespaceTypes {
 
 /// The types of a namespace and its parent at one revision. Cloning is cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct TypeRules {
     own: Option<Arc<NamespaceTypes>>,
     parent: Option<Arc<NamespaceTypes>>,
@@ -67,6 +68,8 @@ pub struct TypeRules {
     pub(crate) has_aliases: bool,
     /// Whether the type `email` could be a mistake.
     pub(crate) questions_email: bool,
+    /// Whether an ID has the tokens of its other spellings (feature level 19).
+    pub(crate) has_id_spellings: bool,
 }
 
 impl TypeRules {
@@ -81,8 +84,7 @@ impl TypeRules {
             }
             None => true,
         };
-        let mut rules =
-            Self { own, parent, is_complete, has_aliases: false, questions_email: false };
+        let mut rules = Self { own, parent, is_complete, ..Self::default() };
         if !(is_plain(&rules.own) && is_plain(&rules.parent)) {
             let has_aliases = rules.aliases().next().is_some();
             rules.has_aliases = has_aliases;
@@ -114,9 +116,11 @@ impl TypeRules {
         self.tables().flat_map(|table| &table.aliases)
     }
 
-    /// Returns whether both have the same declared types and aliases.
+    /// Returns whether both have the same declared types, aliases and spellings.
     pub fn has_same_settings(&self, other: &Self) -> bool {
-        self.declared() == other.declared() && self.aliases().eq(other.aliases())
+        self.declared() == other.declared()
+            && self.aliases().eq(other.aliases())
+            && self.has_id_spellings == other.has_id_spellings
     }
 
     /// Returns the names that aliases connect with `name`, directly or through each other.

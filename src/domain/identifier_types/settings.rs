@@ -125,7 +125,7 @@ fn invalid(why: &'static str) -> Rejection {
     Rejection::NamespaceSettingsInvalid { why }
 }
 
-fn parse_list<T>(
+pub(crate) fn parse_list<T>(
     entries: &[String],
     empty: &str,
     parse: fn(&str) -> Result<T, Rejection>,
@@ -137,7 +137,7 @@ fn parse_list<T>(
     })
 }
 
-fn format_list<T: ToString>(list: Option<&[T]>, empty: &str) -> Vec<String> {
+pub(crate) fn format_list<T: ToString>(list: Option<&[T]>, empty: &str) -> Vec<String> {
     match list {
         Some([]) => vec![empty.to_owned()],
         list => list.into_iter().flatten().map(T::to_string).collect(),

@@ -3,6 +3,7 @@
 
 mod device;
 mod email;
+pub(crate) mod ids;
 mod phone;
 
 use std::{cmp::Ordering, sync::LazyLock};

@@ -137,6 +137,9 @@ impl Apply<'_> {
             Body::ReportViolations(report) => self.report_violations(report),
             Body::RaiseFeatureLevel(raise) => self.raise_feature_level(*raise),
             Body::LinkIdentifiers(link) => self.link_identifiers(link),
+            Body::BackfillLinks(batch) if batch.spread_until > 0 => {
+                self.spread_earlier_opt_outs(batch)
+            }
             Body::BackfillLinks(backfill) => self.backfill_links(backfill),
             Body::BackfillTypes(backfill) => Ok(self.backfill_types(backfill)),
             Body::DatePurposes(date) => self.date_purposes(date),

@@ -331,6 +331,10 @@ impl State {
                         declared: settings.types.declared.as_ref().and(current.types.declared),
                         aliases: settings.types.aliases.as_ref().and(current.types.aliases),
                     },
+                    family_purposes: crate::FamilyPurposes(
+                        settings.family_purposes.0.as_ref().and(current.family_purposes.0),
+                    ),
+                    devices_inherit: settings.devices_inherit.and(current.devices_inherit),
                     namespace: current.namespace,
                 })
             }
@@ -445,7 +449,7 @@ pub fn scope_of(change: &ProposedChange) -> (Option<Namespace>, Vec<PurposeName>
         ProposedChange::Purpose(purpose) => (None, vec![purpose.name.clone()]),
         ProposedChange::SchemaFloor(floor) => (None, floor.purpose.iter().cloned().collect()),
         ProposedChange::Settings(settings) => {
-            let purposes = settings.gpc_purposes.clone();
+            let purposes = [&settings.gpc_purposes, settings.family_purposes.names()].concat();
             (Some(settings.namespace.clone()), purposes)
         }
         ProposedChange::Unlink(unlink) => (Some(unlink.namespace.clone()), Vec::new()),

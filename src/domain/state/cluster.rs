@@ -77,7 +77,7 @@ impl State {
             key_fingerprint: create.key_fingerprint,
             feature_level: create.feature_level,
         });
-        Ok(())
+        create.namespaces.iter().try_for_each(|name| self.apply_new_defaults(name))
     }
 
     pub fn fold_feature_level(&mut self, level: u32) -> Result<(), Rejection> {

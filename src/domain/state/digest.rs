@@ -96,6 +96,8 @@ impl PartHasher {
             parent,
             phone_country,
             types: types @ TypeSettings { declared: _, aliases: _ },
+            family_purposes,
+            devices_inherit,
         } = settings;
         let parts = self.part(namespace.as_str()).purposes(gpc_purposes);
         let days = ask_again_after_days.map(|days| days.to_string());
@@ -103,6 +105,7 @@ impl PartHasher {
         let country = phone_country.map(|country| country.to_string());
         let declared = types.declared_names().into_iter();
         let aliases = types.alias_names().into_iter();
+        let family = family_purposes.entries().into_iter();
         linked_types
             .iter()
             .map(IdentifierType::as_str)
@@ -112,6 +115,8 @@ impl PartHasher {
             .optional_part(&country.unwrap_or_default())
             .optional_part(&declared.map(|name| name + ",").collect::<String>())
             .optional_part(&aliases.map(|alias| alias + ";").collect::<String>())
+            .optional_part(&family.map(|purpose| purpose + " ").collect::<String>())
+            .optional_part(&devices_inherit.map(|on| format!("devices={on}")).unwrap_or_default())
     }
 
     /// Adds the ID and kind of a proposed change.

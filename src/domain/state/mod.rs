@@ -110,6 +110,7 @@ pub struct State {
     repeats_tracked_since: Millis,
     link_backfill: JournalScan,
     type_backfill: JournalScan,
+    family_backfill: JournalScan,
     pending_repeats: PendingRepeats,
     requests: Requests,
     opaque_keys: OpaqueKeys,
@@ -122,7 +123,7 @@ pub struct State {
     gates: Gates,
 }
 
-/// The progress of a scan that derives new state from the events before a feature level.
+/// The progress of a scan that derives new state from the events before a change of rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct JournalScan {
     /// The last revision that has been scanned.

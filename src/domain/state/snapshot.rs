@@ -94,6 +94,7 @@ impl State {
             .chain(self.records.link_import_sections())
             .chain(self.records.region_sections())
             .chain(self.records.number_sections())
+            .chain(self.records.device_sections())
             .chain(self.records.contribution_sections())
             .chain(self.erasures.sections());
         let requests = batches(self.request_rows(), Message::encoded_len);
@@ -174,6 +175,8 @@ impl State {
             repeats_from_ms: self.repeats_tracked_since.0,
             recalled_to: self.link_backfill.scanned_to,
             recall_until: self.link_backfill.scan_until,
+            family_scanned_to: self.family_backfill.scanned_to,
+            family_scan_until: self.family_backfill.scan_until,
             types_scanned_to: self.type_backfill.scanned_to,
             types_scan_until: self.type_backfill.scan_until,
             linked_types: self.namespaces.extra_types(),
@@ -282,6 +285,7 @@ impl State {
                 self.restore_link_imports(&section.named_links)?;
                 self.restore_regions(&section.regions)?;
                 self.records.restore_numbers(&section.numbers)?;
+                self.records.restore_devices(&section.devices)?;
                 self.records.restore_contributions(&section.contributions)?;
                 self.erasures.restore(&section)?;
                 Arc::make_mut(&mut self.monitor).restore(section, &self.registry)
@@ -315,6 +319,10 @@ impl State {
         self.repeats_tracked_since = Millis(header.repeats_from_ms);
         self.link_backfill =
             JournalScan { scanned_to: header.recalled_to, scan_until: header.recall_until };
+        self.family_backfill = JournalScan {
+            scanned_to: header.family_scanned_to,
+            scan_until: header.family_scan_until,
+        };
         self.type_backfill = JournalScan {
             scanned_to: header.types_scanned_to,
             scan_until: header.types_scan_until,

@@ -8,7 +8,7 @@ use super::{IdentifierRef, Source, Tokenizer, distinct, parent_part};
 use crate::{
     names::Namespace,
     rejection::Rejection,
-    token::{SubjectToken, Token, first_half},
+    token::{SubjectToken, Token, TokenRole, first_half},
 };
 
 /// The position of a token that is not computed yet, and the hash of its value.
@@ -31,12 +31,16 @@ impl Tokenizer<'_> {
         let ranges = subjects.clone().map(|identifiers| {
             let first = tokens.len();
             self.parse(identifiers, |identifier_type, source| {
+                let mut hash_later = |role, text: &str| {
+                    values.push(&empty, text.as_bytes());
+                    positions.push(tokens.len());
+                    role
+                };
                 let role = match source {
-                    Source::Text(role, text) => {
-                        values.push(&empty, text.as_bytes());
-                        positions.push(tokens.len());
-                        role
+                    Source::Text(role, text) | Source::IfStored(role, text) => {
+                        hash_later(role, text)
                     }
+                    Source::Usual(text) => hash_later(TokenRole::Alternate, text),
                     Source::Hash(role, hash) => {
                         pending.push((tokens.len(), *hash));
                         role

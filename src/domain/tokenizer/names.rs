@@ -6,7 +6,7 @@ use super::{FormRef, IdentifierRef, Source, Tokenizer};
 use crate::{
     identifier_types::{BUILT_IN, hashed_type},
     names::IdentifierType,
-    normalize::{normalize, spellings},
+    normalize::{Spellings, ids, is_uuid, normalize, spellings},
     rejection::Rejection,
     token::{TokenRole, value_sha256},
 };
@@ -63,6 +63,51 @@ impl<'a> IdentifierRef<'a> {
     }
 }
 
+/// Returns whether a value is a lowercase UUID or an address with a plain apostrophe. Its other
+/// spelling is also recorded under this one.
+fn is_usual_spelling(name: &IdentifierType, raw: &str, spellings: &Spellings) -> bool {
+    match name.as_str() {
+        "phone" | "device" | "ctv" => false,
+        "email" => {
+            spellings.alternates.len() == 1
+                && raw.is_ascii()
+                && raw.trim().trim_matches('\'').contains('\'')
+        }
+        _ => is_uuid(&spellings.value) && !raw.contains(char::is_uppercase),
+    }
+}
+
+/// Visits the other spellings of an ID that has just been visited with `role`.
+fn visit_id_spellings(name: &IdentifierType, id: &str, role: TokenRole, visit: Visit<'_>) {
+    // The other types have their own normal form, except for a device's UUID in braces.
+    if matches!(name.as_str(), "email" | "phone" | "ctv")
+        || name.is_device() && !id.starts_with('{')
+    {
+        return;
+    }
+    let usual = ids::usual_spelling(id);
+    match &usual {
+        Some(usual) if role == TokenRole::Primary => visit(name, Source::Usual(usual)),
+        Some(usual) => visit(name, Source::Text(role, usual)),
+        None => {}
+    }
+    if let Some(compact) = ids::compact_uuid(id) {
+        visit(name, Source::IfStored(role.of_other_spelling(), &compact));
+    }
+    // 0042 and 42 could be two customers, so each only reads the other's opt-outs. The padded
+    // spellings record theirs under one more token, because 42 cannot try every length.
+    let number = usual.as_deref().unwrap_or(id);
+    if let Some(digits) = ids::significant_digits(number) {
+        let padded = format!("{name}:{digits}");
+        if digits == number {
+            visit(&IdentifierType::PADDED, Source::IfStored(TokenRole::Ambiguous, &padded));
+        } else {
+            visit(&IdentifierType::PADDED, Source::Text(TokenRole::Alias, &padded));
+            visit(name, Source::Text(TokenRole::Ambiguous, digits));
+        }
+    }
+}
+
 impl Tokenizer<'_> {
     /// Visits each spelling of `input` under one type name. The first has the given role.
     pub(super) fn visit_spellings(
@@ -77,9 +122,13 @@ impl Tokenizer<'_> {
             Input::Value(raw) => {
                 let spellings = spellings(name, raw, self.country)?;
                 visit(name, Source::Text(role, &spellings.value));
-                let role = if role == TokenRole::Alias { role } else { TokenRole::Alternate };
+                if self.types.has_id_spellings {
+                    visit_id_spellings(name, &spellings.value, role, visit);
+                }
+                let is_usual = role != TokenRole::Alias && is_usual_spelling(name, raw, &spellings);
+                let source = if is_usual { Source::IfStored } else { Source::Text };
                 for alternate in &spellings.alternates {
-                    visit(name, Source::Text(role, alternate));
+                    visit(name, source(role.of_other_spelling(), alternate));
                 }
                 if let Some(suffix) = &spellings.suffix {
                     visit(name, Source::Text(TokenRole::Ambiguous, suffix));

@@ -69,6 +69,9 @@ pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
             | "deciding_type"
             | "denies_new_address"
             | "shared_types"
+            | "family_purposes"
+            | "devices_inherit"
+            | "spreading"
     ) || matches!(
         field.full_name().trim_start_matches("refrain.v1."),
         "AddNamespaceResponse.event_id"

@@ -105,8 +105,12 @@ pub fn event_label(event: &Event) -> &'static str {
         (EventKind::Repeated, _) if event.derivation.is_some() => {
             "Newer opt-in outranks an inherited opt-out of"
         }
-        (EventKind::OptOut, _) if is(Derivation::Kept) => "Inherited opt-out kept for",
-        (EventKind::Released, _) if is(Derivation::Inherited) => "Inherited opt-out removed for",
+        (EventKind::OptOut, _) if is(Derivation::Kept) || is(Derivation::KeptPart) => {
+            "Inherited opt-out kept for"
+        }
+        (EventKind::Released, _) if is(Derivation::Inherited) || is(Derivation::InheritedPart) => {
+            "Inherited opt-out removed for"
+        }
         (EventKind::Released, Signal::Import) if event.follows.is_empty() => {
             "Removed from a list for"
         }

@@ -219,6 +219,8 @@ pub fn settings(settings: &NamespaceSettings) -> String {
         phone_country,
         identifier_types,
         type_aliases,
+        family_purposes,
+        devices_inherit,
     } = settings;
     let clauses = [
         (!gpc_purposes.is_empty()).then(|| {
@@ -251,6 +253,15 @@ pub fn settings(settings: &NamespaceSettings) -> String {
             "none" => Some("the namespace has no type aliases".to_owned()),
             aliases => Some(format!("the type aliases are {aliases}")),
         },
+        match &*family_purposes.join(", ") {
+            "" => None,
+            "none" => Some("an opt-out in a child namespace applies only there".to_owned()),
+            purposes => Some(format!("opt-outs of {purposes} apply in the whole family")),
+        },
+        devices_inherit.map(|inherits| {
+            let verb = if inherits { "inherit" } else { "do not inherit" };
+            format!("devices {verb} the opt-outs of their users")
+        }),
     ];
     let clauses = clauses.into_iter().flatten();
     clauses.collect::<Vec<_>>().join("; ")

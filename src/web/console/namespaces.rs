@@ -46,7 +46,7 @@ pub const NAV_ITEM: NavItem = NavItem {
 pub const PREVIEW_PATH: &str = "/console/namespaces/{namespace}/preview";
 
 /// The form fields that can be emptied once their setting has a value.
-const CLEARABLE: [&str; 3] = ["parent", "identifier_types", "type_aliases"];
+const CLEARABLE: [&str; 4] = ["parent", "identifier_types", "type_aliases", "family_purposes"];
 
 async fn list_all(visitor: &Visitor) -> Result<Vec<(String, NamespaceSettings)>, Failure> {
     let response = visitor.send(ListNamespacesRequest {}).await?;
@@ -211,22 +211,41 @@ fn edit_form(
             &current.type_aliases.join(" "),
         ),
     ];
+    // Both settings need the same feature level.
+    let family = (current.devices_inherit.is_some() && !has_parent(current)).then(|| {
+        let label = "Purposes whose opt-outs apply in all child namespaces, wherever they arrive";
+        ("family_purposes", label, current.family_purposes.join(" "))
+    });
+    let family = family.as_ref().map(|(field, label, value)| (*field, *label, value.as_str()));
     html! {
         section #change {
             h2 { "Edit " (name) }
             form method="post" action=(NAV_ITEM.path) {
                 input type="hidden" name="name" value=(name);
-                @for (field, label, current) in inputs {
+                @for (field, label, current) in inputs.into_iter().chain(family) {
                     @let can_clear = CLEARABLE.contains(&field);
                     label { (label)
                         input name=(field) required[!can_clear && !current.is_empty()]
                             value=(if fields.has("what") { fields.get(field) } else { current });
                     }
                 }
+                @if let Some(current) = current.devices_inherit {
+                    @let inherits = devices_inherit(fields).unwrap_or(current);
+                    label { "Devices inherit the opt-outs of their users"
+                        select name="devices_inherit" {
+                            option value="yes" selected[inherits] { "Yes" }
+                            option value="no" selected[!inherits] { "No" }
+                        }
+                    }
+                }
                 (changes::buttons(visitor, fields, needs_approval))
             }
         }
     }
+}
+
+fn devices_inherit(fields: &Fields) -> Option<bool> {
+    fields.has("devices_inherit").then(|| fields.get("devices_inherit") != "no")
 }
 
 pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
@@ -267,6 +286,8 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
         phone_country: fields.get("country").to_uppercase(),
         identifier_types: list_or("identifier_types", &current.identifier_types, "any"),
         type_aliases: list_or("type_aliases", &current.type_aliases, "none"),
+        family_purposes: list_or("family_purposes", &current.family_purposes, "none"),
+        devices_inherit: devices_inherit(fields),
     });
     let change = Change::Settings(NamespaceChange {
         namespace: namespace.clone(),

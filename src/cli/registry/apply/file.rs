@@ -55,6 +55,8 @@ pub struct NamespaceEntry {
     pub identifier_types: Option<Vec<String>>,
     pub type_aliases: Option<Vec<String>>,
     pub ask_again_after_days: Option<u32>,
+    pub family_purposes: Option<Vec<String>>,
+    pub devices_inherit: Option<bool>,
 }
 
 impl RegistryFile {
@@ -131,6 +133,8 @@ impl From<&NamespaceSettings> for NamespaceEntry {
         settings.linked_types.retain(|name| name != NO_TYPES);
         settings.identifier_types.retain(|name| name != ANY_TYPE);
         settings.type_aliases.retain(|name| name != NO_TYPES);
+        let has_family_purposes = !settings.family_purposes.is_empty();
+        settings.family_purposes.retain(|name| name != NO_TYPES);
         if settings.parent == "-" {
             settings.parent.clear();
         }
@@ -142,6 +146,8 @@ impl From<&NamespaceSettings> for NamespaceEntry {
             identifier_types: Some(settings.identifier_types),
             type_aliases: Some(settings.type_aliases),
             ask_again_after_days: settings.ask_again_after_days,
+            family_purposes: has_family_purposes.then_some(settings.family_purposes),
+            devices_inherit: settings.devices_inherit,
         }
     }
 }

@@ -232,7 +232,7 @@ impl Planner<'_> {
     /// approval.
     fn namespace(&self, name: &str, entry: &NamespaceEntry) -> Validated<Vec<Step>> {
         let namespace = Namespace::parse(name)?;
-        for purpose in entry.gpc_purposes.iter().flatten() {
+        for purpose in entry.gpc_purposes.iter().chain(&entry.family_purposes).flatten() {
             self.require_purpose(purpose)?;
         }
         if let Some(parent) = self.parent(name) {
@@ -384,6 +384,8 @@ fn updates(entry: &NamespaceEntry) -> Vec<(&'static str, NamespaceSettings)> {
         identifier_types,
         type_aliases,
         ask_again_after_days,
+        family_purposes,
+        devices_inherit,
     } = entry;
     let mut updates = Vec::new();
     let mut add = |key, set: &dyn Fn(&mut NamespaceSettings)| {
@@ -425,6 +427,14 @@ fn updates(entry: &NamespaceEntry) -> Vec<(&'static str, NamespaceSettings)> {
         add("ask_again_after_days", &|update| {
             update.ask_again_after_days = days;
         });
+    }
+    if let Some(purposes) = family_purposes {
+        add("family_purposes", &|update| {
+            update.family_purposes = list_or(purposes, NO_TYPES);
+        });
+    }
+    if devices_inherit.is_some() {
+        add("devices_inherit", &|update| update.devices_inherit = *devices_inherit);
     }
     updates
 }

@@ -77,6 +77,10 @@ impl State {
                 .map(|namespace| self.signal_settings(namespace))
                 .is_ok_and(|settings| settings.contains(&id))
         });
+        let family = self.namespaces().find(|name| {
+            let listed = |parent| self.namespaces.listed_for_family(parent).unwrap_or_default();
+            self.namespaces.id(name).is_ok_and(|parent| listed(parent).contains(&id))
+        });
         let overridden = self.overrides().any(|existing| named(&existing.terms.purposes));
         let proposed = self.pending_changes(self.log_time).any(|pending| {
             let denying = match &pending.change {
@@ -110,6 +114,7 @@ impl State {
                     namespace `{name}`"
                 )
             }),
+            family.map(|name| format!("the namespace `{name}` lists it in `family_purposes`")),
             overridden.then(|| "an override applies to the purpose".to_owned()),
             proposed.then(|| "a proposed change refers to the purpose".to_owned()),
         ];
@@ -123,7 +128,7 @@ impl State {
         let recorded = counts.any(|(.., counts)| counts.iter().any(|count| *count > 0));
         let mut proposed = self.pending_changes(self.log_time);
         let mut partitions = self.namespaces.partitions(id);
-        let linked = !recorded && partitions.any(|partition| self.records.has_links(partition));
+        let linked = !recorded && partitions.any(|partition| self.records.is_occupied(partition));
         let uses = [
             (*name == Namespace::default_namespace(), "it is the default namespace"),
             (recorded, "the namespace contains recorded preferences"),

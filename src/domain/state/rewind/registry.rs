@@ -4,7 +4,7 @@
 use std::iter;
 
 use crate::{
-    change::{NamespaceSettings, Parent},
+    change::{FamilyPurposes, NamespaceSettings, Parent},
     event::{Detail, Event, EventKind},
     names::{IdentifierType, Namespace, PurposeName},
     purpose::Purpose,
@@ -49,7 +49,15 @@ impl State {
         namespace: &Namespace,
         later: &[PurposeName],
     ) -> Result<Option<Vec<PurposeName>>, Rejection> {
-        let mut purposes = self.signal_purposes(self.namespaces.id(namespace)?);
+        Ok(self.more_purposes(self.signal_purposes(self.namespaces.id(namespace)?), later))
+    }
+
+    /// Extends `purposes` with those in `later`. Returns `None` if they are all covered already.
+    fn more_purposes(
+        &self,
+        mut purposes: Vec<PurposeName>,
+        later: &[PurposeName],
+    ) -> Option<Vec<PurposeName>> {
         let before = purposes.len();
         for name in later {
             let mut covering = purposes.iter();
@@ -57,7 +65,7 @@ impl State {
                 purposes.push(name.clone());
             }
         }
-        Ok((purposes.len() > before).then_some(purposes))
+        (purposes.len() > before).then_some(purposes)
     }
 
     /// Returns the settings from `later` that are stricter than the current ones, or `None` if
@@ -88,6 +96,8 @@ impl State {
             linked_types.splice(..0, current.linked_types);
         }
         let gpc_purposes = self.more_signal_purposes(&later.namespace, &later.gpc_purposes)?;
+        let family = current.family_purposes.0.unwrap_or_default();
+        let family = self.more_purposes(family, later.family_purposes.names());
         let longer = |days: &u32| Some(*days) > current.ask_again_after_days;
         let mut aliases = current.types.aliases.unwrap_or_default();
         let added: Vec<_> = later
@@ -106,6 +116,8 @@ impl State {
                 declared: declared.filter(|list| !list.is_empty()),
                 aliases: (!added.is_empty()).then_some(aliases),
             },
+            family_purposes: FamilyPurposes(family),
+            devices_inherit: (later.devices_inherit > current.devices_inherit).then_some(true),
             namespace: current.namespace,
             gpc_purposes: gpc_purposes.unwrap_or_default(),
             linked_types,

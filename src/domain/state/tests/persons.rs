@@ -259,7 +259,7 @@ fn link_backfill_is_idempotent() {
     assert!(named.next().is_none());
     let backfill_step = |after, to| {
         let persons = vec![(namespace.clone(), vec![tokens.clone()])];
-        Body::BackfillLinks(BackfillLinks { after, to, persons })
+        Body::BackfillLinks(BackfillLinks { after, to, persons, spread_until: 0 })
     };
     harness.send(backfill_step(0, 4)).unwrap();
     assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);

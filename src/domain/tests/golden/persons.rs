@@ -21,6 +21,7 @@ fn identifier_links_match_golden() {
     let unlink =
         ProposedChange::Unlink(Unlink::new(Namespace::default_namespace(), subjects(&[2])));
     let recall = Body::BackfillLinks(BackfillLinks {
+        spread_until: 0,
         after: 0,
         to: 9,
         persons: vec![(Namespace::default_namespace(), vec![subjects(&[1, 3]), subjects(&[4, 5])])],

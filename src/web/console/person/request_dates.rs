@@ -59,8 +59,9 @@ impl RequestDates {
         };
         own.retain(|event| {
             let origin = dates.origin(event);
-            let is_kept =
-                origin.derivation.map_or(origin.from_parent, |how| how == Derivation::Kept);
+            let is_kept = origin.derivation.map_or(origin.from_parent, |how| {
+                matches!(how, Derivation::Kept | Derivation::KeptPart)
+            });
             let is_stated = event.list.is_none() && (origin.follows.is_none() || is_kept);
             (is_stated || revisions.contains(&event.revision))
                 && event.signal != Signal::Unconfirmed

@@ -1,193 +1,285 @@
-//! Protects other customers who share an identifier with an erased person. See "Other accounts" in
-//! `docs/design/erasure.md`.
+//! Limits an erasure to one customer. See "Other accounts" in `docs/design/erasure.md`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::scope::ErasureScope;
 use crate::state::preferences::Key;
+use crate::state::preferences::people::graph::Graph;
 use crate::state::{State, registry::NamespaceId};
 use crate::{
-    ErasePerson, Feature, IdentifierType, Millis, Rejection, Revision, SubjectToken, Token,
-    TokenRole,
+    ErasePerson, Feature, IdentifierType, Namespace, Rejection, Revision, SubjectToken, Token,
+    TokenRole, TokensByNamespace,
 };
 
-/// Returns one token for each identifier of a type.
-fn of_type(subjects: &[SubjectToken], name: &str) -> BTreeSet<Token> {
-    let matches = |one: &&SubjectToken| {
-        one.role == TokenRole::Primary && one.identifier_type.as_str() == name
-    };
-    subjects.iter().filter(matches).map(|one| one.token).collect()
+/// The members of a graph that one consent or one person's links name in a namespace.
+struct Group {
+    namespace: NamespaceId,
+    members: Vec<usize>,
+    /// The revision of a consent's evidence.
+    evidence: Option<Revision>,
 }
 
-/// The tokens that one piece of evidence names.
-type Named = BTreeSet<Token>;
+/// A member, with a namespace if it is an account ID that means someone else in another one.
+type Node = (usize, Option<NamespaceId>);
 
-/// Returns whether people share a type of identifier too often for it to identify one of them.
-fn is_weak(subject: &SubjectToken) -> bool {
-    subject.identifier_type.is_device() || subject.identifier_type == IdentifierType::PHONE
-}
-
-fn weak_tokens(subjects: &[SubjectToken]) -> Named {
-    subjects.iter().filter(|one| is_weak(one)).map(|one| one.token).collect()
-}
-
-/// Adds the tokens that evidence connects to `tokens`, without passing through `weak` ones.
-fn connected(evidence: &[(Revision, Named)], tokens: &Named, weak: &Named) -> Named {
-    let mut found = tokens - weak;
-    let mut count = 0;
-    while count < found.len() {
-        count = found.len();
-        for (_, named) in evidence {
-            if !named.is_disjoint(&found) {
-                found.extend(named - weak);
-            }
-        }
-    }
-    found
+/// Everything that is known about the people whom an erasure could reach.
+struct Customers {
+    graph: Graph,
+    groups: Vec<Group>,
+    /// The numbers and devices that may have several users.
+    shared: BTreeSet<usize>,
+    /// The numbers that are known to have joined two people who are still linked.
+    joining: BTreeSet<usize>,
+    /// The account IDs that two namespaces use with different addresses.
+    colliding: BTreeSet<usize>,
 }
 
 impl State {
     /// Returns the revisions of the evidence that an erasure must keep for other customers. Fails
-    /// with `SeveralAccounts` if it would erase such a customer, or the person's account is
-    /// ambiguous.
+    /// with `SeveralAccounts` if it would erase or opt out such a customer.
     pub fn evidence_of_others(
         &self,
         erase: &ErasePerson,
         scope: &ErasureScope,
     ) -> Result<BTreeSet<Revision>, Rejection> {
-        let mut kept = BTreeSet::new();
         if erase.several_accounts || !self.supports(Feature::Inheritance) {
-            return Ok(kept);
+            return Ok(BTreeSet::new());
         }
-        self.check_children(erase)?;
-        let linked = self.erasure_scope(&ErasePerson { linked: true, ..erase.clone() })?;
-        let requested =
-            [&erase.tokens].into_iter().chain(erase.related.iter().map(|(_, tokens)| tokens));
-        for (((namespace, covered), requested), (_, linked)) in
-            scope.0.iter().zip(requested).zip(&linked.0)
-        {
-            let id = self.namespaces.id(namespace)?;
-            let evidence = self.evidence_naming(id, covered);
-            // Accounts that share no other identifier were linked deliberately.
-            let is_bare_account = |one: &SubjectToken| {
-                one.identifier_type.as_str() == "account"
-                    && !self.has_opt_in(&Key::new(id, one.token))
-            };
-            if evidence.is_empty() && covered.iter().all(is_bare_account) {
-                continue;
-            }
-            let typed = self.subjects_in(id, &evidence);
-            let accounts = of_type(&typed, "account");
-            let addresses = of_type(&typed, "email");
-            let all: Named = covered.iter().map(|one| one.token).collect();
-            let weak = weak_tokens(covered);
-            let mut anchors = if weak == all { all.clone() } else { &all - &weak };
-            anchors.retain(|token| !self.is_forgotten_since(id, *token, Millis(0)));
-            let mut own = of_type(covered, "account");
-            if own.is_empty() {
-                let anchored = evidence.iter().filter(|(_, tokens)| !tokens.is_disjoint(&anchors));
-                own.extend(anchored.flat_map(|(_, tokens)| tokens & &accounts));
-                // The request may come from an account that has no evidence here.
-                let told_apart =
-                    if weak == all { 1 } else { of_type(linked, "email").len().max(1) };
-                if !own.is_empty() && of_type(linked, "account").len() > told_apart {
-                    return Err(Rejection::SeveralAccounts);
-                }
-            }
-            if own.len() > of_type(&erase.tokens, "account").len().max(1)
-                || self.has_second_customer(id, requested, covered)
-            {
-                return Err(Rejection::SeveralAccounts);
-            }
-            // A number that several customers gave identifies none of them.
-            let first = addresses.first().copied().into_iter().collect();
-            if weak == all && !connected(&evidence, &first, &weak).is_superset(&addresses) {
-                anchors.clear();
-                own.clear();
-            }
-            for (revision, tokens) in evidence {
-                // An earlier erasure kept this evidence, and may have deleted its owner's last
-                // link.
-                let was_kept = |token: &Token| {
-                    let erased = self.erasures.get(&Key::new(id, *token));
-                    erased.is_some_and(|erased| erased.revision > revision)
-                };
-                let is_other = |token: &Token| {
-                    !was_kept(token)
-                        && (accounts.contains(token)
-                            || addresses.contains(token) && tokens.is_disjoint(&anchors)
-                            || tokens.intersection(&all).all(was_kept))
-                };
-                if tokens.is_disjoint(&own) && tokens.difference(&all).any(is_other) {
-                    kept.insert(revision);
-                }
-            }
+        if !self.supports(Feature::OneCustomer) {
+            return self.legacy_evidence_of_others(erase, scope);
         }
-        Ok(kept)
-    }
-
-    /// Fails if an erasure in a parent would opt out another customer in a child.
-    fn check_children(&self, erase: &ErasePerson) -> Result<(), Rejection> {
         let id = self.namespaces.id(&erase.namespace)?;
-        let named = self.denied_in_children(id, &ErasePerson { linked: false, ..erase.clone() });
-        for ((child, covered), (_, named)) in self.denied_in_children(id, erase).iter().zip(&named)
+        let reached = [&scope.0[..], &self.denied_in_children(id, erase)].concat();
+        let all = Customers::new(self, id, erase, &reached)?;
+        let mut named = all.find(self, &[(erase.namespace.clone(), erase.tokens.clone())])?;
+        let named_accounts = all.of_type(named.iter().map(|(at, _)| *at), &IdentifierType::ACCOUNT);
+        let in_relatives = all.find(self, &[&erase.related[..], &erase.children].concat())?;
+        named.extend(in_relatives.into_iter().filter(|(_, within)| within.is_none()));
+        let (own, others) = all.customer(&named, !named_accounts.is_empty());
+
+        let reached = all.find(self, &reached)?;
+        let erased = all.find(self, &scope.0)?;
+        if all.reaches_stranger(&reached, &own)
+            || all.accounts_at_stake(self, scope, &erased, &own) > named_accounts.len().max(1)
         {
-            if self.has_second_customer(self.namespaces.id(child)?, named, covered) {
-                return Err(Rejection::SeveralAccounts);
-            }
+            return Err(Rejection::SeveralAccounts);
         }
-        Ok(())
-    }
-
-    /// Returns whether several addresses are covered, and an address or account has evidence that
-    /// may be connected to the request only by a weak identifier or another namespace's links.
-    fn has_second_customer(
-        &self,
-        id: NamespaceId,
-        requested: &[SubjectToken],
-        covered: &[SubjectToken],
-    ) -> bool {
-        let addresses = of_type(covered, "email");
-        if addresses.len() < 2 {
-            return false;
-        }
-        let evidence = self.evidence_naming(id, covered);
-        let weak = weak_tokens(covered);
-        let tokens =
-            |subjects: &[SubjectToken]| -> Named { subjects.iter().map(|one| one.token).collect() };
-        let named = tokens(requested);
-        let linked = tokens(&self.covered_tokens(id, requested, true));
-        addresses.union(&of_type(covered, "account")).any(|token| {
-            let customer = connected(&evidence, &Named::from([*token]), &weak);
-            evidence.iter().any(|(_, all)| all.contains(token))
-                && customer.is_disjoint(&named)
-                && !customer.is_superset(&addresses)
-                && (!weak.is_empty() || customer.is_disjoint(&linked))
-        })
-    }
-
-    fn subjects_in(&self, id: NamespaceId, evidence: &[(Revision, Named)]) -> Vec<SubjectToken> {
-        let tokens: Named = evidence.iter().flat_map(|(_, tokens)| tokens).copied().collect();
-        tokens.into_iter().filter_map(|token| self.linked_subject(id, token)).collect()
-    }
-
-    /// Returns a token with the type that its links store.
-    fn linked_subject(&self, id: NamespaceId, token: Token) -> Option<SubjectToken> {
-        let partition = *self.link_partitions(id, token).first()?;
-        self.namespaces.subject(self.records.linked(Key::new(partition, token))?)
+        // Evidence that names only erased identifiers is nobody else's.
+        let remains = |group: &Group| all.nodes(group).any(|node| !erased.contains(&node));
+        Ok(others.into_iter().filter(|one| remains(one)).filter_map(|one| one.evidence).collect())
     }
 
     /// Returns the revision and tokens of all evidence that names one of the subjects.
-    fn evidence_naming(
+    pub fn evidence_naming(
         &self,
         id: NamespaceId,
         subjects: &[SubjectToken],
-    ) -> Vec<(Revision, Named)> {
+    ) -> Vec<(Revision, BTreeSet<Token>)> {
         let revisions = self.evidence.revisions_of(id, subjects).into_iter();
         let entries =
             revisions.filter_map(|revision| Some((revision, self.evidence.get(revision)?)));
         entries
             .map(|(revision, entry)| (revision, entry.tokens.iter().copied().collect()))
             .collect()
+    }
+}
+
+impl Customers {
+    fn new(
+        state: &State,
+        home: NamespaceId,
+        erase: &ErasePerson,
+        reached: &TokensByNamespace,
+    ) -> Result<Self, Rejection> {
+        let mut known = [&erase.related[..], &erase.children, reached].concat();
+        let mut consents = Vec::new();
+        for (name, subjects) in reached {
+            let id = state.namespaces.id(name)?;
+            for (revision, mut tokens) in state.evidence_naming(id, subjects) {
+                // An earlier erasure has kept this evidence for someone else.
+                tokens.retain(|token| {
+                    state
+                        .erasures
+                        .get(&Key::new(id, *token))
+                        .is_none_or(|at| at.revision < revision)
+                });
+                let untyped =
+                    tokens.iter().map(|one| SubjectToken::new(IdentifierType::NONE, *one));
+                known.push((name.clone(), untyped.collect()));
+                consents.push((id, revision, tokens));
+            }
+        }
+        let graph = Graph::new(state, home, &erase.tokens, &known);
+        let consents = consents.into_iter().map(|(namespace, revision, tokens)| Group {
+            namespace,
+            members: tokens.into_iter().filter_map(|token| graph.find(namespace, token)).collect(),
+            evidence: Some(revision),
+        });
+        let links = graph.rings.iter().map(|ring| Group {
+            namespace: state.namespaces.owner(ring.identifiers[0].key.namespace()),
+            members: ring.members.to_vec(),
+            evidence: None,
+        });
+        let groups = consents.chain(links).collect();
+        let none = BTreeSet::new;
+        let mut all = Self { graph, groups, shared: none(), joining: none(), colliding: none() };
+        all.find_shared(state);
+        all.colliding = all.colliding_accounts();
+        Ok(all)
+    }
+
+    fn find_shared(&mut self, state: &State) {
+        let graph = &self.graph;
+        let persons = graph.persons(state, None);
+        let addresses = self.of_type(0..persons.len(), &IdentifierType::EMAIL).len();
+        for (at, member) in graph.members.iter().enumerate() {
+            let name = &member.subject.identifier_type;
+            if !name.is_device() && *name != IdentifierType::PHONE {
+                continue;
+            }
+            let joins = |key: Key| {
+                let ends = state.connected_by(&key).filter_map(|end| {
+                    graph.find(key.namespace(), end).or(graph.find(graph.namespaces[0], end))
+                });
+                ends.filter(|end| *end != at && persons[*end] == persons[at]).count() == 2
+            };
+            let is_contested = |key: Key| {
+                let own = SubjectToken { token: key.token(), ..member.subject.clone() };
+                state.is_contested(key.namespace(), &[own])
+            };
+            if addresses > 1 || member.keys().any(is_contested) {
+                self.shared.insert(at);
+            }
+            if member.keys().any(joins) {
+                self.joining.insert(at);
+            }
+        }
+    }
+
+    fn colliding_accounts(&self) -> BTreeSet<usize> {
+        let mut addresses = BTreeMap::<usize, BTreeMap<NamespaceId, BTreeSet<usize>>>::new();
+        for Group { namespace, members, .. } in &self.groups {
+            let named = self.of_type(members.iter().copied(), &IdentifierType::EMAIL);
+            let accounts = self.of_type(members.iter().copied(), &IdentifierType::ACCOUNT);
+            for account in accounts.into_iter().filter(|_| !named.is_empty()) {
+                addresses.entry(account).or_default().entry(*namespace).or_default().extend(&named);
+            }
+        }
+        addresses.retain(|_, all| {
+            all.values().any(|one| all.values().any(|other| one.is_disjoint(other)))
+        });
+        addresses.into_keys().collect()
+    }
+
+    /// Returns one member for each identifier of a type.
+    fn of_type(
+        &self,
+        members: impl Iterator<Item = usize>,
+        name: &IdentifierType,
+    ) -> BTreeSet<usize> {
+        let matches = |at: &usize| {
+            let subject = &self.graph.members[*at].subject;
+            subject.role == TokenRole::Primary && subject.identifier_type == *name
+        };
+        members.filter(matches).collect()
+    }
+
+    fn node(&self, id: NamespaceId, at: usize) -> Node {
+        (at, self.colliding.contains(&at).then_some(id))
+    }
+
+    fn nodes<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = Node> + 'a {
+        group.members.iter().map(|at| self.node(group.namespace, *at))
+    }
+
+    fn find(
+        &self,
+        state: &State,
+        tokens: &[(Namespace, Vec<SubjectToken>)],
+    ) -> Result<BTreeSet<Node>, Rejection> {
+        let mut nodes = BTreeSet::new();
+        for (name, tokens) in tokens {
+            let id = state.namespaces.id(name)?;
+            let members = tokens.iter().filter_map(|one| self.graph.find(id, one.token));
+            nodes.extend(members.map(|at| self.node(id, at)));
+        }
+        Ok(nodes)
+    }
+
+    /// Returns whether a group certainly names one person. Links do not record which request made
+    /// them, so a shared number may have joined two.
+    fn is_one_person(&self, Group { members, evidence, .. }: &Group) -> bool {
+        let addresses = self.of_type(members.iter().copied(), &IdentifierType::EMAIL).len();
+        let may_join =
+            |at: &usize| self.joining.contains(at) || addresses > 1 && self.shared.contains(at);
+        evidence.is_some() || !members.iter().any(may_join)
+    }
+
+    /// Returns the identifiers of the customer whom a request names, and the groups that are not
+    /// certainly theirs.
+    fn customer(
+        &self,
+        named: &BTreeSet<Node>,
+        names_account: bool,
+    ) -> (BTreeSet<Node>, Vec<&Group>) {
+        let is_personal = |(at, _): &Node| !self.shared.contains(at);
+        let has_other_account = |group: &Group| {
+            let accounts = self.of_type(group.members.iter().copied(), &IdentifierType::ACCOUNT);
+            names_account && accounts.iter().any(|at| named.iter().all(|(own, _)| own != at))
+        };
+        let mut own: BTreeSet<Node> = named.iter().copied().filter(is_personal).collect();
+        let mut others: Vec<&Group> = self.groups.iter().collect();
+        loop {
+            let count = others.len();
+            others.retain(|group| {
+                let is_own = self.nodes(group).any(|node| own.contains(&node))
+                    && self.is_one_person(group)
+                    && !has_other_account(group);
+                if is_own {
+                    own.extend(self.nodes(group).filter(is_personal));
+                }
+                !is_own
+            });
+            if others.len() == count {
+                return (own, others);
+            }
+        }
+    }
+
+    /// Returns whether an address or an account is not the customer's, and has a consent or is
+    /// known to have been joined to them.
+    fn reaches_stranger(&self, reached: &BTreeSet<Node>, own: &BTreeSet<Node>) -> bool {
+        let is_joined =
+            reached.iter().any(|(at, _)| self.joining.contains(at) || self.colliding.contains(at));
+        let has_consent = |at: &usize| {
+            self.groups.iter().any(|group| group.evidence.is_some() && group.members.contains(at))
+        };
+        [IdentifierType::ACCOUNT, IdentifierType::EMAIL].iter().any(|name| {
+            let strangers = self.of_type(reached.difference(own).map(|(at, _)| *at), name);
+            strangers.iter().any(|at| is_joined || has_consent(at))
+        })
+    }
+
+    /// Counts the accounts that could lose data. Accounts without any other identifier or evidence
+    /// were linked deliberately, and count as one.
+    fn accounts_at_stake(
+        &self,
+        state: &State,
+        scope: &ErasureScope,
+        erased: &BTreeSet<Node>,
+        own: &BTreeSet<Node>,
+    ) -> usize {
+        let has_evidence = scope.0.iter().any(|(name, tokens)| {
+            let id = state.namespaces.id(name);
+            id.is_ok_and(|id| !state.evidence.revisions_of(id, tokens).is_empty())
+        });
+        let is_account = |(at, _): &Node| {
+            self.graph.members[*at].subject.identifier_type == IdentifierType::ACCOUNT
+        };
+        if !has_evidence && erased.iter().all(is_account) {
+            return 1;
+        }
+        let at_stake = erased.iter().chain(own.iter().filter(|_| has_evidence));
+        self.of_type(at_stake.map(|(at, _)| *at), &IdentifierType::ACCOUNT).len()
     }
 }

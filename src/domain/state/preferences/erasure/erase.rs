@@ -129,14 +129,18 @@ impl State {
         }
     }
 
-    /// Deletes a token's records, links and region in a namespace and its lists.
+    /// Deletes a token's records, links, attachments and region in a namespace and its lists.
     pub fn forget(&mut self, id: NamespaceId, token: Token) {
         let others = self.linked_to(id, token);
         for other in &others {
             if self.connected_by(&other.key).any(|end| end == token) {
                 self.clear_connector(other.key);
+                if self.supports(Feature::OneCustomer) {
+                    self.note_reused_numbers(id, self.namespaces.subject(*other).as_slice());
+                }
             }
         }
+        self.detach(id, token);
         for partition in self.link_partitions(id, token) {
             if let Some(one) = self.records.linked(Key::new(partition, token)) {
                 self.records.unlink(one);

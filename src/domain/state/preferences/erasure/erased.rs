@@ -56,7 +56,7 @@ pub struct Erasures {
 }
 
 impl Erasures {
-    pub(super) fn get(&self, key: &Key) -> Option<Erased> {
+    pub(crate) fn get(&self, key: &Key) -> Option<Erased> {
         self.table.get((key.namespace(), key.token())).copied()
     }
 

@@ -88,7 +88,7 @@ impl State {
     }
 
     /// Returns the tokens that get only the opt-out of an erasure in the parent.
-    pub(super) fn denied_in_children(
+    pub fn denied_in_children(
         &self,
         parent: NamespaceId,
         erase: &ErasePerson,

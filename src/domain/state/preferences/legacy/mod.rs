@@ -5,6 +5,7 @@
 //! change to such a step needs its own feature level. A few of them, such as `journaled`, also test
 //! the level.
 
+mod accounts;
 mod change;
 mod commands;
 mod erasure;

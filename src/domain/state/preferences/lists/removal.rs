@@ -201,7 +201,7 @@ impl Apply<'_> {
             std::slice::from_ref(subject),
             &[],
         ))?;
-        for member in &before.graph.members {
+        for member in before.graph.heirs() {
             for subject in member.subjects(self.state, list.owner) {
                 self.remove_undone_entries(undo, &subject, RecordKind::OptOut)?;
                 self.remove_undone_entries(undo, &subject, RecordKind::Bounce)?;

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::sources::Source;
-use crate::state::preferences::Key;
+use super::sources::{Source, Topic};
+use crate::state::preferences::store::records::SubjectRecords;
+use crate::state::preferences::{Key, Record};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
-    Derivation, Detail, Event, EventId, EventKind, EventToken, ListName, ListRef, Millis,
-    Rejection, ServiceName, Signal, SubjectToken, limits, registry::PurposeId,
+    Derivation, Detail, Event, EventId, EventKind, EventToken, Feature, ListName, ListRef, Millis,
+    Principal, Rejection, ServiceName, Signal, SubjectToken, TokenRole, limits,
+    registry::PurposeId,
 };
 
 /// The properties that the changes in one event have in common. Removals sort first.
@@ -23,11 +25,15 @@ struct Header {
     from_parent: bool,
     follows: EventId,
     is_bounce: bool,
+    is_part: bool,
 }
+
+/// An identifier and the purposes that change for it.
+type Heir = (SubjectToken, Vec<PurposeId>);
 
 /// Changes that have yet to be recorded.
 #[derive(Default)]
-pub struct Derived(BTreeMap<Header, Vec<(SubjectToken, Vec<PurposeId>)>>);
+pub struct Derived(BTreeMap<Header, Vec<Heir>>);
 
 impl State {
     /// Returns whether an identifier has opted in to the purpose of an opt-out since its date.
@@ -37,8 +43,23 @@ impl State {
         heir: &SubjectToken,
         source: &Source,
     ) -> bool {
-        let own = self.records.get(&Key::new(id, heir.token)).at(source.topic.purpose);
-        own.is_some_and(|own| own.opts_in() && own.stated_at() > source.time())
+        let own = self.records.get(&Key::new(id, heir.token));
+        let mut records =
+            own.at(source.topic.purpose).into_iter().chain(self.opt_ins_above(own, &source.topic));
+        records.any(|own| own.opts_in() && own.stated_at() > source.time())
+    }
+
+    /// Returns the opt-ins to a topic's ancestors, if it is a part that they can revoke.
+    pub(super) fn opt_ins_above<'a>(
+        &self,
+        own: SubjectRecords<'a>,
+        topic: &Topic,
+    ) -> impl Iterator<Item = &'a Record> {
+        own.iter().filter(move |record| {
+            topic.is_part
+                && record.opts_in()
+                && self.registry.is_descendant(topic.purpose, record.purpose())
+        })
     }
 }
 
@@ -91,6 +112,7 @@ impl Header {
             from_parent: source.from_parent,
             follows: source.record.event_id(),
             is_bounce: source.topic.is_bounce,
+            is_part: source.topic.is_part,
         }
     }
 }
@@ -120,9 +142,20 @@ impl Apply<'_> {
                 Some(_) if header.is_revoked => (EventKind::Repeated, 1),
                 Some(_) => (EventKind::OptOut, limits::MAX_LINKED_TOKENS),
             };
-            for batch in
-                heirs.chunk_by(|one, other| one.1 == other.1).flat_map(|same| same.chunks(size))
-            {
+            let derivation = match derivation {
+                Some(Derivation::Inherited) if header.is_part => Some(Derivation::InheritedPart),
+                Some(Derivation::Kept) if header.is_part => Some(Derivation::KeptPart),
+                other => other,
+            };
+            // A device outlasts an erased person, so its events must not name anyone else.
+            let separates_devices = self.state.supports(Feature::Devices);
+            let belong_together = |(one, _): &Heir, (next, _): &Heir| {
+                !separates_devices
+                    || next.role != TokenRole::Primary
+                    || !(one.identifier_type.is_device() || next.identifier_type.is_device())
+            };
+            let groups = heirs.chunk_by(|one, next| one.1 == next.1 && belong_together(one, next));
+            for batch in groups.flat_map(|same| same.chunks(size)) {
                 let tokens = batch.iter().map(|(heir, _)| EventToken {
                     subject: heir.clone(),
                     previous: self.state.last_revision_at(id, &heir.token),
@@ -146,11 +179,26 @@ impl Apply<'_> {
                     expressed_at: header.time,
                     from_parent: header.from_parent,
                     derivation,
+                    principal: self.principal_in(id),
                     ..self.event(kind, Detail::None)
                 })?;
             }
         }
         Ok(())
+    }
+
+    /// Returns the principal of a derived event. Where opt-outs spread in a family, a namespace
+    /// must not learn which of its relatives received one.
+    fn principal_in(&self, id: NamespaceId) -> Principal {
+        let state = &*self.state;
+        let origin = self.command.body.subject_namespace().map(|name| state.namespaces.id(name));
+        if state.family_purposes(id).is_empty()
+            || origin.is_some_and(|origin| origin.is_ok_and(|origin| state.is_within(id, origin)))
+        {
+            self.command.principal.clone()
+        } else {
+            Principal::cluster()
+        }
     }
 
     /// Evaluates the decisions of the events from index `first` again, so that no watcher sees an

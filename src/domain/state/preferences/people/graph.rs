@@ -49,13 +49,19 @@ pub struct Graph {
     pub named: Vec<usize>,
     pub rings: Vec<Ring>,
     pub suffixes: Vec<SuffixEdge>,
+    /// The members that are an owner and its device. Only [`Self::with_devices`] finds them.
+    pub attachments: Vec<(usize, usize)>,
+    /// The index from which members are only the other owners of devices.
+    first_stranger: Option<usize>,
+    /// The number of members whose links have been followed.
+    searched: usize,
     /// Whether the search stopped at its limit.
     pub is_truncated: bool,
     index: HashMap<Key, usize>,
 }
 
 impl Member {
-    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
         self.shared.into_iter().chain(self.own.iter().copied())
     }
 
@@ -159,7 +165,7 @@ impl Graph {
             is_truncated: self.is_truncated,
             ..Self::default()
         };
-        for member in &self.members {
+        for member in self.heirs() {
             for key in member.keys() {
                 graph.add(
                     state,
@@ -168,7 +174,62 @@ impl Graph {
                 );
             }
         }
-        graph.search(state, self.members.len())
+        graph.search(state, self.heirs().len()).with_owners(state)
+    }
+
+    /// Adds the members' devices, and everyone from whom those inherit.
+    #[must_use]
+    pub fn with_devices(mut self, state: &State) -> Self {
+        for at in 0..self.members.len() {
+            self.add_attached(state, at, false);
+        }
+        self.search_more(state).with_owners(state)
+    }
+
+    fn with_owners(mut self, state: &State) -> Self {
+        let count = self.members.len();
+        self.first_stranger = Some(count);
+        for device in 0..count {
+            let owners = self.add_attached(state, device, true);
+            self.attachments.extend(owners.into_iter().map(|owner| (owner, device)));
+        }
+        self.search_more(state)
+    }
+
+    /// Returns the members whose inherited opt-outs can change. The devices of the others are
+    /// missing.
+    pub fn heirs(&self) -> &[Member] {
+        &self.members[..self.first_stranger.unwrap_or(self.members.len())]
+    }
+
+    /// Adds the owners or the devices of a member, and returns them.
+    fn add_attached(&mut self, state: &State, at: usize, owners: bool) -> Vec<usize> {
+        let mut all: Vec<_> = Vec::new();
+        for own in self.members[at].keys() {
+            let attachments = state.records.attachments(own.token());
+            all.extend(
+                attachments.filter(|(key, _)| state.is_within(key.namespace(), own.namespace())),
+            );
+        }
+        all.sort_unstable_by_key(|(key, _)| *key);
+        let mut added = Vec::new();
+        for (key, ends) in all {
+            let id = state.namespaces.owner(key.namespace());
+            for end in ends.iter().filter(|end| end.is_owner() == owners) {
+                added.push(self.add(state, id, &end.subject(key)));
+            }
+        }
+        added
+    }
+
+    /// Follows the links of the members that were added since the last search.
+    fn search_more(self, state: &State) -> Self {
+        let added = self.members.len() - self.searched;
+        if self.is_truncated || added == 0 {
+            return self;
+        }
+        let limit = self.searched + added * limits::MAX_LINKED_TOKENS;
+        self.search(state, limit)
     }
 
     /// Returns the member for a token in a namespace, adding it if it is new.
@@ -209,7 +270,7 @@ impl Graph {
     }
 
     fn search(mut self, state: &State, limit: usize) -> Self {
-        let mut next = 0;
+        let mut next = self.searched;
         let mut walked = HashSet::with_capacity(USUAL_TOKENS);
         while next < self.members.len().min(limit) {
             for key in self.members[next].keys().collect::<SmallVec<[Key; 2]>>() {
@@ -243,6 +304,7 @@ impl Graph {
             }
             next += 1;
         }
+        self.searched = next;
         self.is_truncated |= next < self.members.len();
         self
     }

@@ -81,11 +81,28 @@ impl State {
         {
             return false;
         }
+        // A write that named a device has given it the whole opt-out.
+        let is_same = |record: &Record| {
+            record.layer() != Layer::Inherited
+                && record.opts_out()
+                && (record.event_id(), record.purpose())
+                    == (source.record.event_id(), source.record.purpose())
+                && record.last_stated() >= source.time()
+        };
+        if source.is_narrowed
+            && self
+                .records_by_partition(id, heir.token)
+                .into_iter()
+                .any(|(_, all)| all.iter().any(is_same))
+        {
+            return false;
+        }
         let mut repeated = None;
         for held in self.held(id, heir.token, &source.topic) {
             let is_between =
                 |opt_in: &Record| opt_in.revokes(&held.record) && !opt_in.outranks(&source.record);
-            if own.consents(&self.registry, purpose).any(is_between) {
+            let broader = self.opt_ins_above(own, &source.topic);
+            if own.consents(&self.registry, purpose).chain(broader).any(is_between) {
                 continue;
             }
             if held.time() >= source.time() {

@@ -72,18 +72,26 @@ impl Graph {
 }
 
 impl State {
-    /// Returns the tokens that a partition can link. A list links no token that has been erased,
-    /// and nothing links a marked identifier.
-    fn linkable(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> Vec<SubjectToken> {
+    /// Returns the tokens that can stand for one person. A list connects no token that has been
+    /// erased, and nothing connects a marked identifier.
+    pub(super) fn personal(
+        &self,
+        partition: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> Vec<SubjectToken> {
         let is_list = self.namespaces.list_info(partition).is_some();
-        let is_linkable = |one: &&SubjectToken| {
-            self.namespaces.identifier(partition, one).is_some()
-                && !(is_list && self.is_forgotten(partition, one.token))
-        };
+        let is_known = |one: &&SubjectToken| !(is_list && self.is_forgotten(partition, one.token));
         let id = self.namespaces.owner(partition);
         let personal =
             SubjectToken::identifiers(tokens).filter(|one| self.mark(id, one) == Mark::Personal);
-        personal.flatten().filter(is_linkable).cloned().collect()
+        personal.flatten().filter(is_known).cloned().collect()
+    }
+
+    /// Returns the tokens that a partition can link.
+    fn linkable(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> Vec<SubjectToken> {
+        let mut tokens = self.personal(partition, tokens);
+        tokens.retain(|one| self.namespaces.identifier(partition, one).is_some());
+        tokens
     }
 
     fn is_in_one_ring(&self, partition: NamespaceId, group: &[Identifier]) -> bool {
@@ -158,8 +166,9 @@ impl State {
         (ring.len() <= limits::MAX_LINKED_TOKENS).then_some(ring)
     }
 
-    /// Links the tokens, as far as their types and the limit allow.
+    /// Links the tokens, as far as their types and the limit allow, and attaches their devices.
     pub fn link(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
+        self.attach_devices(partition, tokens);
         let groups = self.link_groups(partition, tokens);
         if self.supports(Feature::Marks)
             && self.may_have_links(partition, tokens)

@@ -2,6 +2,7 @@
 
 pub mod connectors;
 pub mod derived;
+pub mod devices;
 pub mod graph;
 pub mod inherit;
 pub mod limit;

@@ -48,6 +48,7 @@ impl Graph {
             subject.tokens,
             subject.children,
         )
+        .with_devices(state)
     }
 }
 
@@ -93,7 +94,7 @@ impl State {
         }
     }
 
-    /// Fails unless the namespace links the type of each identifier.
+    /// Fails unless each identifier can be linked, or is a device that can be attached to another.
     pub fn check_linkable(
         &self,
         id: NamespaceId,
@@ -101,8 +102,11 @@ impl State {
     ) -> Result<(), Rejection> {
         let is_linkable =
             |subject: &SubjectToken| self.namespaces.identifier(id, subject).is_some();
+        let attaches = |one: &SubjectToken| self.namespaces.attaches(id, &one.identifier_type);
         let is_rejected = |group: &[SubjectToken]| {
-            if self.supports(Feature::IdentifierTypes) {
+            if group.iter().any(attaches) {
+                !tokens.iter().any(is_linkable)
+            } else if self.supports(Feature::IdentifierTypes) {
                 // The tokens of one identifier can have different types.
                 !group.iter().any(is_linkable)
             } else {
@@ -114,7 +118,8 @@ impl State {
             return Ok(());
         };
         let why = "only the identifier types listed in the namespace's settings can be linked \
-                   (by default `email`, `phone` and `account`)";
+                   (by default `email`, `phone` and `account`); with `devices_inherit`, a device \
+                   can accompany one of them";
         Err(Rejection::LinkInvalid { why }.at_identifier(index, group[0].identifier_type.as_str()))
     }
 
@@ -267,7 +272,10 @@ impl Apply<'_> {
         }
         let namespace = self.state.namespace_name(id)?;
         let (new, shared) = self.state.would_link(subject.partition, tokens);
-        let renews = || subject.list.is_none() && self.state.renews_device(id, tokens);
+        let renews = || {
+            subject.list.is_none() && self.state.renews_device(id, tokens)
+                || self.state.would_attach(subject.partition, tokens)
+        };
         if new || tokens.iter().any(|one| self.state.adds_pointer(id, one)) || renews() {
             self.record_linked(&namespace, subject.list, vec![tokens.to_vec()])?;
         }

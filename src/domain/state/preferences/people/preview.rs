@@ -25,9 +25,9 @@ impl State {
         };
         let home = self.namespaces.id(&unlink.namespace).ok()?;
         let after = self.after_unlink(pending, unlink, at)?;
-        let graph = Graph::unshared(self, home, &unlink.tokens, &[]);
+        let graph = Graph::unshared(self, home, &unlink.tokens, &[]).with_devices(self);
         let named = named_identifiers(&graph, unlink);
-        let mut changed: Vec<_> = graph.members.iter().enumerate().collect();
+        let mut changed: Vec<_> = graph.heirs().iter().enumerate().collect();
         changed.retain(|(index, member)| {
             (member.subject.role == TokenRole::Primary || named.contains(index))
                 && member.records(self) != member.records(&after)
@@ -154,8 +154,12 @@ fn named_identifiers(graph: &Graph, unlink: &Unlink) -> Vec<usize> {
 fn unknown_types(graph: &Graph, unlink: &Unlink) -> Vec<String> {
     let named: Vec<_> = unlink.tokens.iter().zip(&graph.named).collect();
     let identifiers = named.chunk_by(|_, (next, _)| next.role != TokenRole::Primary);
+    let is_unknown = |at: usize| {
+        graph.members[at].type_number.is_none()
+            && graph.attachments.iter().all(|(_, device)| *device != at)
+    };
     identifiers
-        .filter(|tokens| tokens.iter().all(|(_, at)| graph.members[**at].type_number.is_none()))
+        .filter(|tokens| tokens.iter().all(|(_, at)| is_unknown(**at)))
         .map(|tokens| tokens[0].0.identifier_type.to_string())
         .collect()
 }

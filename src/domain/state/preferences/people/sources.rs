@@ -20,6 +20,8 @@ pub struct Topic {
     pub(crate) purpose: PurposeId,
     /// Set only when an undo changes the date of a bounce, because nobody inherits one.
     pub is_bounce: bool,
+    /// See [`Record::is_part`].
+    pub is_part: bool,
 }
 
 /// An opt-out that can be inherited.
@@ -29,6 +31,8 @@ pub struct Source {
     pub key: Key,
     pub record: Record,
     pub from_parent: bool,
+    /// Whether this is the result of [`Self::narrowed`].
+    pub is_narrowed: bool,
 }
 
 /// The tokens of one person in one namespace, and the statements that apply to all of them.
@@ -50,12 +54,27 @@ impl Source {
             is_signal: record.is_signal(),
             purpose: record.purpose(),
             is_bounce: record.is_bounce(),
+            is_part: record.is_part(),
         };
-        Self { topic, key, record, from_parent: false }
+        Self { topic, key, record, from_parent: false, is_narrowed: false }
     }
 
     pub fn time(&self) -> Millis {
         self.record.last_stated()
+    }
+
+    /// Returns what a relative or a device inherits: the opt-out if one of `purposes` covers it,
+    /// and otherwise a part for each one that it covers. The name of its list stays behind.
+    pub(super) fn narrowed(&self, state: &State, purposes: &[PurposeId]) -> Vec<Self> {
+        let whole = Topic { list: None, ..self.topic.clone() };
+        let with_topic = |topic| Self { topic, is_narrowed: true, ..self.clone() };
+        if state.registry.path(whole.purpose).any(|step| purposes.contains(&step)) {
+            return vec![with_topic(whole)];
+        }
+        let covered =
+            purposes.iter().filter(|id| state.registry.is_descendant(**id, whole.purpose));
+        let part = |purpose| Topic { purpose, is_signal: false, is_part: true, ..whole.clone() };
+        covered.map(|id| with_topic(part(*id))).collect()
     }
 
     fn in_child(&self, state: &State) -> Self {
@@ -100,6 +119,7 @@ impl State {
         self.may_have_links(partition, tokens) && !self.is_uniform_person(partition, tokens)
             || tokens.iter().any(|one| {
                 self.records.numbers(one.token).next().is_some()
+                    || self.records.attachments(one.token).next().is_some()
                     || self.records.of_token(one.token).any(inherits)
             })
     }
@@ -121,7 +141,7 @@ impl State {
             })
     }
 
-    /// Returns the opt-ins of everyone who could inherit from a subject, in arbitrary order.
+    /// Returns the opt-ins of a subject and of its linked identifiers, in arbitrary order.
     pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> Vec<Record> {
         let id = self.namespaces.owner(subject.partition);
         let tokens = subject.tokens;
@@ -130,7 +150,7 @@ impl State {
                 tokens.iter().flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());
             return own.copied().filter(Record::opts_in).collect();
         }
-        let members = Graph::of(self, subject).members;
+        let members = Graph::new(self, id, tokens, subject.children).members;
         let records = members.iter().flat_map(|member| member.records(self));
         let opt_ins =
             records.filter(|(key, record)| record.opts_in() && self.is_within(key.namespace(), id));
@@ -155,7 +175,8 @@ impl State {
         partition.into_iter().flat_map(move |partition| {
             let key = Key::new(partition, token);
             let all = self.records.get(&key).opt_outs(topic.purpose, topic.is_signal);
-            all.filter(move |record| self.is_inheritable(&key, record))
+            all.filter(move |record| record.is_part() == topic.is_part)
+                .filter(move |record| self.is_inheritable(&key, record))
                 .map(move |record| Source::new(self, key, *record))
         })
     }
@@ -174,11 +195,36 @@ impl State {
     }
 }
 
+/// The statements in each namespace, with the members that have them.
+type Stated = BTreeMap<NamespaceId, Vec<(usize, Source)>>;
+
 impl Graph {
+    /// Returns the children's statements that apply in the whole family.
+    fn spread_to_parent(&self, state: &State, stated: &Stated) -> Vec<(usize, Source)> {
+        let root = self.namespaces[0];
+        let purposes = state.family_purposes(root);
+        let mut spread = Vec::new();
+        for (&id, sources) in stated.iter().filter(|(id, _)| **id != root && !purposes.is_empty()) {
+            // The child may link types that the parent does not.
+            let in_child = self.persons(state, Some(id));
+            let in_parent = self.persons(state, Some(root));
+            for (at, source) in sources {
+                let linked = (0..in_child.len()).filter(|other| in_child[*other] == in_child[*at]);
+                let others =
+                    linked.map(|other| in_parent[other]).filter(|one| *one != in_parent[*at]);
+                let holders: BTreeSet<usize> = others.chain([*at]).collect();
+                for part in source.narrowed(state, &purposes) {
+                    spread.extend(holders.iter().map(|holder| (*holder, part.clone())));
+                }
+            }
+        }
+        spread
+    }
+
     /// Returns the inheritance of each person in each namespace, starting with the parent. Omits
     /// namespaces in which no opt-out applies.
     pub fn inheritances(&self, state: &State) -> Vec<Inheritance> {
-        let mut stated: BTreeMap<NamespaceId, Vec<(usize, Source)>> = BTreeMap::new();
+        let mut stated = Stated::new();
         for (at, member) in self.members.iter().enumerate() {
             for (key, record) in member.records(state) {
                 if state.is_inheritable(&key, &record) {
@@ -191,6 +237,10 @@ impl Graph {
             }
         }
         let root = self.namespaces[0];
+        let spread = self.spread_to_parent(state, &stated);
+        if !spread.is_empty() {
+            stated.entry(root).or_default().extend(spread);
+        }
         let stated_in = |id| stated.get(&id).into_iter().flatten();
         let (mut all, mut in_parent): (Vec<Inheritance>, Vec<usize>) = Default::default();
         for &id in self
@@ -201,16 +251,17 @@ impl Graph {
             let persons = self.persons(state, Some(id));
             let empty = |_| Inheritance { namespace: id, heirs: Vec::new(), sources: Vec::new() };
             let mut found: Vec<Inheritance> = persons.iter().map(empty).collect();
-            for (member, person) in self.members.iter().zip(&persons) {
+            // A child has its own statements already.
+            let is_new = |source: &&Source| state.namespaces.owner(source.key.namespace()) != id;
+            for (member, person) in self.heirs().iter().zip(&persons) {
                 found[*person].heirs.extend(member.subjects(state, id));
             }
             for (at, source) in stated_in(id) {
                 found[persons[*at]].sources.push(source.clone());
             }
             for (person, parent) in persons.iter().zip(&in_parent).collect::<BTreeSet<_>>() {
-                found[*person]
-                    .sources
-                    .extend(all[*parent].sources.iter().map(|source| source.in_child(state)));
+                let of_parent = all[*parent].sources.iter().filter(is_new);
+                found[*person].sources.extend(of_parent.map(|source| source.in_child(state)));
             }
             for edge in &self.suffixes {
                 let code =
@@ -222,10 +273,13 @@ impl Graph {
                     let sources = &mut found[persons[edge.number]].sources;
                     sources.extend(of_suffix(id).cloned());
                     if id != root {
-                        sources.extend(of_suffix(root).map(|source| source.in_child(state)));
+                        sources.extend(
+                            of_suffix(root).filter(is_new).map(|source| source.in_child(state)),
+                        );
                     }
                 }
             }
+            self.pass_to_devices(state, id, &persons, &mut found);
             if id == root {
                 in_parent = persons;
             }

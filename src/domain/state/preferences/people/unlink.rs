@@ -38,6 +38,12 @@ impl State {
             self.note_reused_numbers(partition, tokens);
         }
         for subject in tokens {
+            if event.list.is_none()
+                && event.derivation.is_none()
+                && self.unlink_detaches(partition, subject)
+            {
+                self.detach(partition, subject.token);
+            }
             let partitions = match &event.list {
                 Some(_) => vec![partition],
                 None => self.link_partitions(partition, subject.token),
@@ -67,10 +73,15 @@ impl State {
             return Ok(self.legacy_are_linked(id, &unlink.tokens));
         }
         let graph = Graph::unshared(self, id, &unlink.tokens, &[]);
+        let detaches = |within: &NamespaceId| {
+            let mut named =
+                graph.named.iter().flat_map(|at| graph.members[*at].subjects(self, *within));
+            self.is_within(*within, id) && named.any(|one| self.unlink_detaches(*within, &one))
+        };
         let has_own_link = graph.rings.iter().any(|ring| {
             self.is_within(ring.identifiers[0].key.namespace(), id)
                 && ring.members.iter().any(|at| graph.named.contains(at))
-        });
+        }) || !unlink.together && graph.namespaces.iter().any(detaches);
         let person = graph.linked_to(self, None, &graph.named[..1]);
         let mut named = unlink.tokens.iter().zip(&graph.named);
         let why = if !has_own_link && self.namespaces.parent(id).is_some() {
@@ -150,12 +161,17 @@ impl Apply<'_> {
             let state = &*self.state;
             let subjects = members.iter().flat_map(|at| graph.members[*at].subjects(state, id));
             let mut tokens: Vec<_> = subjects.map(|one| one.without_parent()).collect();
-            tokens.retain(|one| !state.link_partitions(id, one.token).is_empty());
+            let detaches =
+                |one: &SubjectToken| derivation.is_none() && state.unlink_detaches(id, one);
+            tokens.retain(|one| !state.link_partitions(id, one.token).is_empty() || detaches(one));
             let keys = tokens.iter().flat_map(|one| {
                 state.link_partitions(id, one.token).into_iter().map(|id| Key::new(id, one.token))
             });
             let changes = |ring| derivation.is_none() || !split(ring, &tokens).1.is_empty();
-            if state.is_within(id, within) && state.records.rings(keys).into_iter().any(changes) {
+            if state.is_within(id, within)
+                && (state.records.rings(keys).into_iter().any(changes)
+                    || tokens.iter().any(detaches))
+            {
                 self.record_unlinked(id, tokens, derivation, None)?;
             }
         }
@@ -181,12 +197,14 @@ impl Apply<'_> {
 
     /// Runs before links or statements of a graph's members are removed.
     pub fn begin_removal(&mut self, graph: Graph) -> Result<BeforeRemoval, Rejection> {
+        let graph = graph.with_devices(self.state);
         self.keep_orphans(&graph)?;
         let state = &*self.state;
         Ok(BeforeRemoval {
             rows: graph
                 .rings
                 .iter()
+                .filter(|ring| ring.members.iter().all(|at| *at < graph.heirs().len()))
                 .filter_map(|ring| state.link_rows(&ring.identifiers))
                 .collect(),
             inheritances: graph.inheritances(state),

@@ -160,7 +160,7 @@ impl State {
     }
 
     /// Returns whether two people are known to have used an identifier.
-    pub(super) fn is_contested(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
+    pub(crate) fn is_contested(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
         self.mark(id, identifier) == Mark::Shared || self.is_reused_number(id, identifier)
     }
 

@@ -185,6 +185,12 @@ impl<'a> RecordView<'a> {
         own.find(|own| own.kind() == RecordKind::Unconfirmed)
     }
 
+    /// Returns the [parts](Record::is_part) for a purpose and its ancestors.
+    fn parts(self, registry: &Registry, purpose: PurposeId) -> impl Iterator<Item = &'a Record> {
+        let of_step = move |step| self.own.of_purpose(step).chain(self.listed.of_purpose(step));
+        registry.path(purpose).flat_map(of_step).filter(|record| record.is_part())
+    }
+
     /// Calls `visit` with each record that denies the purpose, and returns the newest valid opt-in.
     ///
     /// Skips any record that has been revoked by a newer opt-in. To revoke a record, the opt-in
@@ -204,6 +210,7 @@ impl<'a> RecordView<'a> {
         let revokes =
             |opt_in: Option<&Record>, record| opt_in.is_some_and(|opt_in| opt_in.revokes(record));
         let mut consent_since = 0;
+        let mut has_parts = false;
         // Walk from the purpose up to the root. In this order, every opt-in seen so far is for the
         // current record's purpose or for a more specific one.
         //
@@ -227,7 +234,9 @@ impl<'a> RecordView<'a> {
                 }
             }
             for record in self.own.of_purpose(step) {
-                if record.layer() != Layer::Stated
+                if record.is_part() {
+                    has_parts = true;
+                } else if record.layer() != Layer::Stated
                     && !opted_in.is_some_and(|own| own.outranks(record))
                 {
                     visit(record);
@@ -253,10 +262,18 @@ impl<'a> RecordView<'a> {
                 }
             }
             for record in self.listed.of_purpose(step) {
-                if !opted_in.is_some_and(|opt_in| opt_in.revokes_including_repeats(record)) {
+                if record.is_part() {
+                    has_parts = true;
+                } else if !opted_in.is_some_and(|opt_in| opt_in.revokes_including_repeats(record)) {
                     visit(record);
                 }
             }
+        }
+        if has_parts {
+            let parts = self.parts(registry, purpose);
+            parts
+                .filter(|part| !opted_in.is_some_and(|own| own.outranks(part)))
+                .for_each(&mut visit);
         }
         // An expired opt-in causes the purpose to be denied, unless there is a newer opt-in that is
         // still valid, such as one for an ancestor purpose.

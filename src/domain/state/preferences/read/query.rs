@@ -7,7 +7,7 @@ use hashbrown::HashSet;
 
 use super::decide::{DecisionQuery, Verdict};
 use crate::state::State;
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
 use crate::state::registry::NamespaceId;
 use crate::{
     command::Change,
@@ -228,8 +228,7 @@ impl State {
             received_at: record.received_at(),
             stated_at: record.stated_at(),
             from_signal: record.is_signal(),
-            inherited: record.kind().is_linked()
-                || matches!(record.kind(), RecordKind::Inherited | RecordKind::InheritedSignal),
+            inherited: record.kind().is_linked() || record.layer() == Layer::Inherited,
             valid_until: record.valid_until(),
             unconfirmed: record.kind() == RecordKind::Unconfirmed,
             list: self.namespaces.list_info(key.namespace()).map(|list| list.name.clone()),

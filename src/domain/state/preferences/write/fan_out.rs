@@ -27,12 +27,21 @@ impl State {
             Body::LinkIdentifiers(link) => {
                 self.fans_out(&link.namespace, &link.tokens, 0, &link.children)
             }
-            Body::ImportChunk(ImportChunk { rows, .. })
-            | Body::AppendRows(AppendRows { rows, .. }) => {
-                rows.iter().map(row_copies).sum::<usize>() > limits::INLINE_CHILD_RECORDS
+            Body::BackfillLinks(batch) => batch.spread_until > 0,
+            Body::ImportChunk(ImportChunk { namespace, rows, .. })
+            | Body::AppendRows(AppendRows { namespace, rows, .. }) => {
+                let copies = rows.iter().map(row_copies).sum::<usize>();
+                copies + rows.len() * self.copies_in_family(namespace)
+                    > limits::INLINE_CHILD_RECORDS
             }
             _ => false,
         }
+    }
+
+    /// Returns the most records that an opt-out in a child adds for its relatives.
+    fn copies_in_family(&self, namespace: &Namespace) -> usize {
+        let parent = self.namespaces.id(namespace).ok().and_then(|id| self.namespaces.parent(id));
+        parent.map_or(0, |id| self.family_purposes(id).len() * self.namespaces.children(id).count())
     }
 
     /// Returns whether a write about one person, with `new` opt-outs, is slow to apply.
@@ -53,7 +62,7 @@ impl State {
         }
         if self.is_in_family(id) {
             // Every namespace of the family can inherit every opt-out of every linked token.
-            let graph = Graph::new(self, id, tokens, &[]);
+            let graph = Graph::new(self, id, tokens, &[]).with_devices(self);
             let records = graph.members.iter().map(|member| new + member.records(self).len());
             return records.sum::<usize>() * graph.namespaces.len() > limits::INLINE_CHILD_RECORDS;
         }

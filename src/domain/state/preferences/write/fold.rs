@@ -43,6 +43,9 @@ impl State {
         if event.signal == Signal::Unconfirmed && self.supports(Feature::PendingOptIns) {
             self.fold_pending(partition, event)?;
         }
+        if event.kind == EventKind::Released && partition != owner {
+            self.detach_unlisted(partition, event);
+        }
         if is_statement(event) {
             // Identifiers that appear in the same request belong to the same person, so link them.
             if event.tokens.len() > 1 {
@@ -219,6 +222,9 @@ impl<'a> Update<'a> {
         }
         let kind = match (derivation, event.kind, is_signal) {
             _ if event.is_bounce() => self.kind,
+            (Derivation::InheritedPart, EventKind::Released, _) => RecordKind::ReleasedPart,
+            (Derivation::InheritedPart, ..) => RecordKind::InheritedPart,
+            (Derivation::KeptPart, ..) => RecordKind::KeptPart,
             (Derivation::Inherited, EventKind::Released, false) => RecordKind::ReleasedInherited,
             (Derivation::Inherited, EventKind::Released, true) => {
                 RecordKind::ReleasedInheritedSignal

@@ -174,7 +174,7 @@ impl State {
     }
 
     /// Returns the more specific of two purposes, or `None` if neither covers the other.
-    fn narrower(&self, one: PurposeId, other: PurposeId) -> Option<PurposeId> {
+    pub(crate) fn narrower(&self, one: PurposeId, other: PurposeId) -> Option<PurposeId> {
         if one == other || self.registry.is_descendant(one, other) {
             Some(one)
         } else {

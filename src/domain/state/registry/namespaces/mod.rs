@@ -1,5 +1,6 @@
 //! The namespace table, which has one slot for each namespace and for each imported list.
 
+mod family;
 mod settings;
 mod slots;
 mod types;
@@ -11,7 +12,7 @@ use hashbrown::HashMap;
 use refrain_proto::{persisted::NamespaceSection, v1::leaf};
 
 use crate::{
-    change::{NamespaceSettings, Parent},
+    change::{FamilyPurposes, NamespaceSettings, Parent},
     command::AddNamespace,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
@@ -114,6 +115,9 @@ struct NamespaceRow {
     /// Default country for phone numbers without a country code, if configured.
     phone_country: Option<Region>,
     types: Option<Arc<NamespaceTypes>>,
+    /// The purposes whose opt-outs apply in the whole family, if configured.
+    family: Option<Vec<PurposeId>>,
+    devices_inherit: bool,
     /// Slots of this namespace's lists.
     lists: BTreeMap<ListName, NamespaceId>,
     /// Set if this row represents an imported list instead of a namespace. The fields above are
@@ -125,8 +129,8 @@ struct NamespaceRow {
 }
 
 impl NamespaceRow {
-    /// Returns whether any setting other than the GPC purposes is configured.
-    fn has_non_gpc_settings(&self) -> bool {
+    /// Returns whether any setting other than a list of purposes or `devices_inherit` is configured.
+    fn has_other_settings(&self) -> bool {
         // Destructured, so that a new setting cannot be left out of snapshots and gate updates.
         let Self {
             linked,
@@ -137,6 +141,8 @@ impl NamespaceRow {
             types: _,
             name: _,
             gpc: _,
+            family: _,
+            devices_inherit: _,
             lists: _,
             list: _,
             history: _,
@@ -153,8 +159,13 @@ impl NamespaceRow {
         self.types.as_deref().map(NamespaceTypes::settings).unwrap_or_default()
     }
 
+    /// Returns whether an operator has changed a setting. A new namespace has `devices_inherit`.
     fn is_configured(&self) -> bool {
-        self.gpc.is_some() || self.has_non_gpc_settings()
+        self.gpc.is_some() || self.family.is_some() || self.has_other_settings()
+    }
+
+    fn needs_settings_row(&self) -> bool {
+        self.is_configured() || self.devices_inherit
     }
 }
 
@@ -254,6 +265,14 @@ impl Namespaces {
         self.row(id).and_then(|row| row.ask_again_after).unwrap_or(limits::DEFAULT_ASK_AGAIN_DAYS)
     }
 
+    /// Returns whether devices of a type inherit opt-outs in one direction. Those of a linked type
+    /// do not.
+    pub fn attaches(&self, id: NamespaceId, name: &IdentifierType) -> bool {
+        name.is_device()
+            && self.row(self.owner(id)).is_some_and(|row| row.devices_inherit)
+            && self.linked_type(id, name).is_none()
+    }
+
     /// Returns the default country for phone numbers without a country code.
     pub fn phone_country(&self, id: NamespaceId) -> Option<Region> {
         self.row(id)?.phone_country
@@ -330,6 +349,7 @@ impl Namespaces {
         &self,
         id: NamespaceId,
         gpc_purposes: Vec<PurposeName>,
+        family_purposes: FamilyPurposes,
     ) -> Option<NamespaceSettings> {
         let row = self.row(id)?;
         let linked = row.linked.is_some().then(|| self.linked_types(id));
@@ -342,6 +362,8 @@ impl Namespaces {
             parent: parent.map(|name| Parent(Some(name))),
             phone_country: row.phone_country,
             types: row.type_settings(),
+            family_purposes,
+            devices_inherit: row.devices_inherit.then_some(true),
         })
     }
 
@@ -357,13 +379,16 @@ impl Namespaces {
                 let name = self.stored_name(row);
                 RowTag::Namespace.hash(&[&id.to_be_bytes(), name.as_bytes()])
             }));
-            if let Some(gpc) = &row.gpc {
-                let purposes: Vec<u8> =
-                    gpc.iter().flat_map(|purpose| purpose.0.to_be_bytes()).collect();
-                sum.add_row(RowTag::Settings, &[&id.to_be_bytes(), &purposes]);
+            for (tag, list) in [(RowTag::Settings, &row.gpc), (RowTag::Family, &row.family)] {
+                if let Some(list) = list {
+                    let purposes: Vec<u8> =
+                        list.iter().flat_map(|purpose| purpose.0.to_be_bytes()).collect();
+                    sum.add_row(tag, &[&id.to_be_bytes(), &purposes]);
+                }
             }
-            if row.has_non_gpc_settings()
-                && let Some(settings) = self.settings(NamespaceId(id), Vec::new())
+            if (row.has_other_settings() || row.devices_inherit)
+                && let Some(settings) =
+                    self.settings(NamespaceId(id), Vec::new(), FamilyPurposes::default())
             {
                 sum.add_stored::<leaf::NamespaceSettings>(RowTag::SettingsExtension, &settings);
             }
@@ -446,12 +471,14 @@ impl State {
         let id = namespaces.by_name.get(namespace).copied();
         let parent = id.and_then(|id| namespaces.parent_with_name(id));
         let types = id.map(|id| namespaces.type_rules(id, self.knows_all_types()));
+        let mut types = types.unwrap_or_default();
+        types.has_id_spellings = self.supports(Feature::IdSpellings);
         TokenSettings {
             namespace: namespace.clone(),
             index: id.map(|id| id.0),
             parent: parent.map(|(id, name)| (id.0, name)),
             country: id.and_then(|id| namespaces.phone_country(id)),
-            types: types.unwrap_or_default(),
+            types,
             children: Vec::new(),
             has_roles: self.supports(Feature::AlternateTokens),
             links_children: self.supports(Feature::ChildLinks),
@@ -475,7 +502,17 @@ impl State {
         let Some(name) = name else {
             return inconsistent("namespace event has no name");
         };
-        self.add_namespace(name.clone())
+        self.add_namespace(name.clone())?;
+        self.apply_new_defaults(name)
+    }
+
+    /// Gives a new namespace the settings that an existing one must be configured with.
+    pub fn apply_new_defaults(&mut self, name: &Namespace) -> Result<(), Rejection> {
+        let id = self.namespaces.id(name)?;
+        let devices_inherit = self.supports(Feature::Devices);
+        Arc::make_mut(&mut self.namespaces).rows[usize::from(id.0)].devices_inherit =
+            devices_inherit;
+        Ok(())
     }
 
     pub fn fold_removed(&mut self, name: Option<&Namespace>) -> Result<(), Rejection> {

@@ -6,10 +6,11 @@ use refrain_proto::{persisted::RuleSection, v1::leaf};
 
 use super::{NamespaceId, NamespaceRow, Namespaces};
 use crate::{
-    change::{NamespaceSettings, Parent},
+    change::{FamilyPurposes, NamespaceSettings, Parent},
     command::ConfigureNamespace,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    feature::Feature,
     identifier_types::{BUILT_IN, TypeSettings},
     limits,
     names::{Namespace, PurposeName},
@@ -61,10 +62,14 @@ impl Namespaces {
 impl State {
     /// Returns the purposes covered by Global Privacy Control in a namespace.
     pub fn signal_purposes(&self, namespace: NamespaceId) -> Vec<PurposeName> {
-        let mut ids = self.signal_settings(namespace);
-        // Skip purposes that have since become essential and can no longer be opted out of.
-        ids.retain(|id| self.registry.purpose(*id).is_none_or(|purpose| !purpose.essential));
-        self.names(&ids)
+        self.names(&self.nonessential(&self.signal_settings(namespace)))
+    }
+
+    /// Skips the purposes that have become essential, and can no longer be opted out of.
+    pub(crate) fn nonessential(&self, ids: &[PurposeId]) -> Vec<PurposeId> {
+        let is_optional =
+            |id: &PurposeId| self.registry.purpose(*id).is_none_or(|purpose| !purpose.essential);
+        ids.iter().copied().filter(is_optional).collect()
     }
 
     /// Like [`Self::signal_purposes`], but takes the namespace's name.
@@ -100,6 +105,8 @@ impl State {
             parent,
             phone_country,
             types: TypeSettings { declared, aliases },
+            family_purposes,
+            devices_inherit,
         } = settings;
         let namespaces = &self.namespaces;
         let id = namespaces.id(namespace)?;
@@ -116,6 +123,9 @@ impl State {
             Some(Parent(None)) => None,
             Some(Parent(Some(parent))) => Some(namespaces.check_parent(id, parent)?),
         };
+        let family = self.plan_family(id, family_purposes, parent)?;
+        let inherited = namespaces.rows[usize::from(id.0)].devices_inherit;
+        let inherits = devices_inherit.unwrap_or(inherited);
         // After a change of the default country, existing opt-outs may no longer match, because a
         // phone number without a country code would then identify a different person.
         let current_country = namespaces.phone_country(id);
@@ -129,6 +139,8 @@ impl State {
             && declared.iter().all(|name| current.declared.contains(name));
         Ok(
             if fewer_signals
+                || family == SettingsEffect::Widening
+                || inherited && !inherits
                 || fewer_aliases
                 || fewer_links
                 || other_country
@@ -140,6 +152,8 @@ impl State {
                 && linked_types.iter().all(|name| linked.contains(name))
                 && parent == current_parent
                 && same_types
+                && family == SettingsEffect::Unchanged
+                && inherits == inherited
                 && ask_again_after_days.is_none_or(|days| days == namespaces.ask_again_after(id))
             {
                 SettingsEffect::Unchanged
@@ -158,6 +172,7 @@ impl State {
         let id = self.namespaces.id(namespace)?;
         let parent =
             self.namespaces.parent(id).and_then(|parent| self.namespaces.name(parent).cloned());
+        let row = &self.namespaces.rows[usize::from(id.0)];
         Ok(NamespaceSettings {
             namespace: namespace.clone(),
             gpc_purposes: self.signal_purposes(id),
@@ -165,7 +180,11 @@ impl State {
             ask_again_after_days: Some(self.namespaces.ask_again_after(id)),
             parent: parent.map(|name| Parent(Some(name))),
             phone_country: self.namespaces.phone_country(id),
-            types: self.namespaces.rows[usize::from(id.0)].type_settings(),
+            types: row.type_settings(),
+            family_purposes: FamilyPurposes(
+                row.family.as_ref().map(|ids| self.names(&self.nonessential(ids))),
+            ),
+            devices_inherit: self.supports(Feature::Devices).then_some(row.devices_inherit),
         })
     }
 
@@ -189,15 +208,18 @@ impl State {
     /// not handled here.
     pub fn fold_configured(&mut self, settings: &NamespaceSettings) -> Result<(), Rejection> {
         let gpc = self.preferable(&settings.gpc_purposes)?;
-        self.configure(settings, gpc)
+        let family = self.preferable(settings.family_purposes.names())?;
+        self.prepare_family(settings, &family)?;
+        self.configure(settings, gpc, family)
     }
 
     fn configure(
         &mut self,
         settings: &NamespaceSettings,
         gpc: Vec<PurposeId>,
+        family: Vec<PurposeId>,
     ) -> Result<(), Rejection> {
-        // The caller resolves `gpc_purposes` to `gpc`.
+        // The caller resolves the names of purposes to `gpc` and `family`.
         let NamespaceSettings {
             namespace,
             linked_types,
@@ -205,6 +227,8 @@ impl State {
             parent,
             phone_country,
             types: TypeSettings { declared, aliases },
+            family_purposes,
+            devices_inherit,
             gpc_purposes: _,
         } = settings;
         let id = self.namespaces.id(namespace)?;
@@ -234,6 +258,10 @@ impl State {
         if !linked.is_empty() {
             row.linked = Some(linked);
         }
+        if family_purposes.0.is_some() {
+            row.family = Some(family);
+        }
+        row.devices_inherit = devices_inherit.unwrap_or(row.devices_inherit);
         row.ask_again_after = ask_again_after_days.or(row.ask_again_after);
         row.phone_country = phone_country.or(row.phone_country);
         if parent.is_some() {
@@ -250,10 +278,11 @@ impl State {
 
     pub fn settings_sections(&self) -> impl Iterator<Item = RuleSection> + '_ {
         let rows = (0..=u16::MAX).map(NamespaceId).zip(&self.namespaces.rows);
-        let configured = rows.filter(|(_, row)| row.is_configured());
+        let configured = rows.filter(|(_, row)| row.needs_settings_row());
         let rows = configured.filter_map(|(id, row)| {
             let gpc = self.names(row.gpc.as_deref().unwrap_or_default());
-            Some(self.namespaces.settings(id, gpc)?.store())
+            let family = FamilyPurposes(row.family.as_ref().map(|ids| self.names(ids)));
+            Some(self.namespaces.settings(id, gpc, family)?.store())
         });
         rule_sections(rows, |section| &mut section.settings)
     }
@@ -266,19 +295,16 @@ impl State {
             let settings = NamespaceSettings::load(row)?;
             let invalid = |_| DecodeError::Damaged("invalid namespace settings");
             let id = self.namespaces.id(&settings.namespace).map_err(invalid)?;
-            if self.namespaces.row(id).is_some_and(NamespaceRow::is_configured) {
+            if self.namespaces.row(id).is_some_and(NamespaceRow::needs_settings_row) {
                 return Err(DecodeError::Damaged("duplicate namespace settings"));
             }
-            // Do not reject essential purposes here. A purpose may have been marked essential after
-            // it was added to `gpc_purposes`, the purposes that the Global Privacy Control signal
-            // covers.
-            let gpc = settings
-                .gpc_purposes
-                .iter()
-                .map(|name| self.purpose_id(name))
-                .collect::<Result<_, _>>()
-                .map_err(invalid)?;
-            self.configure(&settings, gpc).map_err(invalid)?;
+            // Do not reject essential purposes. One may have become essential after it was listed.
+            let ids = |names: &[PurposeName]| -> Result<Vec<_>, _> {
+                names.iter().map(|name| self.purpose_id(name).map_err(invalid)).collect()
+            };
+            let gpc = ids(&settings.gpc_purposes)?;
+            let family = ids(settings.family_purposes.names())?;
+            self.configure(&settings, gpc, family).map_err(invalid)?;
         }
         Ok(())
     }

@@ -182,6 +182,7 @@ impl Script {
             named.map(|identifier| token(&self.namespace, identifier)).collect()
         });
         self.send_unreliably(Body::BackfillLinks(BackfillLinks {
+            spread_until: 0,
             after,
             to: self.state.revision().min(after + 50),
             persons: vec![(self.namespace.clone(), persons.into())],

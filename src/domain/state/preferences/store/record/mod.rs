@@ -102,6 +102,10 @@ pub enum RecordKind {
     ConnectsFrom = 41,
     ConnectsTo = 42,
     Mark = 43,
+    // See `Record::is_part`.
+    InheritedPart = 44,
+    ReleasedPart = 45,
+    KeptPart = 46,
 }
 
 /// Records in different layers never replace each other.
@@ -163,8 +167,10 @@ impl RecordKind {
             Self::Inherited
             | Self::InheritedSignal
             | Self::ReleasedInherited
-            | Self::ReleasedInheritedSignal => Layer::Inherited,
-            Self::Kept | Self::KeptSignal | Self::ReleasedKept => Layer::Kept,
+            | Self::ReleasedInheritedSignal
+            | Self::InheritedPart
+            | Self::ReleasedPart => Layer::Inherited,
+            Self::Kept | Self::KeptSignal | Self::ReleasedKept | Self::KeptPart => Layer::Kept,
             Self::Erasure => Layer::Erasure,
             Self::Bounce | Self::ReleasedBounce => Layer::Bounce,
             Self::Pending => Layer::Pending,
@@ -206,11 +212,12 @@ pub struct Selector {
     pub(crate) purpose: PurposeId,
     pub is_signal: bool,
     pub layer: Layer,
+    pub is_part: bool,
 }
 
 impl Selector {
     pub(crate) fn stated(purpose: PurposeId) -> Self {
-        Self { purpose, is_signal: false, layer: Layer::Stated }
+        Self { purpose, is_signal: false, layer: Layer::Stated, is_part: false }
     }
 
     /// Selects a list's opt-out or bounce.
@@ -463,6 +470,7 @@ impl Record {
                 | Kind::ReleasedInherited
                 | Kind::ReleasedInheritedSignal
                 | Kind::ReleasedKept
+                | Kind::ReleasedPart
                 | Kind::ParentToken
                 | Kind::ChildToken
                 | Kind::SuffixToken
@@ -489,6 +497,13 @@ impl Record {
         )
     }
 
+    /// Returns whether the record is a part of a broader opt-out, which a relative or a device has
+    /// inherited. Like that opt-out, it is revoked by an opt-in to an ancestor of its purpose.
+    pub fn is_part(&self) -> bool {
+        use RecordKind as Kind;
+        matches!(self.kind, Kind::InheritedPart | Kind::ReleasedPart | Kind::KeptPart)
+    }
+
     pub fn awaits_confirmation(&self) -> bool {
         matches!(self.kind, RecordKind::Unconfirmed | RecordKind::Pending)
     }
@@ -498,7 +513,12 @@ impl Record {
     }
 
     pub(crate) fn selector(&self) -> Selector {
-        Selector { purpose: self.purpose(), is_signal: self.is_signal(), layer: self.layer() }
+        Selector {
+            purpose: self.purpose(),
+            is_signal: self.is_signal(),
+            layer: self.layer(),
+            is_part: self.is_part(),
+        }
     }
 
     pub fn event_id(&self) -> EventId {

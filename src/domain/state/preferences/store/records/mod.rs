@@ -1,6 +1,7 @@
 //! The preference record table, split into 1,024 copy-on-write shards.
 
 mod contributions;
+mod devices;
 mod numbers;
 mod shard;
 mod snapshot;
@@ -22,6 +23,7 @@ use crate::state::registry::NamespaceId;
 use crate::{ids::Millis, region::Region, registry::PurposeId, token::Token};
 
 pub use contributions::{Contribution, ContributionKind};
+pub use devices::Attached;
 pub use numbers::Number;
 pub use snapshot::RecordPosition;
 pub use subject::SubjectRecords;
@@ -38,8 +40,6 @@ pub struct Records {
     /// is not hashed.
     sum: Option<Sum>,
     counts: Arc<BTreeMap<(NamespaceId, PurposeId), Counts>>,
-    /// The number of linked identifiers in each namespace.
-    linked: Arc<BTreeMap<NamespaceId, u64>>,
     /// The number of identifiers with a recorded region in each namespace.
     region_counts: Arc<BTreeMap<NamespaceId, u64>>,
     /// The number of active records and links in each partition, indexed by slot.
@@ -71,7 +71,6 @@ impl Records {
             shards: (0..count).map(|_| Arc::default()).collect(),
             sum: None,
             counts: Arc::default(),
-            linked: Arc::default(),
             region_counts: Arc::default(),
             occupancy: Arc::default(),
             touched: None,
@@ -209,7 +208,7 @@ impl Records {
         occupancy[index] -= u64::from(was_used);
     }
 
-    /// Returns whether a partition has any active record or link.
+    /// Returns whether a partition has any active record, link or attached device.
     pub fn is_occupied(&self, partition: NamespaceId) -> bool {
         let count = self.occupancy.get(usize::from(partition.0));
         count.is_some_and(|count| *count > 0)
@@ -345,9 +344,6 @@ impl Records {
             shard.link_imports.remove(&key);
             shard.links.remove(&key)
         };
-        let linked = Arc::make_mut(&mut self.linked).entry(key.namespace()).or_default();
-        *linked += u64::from(link.is_some());
-        *linked -= u64::from(before.is_some());
         self.update_occupancy(key.namespace(), before.is_some(), link.is_some());
         if let Some(sum) = &mut self.sum {
             if let Some(link) = &link {
@@ -372,11 +368,6 @@ impl Records {
     /// Returns the import ranges of all links, ordered by shard and key.
     pub fn all_link_imports(&self) -> impl Iterator<Item = (Key, ImportRange)> + '_ {
         self.shards.iter().flat_map(|shard| copied(&shard.link_imports))
-    }
-
-    /// Returns whether the namespace has any linked identifiers.
-    pub fn has_links(&self, namespace: NamespaceId) -> bool {
-        self.linked.get(&namespace).is_some_and(|count| *count > 0)
     }
 
     /// Returns all links, ordered by shard and key.
@@ -426,7 +417,10 @@ impl Records {
                 * size_of::<Record>();
             shard.first.bytes() + shard.pairs.bytes() + shard.more.bytes() + more
         };
-        let links = |shard: &Arc<Shard>| shard.links.bytes() + shard.numbers.bytes();
+        let links = |shard: &Arc<Shard>| {
+            let ends = shard.devices.iter().map(|(_, ends)| size_of_val(&**ends)).sum::<usize>();
+            shard.links.bytes() + shard.numbers.bytes() + shard.devices.bytes() + ends
+        };
         let shards = || self.shards.iter();
         (shards().map(record_bytes).sum(), shards().map(links).sum())
     }
@@ -442,6 +436,7 @@ fn count_index(record: &Record) -> usize {
         RecordKind::OptOut
         | RecordKind::LinkedOptOut
         | RecordKind::Inherited
+        | RecordKind::InheritedPart
         | RecordKind::Erasure => 0,
         RecordKind::OptIn | RecordKind::OptInUntil => 1,
         RecordKind::SignalOptOut | RecordKind::LinkedSignal | RecordKind::InheritedSignal => 2,

@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use super::{Contribution, Number, SubjectRecords};
+use super::{Attached, Contribution, Number, SubjectRecords};
 use crate::region::Region;
 use crate::state::preferences::store::link_row::Link;
 use crate::state::preferences::store::record::{ImportRange, Key, Record, Selector};
@@ -24,6 +24,8 @@ pub struct Shard {
     /// The region of each subject, if one was recorded.
     pub regions: CompactMap<Region>,
     pub numbers: CompactMap<Number>,
+    pub devices: CompactMap<Box<[Attached]>>,
+    pub attachment_count: u64,
     pub contributions: CompactMap<Vec<Contribution>>,
     pub contribution_count: u64,
     pub records: u64,

@@ -69,7 +69,9 @@ impl Records {
             .shards
             .iter()
             .map(|shard| {
-                (shard.links.len() + shard.numbers.len()) as u64 + shard.contribution_count
+                (shard.links.len() + shard.numbers.len()) as u64
+                    + shard.contribution_count
+                    + shard.attachment_count
             })
             .sum::<u64>();
         rows.saturating_add(self.extra_count().saturating_mul(REPEAT_BYTES as u64))

@@ -1,0 +1,44 @@
+//! Reports the settings of an upgraded cluster that keep an opt-out from other brands and devices.
+
+use refrain_proto::v1::NamespaceSettings;
+
+use crate::{Finding, Severity, TypeReport};
+
+impl TypeReport {
+    /// Suggests the settings that a new family or namespace would have.
+    pub fn reach_findings(&self) -> Vec<Finding> {
+        let listed = &self.namespaces;
+        let mut texts = Vec::new();
+        // Below feature level 19, `devices_inherit` is unset and nothing can be configured.
+        let all = listed.namespaces.iter().zip(&listed.settings);
+        for (name, settings) in all.filter(|(_, settings)| settings.devices_inherit.is_some()) {
+            if settings.family_purposes.is_empty()
+                && listed.settings.iter().any(|child| child.parent == *name)
+            {
+                let purposes = settings.gpc_purposes.join(",");
+                texts.push(format!(
+                    "an opt-out of sale in one child of namespace {name} does not reach the others: \
+                     run `refrain namespace configure {name} --family-purposes {purposes}`, or \
+                     pass `none` if they are separate businesses"
+                ));
+            }
+            if !settings.devices_inherit() && self.has_unlinked_devices(name, settings) {
+                texts.push(format!(
+                    "in namespace {name}, a person's opt-out of sale does not reach their devices: \
+                     run `refrain namespace configure {name} --devices-inherit true`"
+                ));
+            }
+        }
+        if listed.spreading {
+            texts.push("earlier opt-outs are still being spread to related namespaces".to_owned());
+        }
+        texts.into_iter().map(|text| (Severity::Note, text)).collect()
+    }
+
+    fn has_unlinked_devices(&self, namespace: &str, settings: &NamespaceSettings) -> bool {
+        let rows = self.services.written_types.iter().filter(|row| row.namespace == namespace);
+        rows.flat_map(|row| &row.types).any(|name| {
+            matches!(&**name, "device" | "ctv") && !settings.linked_types.contains(name)
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! The purposes whose opt-outs apply in a whole family. See "An opt-out of sale reaches every
+//! brand" in `docs/design/decisions.md`.
+
+use std::sync::Arc;
+
+use super::{NamespaceId, Namespaces, SettingsEffect};
+use crate::state::preferences::Subject;
+use crate::state::{JournalScan, State, apply::Apply};
+use crate::{
+    BackfillLinks, Event, EventKind, FamilyPurposes, Feature, NamespaceSettings, Parent, Rejection,
+    Reply, registry::PurposeId,
+};
+
+impl Namespaces {
+    /// Returns the purposes that a namespace lists, or `None` if it never has.
+    pub fn listed_for_family(&self, id: NamespaceId) -> Option<&[PurposeId]> {
+        self.row(id)?.family.as_deref()
+    }
+}
+
+impl State {
+    /// Returns the purposes whose opt-outs apply in the family of a namespace.
+    pub(crate) fn family_purposes(&self, id: NamespaceId) -> Vec<PurposeId> {
+        let root = self.namespaces.parent(id).unwrap_or(id);
+        self.nonessential(self.namespaces.listed_for_family(root).unwrap_or_default())
+    }
+
+    fn covers_all(&self, list: &[PurposeId], others: &[PurposeId]) -> bool {
+        others.iter().all(|other| self.registry.path(*other).any(|step| list.contains(&step)))
+    }
+
+    /// Validates a new list for a namespace that will have `parent`, and returns its effect.
+    pub(super) fn plan_family(
+        &self,
+        id: NamespaceId,
+        purposes: &FamilyPurposes,
+        parent: Option<NamespaceId>,
+    ) -> Result<SettingsEffect, Rejection> {
+        let new = self.preferable(purposes.names())?;
+        let current = self.namespaces.listed_for_family(id);
+        if purposes.0.is_none() || current == Some(&new) {
+            Ok(SettingsEffect::Unchanged)
+        } else if parent.is_some() && !new.is_empty() {
+            let why = "only a parent can have `family_purposes`; configure them in the parent";
+            Err(Rejection::NamespaceSettingsInvalid { why })
+        } else if self.covers_all(&new, &self.nonessential(current.unwrap_or_default())) {
+            Ok(SettingsEffect::Narrowing)
+        } else {
+            Ok(SettingsEffect::Widening)
+        }
+    }
+
+    /// Runs before settings with the purposes `listed` take effect. Gives a new family its GPC
+    /// purposes, and starts a scan if an existing one gains a purpose.
+    pub(super) fn prepare_family(
+        &mut self,
+        settings: &NamespaceSettings,
+        listed: &[PurposeId],
+    ) -> Result<(), Rejection> {
+        let has_children = |state: &Self, id| state.namespaces.children(id).next().is_some();
+        let id = self.namespaces.id(&settings.namespace)?;
+        if has_children(self, id) && !self.covers_all(&self.family_purposes(id), listed) {
+            self.family_backfill = JournalScan { scanned_to: 0, scan_until: self.revision };
+        }
+        if let Some(Parent(Some(parent))) = &settings.parent
+            && let parent = self.namespaces.id(parent)?
+            && self.supports(Feature::FamilyPurposes)
+            && !has_children(self, parent)
+        {
+            let gpc = self.signal_settings(parent);
+            let namespaces = Arc::make_mut(&mut self.namespaces);
+            namespaces.rows[usize::from(parent.0)].family.get_or_insert(gpc);
+        }
+        Ok(())
+    }
+
+    /// Returns the progress of the scan for the opt-outs that predate a family's purposes.
+    pub fn family_backfill(&self) -> JournalScan {
+        self.family_backfill
+    }
+
+    /// Returns whether an event may have left an opt-out in a child that applies in its family.
+    pub fn spreads_in_family(&self, event: &Event) -> bool {
+        let Some(Ok(id)) = event.namespace.as_ref().map(|name| self.namespaces.id(name)) else {
+            return false;
+        };
+        let listed = self.family_purposes(id);
+        let overlaps =
+            |own: PurposeId| listed.iter().any(|other| self.narrower(own, *other).is_some());
+        matches!(event.kind, EventKind::OptOut | EventKind::Preferences | EventKind::Repeated)
+            && self.namespaces.parent(id).is_some()
+            && event.purposes.iter().filter_map(|name| self.registry.id(name)).any(overlaps)
+    }
+}
+
+impl Apply<'_> {
+    /// Applies a batch of the family scan, unless it was applied or the scan has restarted.
+    pub fn spread_earlier_opt_outs(&mut self, batch: &BackfillLinks) -> Reply {
+        let expected = JournalScan { scanned_to: batch.after, scan_until: batch.spread_until };
+        if self.state.family_backfill == expected {
+            for (namespace, persons) in &batch.persons {
+                let id = self.state.namespaces.id(namespace)?;
+                for tokens in persons {
+                    self.inherit(&Subject::new(id, tokens), self.events.len(), None)?;
+                }
+            }
+            self.state.family_backfill.scanned_to = batch.to;
+        }
+        Ok(self.done())
+    }
+}
