@@ -144,6 +144,7 @@ impl ClientArgs {
             let selection = Selection::new(name, !self.endpoint.is_empty());
             (selection == Selection::Disabled).then_some("REFRAIN_ENDPOINT")
         };
+        let is_explicit = name.is_some() && on_command_line("context");
         let has_own_certificate = self.has_certificate_file();
         let found = context_store::find(name);
         if let Some(setting) = disabled_by {
@@ -176,7 +177,9 @@ impl ClientArgs {
                 );
                 warn(self.output, &text);
             }
-            if !self.is_cluster_wide
+            if is_explicit {
+                self.prefer_context(&name, &context, on_command_line("namespace"))?;
+            } else if !self.is_cluster_wide
                 && !on_command_line("namespace")
                 && let Some(text) = context.namespace_warning(&name)
             {
@@ -205,6 +208,41 @@ impl ClientArgs {
             }
         }
         self.resolve_timeout(on_command_line);
+        Ok(())
+    }
+
+    /// Gives `--context` precedence over the variables that select where requests go.
+    ///
+    /// A context without a namespace may mean `default` or the whole cluster, so it cannot
+    /// be combined with a variable that names another namespace.
+    fn prefer_context(
+        &mut self,
+        name: &str,
+        context: &Context,
+        has_namespace_flag: bool,
+    ) -> Result<(), CommandError> {
+        if !self.endpoint.is_empty() && self.endpoint != context.endpoints {
+            warn(self.output, &format!("REFRAIN_ENDPOINT is ignored because of --context {name}"));
+        }
+        let variable = self.namespace.clone().unwrap_or_default();
+        if has_namespace_flag || variable.is_empty() {
+            return Ok(());
+        }
+        if let Some(saved) = context.namespace.as_ref().filter(|saved| !saved.is_empty()) {
+            if *saved != variable && !self.is_cluster_wide {
+                let text = format!(
+                    "REFRAIN_NAMESPACE={variable} is ignored because --context {name} selects the \
+                     namespace `{saved}`"
+                );
+                warn(self.output, &text);
+            }
+            self.namespace = Some(saved.clone());
+        } else if variable != "default" && !self.is_cluster_wide {
+            return Err(CommandError::usage(format!(
+                "REFRAIN_NAMESPACE={variable} conflicts with --context {name}, which has no \
+                 namespace; pass --namespace {variable} or --namespace default"
+            )));
+        }
         Ok(())
     }
 

@@ -29,7 +29,7 @@ pub use self::{
     list::{TableArgs, list_failure, open_list},
     metrics::{serve_http, serve_metrics},
     output::{
-        Format, JOINED_ACCOUNTS, Output, json, print_stderr, print_warning, progress, spinner,
+        Format, JOINED_ACCOUNTS, Output, json, print_stderr, print_warning, progress, spinner, warn,
     },
     paint::{
         Column, Paint,

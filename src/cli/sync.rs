@@ -9,7 +9,7 @@ use std::{
 use clap::{Args, Subcommand};
 use refrain_cli_shared::{
     Bad, Bold, ClientArgs, CommandError, CommandResult, Format, Good, Output, Plain, Session, exit,
-    format_duration, group_digits, json, print_stderr, rfc3339, shutdown_signal,
+    format_duration, group_digits, json, print_stderr, rfc3339, shutdown_signal, warn,
 };
 use refrain_client::Client;
 use refrain_domain::escaped;
@@ -126,19 +126,16 @@ impl SyncArgs {
                 "--once and --dry-run cannot be used with a subcommand",
             ));
         }
-        if let Some(
-            command @ (SyncCommand::Sql { .. }
-            | SyncCommand::Confirm { .. }
-            | SyncCommand::Review { .. }),
-        ) = &self.command
+        if let Some(command @ (SyncCommand::Confirm { .. } | SyncCommand::Review { .. })) =
+            &self.command
         {
             return run_offline(command, &load()?, &output);
         }
         // `status` and `remove` also work without a configuration file.
+        let uses_connectors =
+            !matches!(self.command, Some(SyncCommand::Status | SyncCommand::Remove { .. }));
         let has_file =
-            !matches!(self.command, Some(SyncCommand::Status | SyncCommand::Remove { .. }))
-                || self.config != Path::new(DEFAULT_CONFIG)
-                || self.config.exists();
+            uses_connectors || self.config != Path::new(DEFAULT_CONFIG) || self.config.exists();
         let config = has_file.then(load).transpose()?;
         let is_explicit = on_command_line("endpoint") || on_command_line("context");
         let mut has_endpoints = false;
@@ -159,8 +156,11 @@ impl SyncArgs {
         } else {
             flags.resolve(&on_command_line)?;
         }
-        if let (None, Some(config)) = (&self.command, &config) {
+        if uses_connectors && let Some(config) = &config {
             check_namespace(config, &flags, on_command_line("namespace"), &output)?;
+            if let Some(command @ SyncCommand::Sql { .. }) = &self.command {
+                return run_offline(command, config, &output);
+            }
         }
         let session = Session::new(flags, output)?;
         let result = match (&self.command, config) {
@@ -400,7 +400,7 @@ fn check_namespace(
     if is_unused && (is_flag || config.omits_namespace) {
         return Err(CommandError::usage(text));
     }
-    output.note(format_args!("warning: {text}"));
+    warn(output.format, &text);
     Ok(())
 }
 

@@ -165,6 +165,7 @@ fn ignored_settings_cause_warnings() {
         assert_eq!(stderr(&output), "");
     }
     let explicit = format!("{check} --namespace outlet");
+    let named = format!("{check} --context outlet");
     let renew = format!("context set outlet --token-file {}", token.display());
     for (variable, value, line, warning) in [
         ("REFRAIN_ENDPOINT", &*uri, "context list", "REFRAIN_ENDPOINT overrides"),
@@ -182,6 +183,9 @@ fn ignored_settings_cause_warnings() {
         ("REFRAIN_NAMESPACE", "shop", &renew, "=shop overrides"),
         ("REFRAIN_NAMESPACE", "shop", &explicit, ""),
         ("REFRAIN_NAMESPACE", "outlet", &check, ""),
+        ("REFRAIN_NAMESPACE", "shop", &named, "=shop is ignored"),
+        ("REFRAIN_NAMESPACE", "outlet", &named, ""),
+        ("REFRAIN_ENDPOINT", "127.0.0.1:1", &named, "REFRAIN_ENDPOINT is ignored"),
     ] {
         let mut command = refrain_command(&node);
         command.env_remove("REFRAIN_ENDPOINT").env(variable, value);
@@ -269,5 +273,50 @@ fn connector_needs_a_namespace_if_the_context_has_one() {
         fs::write(&config, text).unwrap();
         let printed = stderr(&run(&format!("sync --once --config {}", config.display())));
         assert!(printed.starts_with(expected), "{first}, {second}: {printed}");
+    }
+}
+
+#[test]
+fn context_flag_outranks_namespace_variable() {
+    let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
+    for context in ["plain", "shoes --namespace shoes"] {
+        let line = format!("context set {context} --endpoint {}", node.uri());
+        assert_eq!(status(&run(home.path(), &node, &line)), 0);
+    }
+    let check = |context: &str, flags: &str| {
+        let mut command = refrain_command(&node);
+        command.env_remove("REFRAIN_ENDPOINT").env("XDG_CONFIG_HOME", home.path());
+        command.env("REFRAIN_NAMESPACE", "hats").env("REFRAIN_CONTEXT", context);
+        command.args(format!("check {ADA} {flags}").split_whitespace()).output().unwrap()
+    };
+    for (context, flags, namespace) in [
+        ("", "--context shoes", "shoes"),
+        ("", "", "hats"),
+        ("", "--context shoes --namespace socks", "socks"),
+        ("shoes", "", "hats"),
+        ("", "--context plain --namespace socks", "socks"),
+        ("plain", "", "hats"),
+    ] {
+        let output = check(context, flags);
+        assert_eq!(status(&output), 0, "{}", stderr(&output));
+        assert_eq!(node.model().last_caller.0, namespace, "{context} {flags}");
+    }
+    let ambiguous = check("", "--context plain");
+    assert_eq!(status(&ambiguous), 64);
+    assert_contains(&stderr(&ambiguous), &["pass --namespace hats or --namespace default"]);
+}
+
+#[test]
+fn sync_sql_checks_the_namespace() {
+    let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
+    let config = home.path().join("sync.toml");
+    let section =
+        "[postgres.shop]\npurpose = 'sale'\ntable = 'customers'\ncolumns = { id = 'account' }";
+    let line = format!("sync sql --namespace outlet --config {}", config.display());
+    for (setting, expected) in [("", 64), ("namespace = 'outlet'", 0)] {
+        fs::write(&config, format!("{section}\n{setting}")).unwrap();
+        let output = run(home.path(), &node, &line);
+        assert_eq!(status(&output), expected, "{}", stderr(&output));
+        assert_eq!(stdout(&output).is_empty(), expected != 0);
     }
 }
