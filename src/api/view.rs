@@ -63,8 +63,20 @@ impl View {
         purpose: &PurposeName,
         registry: &Registry,
     ) -> bool {
+        self.sees_details(namespace, purpose, registry)
+            || self.requested.iter().any(|one| registry.denies_through_relation(purpose, one))
+    }
+
+    /// Returns whether the caller can see who recorded a preference for `purpose`, and how. A
+    /// relation through `also_denied_by` reveals only the preference, as a snapshot does.
+    fn sees_details(
+        &self,
+        namespace: Option<&Namespace>,
+        purpose: &PurposeName,
+        registry: &Registry,
+    ) -> bool {
         self.covers(namespace, AccessScope::One(purpose), Some(registry))
-            || self.requested.iter().any(|requested| registry.decides(purpose, requested))
+            || self.requested.iter().any(|requested| registry.is_within(requested, purpose))
     }
 
     fn covers(
@@ -106,6 +118,10 @@ impl View {
                     event.kind = EventKind::OptIn;
                     event.purposes = opted_in;
                 } else {
+                    if !opted_in.iter().any(|one| self.sees_details(namespace, one, registry)) {
+                        event.evidence_sha256 = None;
+                        event.consent_text.clear();
+                    }
                     event.detail = Detail::OptedIn(opted_in);
                 }
             }
@@ -118,14 +134,35 @@ impl View {
     }
 }
 
+/// Clears the fields that describe who recorded an event and how, except those in a snapshot.
+fn hide_origin(event: &mut v1::Event) {
+    if !matches!(event.signal(), v1::Signal::Gpc | v1::Signal::Unconfirmed) {
+        event.set_signal(v1::Signal::Unspecified);
+    }
+    event.principal.clear();
+    event.proposed_by.clear();
+    event.service.clear();
+    event.channel = None;
+    event.region.clear();
+    event.import_id.clear();
+    event.purpose_rule = None;
+    event.evidence_sha256.clear();
+    event.consent_text.clear();
+}
+
 impl Api {
     /// Converts an event for a watcher, and removes the parts that `view` does not cover.
     pub async fn visible_event(&self, event: Event, view: &View) -> v1::Event {
         let namespace = event.namespace.clone();
+        let mut hides_origin = false;
         let event = if view.sees_all_purposes(namespace.as_ref()) {
             event
         } else {
-            let mut event = view.redact(event, &self.authority().registry());
+            let registry = self.authority().registry();
+            let mut event = view.redact(event, &registry);
+            hides_origin = !event
+                .affected_purposes()
+                .any(|purpose| view.sees_details(namespace.as_ref(), purpose, &registry));
             for token in &mut event.tokens {
                 if let Some(namespace) = namespace.as_ref().filter(|_| token.previous > 0) {
                     let head = Head { token: token.subject.token, revision: token.previous };
@@ -139,6 +176,9 @@ impl Api {
             event
         };
         let mut event = responses::event(event);
+        if hides_origin {
+            hide_origin(&mut event);
+        }
         let may =
             |requirement: Requirement<'_>| view.caller.authorize(&requirement.into(), None).is_ok();
         // Hide peer addresses unless the caller has the `cluster` permission.

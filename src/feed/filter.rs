@@ -1,13 +1,16 @@
 //! Event filters for watches.
 
-use refrain_domain::{Detail, Event, Namespace, PurposeName, StoredPreference, Token};
+use refrain_domain::{
+    Detail, Event, EventKind, Namespace, PurposeName, Registry, StoredPreference, Token,
+};
 
 /// Selects events by namespace, purpose and subject token. An empty list matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {
     /// The namespaces to include. Cluster-wide events always match.
     pub namespaces: Vec<Namespace>,
-    /// The purposes to include, together with their ancestors and descendants.
+    /// The purposes to include, together with their ancestors, their descendants and the
+    /// purposes that deny them through `also_denied_by`.
     pub purposes: Vec<PurposeName>,
     /// The subject tokens to include. Events without a subject always match.
     pub tokens: Vec<Token>,
@@ -33,11 +36,21 @@ impl Filter {
     }
 
     /// Returns `true` if `event` matches the filter.
-    pub fn matches(&self, event: &Event) -> bool {
+    pub fn matches(&self, event: &Event, registry: &Registry) -> bool {
         let mut subjects = event.subjects().map(|subject| subject.token).peekable();
         self.namespace(event.namespace.as_ref())
-            && self.purpose(event.affected_purposes())
             && (subjects.peek().is_none() || self.token(subjects))
+            && (self.purpose(event.affected_purposes()) || self.related(event, registry))
+    }
+
+    /// Returns `true` if `event` can change a filtered purpose's decisions through
+    /// `also_denied_by`. Other events of a related purpose, such as violations, do not match.
+    fn related(&self, event: &Event, registry: &Registry) -> bool {
+        use EventKind::{OptIn, OptOut, Preferences, Purpose, Released, Repeated};
+        matches!(event.kind, OptOut | OptIn | Preferences | Released | Repeated | Purpose)
+            && event.affected_purposes().any(|stated| {
+                self.purposes.iter().any(|wanted| registry.denies_through_relation(stated, wanted))
+            })
     }
 
     /// Returns `true` if the namespace and token of a preference match the filter.

@@ -1,11 +1,11 @@
 //! Watch streams, which deliver every event exactly once and in order, with backpressure from the
 //! watcher.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::Stream;
 use refrain_base::Pacer;
-use refrain_domain::Revision;
+use refrain_domain::{Registry, Revision};
 use tokio::time::Instant;
 
 use super::{Feed, FeedError, Filter, Item, events};
@@ -23,12 +23,16 @@ impl Feed {
     ///
     /// At most one batch of events is buffered. If the watcher is slow, further events are read
     /// from the journal on demand.
-    pub fn follow(
+    ///
+    /// `current_registry` is called for each batch, so that the filter follows changes to
+    /// `also_denied_by`.
+    pub fn follow<R: Fn() -> Arc<Registry> + Send + 'static>(
         &self,
         from: Revision,
         mut filter: Filter,
         heartbeat: Duration,
-    ) -> impl Stream<Item = Result<Item, FeedError>> + Send + use<> {
+        current_registry: R,
+    ) -> impl Stream<Item = Result<Item, FeedError>> + Send + use<R> {
         let feed = self.clone();
         async_stream::try_stream! {
             let mut committed = feed.committed.clone();
@@ -52,10 +56,11 @@ impl Feed {
                     continue;
                 }
                 let batch = feed.read(move |journal| events(journal, next, last)).await?;
+                let registry = current_registry();
                 for event in batch.events {
                     next = event.revision + 1;
                     filter.track_renames(&event);
-                    if filter.matches(&event) {
+                    if filter.matches(&event, &registry) {
                         yield Item::Event(Box::new(event));
                         heartbeat_at = Instant::now() + heartbeat;
                     } else if Instant::now() >= heartbeat_at {

@@ -101,6 +101,27 @@ async fn watch_shows_only_granted_purposes() {
 }
 
 #[tokio::test]
+async fn related_event_outside_grant_omits_its_origin() {
+    let node = mailer_and_root().await;
+    let mut calls = new_purpose("marketing.calls", false);
+    calls.also_denied_by = vec!["sale".to_owned()];
+    let put = PutPurposeRequest { purpose: Some(calls), ..PutPurposeRequest::default() };
+    node.registry().put_purpose(with_token("root", put)).await.expect("put");
+    set(&node, &["analytics"], &[]).await;
+    let out = set(&node, &["sale", "sharing"], &[]).await;
+    let into = set(&node, &[], &["sale"]).await;
+
+    let events = watched(&node, 2).await;
+    let summary: Vec<_> = events.iter().map(|event| (event.revision, event.kind())).collect();
+    assert_eq!(summary, [(out, EventKind::OptOut), (into, EventKind::OptIn)]);
+    for event in &events {
+        assert_eq!(event.purposes, ["sale"]);
+        assert!(event.principal.is_empty() && event.evidence_sha256.is_empty(), "{event:?}");
+        assert!(event.decisions.iter().all(|decision| decision.purpose.starts_with("marketing")));
+    }
+}
+
+#[tokio::test]
 async fn revision_condition_ignores_changes_outside_grant() {
     let permissions = [Permission::OptOut, Permission::OptIn];
     let node = with_principals([

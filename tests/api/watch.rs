@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use refrain::proto::v1::{
-    Change, EventKind, ListEventsRequest, ListServicesRequest, SchemaFloor, SetSchemaFloorRequest,
-    WatchRequest, WatchResponse, watch_response::Item, watch_service_client::WatchServiceClient,
+    Change, EventKind, ListEventsRequest, ListServicesRequest, RenamePurposeRequest, SchemaFloor,
+    SetSchemaFloorRequest, WatchRequest, WatchResponse, watch_response::Item,
+    watch_service_client::WatchServiceClient,
 };
-use test_support::builders::{email, new_namespace, opt_out, watch_from};
+use test_support::builders::{
+    email, new_namespace, new_purpose, opt_out, purpose_request, watch_from,
+};
 use tonic::{Code, Streaming, transport::Endpoint};
 
 use super::support::{Node, assert_rejected, assert_status};
@@ -87,6 +90,40 @@ async fn snapshot_is_followed_by_live_events() {
     assert_eq!(synced.revision, 51);
     node.opt_out("new@example.com", "sale").await;
     assert_eq!(next_revision(&mut items).await, 52);
+}
+
+#[tokio::test]
+async fn purpose_filter_follows_new_and_renamed_relations() {
+    let node = Node::start().await;
+    let relate = async |name: &str, other: &str| {
+        let mut purpose = new_purpose(name, false);
+        purpose.also_denied_by = vec![other.to_owned()];
+        let put = node.registry().put_purpose(purpose_request(purpose)).await;
+        put.expect("put").into_inner().revision
+    };
+    node.registry().put_purpose(purpose_request(new_purpose("texts", false))).await.expect("put");
+    let purposes = vec!["marketing".to_owned()];
+    let request = WatchRequest { purposes, heartbeat_interval_ms: 60_000, ..from(0) };
+    let mut items = watch(&node, request).await;
+    assert!(matches!(next(&mut items).await, Item::Heartbeat(_)));
+
+    let mut expected = vec![relate("marketing.calls", "texts").await];
+    expected.push(relate("texts", "advertising.targeted").await);
+    node.opt_out("ada@example.com", "advertising.contextual").await;
+    for purpose in ["texts", "advertising.targeted", "advertising"] {
+        expected.push(node.opt_out("bob@example.com", purpose).await.revision);
+    }
+    let rename = RenamePurposeRequest {
+        purpose: "texts".to_owned(),
+        new_name: "messages".to_owned(),
+        ..RenamePurposeRequest::default()
+    };
+    let renamed = node.registry().rename_purpose(rename).await;
+    expected.push(renamed.expect("rename").into_inner().revision);
+    expected.push(node.opt_out("eve@example.com", "messages").await.revision);
+    for revision in expected {
+        assert_eq!(next_revision(&mut items).await, revision);
+    }
 }
 
 #[tokio::test]

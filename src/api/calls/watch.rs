@@ -79,12 +79,14 @@ impl Api {
         let snapshot = scan.map(|scan| self.0.watch_snapshots.start(&call, scan));
         let view = View::new(&call.caller, &[Permission::Watch], filter.purposes.clone());
         let shared = Arc::new((self.clone(), view));
+        let authority = self.authority().clone();
+        let events = feed.follow(from, filter, heartbeat, move || authority.registry());
         let items = stream::iter(snapshot.transpose()?)
             .flatten()
             .map(|batch| batch?.map_err(Failure::from))
             .map_ok(|batch| stream::iter(batch).map(Ok::<_, Failure>))
             .try_flatten()
-            .chain(self.end_if_cut_off(feed.follow(from, filter, heartbeat).err_into()))
+            .chain(self.end_if_cut_off(events.err_into()))
             .then(move |item| {
                 let shared = Arc::clone(&shared);
                 async move {

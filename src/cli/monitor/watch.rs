@@ -28,7 +28,8 @@ pub struct WatchArgs {
     #[arg(long, requires = "snapshot", conflicts_with_all = ["from", "limit"])]
     no_follow: bool,
 
-    /// Show only events for this purpose, its ancestors or its descendants; may be repeated
+    /// Show only events for this purpose, its ancestors, its descendants and the purposes that
+    /// also deny it; may be repeated
     #[arg(long, value_name = "PURPOSE")]
     purpose: Vec<String>,
 

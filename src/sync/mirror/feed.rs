@@ -71,7 +71,7 @@ fn open(
     revision: u64,
 ) -> BoxStream<'static, Result<Seen, Error>> {
     // There is no purpose filter, because a change to another purpose can affect the decision
-    // through `also_denied_by` or by recording a region.
+    // by recording a region.
     client.watch(WatchRequest {
         from_revision: revision + 1,
         namespaces: namespaces.to_vec(),
