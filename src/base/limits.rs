@@ -149,7 +149,7 @@ pub const MAX_RETAINED_IMPORTS: usize = 10_000;
 pub const MAX_LISTED_IMPORTS: usize = 5;
 /// Maximum interval between a data broker's downloads of the deletion lists from California's DROP
 /// platform, in days. The interval is set by law.
-pub const DROP_CYCLE_DAYS: i64 = 45;
+pub const DROP_CYCLE_DAYS: i64 = 30;
 /// Maximum number of imported opt-out lists in a namespace. A list without entries or links does
 /// not count. Below feature level 13 it does, and so do the lists of the parent and the children.
 /// Error: `REGISTRY_FULL`.

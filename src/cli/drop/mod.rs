@@ -15,7 +15,7 @@ use clap::{Args, Subcommand};
 use refrain_cli_shared::{CommandResult, Session};
 
 const ABOUT: &str = "Process deletion lists from California's DROP platform\n\nData brokers must \
-    download the lists at least every 45 days. In each cycle, run `download`, `import`, `answer` \
+    download the lists at least every 30 days. In each cycle, run `download`, `import`, `answer` \
     and `upload`, in that order.\n\nAll subcommands use the same directory (--folder). Downloaded \
     lists are kept there permanently, because the law also requires you to check new customer \
     records against earlier lists. To resume an interrupted command, run it again.";

@@ -145,7 +145,7 @@ mod tests {
             import("drop-Email", 0, false),
         ];
         let rendered = |day| deletion_lists(&imports, day * DAY).into_string();
-        assert!(rendered(10).contains("35 days left") && rendered(10).contains("1970-02-15"));
-        assert!(rendered(46).contains("Overdue"));
+        assert!(rendered(10).contains("20 days left") && rendered(10).contains("1970-01-31"));
+        assert!(rendered(31).contains("Overdue"));
     }
 }

@@ -45,8 +45,8 @@ fn manual_list_is_stored_and_invalid_rows_are_reported() {
         let output = broker.run(&format!("import {name}"));
         assert_eq!(status(&output), 65, "{}", stderr(&output));
     }
-    // The list is dated March 12, so the next download was due 45 days later.
-    assert!(stdout(&broker.run("status")).contains("was due by 2026-04-26"));
+    // The list is dated March 12, so the next download was due 30 days later.
+    assert!(stdout(&broker.run("status")).contains("was due by 2026-04-11"));
 }
 
 #[test]

@@ -120,8 +120,8 @@ fn empty_download_resets_deadline() {
     assert_success(&output);
     let report = json(&output.stdout);
     assert_eq!(report["is_due"], false);
-    assert!((44..=45).contains(&report["days_left"].as_i64().unwrap()));
-    assert_eq!(status(&broker.run("status --warn-days 45")), 2);
+    assert!((29..=30).contains(&report["days_left"].as_i64().unwrap()));
+    assert_eq!(status(&broker.run("status --warn-days 30")), 2);
     let metrics = broker.path("out/refrain.prom");
     let text = std::fs::read_to_string(&metrics).unwrap();
     let value = |name: &str| {
@@ -132,7 +132,7 @@ fn empty_download_resets_deadline() {
         value("refrain_drop_last_download_timestamp_seconds "),
         value("refrain_drop_due_timestamp_seconds "),
     );
-    assert_eq!(due - last, 45 * 86_400);
+    assert_eq!(due - last, 30 * 86_400);
     assert_eq!(value("refrain_drop_answers_owed "), 0);
     // The file must be world-readable because the node exporter runs as another user.
     assert_eq!(metrics.metadata().unwrap().permissions().mode() & 0o444, 0o444);
