@@ -16,7 +16,7 @@ principals:
 settings: {log: warn, snapshot_log_bytes: 33554432, reflection: true}
 pages:
   company: {name: 'Example "Shop" <3'}
-  forms: {do-not-sell: {namespace: default, purposes: [sale]}}
+  forms: {do-not-sell: {namespace: default, purposes: [sale, sharing, advertising.targeted]}}
 persistence: {storageClass: fast}
 nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]

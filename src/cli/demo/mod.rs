@@ -119,7 +119,7 @@ impl DemoArgs {
         let site = storefront.url.clone();
         let pages = format!(
             "sites = [\"{site}\"]\n[company]\nname = \"Example Shop\"\n\
-             [forms.do-not-sell]\npurposes = [\"sale\", \"sharing\"]\n"
+             [forms.do-not-sell]\npurposes = [\"sale\", \"sharing\", \"advertising.targeted\"]\n"
         );
         std::fs::write(dir.path().join(node::PAGES_FILE), pages)?;
         reporter.section("Starting a cluster")?;

@@ -344,3 +344,20 @@ impl Apply<'_> {
         Event { namespace: Some(namespace), ..self.event(EventKind::NamespaceSettings, detail) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::GPC_PURPOSES;
+
+    #[test]
+    fn shipped_do_not_sell_form_covers_default_gpc_purposes() {
+        for text in [
+            include_str!("../../../../../deploy/pages.toml"),
+            include_str!("../../../../../docs/guides/website.md"),
+        ] {
+            let (_, form) = text.split_once("[forms.do-not-sell]").unwrap();
+            let purposes = form.lines().find_map(|line| line.strip_prefix("purposes = "));
+            assert_eq!(purposes.unwrap(), format!("{GPC_PURPOSES:?}"));
+        }
+    }
+}
