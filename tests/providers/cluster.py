@@ -55,9 +55,9 @@ class Cluster(harness.Cluster):
         for person in people:
             self._call("PATCH", "preferences", person, preferences={purpose: "out"})
 
-    def opt_in(self, person, at=None):
+    def opt_in(self, person, at=None, purpose=PURPOSE):
         time = {"expressed_at": rfc3339(at)} if at else {}
-        self._call("PATCH", "preferences", person, preferences={PURPOSE: "in"}, evidence={"statement": "form"}, **time)
+        self._call("PATCH", "preferences", person, preferences={purpose: "in"}, evidence={"statement": "form"}, **time)
 
     def link(self, *addresses):
         """Links addresses by writing an unrelated preference for all of them."""

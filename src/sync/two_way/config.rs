@@ -180,6 +180,15 @@ impl ProviderConfig {
         mapped.map(|(_, purposes)| &**purposes).or(is_second.then_some(own))
     }
 
+    /// Returns whether an opt-out in a scope also ends marketing calls. This is the default for a
+    /// connector of marketing texts. Purposes in `scopes` or `fallback_purposes` apply as written.
+    pub fn ends_calls(&self, scope: &Scope) -> bool {
+        let settings = &self.settings;
+        (settings.purpose == "marketing.sms" || settings.purpose.starts_with("marketing.sms."))
+            && settings.fallback_purposes.is_none()
+            && self.mapped_purposes(scope).is_none()
+    }
+
     /// Returns whether a scope is a choice of its own whose purposes are not configured.
     pub fn is_unmapped(&self, scope: &Scope) -> bool {
         let is_topic = self.profile.has_topics && matches!(scope, Scope::Named(_));
@@ -198,11 +207,15 @@ impl ProviderConfig {
     }
 
     /// Returns a digest of the settings after whose change a log must be read again.
-    pub fn fingerprint(&self) -> Option<Digest> {
+    /// `has_calls` is false for a log whose opt-outs of calls were not all recorded.
+    pub fn fingerprint(&self, has_calls: bool) -> Option<Digest> {
         let settings = &self.settings;
         let fallback = self.purposes(&Scope::Unknown);
         let shared = serde_json::json!([settings.namespace, settings.scopes, fallback]).to_string();
-        let parts = [shared.as_bytes(), self.profile.fingerprint.as_bytes()];
+        let mut parts = vec![shared.as_bytes(), self.profile.fingerprint.as_bytes()];
+        if has_calls && self.ends_calls(&Scope::Unknown) {
+            parts.push(b"calls".as_slice());
+        }
         (self.profile.polling == Polling::Log).then(|| digest(&parts))
     }
 

@@ -32,7 +32,7 @@ pub enum Source {
 }
 
 /// An event to append, with its slot and the key of its person.
-type Row<'a> = (&'a Event, Option<Digest>, &'a [u8]);
+pub(super) type Row<'a> = (&'a Event, Option<Digest>, &'a [u8]);
 
 /// The treatment of a suppression that a provider reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -347,6 +347,8 @@ impl Connector<'_> {
             let message = format!("imports had a warning: {}", warning.message);
             self.status.skip("import_warning", 1, &message);
         }
+        // This precedes the update of `appended`, so that a poll repeats a failed attempt.
+        self.end_calls(list, events, keep_times).await?;
         let mut state = self.state.borrow_mut();
         state.totals.imported += response.changed;
         for (event, slot, _) in events {

@@ -5,6 +5,7 @@
 //! them. The `ledger` lets the first recognize the writes of the second.
 
 mod brake;
+mod calls;
 pub mod config;
 mod dry_run;
 mod inbound;
@@ -104,6 +105,8 @@ struct State {
     drift: HashMap<Digest, String>,
     /// The time with which each slot was last appended, so that polls skip known rows.
     appended: BTreeMap<Digest, u64>,
+    /// Whether the cluster has rejected an opt-out of calls since the process started.
+    lacks_calls: bool,
     /// The cluster to which `appended` refers.
     cluster_id: String,
     /// The revision after which an opt-out counts as new.
@@ -151,6 +154,7 @@ impl<'a> Connector<'a> {
                 queue: Queue::default(),
                 drift: HashMap::new(),
                 appended: BTreeMap::new(),
+                lacks_calls: false,
                 cluster_id: String::new(),
                 checkpointed_at: None,
                 totals: Totals::default(),

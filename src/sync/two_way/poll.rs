@@ -74,9 +74,8 @@ impl Connector<'_> {
         let (polling, retried) = (self.config.profile.polling, self.overflow_to_retry()?);
         let is_full = wants_full && polling != Polling::Log || self.is_always_full();
         // A new number, phrase or purpose also applies to earlier messages.
-        let changed = self.config.fingerprint().filter(|_| beside.is_none());
-        let changed = changed.filter(|new| Some(*new) != self.state.borrow().ledger.fingerprint);
-        let previous = polled_at.or(beside).filter(|_| changed.is_none());
+        let is_changed = beside.is_none() && self.new_fingerprint().is_some();
+        let previous = polled_at.or(beside).filter(|_| !is_changed);
         let extent = Poll {
             previous: previous.map(|time| retried.into_iter().flatten().fold(time, u64::min)),
             is_full,
@@ -101,7 +100,8 @@ impl Connector<'_> {
             self.commit(&lifted)?;
         }
         self.clear_overflow(retried)?;
-        self.commit(changed.map(Record::Fingerprint).as_slice())?;
+        let fingerprint = if beside.is_none() { self.new_fingerprint() } else { None };
+        self.commit(fingerprint.map(Record::Fingerprint).as_slice())?;
         // Until the first poll has finished, the ledger must not claim one.
         if beside.is_none() || polled_at.is_some() {
             self.commit(&[Record::Polled(started_at)])?;
@@ -110,6 +110,14 @@ impl Connector<'_> {
             self.status.finish_run(true, seen.len() as u64);
         }
         Ok(())
+    }
+
+    /// Returns the fingerprint if it differs from the ledger's. After a rejected opt-out of calls,
+    /// it omits calls, so that the next process reads the log again.
+    fn new_fingerprint(&self) -> Option<Digest> {
+        let state = self.state.borrow();
+        let fingerprint = self.config.fingerprint(!state.lacks_calls);
+        fingerprint.filter(|new| Some(*new) != state.ledger.fingerprint)
     }
 
     /// Records each batch of a listing as it arrives, and adds the slots to `seen`.
