@@ -95,6 +95,17 @@ impl TypeReport {
             );
             found.push((Severity::Fix, text, vec![Repair::Join(alias, target)]));
         }
+        // An alias for a wrong guess would join different people, so no command includes it.
+        let rows = self.services.written_types.iter().filter(|row| row.namespace == namespace);
+        let synonyms = rows.flat_map(|row| &row.synonyms);
+        for (alias, target) in synonyms.filter_map(|entry| entry.split_once('=')) {
+            let text = format!(
+                "namespace {namespace} has records under both `{alias}` and `{target}`, which may \
+                 name the same IDs; if they do, add `{alias}={target}` to its `--type-aliases`, \
+                 and otherwise declare both with `--identifier-types`"
+            );
+            found.push((Severity::Note, text, Vec::new()));
+        }
         let omitted =
             self.settings(namespace).and_then(|settings| self.omitted_types(namespace, settings));
         found.extend(omitted.map(|text| (Severity::Note, text, Vec::new())));

@@ -39,10 +39,7 @@ impl Warnings {
             types,
         };
         for mistake in tokenizer.review(&row.identifiers, Access::Write) {
-            let name = mistake.identifier_type.as_str();
-            if self.accepts(mistake.kind.reason(), name) {
-                self.0.push(types.warning(mistake.kind, name));
-            }
+            self.add(&[types.warning(mistake.kind, mistake.identifier_type.as_str())]);
         }
     }
 

@@ -245,7 +245,8 @@ async fn other_spellings_match_by_value_hash_and_token() {
     assert_eq!(calls.services().await.written_types[0].similar, [""; 0]);
     // A hash reaches only one spelling, as did every write of an earlier version.
     calls.opt_out(&format!("member:#{}", UUID.to_uppercase())).await;
-    calls.expect(&calls.tokens(&format!("member:{UUID}")).await, Decision::Deny, "").await;
+    let token = calls.tokens(&format!("member:{UUID}")).await;
+    calls.expect(&token, Decision::Deny, "POSSIBLE_SYNONYM member account").await;
     calls.opt_out("account:Ada").await;
     calls.expect("account:ada", Decision::Allow, "").await;
 }
@@ -350,4 +351,25 @@ async fn other_words_for_a_type_match_or_warn() {
     }
     calls.expect("account:42", Decision::Allow, "TYPE_UNKNOWN account customer_id").await;
     calls.expect("account:1 customer_id:2", Decision::Allow, "").await;
+}
+
+#[tokio::test]
+async fn written_synonym_is_reported_until_declared_or_joined() {
+    for (declared, aliases) in [("account user_id idfa gaid", ""), ("", "user_id=account")] {
+        let node = Node::start().await;
+        let calls = Calls(&node, "default");
+        calls.opt_out("account:1 idfa:1 gaid:1").await;
+        assert_eq!(calls.opt_out("user_id:2").await, "TYPE_UNKNOWN user_id account");
+        let warning = "POSSIBLE_SYNONYM user_id account";
+        assert_eq!(calls.opt_out("user_id:3").await, warning);
+        calls.expect("user_id:4", Decision::Allow, warning).await;
+        calls.expect("user_id:4 account:5 idfa:6", Decision::Allow, "").await;
+        let services = calls.services().await;
+        assert_eq!(services.written_types[0].synonyms, ["user_id=account"]);
+        assert_eq!(services.mistakes, []);
+
+        calls.configure(declared, aliases).await.unwrap();
+        calls.expect("user_id:4", Decision::Allow, "").await;
+        assert_eq!(calls.services().await.written_types[0].synonyms, [""; 0]);
+    }
 }

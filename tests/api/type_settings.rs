@@ -232,6 +232,7 @@ async fn synonym_is_reported_at_its_first_write_and_while_undeclared() {
             output.split_once("did you mean `").and_then(|(_, rest)| rest.split('`').next());
         assert_eq!(found, hint, "{output}");
     }
+    assert_contains(&cli(&node, "doctor", 0).await, &["user_id=account", "customer_id=account"]);
     let output =
         configure(&node, "--identifier-types email,account --type-aliases acount=account").await;
     assert_contains(&output, &["import those people again"]);

@@ -125,11 +125,13 @@ impl Drop for Review<'_> {
         if self.found.is_empty() {
             return;
         }
-        // Most unverified tokens are correct, so only the caller is told about them.
-        let found = self.found.iter();
-        for (mistake, _, calls) in
-            found.filter(|(one, ..)| one.kind != MistakeKind::TokenUnverified)
-        {
+        for (mistake, warning, calls) in &self.found {
+            // Most unverified tokens are correct, and the written types already show synonyms.
+            if mistake.kind == MistakeKind::TokenUnverified
+                || warning.reason != mistake.kind.reason()
+            {
+                continue;
+            }
             let source = MistakeSource {
                 namespace: self.settings.namespace.clone(),
                 service: self.service.clone(),

@@ -55,6 +55,20 @@ impl Rejection {
 impl TypeRules {
     /// Describes a mistake with the type `name`.
     pub fn warning(&self, kind: MistakeKind, name: &str) -> IdentifierWarning {
+        if kind == MistakeKind::TypeUnknown
+            && let Some(synonym) = self.open_synonym(name)
+        {
+            // Connectors and alerts treat every reason that starts with `TYPE_` as an error.
+            return IdentifierWarning {
+                reason: "POSSIBLE_SYNONYM".to_owned(),
+                identifier_type: name.to_owned(),
+                nearest_type: synonym.to_owned(),
+                message: format!(
+                    "the identifier type `{name}` does not match the opt-outs under `{synonym}`; \
+                     add an alias if both name the same IDs, and otherwise declare both"
+                ),
+            };
+        }
         let nearest = match kind {
             MistakeKind::TypeNotEmail => Some("email"),
             MistakeKind::TypeUndeclared | MistakeKind::TypeUnknown => self.nearest(name),

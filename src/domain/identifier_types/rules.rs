@@ -1,8 +1,8 @@
 //! Lookups in the types of a namespace and its parent.
 
-use std::{iter, sync::Arc};
+use std::{collections::BTreeSet, iter, sync::Arc};
 
-use super::similarity::{is_related, is_similar, is_synonym, stem};
+use super::similarity::{is_other_word, is_related, is_similar, is_synonym, stem};
 use super::{BUILT_IN, TypeAlias, TypeLabel, TypeSettings, hashed_type};
 use crate::{limits, names::IdentifierType};
 
@@ -149,6 +149,11 @@ impl TypeRules {
         })
     }
 
+    /// Returns whether `name` stands for `other`, directly or through an alias.
+    pub(crate) fn is_joined(&self, name: &str, other: &str) -> bool {
+        self.any_name(name, |name| name == other)
+    }
+
     fn is_declared(&self, name: &str) -> bool {
         self.any_name(name, |name| self.declared().iter().any(|one| one.as_str() == name))
     }
@@ -196,6 +201,38 @@ impl TypeRules {
             .find(|known| BUILT_IN.contains(known) != is_built_in && is_synonym(name, known))
     }
 
+    /// Returns a written type that may mean the same as the known custom type `name`, unless the
+    /// two are joined or both declared.
+    pub(crate) fn open_synonym(&self, name: &str) -> Option<&str> {
+        if self.any_name(name, |name| BUILT_IN.contains(&name)) {
+            return None;
+        }
+        let declares = |table: &NamespaceTypes, name: &str| {
+            table.declared.iter().any(|one| self.is_joined(name, one.as_str()))
+        };
+        let is_open = |other: &&str| {
+            is_other_word(name, other)
+                && !self.is_joined(name, other)
+                && !self.tables().any(|table| declares(table, name) && declares(table, other))
+        };
+        let synonym =
+            self.written_names().filter(is_open).min_by_key(|other| target_rank(other))?;
+        (!self.is_new(name)).then_some(synonym)
+    }
+
+    /// Like [`Self::missing_aliases`], for types that are only likely synonyms.
+    pub(crate) fn open_synonyms(&self) -> Vec<String> {
+        let in_parent = |name: &str| self.parent.iter().any(|parent| parent.is_written(name));
+        let names: BTreeSet<&str> = self.written_names().collect();
+        let pairs = names.into_iter().filter_map(|alias| {
+            let target = self.open_synonym(alias)?;
+            let is_inherited = in_parent(alias) && in_parent(target);
+            (target_rank(target) < target_rank(alias) && !is_inherited)
+                .then(|| format!("{alias}={target}"))
+        });
+        pairs.collect()
+    }
+
     fn similar<'a>(&'a self, name: &'a str) -> Option<&'a str> {
         let named = self.written_names().find(|other| is_similar(name, other));
         // The stem may be stored as a checksum.
@@ -216,7 +253,7 @@ impl TypeRules {
     pub(crate) fn missing_aliases(&self) -> Vec<String> {
         let stems = self.written_names().map(stem).filter(|stem| self.is_written(stem));
         let mut names: Vec<&str> = self.written_names().chain(stems).collect();
-        names.sort_unstable_by_key(|name| (!BUILT_IN.contains(name), name.len(), *name));
+        names.sort_unstable_by_key(|name| target_rank(name));
         names.dedup();
         let is_listed = |name: &str| self.declared().iter().any(|one| one.as_str() == name);
         let in_parent = |name: &str| self.parent.iter().any(|parent| parent.is_written(name));
@@ -229,4 +266,9 @@ impl TypeRules {
         });
         pairs.collect()
     }
+}
+
+/// Returns a sort key under which the better target for an alias comes first.
+fn target_rank(name: &str) -> (bool, usize, &str) {
+    (!BUILT_IN.contains(&name), name.len(), name)
 }

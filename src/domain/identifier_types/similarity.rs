@@ -48,6 +48,14 @@ pub fn is_synonym(name: &str, known: &str) -> bool {
         || name.contains("hash") && name.split('_').any(|word| word == known)
 }
 
+/// Returns whether two names are different words for an account or a device. Two kinds of device
+/// ID, such as `idfa` and `gaid`, never have the same values.
+pub fn is_other_word(one: &str, other: &str) -> bool {
+    let ([accounts, devices], stems) = (SYNONYMS, [stem(one), stem(other)]);
+    let are_in = |words: &[&str]| stems.iter().all(|stem| words.contains(stem));
+    stems[0] != stems[1] && (are_in(accounts) || are_in(devices) && stems.contains(&"device"))
+}
+
 /// Returns whether `known` is worth suggesting for `name`, although they may differ in meaning.
 pub fn is_related(name: &str, known: &str) -> bool {
     is_synonym(name, known)

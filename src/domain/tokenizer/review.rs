@@ -73,7 +73,14 @@ impl Tokenizer<'_> {
             None if self.visit_other_names(identifier, &mut |_, _| {}) => None,
             None => Some(MistakeKind::ValueMalformed),
         };
-        for kind in self.review_type(identifier, access, subject).into_iter().chain(of_value) {
+        let of_type = self.review_type(identifier, access, subject);
+        // A synonym is only a guess, so it must not displace another warning.
+        let of_value = of_value.or_else(|| {
+            let synonym = self.types.open_synonym(identifier.r#type)?;
+            let is_named = subject.iter().any(|one| self.types.is_joined(one.r#type, synonym));
+            (of_type.is_none() && !is_named).then_some(MistakeKind::TypeUnknown)
+        });
+        for kind in of_type.into_iter().chain(of_value) {
             if let Ok(identifier_type) = IdentifierType::parse(identifier.r#type) {
                 let mistake = Mistake { kind, identifier_type };
                 if let Err(at) = mistakes.binary_search(&mistake) {

@@ -72,6 +72,7 @@ pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
             | "family_purposes"
             | "devices_inherit"
             | "spreading"
+            | "synonyms"
     ) || matches!(
         field.full_name().trim_start_matches("refrain.v1."),
         "AddNamespaceResponse.event_id"

@@ -153,3 +153,13 @@ fn repeated_opt_out_beats_an_earlier_opt_in_under_another_spelling() {
     harness.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 16 })).unwrap();
     assert_eq!(reason(&harness.state), Reason::OptedOut);
 }
+
+#[test]
+fn custom_synonyms_are_reported_once_until_joined() {
+    let mut harness = StateHarness::new();
+    write(&mut harness, 1, "customer_id");
+    write(&mut harness, 2, "user_id");
+    assert_eq!(harness.state.written_types()[0].synonyms, ["customer_id=user_id"]);
+    configure(&mut harness, Some("customer_id=user_id"), None);
+    assert_eq!(harness.state.written_types()[0].synonyms, [""; 0]);
+}

@@ -96,6 +96,7 @@ impl State {
                 namespace: history.namespace.to_string(),
                 types: history.written.store(),
                 similar: self.read_settings(&history.namespace).types.missing_aliases(),
+                synonyms: self.read_settings(&history.namespace).types.open_synonyms(),
             })
             .collect()
     }
