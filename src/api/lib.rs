@@ -118,6 +118,7 @@ struct Shared {
     /// Ensures that only one batch of processing reports is evaluated at a time.
     report_evaluation: Arc<Semaphore>,
     census: calls::statistics::CensusCache,
+    alias_scan: calls::aliases::AliasScan,
 }
 
 /// The context of one API call: the authenticated caller, the deadline and the rate limiter.
@@ -191,6 +192,7 @@ impl Api {
             batches: Offloads::default(),
             report_evaluation: Arc::new(Semaphore::new(1)),
             census: calls::statistics::CensusCache::default(),
+            alias_scan: calls::aliases::AliasScan::default(),
         }))
     }
 

@@ -118,3 +118,6 @@ pub const MAX_QUEUED_CHECK_BYTES: usize = 16 << 10;
 
 /// Maximum age of the opt-ins that a reset of log time redates.
 pub const MAX_REDATED_AGE_MS: u64 = 8 * 24 * 3_600_000;
+
+/// Maximum time that one call searches the journal for opt-outs from before an alias.
+pub const ALIAS_SCAN_TIME: Duration = Duration::from_secs(1);

@@ -97,6 +97,15 @@ impl Feed {
         self.journal.earliest()
     }
 
+    /// Reads some events of `from..=to`, and returns them with the revision that follows. Blocks.
+    pub fn read_batch(
+        &self,
+        from: Revision,
+        to: Revision,
+    ) -> Result<(Vec<Event>, Revision), FeedError> {
+        events(&self.journal, from, to).map(|batch| (batch.events, batch.next))
+    }
+
     /// Runs a journal read on a blocking thread.
     async fn read<T: Send + 'static>(
         &self,

@@ -248,3 +248,19 @@ async fn sync_rejects_a_namespace_flag_that_no_connector_uses() {
     let line = format!("sync --once --namespace brand --config {}", file.path().display());
     assert_contains(&cli(&node, &line, 64).await, &["not `brand`"]);
 }
+
+#[tokio::test]
+async fn doctor_fails_until_opt_outs_from_before_an_alias_are_sent_again() {
+    let node = Node::start().await;
+    opt_out(&node, "account_id:1").await;
+    opt_out(&node, "account_id:2").await;
+    cli(&node, "opt-out --id account:2 --email ada@example.com --purpose analytics", 0).await;
+    configure(&node, "--type-aliases account_id=account").await;
+    check(&node, "email:ada@example.com", 0).await;
+    for id in ["account_id:1", "account_id:2"] {
+        assert_contains(&cli(&node, "doctor", 2).await, &["--column account_id=COLUMN"]);
+        opt_out(&node, id).await;
+    }
+    cli(&node, "doctor", 0).await;
+    check(&node, "email:ada@example.com", 3).await;
+}

@@ -2,6 +2,7 @@
 //! decoded messages.
 
 mod aftermath;
+pub(crate) mod aliases;
 mod audit;
 mod backup;
 mod changes;

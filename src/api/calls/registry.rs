@@ -1,5 +1,7 @@
 //! `RegistryService`: purposes, namespaces, schema floors and service usage.
 
+use std::collections::BTreeMap;
+
 use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{
@@ -244,27 +246,38 @@ impl Api {
         let read = self.read(&call, requirement, |state, _| {
             let is_visible = |name: &&Namespace| {
                 let within = |one| Requirement::within(one, name, AccessScope::Any);
-                state.parent(name).is_some() && permissions.into_iter().map(within).any(may)
+                permissions.into_iter().map(within).any(may)
             };
             let names: Vec<_> = state.namespaces().filter(is_visible).cloned().collect();
-            let is_needed = !names.is_empty() && state.supports(Feature::Inheritance);
+            let is_needed = names.iter().any(|name| {
+                state.parent(name).is_some()
+                    || state.read_settings(name).types.aliases().next().is_some()
+            });
             Ok(is_needed.then(|| (Box::new(state.clone()), names)))
         });
         let Some((state, names)) = read.await? else {
             return Ok(v1::CountUnsharedLinksResponse::default());
         };
-        let children = run_blocking(move || {
-            let counts = state.count_unshared_links();
+        let api = self.clone();
+        let response = run_blocking(move || {
+            let has_children = names.iter().any(|name| state.parent(name).is_some());
+            let counts = if has_children && state.supports(Feature::Inheritance) {
+                state.count_unshared_links()
+            } else {
+                BTreeMap::new()
+            };
             let count = |name: &Namespace| {
                 Some(v1::UnsharedLinks {
                     namespace: name.to_string(),
                     identifiers: *counts.get(name)?,
                 })
             };
-            names.iter().filter_map(count).collect()
+            v1::CountUnsharedLinksResponse {
+                children: names.iter().filter_map(count).collect(),
+                ..api.0.alias_scan.run(&state, &api.parts().feed, &names)
+            }
         });
-        let children = children.await?;
-        Ok(v1::CountUnsharedLinksResponse { children })
+        response.await
     }
 
     pub async fn get_phone_country(

@@ -14,11 +14,14 @@ use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
 use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
 use refrain_domain::{Feature, escaped, usual_deciding_type};
-use refrain_proto::v1::{Connector, Purpose, StatusResponse};
+use refrain_proto::v1::{Connector, Purpose, StatusResponse, UnlinkedAlias};
 use serde_json::{Value, json};
 
 use super::verified;
 use crate::registry::{identifier_types, namespace::unshared_links};
+
+/// The most calls in which one run searches the journal for opt-outs from before an alias.
+const MAX_ALIAS_SCANS: usize = 30;
 
 /// Diagnose settings, versions, keys, clocks, disks and identifier types
 ///
@@ -71,9 +74,7 @@ impl DoctorArgs {
                     format!("cannot list the purposes: {}", error.message()),
                 )),
             }
-            // The links of former customers cannot be sent again, so this must not fail every run.
-            let unshared = unshared_links(None, session).await.into_iter();
-            findings.extend(unshared.map(|text| (Severity::Note, text)));
+            findings.extend(link_findings(session).await);
         }
         findings.sort_by_key(|finding| finding.0);
         let json = json!({
@@ -89,6 +90,40 @@ impl DoctorArgs {
         let fix = findings.iter().any(|finding| finding.0 == Severity::Fix);
         Ok(if fix { exit::ALARM } else { exit::OK })
     }
+}
+
+/// Reports the links that opt-outs do not follow.
+async fn link_findings(session: &Session) -> Vec<Finding> {
+    let mut counted = session.client.unshared_links().await;
+    for _ in 1..MAX_ALIAS_SCANS {
+        if counted.as_ref().is_ok_and(|response| response.alias_scan_unfinished)
+            && let Ok(response) = session.client.unshared_links().await
+        {
+            counted = Ok(response);
+        }
+    }
+    let mut findings = Vec::new();
+    if let Ok(response) = &counted {
+        for UnlinkedAlias { namespace, identifier_type, linked_type, revision } in
+            &response.unlinked_aliases
+        {
+            let text = format!(
+                "namespace {namespace} has opt-outs under `{identifier_type}` that miss the \
+                 identifiers linked to `{linked_type}`, starting at revision {revision}; send \
+                 them again with their original dates, for example with `refrain import FILE \
+                 --namespace {namespace} --column {identifier_type}=COLUMN --purpose PURPOSE`"
+            );
+            findings.push((Severity::Fix, text));
+        }
+        if response.alias_scan_unfinished {
+            let text = "the search for opt-outs from before an alias has not reached the end of \
+                 the journal; run `refrain doctor` again on the same node to continue it";
+            findings.push((Severity::Fix, text.to_owned()));
+        }
+    }
+    // The links of former customers cannot be sent again, so this must not fail every run.
+    findings.extend(unshared_links(None, counted).into_iter().map(|text| (Severity::Note, text)));
+    findings
 }
 
 /// Suggests the deciding types that a new cluster would have.

@@ -171,8 +171,11 @@ async fn list(session: &Session) -> CommandResult {
 }
 
 /// Returns a warning for each child with unshared links, or only for the given one.
-pub async fn unshared_links(only: Option<&str>, session: &Session) -> Vec<String> {
-    let mut children = match session.client.unshared_links().await {
+pub fn unshared_links(
+    only: Option<&str>,
+    counted: Result<refrain_proto::v1::CountUnsharedLinksResponse, refrain_client::Error>,
+) -> Vec<String> {
+    let mut children = match counted {
         Ok(response) => response.children,
         Err(error) if error.code() == tonic::Code::Unimplemented => Vec::new(),
         Err(error) => return vec![format!("cannot count unshared links: {}", error.message())],
@@ -300,7 +303,7 @@ impl ConfigureArgs {
                 "note: an account ID must mean the same person in all related namespaces; if their \
                  IDs overlap, send them with a prefix",
             );
-            for text in unshared_links(Some(&self.name), session).await {
+            for text in unshared_links(Some(&self.name), session.client.unshared_links().await) {
                 session.output.note(format_args!("warning: {text}"));
             }
         }
@@ -322,7 +325,7 @@ impl ConfigureArgs {
             session.output.note(format_args!(
                 "note: earlier opt-outs under an alias match only the value as it was sent, and \
                  reach linked identifiers only after `refrain identifiers link`; to cover both, \
-                 import those people again"
+                 import those people again; `refrain doctor` fails while links can miss them"
             ));
         }
         if affects_links && response.changed {

@@ -167,6 +167,12 @@ impl TypeRules {
         self.any_name(name, |name| self.tables().any(|table| table.is_written(name)))
     }
 
+    /// Returns the types that have an alias or are one, and were written under their own name.
+    pub(crate) fn written_aliases(&self) -> BTreeSet<&IdentifierType> {
+        let names = self.aliases().flat_map(|one| [&one.alias, &one.target]);
+        names.filter(|name| self.tables().any(|table| table.is_written(name.as_str()))).collect()
+    }
+
     /// Returns the types that a setting names.
     pub(super) fn configured(&self) -> impl Iterator<Item = &str> + Clone {
         let listed = self.tables().flat_map(|table| table.declared.iter().chain(&table.linked));

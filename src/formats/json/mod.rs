@@ -73,6 +73,8 @@ pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
             | "devices_inherit"
             | "spreading"
             | "synonyms"
+            | "unlinked_aliases"
+            | "alias_scan_unfinished"
     ) || matches!(
         field.full_name().trim_start_matches("refrain.v1."),
         "AddNamespaceResponse.event_id"

@@ -1,5 +1,6 @@
 //! Links between identifiers, and the opt-outs that are inherited through them.
 
+pub mod aliases;
 pub mod connectors;
 pub mod derived;
 pub mod devices;
