@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, time::Durat
 
 use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_client::Client;
-use refrain_proto::v1::{ConnectorStatus, SkippedItems};
+use refrain_proto::v1::{ConnectorStatus, IdentifierWarning, SkippedItems};
 use tokio::time::{Instant, sleep};
 
 use crate::limits;
@@ -239,6 +239,11 @@ pub fn abridge(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 
 fn millis(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Returns the warnings that raise an alert. A possible synonym is only a guess.
+pub fn mistakes(warnings: &[IdentifierWarning]) -> impl Iterator<Item = &IdentifierWarning> {
+    warnings.iter().filter(|warning| warning.reason != "POSSIBLE_SYNONYM")
 }
 
 #[cfg(test)]

@@ -7,14 +7,18 @@ use refrain_domain::{is_uuid, parse_sha256};
 use refrain_proto::v1::{CheckAudienceResponse, Decision, IdentifierWarning};
 
 use super::{Mirror, TOKEN_BYTES, index::MemberId};
-use crate::{limits, status::abridge, target::Target};
+use crate::{
+    limits,
+    status::{abridge, mistakes},
+    target::Target,
+};
 
 /// A summary of each warning since the start of the last run, by reason and identifier type.
 pub type Warnings = BTreeMap<(String, String), String>;
 
 impl<T: Target> Mirror<'_, T> {
     pub(super) fn note_warnings(&mut self, batch: &[MemberId], warnings: &[IdentifierWarning]) {
-        for warning in warnings {
+        for warning in mistakes(warnings) {
             let (reason, kind) = (&warning.reason, &warning.identifier_type);
             let key = (reason.clone(), kind.clone());
             if self.warnings.len() >= limits::MAX_MIRROR_WARNINGS

@@ -343,7 +343,7 @@ impl Connector<'_> {
             bail!("cannot record opt-outs: {}", other.message);
         }
         self.skip_invalid(response.refusals.len());
-        if let Some(warning) = response.warnings.first() {
+        if let Some(warning) = crate::status::mistakes(&response.warnings).next() {
             let message = format!("imports had a warning: {}", warning.message);
             self.status.skip("import_warning", 1, &message);
         }
