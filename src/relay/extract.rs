@@ -1,7 +1,7 @@
 //! Extracts the identifiers and ordering keys from a message.
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     hash::{DefaultHasher, Hash, Hasher as _},
 };
 
@@ -16,6 +16,7 @@ use super::{
 };
 
 pub const UNREADABLE: &str = "MESSAGE_UNREADABLE";
+const PERSON_MISSING: &str = "PERSON_MISSING";
 
 /// Maximum number of identifiers in an unreadable message that are searched for an opt-out.
 const MAX_SEARCHED_IDENTIFIERS: usize = 10_000;
@@ -111,9 +112,15 @@ impl IdentifierExtractor {
 
     fn people(&self, message: &impl Message) -> Extracted {
         let (mut extracted, mut seen) = (Extracted::default(), HashSet::new());
+        // Each array element may be about another person, so it needs an identifier of its own.
+        // Any selector can provide it.
+        let mut identified: HashMap<(bool, u64), bool> = HashMap::new();
         for (kind, selector) in &self.selectors {
             let found = selector.find(message);
             let in_body = matches!(selector, Selector::Json(_) | Selector::CloudEvent(_));
+            for element in &found.elements {
+                *identified.entry((in_body, element.location)).or_default() |= element.has_value;
+            }
             let mut result = if found.malformed || found.has_boolean {
                 Match::Malformed
             } else {
@@ -143,10 +150,12 @@ impl IdentifierExtractor {
             }
             extracted.matches.push(result);
         }
+        if seen.is_empty() || identified.values().any(|has_value| !has_value) {
+            extracted.problem = extracted.problem.or(Some(PERSON_MISSING));
+        }
         extracted.problem = match seen.len() {
             _ if extracted.matches.contains(&Match::Malformed) => Some(UNREADABLE),
-            0 => extracted.problem.or(Some("PERSON_MISSING")),
-            1..=limits::MAX_IDENTIFIERS => extracted.problem,
+            0..=limits::MAX_IDENTIFIERS => extracted.problem,
             _ => Some("TOO_MANY_IDENTIFIERS"),
         };
         extracted
@@ -191,7 +200,10 @@ fn hash(value: impl Hash) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::selector::{parse_condition, parse_person, parse_selector};
+    use crate::{
+        found::MAX_ELEMENTS,
+        selector::{parse_condition, parse_person, parse_selector},
+    };
 
     fn extractor(person: &str) -> IdentifierExtractor {
         IdentifierExtractor {
@@ -237,7 +249,7 @@ mod tests {
         for (selector, body, headers, expected) in [
             (
                 "json:to.id",
-                r#"{"to":[{"id":1},{"id":["2"," 1"]},{"id":null}],"id":3}"#,
+                r#"{"to":[{"id":1},{"id":["2"," 1"]}],"id":3}"#,
                 &[][..],
                 &["1", "2"][..],
             ),
@@ -264,6 +276,61 @@ mod tests {
                 Ok(expected.collect()),
                 "{selector} in {body}"
             );
+        }
+    }
+
+    fn extract_recipients(body: &str) -> Extracted {
+        let mut extractor = extractor("email=json:to.email");
+        let others = ["phone=json:to.phone", "email=json:cc.email", "account=json:id"];
+        extractor.selectors.extend(others.map(|text| parse_person(text).unwrap()));
+        extractor.extract(&(body, &[][..]))
+    }
+
+    #[test]
+    fn array_element_without_identifier_is_rejected() {
+        for body in [
+            r#"{"to":[{"email":"a"},{"name":"Bob"}]}"#,
+            r#"{"to":[{},{"email":"a","phone":"1"}]}"#,
+            r#"{"to":[{"email":"a"},{"email":null,"phone":" "}]}"#,
+            r#"{"to":[{"email":"a"},{"email":[]}]}"#,
+            r#"{"to":[{"email":"a"},null]}"#,
+            r#"{"to":[{"email":"a"},[]]}"#,
+            r#"{"to":[[{"email":"a"},{}]]}"#,
+            r#"{"to":{"email":["a",""]}}"#,
+            r#"{"to":[{"email":"a"}],"cc":[{}]}"#,
+            r#"{"to":[{"email":"a"}],"to":[{}]}"#,
+            r#"{"to":{"email":"a"},"id":1,"cc":[{}]}"#,
+            r#"[{"to":[{"email":"a"}]},{"to":[]}]"#,
+            r#"[{"to":[{"email":"a"}]},{"id":1,"to":[{}]}]"#,
+        ] {
+            let extracted = extract_recipients(body);
+            assert_eq!(extracted.problem, Some(PERSON_MISSING), "{body}");
+            // The other identifiers are still searched for an opt-out.
+            assert!(extracted.identifiers.contains(&identifier::value("email", "a")), "{body}");
+        }
+        assert_eq!(extract_recipients(r#"{"to":[]}"#).problem, Some(PERSON_MISSING));
+        assert_eq!(extract_recipients(r#"{"to":[{"email":"a"},"b"]}"#).problem, Some(UNREADABLE));
+    }
+
+    #[test]
+    fn array_element_needs_only_one_selector() {
+        for body in [
+            r#"{"to":[{"email":"a"},{"phone":"1","email":null}]}"#,
+            r#"{"to":[{"email":"a"},{"email":"a","phone":[]}]}"#,
+            r#"{"to":[[{"email":"a"}],[{"phone":"1"}]]}"#,
+            r#"{"to":[{"email":"a","tags":[null]}],"items":[{}]}"#,
+            r#"{"id":1,"to":[],"cc":null}"#,
+            r#"[{"id":1},{"cc":[{"email":"a"}]}]"#,
+        ] {
+            assert_eq!(extract_recipients(body).problem, None, "{body}");
+        }
+    }
+
+    #[test]
+    fn array_elements_are_limited() {
+        for (count, problem) in [(MAX_ELEMENTS, None), (MAX_ELEMENTS + 1, Some(UNREADABLE))] {
+            let body = format!(r#"{{"id":{:?}}}"#, vec![1; count]);
+            assert_eq!(extract_from_message("json:id", &body, &[]).err(), problem);
         }
     }
 

@@ -4,7 +4,10 @@
 //! case-insensitively. To find every value that a consumer might see, this search ignores case and
 //! collects all matches. A dot in the path matches both a nested object and a dot in a field name.
 
-use std::fmt;
+use std::{
+    fmt,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+};
 
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
@@ -28,7 +31,7 @@ pub fn find(body: &[u8], path: &str, found: &mut Found) {
 fn search(body: &[u8], path: &str, found: &mut Found) -> serde_json::Result<()> {
     let mut json = serde_json::Deserializer::from_slice(body);
     loop {
-        found.malformed |= Search { path, found }.deserialize(&mut json)?;
+        found.malformed |= Search { path, location: 0, found }.deserialize(&mut json)?;
         if json.end().is_ok() {
             return Ok(());
         }
@@ -45,8 +48,18 @@ fn strip_prefix(body: &[u8]) -> &[u8] {
     }
 }
 
+/// Returns the location of the field or element at `index` in the value at `parent`. Fields are
+/// numbered because their names can repeat.
+fn child_location(parent: u64, index: usize) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (parent, index).hash(&mut hasher);
+    hasher.finish()
+}
+
 struct Search<'a> {
     path: &'a str,
+    /// Hash of the current value's position in the document.
+    location: u64,
     found: &'a mut Found,
 }
 
@@ -98,23 +111,32 @@ impl<'de> Visitor<'de> for Search<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<bool, A::Error> {
-        let (Self { path, found }, mut dead_end) = (self, false);
+        let Self { path, location: parent, found } = self;
+        let mut dead_end = false;
         found.in_array = true;
-        while let Some(item) = items.next_element_seed(Search { path, found })? {
+        for index in 0.. {
+            let location = child_location(parent, index);
+            let first_value = found.values.len();
+            let Some(item) = items.next_element_seed(Search { path, location, found })? else {
+                break;
+            };
             dead_end |= item;
+            found.push_element(location, first_value);
         }
         Ok(dead_end)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<bool, A::Error> {
-        let Self { path, found } = self;
+        let Self { path, location: parent, found } = self;
         found.malformed |= path.is_empty();
         // Only the longest matching name can be a dead end: `user` may be a string if there is also
         // a field named `user.email`.
         let mut longest = (0, false);
-        while let Some(name) = fields.next_key::<String>()? {
+        for index in 0.. {
+            let Some(name) = fields.next_key::<String>()? else { break };
             if let Some(path) = strip_field(path, &name) {
-                let dead_end = fields.next_value_seed(Search { path, found })?;
+                let location = child_location(parent, index);
+                let dead_end = fields.next_value_seed(Search { path, location, found })?;
                 longest = longest.max((name.len(), dead_end));
             } else {
                 fields.next_value::<IgnoredAny>()?;
