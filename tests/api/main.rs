@@ -42,6 +42,7 @@ mod principals;
 mod processing;
 mod proxies;
 mod rate_limit;
+mod reach;
 mod registry;
 mod reload;
 mod renamed;

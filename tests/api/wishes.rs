@@ -27,7 +27,7 @@ impl Family {
     }
 
     /// Proposes a change and approves it. Returns what the approver saw.
-    async fn approve(&self, line: &str) -> String {
+    pub async fn approve(&self, line: &str) -> String {
         let proposed = self.json("root", line).await;
         let id = proposed["change_id"].as_str().unwrap();
         let (status, _, stderr) = self.run("second", &format!("changes approve {id}")).await;

@@ -99,6 +99,14 @@ impl IdentifiersCommand {
                     return list.run(path, session).await;
                 }
                 let identifiers = subject.identifiers()?;
+                let has_device =
+                    identifiers.iter().any(|one| matches!(&*one.r#type, "device" | "ctv"));
+                let devices = if has_device {
+                    "\nunless its type is linked, a device inherits only the opt-outs of the GPC \
+                     purposes, and passes nothing back"
+                } else {
+                    ""
+                };
                 let link = LinkIdentifiersRequest {
                     request_id: request.id(session),
                     namespace: String::new(),
@@ -111,7 +119,8 @@ impl IdentifiersCommand {
                     format!(
                         "{linked}, revision {revision}: a future opt-out for any of these \
                          identifiers applies to all of them\nexisting opt-outs were copied, \
-                         unless the identifier has newer consent; those from erasures are not copied"
+                         unless the identifier has newer consent; those from erasures are not copied\
+                         {devices}"
                     )
                 } else if response
                     .warnings

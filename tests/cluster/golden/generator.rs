@@ -440,6 +440,13 @@ impl Generator<'_> {
             self.call_as(ADA, ("PUT", &path), &settings).await;
         }
         self.set("company", email_identifiers("lena@example.com"), json!({ "sale": "out" })).await;
+        let with_tv = json!({ "identifiers": [
+            { "type": "email", "value": "lena@example.com" },
+            { "type": "ctv", "value": "living-room" },
+        ] });
+        self.call_as(ADA, ("POST", "/v1/brand/identifiers:link"), &with_tv).await;
+        self.set("brand", email_identifiers("lena@example.com"), json!({ "advertising": "out" }))
+            .await;
         let renamed = json!({ "new_name": "studies" });
         self.call_as(ADA, ("POST", "/admin/v1/purposes/research/rename"), &renamed).await;
     }

@@ -244,13 +244,8 @@ fn outdated_proposal_is_rejected() {
         })));
     };
     let less = NamespaceSettings {
-        namespace: Namespace::default_namespace(),
         gpc_purposes: names(&["sale"]),
-        linked_types: Vec::new(),
-        ask_again_after_days: None,
-        parent: None,
-        phone_country: None,
-        types: crate::TypeSettings::default(),
+        ..unchanged_settings(Namespace::default_namespace())
     };
     let raised = |harness: &mut StateHarness| raise(harness, 2);
     let cases: [(ProposedChange, InterleavedWrite); 3] = [

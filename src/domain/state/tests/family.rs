@@ -236,8 +236,12 @@ impl Family {
 
     /// Returns the namespaces in which an opt-out denies email.
     pub fn denied(&self, who: &str) -> String {
+        self.denied_for(who, "marketing.email")
+    }
+
+    pub fn denied_for(&self, who: &str, purpose: &str) -> String {
         let mut all = vec!["co", "a", "b", "solo"];
-        all.retain(|name| self.reason(name, who, "marketing.email") == Reason::OptedOut);
+        all.retain(|name| self.reason(name, who, purpose) == Reason::OptedOut);
         all.join(" ")
     }
 

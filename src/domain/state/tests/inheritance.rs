@@ -165,7 +165,7 @@ fn erasure_spares_evidence_of_an_unrelated_address() {
         ("a", "ada@ +12025550100 bob@ 1", "1", "ada@", true),
         ("a", "ada@ +12025550100 1", "1", "ada@", false),
         ("a", "ada@ +12025550100 bob@", "bob@", "ada@", true),
-        ("b", "ada@ 1", "old@ 1 +12025550100", "ada@ 1", false),
+        ("b", "ada@ 1", "old@ 1 +12025550100", "ada@ 1", true),
         ("a", "ada@ 1", "old@ 1", "ada@", false),
         ("b", "ada@ 1", "ada@ +12025550100", "1", false),
     ] {

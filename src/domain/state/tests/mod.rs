@@ -25,6 +25,7 @@ mod opt_outs;
 mod overrides;
 mod parent_namespaces;
 mod persons;
+mod reach;
 mod registry;
 mod removal;
 mod renaming;

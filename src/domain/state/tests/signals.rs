@@ -133,13 +133,8 @@ fn narrowing_gpc_purposes_requires_approval() {
             harness.state.namespace_settings(&namespace).unwrap().gpc_purposes
         };
         let settings = |purposes: &[&str]| NamespaceSettings {
-            namespace: namespace.clone(),
             gpc_purposes: names(purposes),
-            linked_types: Vec::new(),
-            ask_again_after_days: None,
-            parent: None,
-            phone_country: None,
-            types: crate::TypeSettings::default(),
+            ..unchanged_settings(namespace.clone())
         };
         let configure = |harness: &mut StateHarness, purposes: &[&str]| {
             let request_id = harness.next_request_id();

@@ -163,3 +163,42 @@ fn memory_of_links() {
         );
     }
 }
+
+/// An advertising ID has three tokens, and the ID of a TV has one.
+#[test]
+#[ignore = "measures"]
+fn memory_of_devices() {
+    const PEOPLE: u64 = 100_000;
+    for count in [1, 3] {
+        let mut harness = StateHarness::new();
+        harness.state.set_table_capacities(64, 64);
+        let account = |n| SubjectToken::new(IdentifierType::ACCOUNT, spread(4 * n).token);
+        let device = |n, at| SubjectToken {
+            role: if at == 1 { TokenRole::Primary } else { TokenRole::Alternate },
+            ..SubjectToken::new(IdentifierType::DEVICE, spread(4 * n + at).token)
+        };
+        for opts_out in [false, true] {
+            for n in 0..PEOPLE {
+                harness.now += 60_000;
+                let body = if opts_out {
+                    let purposes = ["sale", "sharing", "advertising.targeted"];
+                    let set = harness.preference(Change::OptOut, &[], &purposes);
+                    Body::SetPreference(SetPreference { tokens: vec![account(n)], ..set })
+                } else {
+                    let devices = (1..=count).map(|at| device(n, at));
+                    Body::LinkIdentifiers(LinkIdentifiers {
+                        request_id: harness.next_request_id(),
+                        namespace: Namespace::default_namespace(),
+                        tokens: [account(n)].into_iter().chain(devices).collect(),
+                        children: Vec::new(),
+                    })
+                };
+                harness.send(body).unwrap();
+                harness.events.clear();
+            }
+            let (records, links) = harness.state.records.bytes();
+            let [records, links] = [records, links].map(|bytes| bytes as u64 / PEOPLE);
+            println!("{count} tokens: {links} bytes of attachments, {records} of records");
+        }
+    }
+}

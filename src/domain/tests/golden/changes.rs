@@ -170,13 +170,8 @@ fn snapshot_with_admin_changes_matches_golden() {
 fn proposal_with_credential_matches_golden() {
     let mut driven = StateHarness::at_level(1);
     let fewer_purposes = ProposedChange::Settings(NamespaceSettings {
-        namespace: Namespace::default_namespace(),
         gpc_purposes: names(&["sale"]),
-        linked_types: Vec::new(),
-        ask_again_after_days: None,
-        parent: None,
-        phone_country: None,
-        types: crate::TypeSettings::default(),
+        ..unchanged_settings(Namespace::default_namespace())
     });
     let request_id = driven.next_request_id();
     let propose = Body::Propose(Propose {

@@ -71,13 +71,8 @@ impl Player {
                 ProposedChange::Purpose(Purpose { essential: *essential, ..purpose(PURPOSES[*at]) })
             }
             ProposalSpec::Settings { purposes } => ProposedChange::Settings(NamespaceSettings {
-                namespace: Namespace::default_namespace(),
                 gpc_purposes: purposes.iter().map(|at| name(PURPOSES[*at])).collect(),
-                linked_types: Vec::new(),
-                ask_again_after_days: None,
-                parent: None,
-                phone_country: None,
-                types: crate::TypeSettings::default(),
+                ..unchanged_settings(Namespace::default_namespace())
             }),
             ProposalSpec::Floor { purpose, version } => {
                 ProposedChange::SchemaFloor(floor(purpose, *version))

@@ -20,18 +20,23 @@ pub(super) fn settings() -> impl Strategy<Value = NamespaceSettings> {
         vec(types(), 0..3),
         option::of(any::<u32>()),
         option::of(option::of(namespaces())),
+        (option::of(vec(purpose_names(), 0..3)), option::of(any::<bool>())),
     )
-        .prop_map(|(namespace, gpc_purposes, linked_types, ask_again_after_days, parent)| {
-            NamespaceSettings {
-                namespace,
-                gpc_purposes,
-                linked_types,
-                ask_again_after_days,
-                parent: parent.map(Parent),
-                phone_country: None,
-                types: crate::TypeSettings::default(),
-            }
-        })
+        .prop_map(
+            |(namespace, gpc_purposes, linked_types, days, parent, (family, devices))| {
+                NamespaceSettings {
+                    namespace,
+                    gpc_purposes,
+                    linked_types,
+                    ask_again_after_days: days,
+                    parent: parent.map(Parent),
+                    phone_country: None,
+                    types: crate::TypeSettings::default(),
+                    family_purposes: crate::FamilyPurposes(family),
+                    devices_inherit: devices,
+                }
+            },
+        )
 }
 
 pub(super) fn proposed() -> impl Strategy<Value = ProposedChange> {

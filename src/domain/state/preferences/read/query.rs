@@ -275,7 +275,14 @@ impl State {
             return Vec::new();
         };
         let head = |token| (token, self.last_revision_at(id, &token));
-        self.stored_tokens(id, of).into_iter().map(head).collect()
+        // An ID with more or fewer leading zeros may be another customer's, with a history of its own.
+        let mut of = of.to_vec();
+        of.retain(|one| {
+            one.identifier_type != IdentifierType::PADDED
+                && (one.role != TokenRole::Ambiguous
+                    || one.identifier_type == IdentifierType::PHONE)
+        });
+        self.stored_tokens(id, &of).into_iter().map(head).collect()
     }
 
     /// Returns the revision of a token's latest event, or 0 if there is none. Events are chained

@@ -176,13 +176,18 @@ impl Script {
     }
 
     pub fn backfill_links(&mut self) {
-        let after = self.state.link_backfill().scanned_to;
+        let family = self.state.family_backfill();
+        let (after, spread_until) = if family.is_done() {
+            (self.state.link_backfill().scanned_to, 0)
+        } else {
+            (family.scanned_to, family.scan_until)
+        };
         let persons = [2, 3].map(|count| {
             let named = self.distinct_identifiers(count).into_iter();
             named.map(|identifier| token(&self.namespace, identifier)).collect()
         });
         self.send_unreliably(Body::BackfillLinks(BackfillLinks {
-            spread_until: 0,
+            spread_until,
             after,
             to: self.state.revision().min(after + 50),
             persons: vec![(self.namespace.clone(), persons.into())],

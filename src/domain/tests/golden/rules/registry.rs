@@ -133,6 +133,12 @@ impl Script {
         let request_id = self.request_id();
         let mut new = unchanged_settings(self.namespace.clone());
         match self.below(8) {
+            _ if self.since(19, 4) => {
+                let purposes = ["sale", "marketing.email", "sharing"];
+                new.family_purposes =
+                    FamilyPurposes(Some(names(&purposes[..self.pick(&[0, 2, 3])])));
+            }
+            _ if self.since(19, 6) => new.devices_inherit = Some(!self.one_in(4)),
             _ if self.since(16, 3) => {
                 let declared = self.pick(&["any", "email", "account"]).to_owned();
                 let alias =

@@ -78,6 +78,13 @@ impl Cluster {
         for (space, parent) in SPACES.into_iter().zip(["-", "company", "-"]) {
             cluster.set_parent(space, parent).unwrap();
         }
+        if cluster.harness.state.supports(Feature::FamilyPurposes) {
+            let settings = NamespaceSettings {
+                family_purposes: FamilyPurposes(Some(vec![purpose_name(steps::FAMILY_PURPOSE)])),
+                ..unchanged_settings(namespace(Space::Company))
+            };
+            cluster.approve(ProposedChange::Settings(settings)).unwrap();
+        }
         cluster
     }
 

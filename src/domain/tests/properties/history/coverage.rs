@@ -16,7 +16,9 @@ pub struct StepEffect<'a> {
     pub after: Reason,
 }
 
-const FEATURES: [&str; 28] = [
+const FEATURES: [&str; 30] = [
+    "opt-out in a relative",
+    "opt-out on a device",
     "last word",
     "bounce",
     "mark",
@@ -80,6 +82,12 @@ impl StepEffect<'_> {
             _ if !denies => return None,
             _ if ids[0] == Id::Digits && self.check.ids == [Id::Email] => {
                 "ten-digit hash through a link"
+            }
+            Action::OptOut(..) if is_unnamed && self.check.ids == [Id::Device] => {
+                "opt-out on a device"
+            }
+            Action::OptOut(..) if ids.len() == 1 && is_elsewhere && *space != Space::Company => {
+                "opt-out in a relative"
             }
             Action::Signal if is_unnamed => "signal through a link",
             _ if is_elsewhere && is_in_parent && !matches!(action, Action::Erase { .. }) => {

@@ -64,6 +64,12 @@ pub enum Purpose {
     Service,
 }
 
+/// The purpose whose opt-outs apply in the whole family.
+pub const FAMILY_PURPOSE: Purpose = Purpose::Sms;
+
+/// The purpose that a signal denies, and whose opt-outs devices inherit.
+pub const GPC_PURPOSE: Purpose = Purpose::Marketing;
+
 impl Purpose {
     /// Returns whether `other` is this purpose or one of its descendants.
     pub fn covers(self, other: Self) -> bool {
@@ -112,7 +118,7 @@ pub enum Action {
     OptIn(Purpose, Terms),
     /// The first half of a double opt-in.
     AskToConfirm(Purpose),
-    /// A browser signal, which denies `Marketing`.
+    /// A browser signal, which denies [`GPC_PURPOSE`].
     Signal,
     Link,
     Unlink {

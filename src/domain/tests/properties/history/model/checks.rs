@@ -15,6 +15,8 @@ type Dates = [u64; Purpose::Service as usize];
 #[allow(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct View {
     pub(super) opt_outs: Dates,
+    /// The parts of broader opt-outs.
+    pub(super) parts: Dates,
     /// The opt-outs without the bounces.
     pub(super) wishes: Dates,
     /// The opt-outs that were stated for this identifier.
@@ -108,7 +110,11 @@ impl Model {
             Kind::Erasure => self.is_within(space, one.holder.space),
             _ => one.holder.space == space,
         });
-        for one in stated.chain(self.sources(space, members)) {
+        for one in stated.copied().chain(self.sources(space, members)) {
+            if one.kind == Kind::Part {
+                view.parts[one.purpose as usize] = view.parts[one.purpose as usize].max(one.at);
+                continue;
+            }
             let dates = match one.kind {
                 Kind::OptIn { until: Some(until) } if until <= self.now => &mut view.ended,
                 Kind::OptIn { .. } => &mut view.consents,
@@ -155,7 +161,9 @@ impl View {
                 opt_out = self.opt_outs[step as usize].max(opt_out);
             }
         }
-        opt_out
+        // Any of these opt-ins revokes a part.
+        let part = newest(&self.parts, purpose);
+        if part > opt_in { part.max(opt_out) } else { opt_out }
     }
 
     /// Returns the reason, without regard to ended consents.

@@ -40,6 +40,7 @@ impl Model {
         let kept_at = Some(self.now);
         self.statements.extend(last.map(|last| Statement { kept_at, ..last }));
         self.rows.retain(|row| row.entry.holder != holder);
+        self.attachments.retain(|one| one.owner != holder && one.device != holder);
         for link in &mut self.links {
             link.holders.retain(|one| *one != holder);
         }

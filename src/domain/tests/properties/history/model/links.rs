@@ -1,7 +1,7 @@
 //! "Linked identifiers" and "Parent and child namespaces".
 
 use super::super::steps::{Id, Outcome, SPACES, Space};
-use super::{Holder, Kind, Model, Request, Statement, own};
+use super::{Holder, Kind, Model, Request, Statement, own, reach::Attachment};
 
 /// A set with one bit for each identifier of the family, and for each one that is not shared.
 pub(super) type Members = u32;
@@ -45,6 +45,7 @@ impl Model {
     }
 
     pub(super) fn find_persons(&mut self) {
+        self.detach_unlisted();
         self.links.retain(|link| link.holders.len() > 1);
         self.persons.clear();
         for link in &self.links {
@@ -76,20 +77,6 @@ impl Model {
         reach
     }
 
-    /// "Inherited opt-outs": returns the opt-outs that members have or inherit in a namespace.
-    pub(super) fn sources(
-        &self,
-        space: Space,
-        members: Members,
-    ) -> impl Iterator<Item = &Statement> {
-        let reach = self.reach(members);
-        self.statements.iter().filter(move |one| {
-            one.is_inheritable()
-                && reach & self.member(one.holder) != 0
-                && self.is_within(space, one.holder.space)
-        })
-    }
-
     /// Lets everyone keep each opt-out that applied `before` and has lost its source.
     pub(super) fn keep(&mut self, before: &Self) {
         self.find_persons();
@@ -97,7 +84,7 @@ impl Model {
         for holder in self.holders() {
             for old in before.sources(holder.space, before.member(holder)) {
                 let mut remaining = self.sources(holder.space, self.member(holder));
-                let new = Statement { holder, kept_at: Some(self.now), ..*old };
+                let new = Statement { holder, kept_at: Some(self.now), ..old };
                 if !remaining.any(|one| one == old)
                     && !self.has_forgotten(holder, old.at)
                     && !kept.contains(&new)
@@ -128,8 +115,8 @@ impl Model {
         after.statements.iter().filter(is_new).any(|kept| {
             let sources = after.sources(kept.holder.space, after.member(kept.holder));
             let same = sources.filter(|one| (one.purpose, one.kind) == (kept.purpose, kept.kind));
-            let newest = same.max_by_key(|one| (one.at, !is_new(one))).unwrap();
-            !is_new(&newest)
+            let newest = same.max_by_key(|one| (one.at, !is_new(&one))).unwrap();
+            !is_new(&&newest)
                 && (newest.holder != kept.holder || matches!(kept.kind, Kind::Entry(..)))
         })
     }
@@ -150,6 +137,7 @@ impl Model {
 
     pub(super) fn share_and_link(&mut self, request: &Request) {
         self.share(request);
+        self.attach(None, &request.holders().collect::<Vec<_>>());
         self.link_named(Source::Requests, request.holders().collect());
     }
 
@@ -206,11 +194,19 @@ impl Model {
             before.member(*one) & named != 0 && before.is_within(one.space, request.space)
         };
         let person = self.linked(self.members(request.holders().take(1)));
+        // An owner keeps its devices unless it is marked.
+        let is_detached = |one: &Attachment| {
+            !together
+                && (is_named(&one.device)
+                    || is_named(&one.owner) && before.is_placeholder(one.owner))
+        };
         if !self.links.iter().flat_map(|link| &link.holders).any(is_named)
+            && !self.attachments.iter().any(is_detached)
             || together && named & !person != 0
         {
             return Err("LINK_INVALID");
         }
+        self.attachments.retain(|one| !is_detached(one));
         for Link { source, holders } in std::mem::take(&mut self.links) {
             let (named, others) = holders.into_iter().partition(is_named);
             self.link(source, others);

@@ -28,7 +28,7 @@ impl List {
 
 impl Kind {
     /// Returns whether this is an opt-out or a bounce in a list.
-    fn is_in(self, list: Self) -> bool {
+    pub(super) fn is_in(self, list: Self) -> bool {
         matches!(self, Self::Entry(space, own) if Self::Entry(space, own.name()) == list)
     }
 }
@@ -88,8 +88,9 @@ impl Model {
         }
         self.with_lists.insert(request.space);
         self.date_entries();
-        let known = request.holders().filter(|one| !self.is_forgotten(*one));
-        self.link_named(Source::Row(import), known.collect());
+        let known: Vec<_> = request.holders().filter(|one| !self.is_forgotten(*one)).collect();
+        self.attach(Some(kind), &known);
+        self.link_named(Source::Row(import), known);
     }
 
     fn last_opt_in_of_heirs(&self, request: &Request, purpose: Purpose) -> u64 {

@@ -9,6 +9,7 @@ mod erasure;
 mod last_word;
 mod links;
 mod lists;
+mod reach;
 mod statements;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,8 @@ enum Kind {
     Signal,
     /// An entry in a namespace's list.
     Entry(Space, List),
+    /// The part of a broader opt-out that a relative or a device inherits.
+    Part,
     /// The opt-out that an erasure leaves.
     Erasure,
     OptIn {
@@ -57,7 +60,8 @@ struct Statement {
 
 impl Statement {
     fn is_inheritable(&self) -> bool {
-        matches!(self.kind, Kind::OptOut | Kind::Signal | Kind::Entry(..)) && !self.is_bounce()
+        matches!(self.kind, Kind::OptOut | Kind::Signal | Kind::Entry(..) | Kind::Part)
+            && !self.is_bounce()
     }
 
     fn is_bounce(&self) -> bool {
@@ -92,6 +96,7 @@ pub struct Model {
     links: Vec<links::Link>,
     /// The members of each person, which follow from `links`.
     persons: Vec<links::Members>,
+    attachments: Vec<reach::Attachment>,
     rows: Vec<lists::Row>,
     imports: Vec<lists::Import>,
     /// Whether each namespace is a child of `Company`.
@@ -185,10 +190,7 @@ impl Model {
             Action::OptIn(purpose, terms) => self.opt_in(request, purpose, terms)?,
             Action::AskToConfirm(purpose) => self.ask_to_confirm(request, purpose),
             Action::Signal => self.signal(request),
-            Action::Link if request.ids.iter().all(|id| id.is_linkable()) => {
-                self.share_and_link(request);
-            }
-            Action::Link => return Err("LINK_INVALID"),
+            Action::Link => self.share_and_link(request),
             Action::Unlink { keep_opt_outs, together } => {
                 self.unlink(request, keep_opt_outs, together)?;
             }

@@ -1,6 +1,6 @@
 //! "Opt-outs", "Opt-ins" and "Browser signals".
 
-use super::super::steps::{Id, Outcome, Purpose, Region, Terms};
+use super::super::steps::{GPC_PURPOSE, Id, Outcome, Purpose, Region, Terms};
 use super::{Holder, Kind, Model, Request, Statement};
 use crate::fixtures::DAY;
 
@@ -24,7 +24,7 @@ impl Model {
     pub(super) fn signal(&mut self, request: &Request) {
         for holder in request.holders() {
             if !self.of(holder).any(|old| old.kind == Kind::Signal && old.kept_at.is_none()) {
-                self.state(holder, Purpose::Marketing, Kind::Signal, self.now);
+                self.state(holder, GPC_PURPOSE, Kind::Signal, self.now);
             }
         }
         self.share_and_link(request);
