@@ -116,7 +116,8 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
             Requirement::within(OptOut, &report.namespace, AccessScope::All)
         }
         Body::ImportChunk(chunk) => {
-            return Requirements::for_each(Import, &chunk.namespace, purposes_of(&chunk.rows));
+            let purposes = purposes_of(&chunk.rows).into_iter().chain(chunk.baseline_purposes());
+            return Requirements::for_each(Import, &chunk.namespace, purposes);
         }
         Body::AppendRows(append) => {
             return Requirements::for_each(Import, &append.namespace, purposes_of(&append.rows));

@@ -10,9 +10,9 @@ use futures::{Stream, StreamExt as _, stream};
 use prost::Message as _;
 use refrain_proto::Payload;
 use refrain_proto::v1::{
-    GetImportRequest, ImportEntriesRequest, ImportEntriesResponse, ImportEntry, ImportHeader,
-    ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow, ImportRowResult,
-    ImportRows, import_opt_outs_request::Part,
+    CompleteImport, GetImportRequest, ImportEntriesRequest, ImportEntriesResponse, ImportEntry,
+    ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow,
+    ImportRowResult, ImportRows, import_opt_outs_request::Part,
 };
 
 use self::{order::StepOrder, pending::PendingSteps};
@@ -107,6 +107,22 @@ pub struct Import {
     pub revision: u64,
 }
 
+/// The options of an import.
+#[derive(Clone, Copy)]
+struct Mode {
+    /// Maximum number of steps in flight.
+    in_flight: usize,
+    /// The latest row at which the import may resume.
+    latest_start: u64,
+    is_complete: bool,
+}
+
+impl Mode {
+    fn new(in_flight: usize) -> Self {
+        Self { in_flight, latest_start: u64::MAX, is_complete: false }
+    }
+}
+
 impl Client {
     /// Imports a stream of opt-outs in batches of up to 1,000 rows, called steps.
     ///
@@ -133,7 +149,7 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let rows = rows.map(|row| (row, true));
-        Box::pin(self.import_steps(1, u64::MAX, header, rows, |_, _| {}, on_step)).await
+        Box::pin(self.import_steps(Mode::new(1), header, rows, |_, _| {}, on_step)).await
     }
 
     /// Returns whether [`Self::import_bounces`] is available in a namespace. An empty name means
@@ -158,7 +174,7 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
-        self.import_steps(1, u64::MAX, header, rows.map(opt_out), on_commit, on_step).await
+        self.import_steps(Mode::new(1), header, rows.map(opt_out), on_commit, on_step).await
     }
 
     /// Like [`Self::import_observed`], but faster, because it keeps two steps in flight.
@@ -173,7 +189,7 @@ impl Client {
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
-        self.import_steps(2, u64::MAX, header, rows.map(opt_out), on_commit, on_step).await
+        self.import_steps(Mode::new(2), header, rows.map(opt_out), on_commit, on_step).await
     }
 
     /// Like [`Self::import_pipelined`], but passes the result of each applied row to `on_commit`.
@@ -186,27 +202,51 @@ impl Client {
         rows: impl Stream<Item = TaggedRow>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
-        self.import_steps(2, u64::MAX, header, rows.map(opt_out), on_commit, |_| {}).await
+        self.import_steps(Mode::new(2), header, rows.map(opt_out), on_commit, |_| {}).await
     }
 
     /// Like [`Self::import_with_results`], but keeps three steps in flight and resumes no later
     /// than `first_row`. The cluster skips the rows that it has applied, and reports the rejected
-    /// ones again. Each row comes with whether it is a bounce.
+    /// ones again. Each row comes with whether it is a bounce. Finish a complete import with
+    /// [`Self::set_import_baseline`].
     #[doc(hidden)]
     pub async fn import_from(
         &self,
         first_row: u64,
+        is_complete: bool,
         header: ImportHeader,
         rows: impl Stream<Item = (TaggedRow, bool)>,
         on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
     ) -> Result<Import, Error> {
-        self.import_steps(3, first_row, header, rows, on_commit, |_| {}).await
+        let mode = Mode { in_flight: 3, latest_start: first_row, is_complete };
+        self.import_steps(mode, header, rows, on_commit, |_| {}).await
+    }
+
+    /// Makes a complete import of `rows` rows the baseline of its list for up to 64 purposes.
+    /// Returns whether one of them had no baseline.
+    #[doc(hidden)]
+    pub async fn set_import_baseline(
+        &self,
+        mut header: ImportHeader,
+        rows: u64,
+        baseline_purposes: Vec<String>,
+    ) -> Result<bool, Error> {
+        self.set_namespace(&mut header.namespace);
+        self.set_service(&mut String::new(), &mut header.schema_version);
+        let call = EncodedCall::new(&ImportEntriesRequest {
+            header: Some(header),
+            first_row: rows,
+            entries: Vec::new(),
+            return_at_commit: true,
+            complete: Some(CompleteImport { baseline_purposes }),
+        });
+        let response: ImportEntriesResponse = self.send_import(&call, true).await?;
+        Ok(response.is_first_baseline)
     }
 
     async fn import_steps(
         &self,
-        in_flight: usize,
-        latest_start: u64,
+        mode: Mode,
         mut header: ImportHeader,
         rows: impl Stream<Item = (TaggedRow, bool)>,
         mut on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
@@ -219,7 +259,7 @@ impl Client {
             header.import_id = self.new_request_id();
         } else {
             let position = self.import_position(&header.import_id, &header.namespace);
-            total.next_row = position.await?.min(latest_start);
+            total.next_row = position.await?.min(mode.latest_start);
         }
         total.import_id.clone_from(&header.import_id);
 
@@ -238,8 +278,9 @@ impl Client {
                     let next = (rows, batch.next_row());
                     Ok((!batch.rows.is_empty()).then_some((batch, next)))
                 });
-            let steps = steps.map(|batch| async { self.send_step(&header, &order, batch?).await });
-            let mut steps = Box::pin(steps.buffered(in_flight));
+            let steps =
+                steps.map(|batch| async { self.send_step(&header, mode, &order, batch?).await });
+            let mut steps = Box::pin(steps.buffered(mode.in_flight));
             while let Some(step) = pending.during(steps.next()).await? {
                 let (step, results, response) = step?;
                 order.commit(step.next_row);
@@ -298,11 +339,12 @@ impl Client {
     async fn send_step(
         &self,
         header: &ImportHeader,
+        mode: Mode,
         order: &StepOrder,
         batch: Batch,
     ) -> Result<(ImportStep, Vec<TaggedResult>, ImportOptOutsResponse), Error> {
         let (first_row, next_row) = (batch.first_row, batch.next_row());
-        let call = encode_step(header, first_row, batch.rows, &batch.bounces);
+        let call = encode_step(header, mode, first_row, batch.rows, &batch.bounces);
         let (once, in_turn) = (self.exchange_step(&call, false), self.exchange_step(&call, true));
         let mut response = order.send(first_row, Box::pin(once), Box::pin(in_turn)).await?;
         self.warn_once(&response.warnings);
@@ -349,20 +391,22 @@ impl Import {
     }
 }
 
-/// Uses `ImportEntries` only for a step with a bounce, because older nodes lack that call.
+/// Uses `ImportEntries` only for a bounce or a complete import, because older nodes lack that call.
 fn encode_step(
     header: &ImportHeader,
+    mode: Mode,
     first_row: u64,
     rows: Vec<ImportRow>,
     bounces: &[bool],
 ) -> EncodedCall {
-    if bounces.contains(&true) {
+    if mode.is_complete || bounces.contains(&true) {
         let entries = rows.into_iter().zip(bounces);
         return EncodedCall::new(&ImportEntriesRequest {
             header: Some(header.clone()),
             first_row,
             entries: entries.map(|(row, is_bounce)| ImportEntry::new(row, *is_bounce)).collect(),
             return_at_commit: true,
+            complete: mode.is_complete.then(CompleteImport::default),
         });
     }
     let [first, rows] = [Part::Header(header.clone()), Part::Rows(ImportRows { first_row, rows })]

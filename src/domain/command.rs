@@ -218,6 +218,23 @@ pub struct ImportChunk {
     /// The list that the rows are imported into. `None` before feature level 4, when imported rows
     /// were stored as if each person had opted out directly.
     pub list: Option<ListName>,
+    /// Set if the import is a complete export of its list.
+    pub complete: Option<CompleteImport>,
+}
+
+/// Marks a chunk of a complete import.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CompleteImport {
+    /// The purposes for which the import becomes the list's baseline. Set only in the final chunk,
+    /// which has no rows.
+    pub baseline_purposes: Vec<PurposeName>,
+}
+
+impl ImportChunk {
+    /// See [`CompleteImport::baseline_purposes`].
+    pub fn baseline_purposes(&self) -> &[PurposeName] {
+        self.complete.as_ref().map_or(&[], |complete| complete.baseline_purposes.as_slice())
+    }
 }
 
 /// Rows that are appended to a list without belonging to an import. They cannot be undone.

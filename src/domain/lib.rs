@@ -57,10 +57,10 @@ pub use change::{
 };
 pub use command::{
     AddNamespace, AppendRows, BackfillLinks, BackfillTypes, Body, Change, Channel, CleanUpUndone,
-    Command, ConfigureNamespace, Create, DatePurposes, Decision, EncodedProposal, ImportChunk,
-    ImportRow, LinkIdentifiers, PreferenceWrite, Proposal, PutPurpose, RaiseFeatureLevel,
-    RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, ResetTime,
-    SetPreference, SetSchemaFloor, Signal, TokensByNamespace, TypeHistory,
+    Command, CompleteImport, ConfigureNamespace, Create, DatePurposes, Decision, EncodedProposal,
+    ImportChunk, ImportRow, LinkIdentifiers, PreferenceWrite, Proposal, PutPurpose,
+    RaiseFeatureLevel, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal,
+    ResetTime, SetPreference, SetSchemaFloor, Signal, TokensByNamespace, TypeHistory,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};

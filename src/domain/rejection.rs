@@ -157,6 +157,8 @@ rejections! {
         IMPORT_GAP ImportGap { first_row: u64, next_row: u64 }
             "the chunk starts at row {first_row}, but the import expects row {next_row}; resume \
              from row {next_row}",
+        IMPORT_INCOMPLETE ImportIncomplete { why: &'static str }
+            "the import cannot count as complete: {why}",
         THRESHOLD_INVALID ThresholdInvalid { what: &'static str, bounds: &'static str }
             "invalid value for `{what}`: must be {bounds}",
         COMMAND_TOO_LARGE CommandTooLarge

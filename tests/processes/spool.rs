@@ -467,6 +467,7 @@ async fn bring_in_rejects_replaced_import_and_sends_other_opt_outs() {
         first_row: 0,
         rows,
         list: None,
+        complete: None,
     }));
     save_replaced(&directory, [import, opt_out(&people[1], "analytics")]);
     for _ in 0..2 {

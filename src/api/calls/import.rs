@@ -10,8 +10,9 @@ use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_base::Pacer;
 use refrain_domain::{
-    Access, Body, CommandOutcome, Feature, ImportChunk, ImportRow, ListName, Namespace, Rejection,
-    RequestId, ServiceName, TokenRole, hashed_type, national_suffix, value_sha256,
+    Access, Body, CommandOutcome, CompleteImport, Feature, ImportChunk, ImportRow, ListName,
+    Namespace, Rejection, RequestId, ServiceName, TokenRole, hashed_type, national_suffix,
+    value_sha256,
 };
 use refrain_proto::v1::{
     self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
@@ -84,13 +85,27 @@ impl Api {
         request: v1::ImportEntriesRequest,
     ) -> Result<v1::ImportEntriesResponse, Failure> {
         let header = request.header.ok_or(Input::ImportHeaderRequired)?;
-        let mut report =
-            self.import_rows(&call, &header, request.first_row, &request.entries).await?;
+        let mut import = Import::begin(self, &call, &header).await?;
+        let mut is_first_baseline = false;
+        match request.complete {
+            Some(complete) if !complete.baseline_purposes.is_empty() => {
+                if !request.entries.is_empty() {
+                    return Err(CompleteImport::FINAL_ROWS.into());
+                }
+                is_first_baseline =
+                    import.set_baseline(request.first_row, &complete.baseline_purposes).await?;
+            }
+            complete => {
+                import.is_complete = complete.is_some();
+                self.import_batch(&mut import, request.first_row, &request.entries).await?;
+            }
+        }
+        let mut report = std::mem::take(&mut import.report);
         if report.gates_pending && !request.return_at_commit {
             self.await_imported(&call).await?;
             report.gates_pending = false;
         }
-        Ok(v1::ImportEntriesResponse { report: Some(report) })
+        Ok(v1::ImportEntriesResponse { report: Some(report), is_first_baseline })
     }
 
     /// Commits one batch of rows. If `gates_pending` is set in the response to the final batch,
@@ -103,6 +118,17 @@ impl Api {
         entries: &[v1::ImportEntry],
     ) -> Result<ImportOptOutsResponse, Failure> {
         let mut import = Import::begin(self, call, header).await?;
+        self.import_batch(&mut import, first_row, entries).await?;
+        Ok(import.report)
+    }
+
+    async fn import_batch(
+        &self,
+        import: &mut Import<'_>,
+        first_row: u64,
+        entries: &[v1::ImportEntry],
+    ) -> Result<(), Failure> {
+        let call = import.call;
         loop {
             let imported = usize::try_from(import.report.rows).unwrap_or(usize::MAX);
             let first_row = first_row.saturating_add(import.report.rows);
@@ -112,7 +138,7 @@ impl Api {
                 failed => failed,
             };
             match import.finish_writes(0).await.and(sent) {
-                Ok(()) => return Ok(import.report),
+                Ok(()) => return Ok(()),
                 // The raw rows are still available, so convert them again.
                 Err(Failure::Rejected(rejection)) if rejection.reason() == "SETTINGS_CHANGED" => {
                     (import.rows, import.rejected) = Default::default();
@@ -308,6 +334,8 @@ struct Import<'a> {
     /// The list to import into. `None` if some cluster members do not yet support storing imported
     /// lists separately from other preferences.
     list: Option<ListName>,
+    /// Whether the import is a complete export of its list.
+    is_complete: bool,
     /// Row number of the first entry in `rows`.
     first_row: u64,
     /// Buffered rows that have not been written yet.
@@ -345,6 +373,7 @@ impl<'a> Import<'a> {
             converter,
             namespace,
             schema_version: header.schema_version,
+            is_complete: false,
             first_row: 0,
             rows: Vec::new(),
             rejected: Vec::new(),
@@ -451,14 +480,7 @@ impl<'a> Import<'a> {
         let rows = std::mem::take(&mut self.rows);
         let first_row = self.first_row;
         self.first_row += rows.len() as u64;
-        let chunk = ImportChunk {
-            import_id: self.id,
-            namespace: self.namespace.clone(),
-            schema_version: self.schema_version,
-            first_row,
-            rows,
-            list: self.list.clone(),
-        };
+        let chunk = self.chunk(first_row, rows);
         for part in chunk.split() {
             self.finish_writes(PENDING_WRITES - 1).await?;
             let digest = self.converter.digest();
@@ -467,6 +489,34 @@ impl<'a> Import<'a> {
             self.pending_writes.push_back(PendingWrite { retry, ..write });
         }
         Ok(())
+    }
+
+    fn chunk(&self, first_row: u64, rows: Vec<ImportRow>) -> ImportChunk {
+        ImportChunk {
+            import_id: self.id,
+            namespace: self.namespace.clone(),
+            schema_version: self.schema_version,
+            first_row,
+            rows,
+            list: self.list.clone(),
+            complete: self.is_complete.then(CompleteImport::default),
+        }
+    }
+
+    /// Makes a complete import of `rows` rows the baseline of its list. Returns whether one of
+    /// `purposes` had no baseline.
+    async fn set_baseline(&mut self, rows: u64, purposes: &[String]) -> Result<bool, Failure> {
+        let baseline_purposes = convert::purposes(purposes)?;
+        let is_first = self.list.as_ref().is_some_and(|list| {
+            self.api.authority().with_local_state(|state| {
+                // The write reports any error, after it has checked the caller's permissions.
+                state.lacks_baseline(&self.namespace, list, &baseline_purposes).unwrap_or(true)
+            })
+        });
+        let complete = Some(CompleteImport { baseline_purposes });
+        let write = self.write(ImportChunk { complete, ..self.chunk(rows, Vec::new()) }, None);
+        self.finish_write(write).await?;
+        Ok(is_first)
     }
 
     /// Starts writing `part` in the background.

@@ -1,5 +1,6 @@
 //! `refrain import`: imports a suppression list as opt-outs.
 
+mod complete;
 mod dry_run;
 pub mod links;
 pub(crate) mod mapping;
@@ -23,7 +24,7 @@ use refrain_cli_shared::{
     CommandError, CommandFuture, CommandResult, Session, group_digits, list_failure, open_list,
 };
 use refrain_cli_support::target::is_same_file;
-use refrain_client::Import;
+use refrain_client::{Import, ImportStep, TaggedResult};
 use refrain_domain::Region;
 use refrain_drop::{FileName, List};
 use refrain_lists::{Mapping, Question, Table, TableError, list_name};
@@ -89,6 +90,14 @@ pub struct ImportArgs {
     #[arg(long, value_name = "NAME")]
     list: Option<String>,
 
+    /// Treat the file as a full export of the list
+    ///
+    /// An undated row that was absent from the list's previous complete import is a new opt-out,
+    /// and revokes an earlier opt-in. Only an import that finishes without rejected rows or open
+    /// questions becomes the baseline for the next one. Requires feature level 19.
+    #[arg(long)]
+    complete: bool,
+
     /// Preview the import without sending anything
     ///
     /// Shows the mapping, the row counts and the first five valid rows. Identifiers are masked.
@@ -134,6 +143,7 @@ impl ImportArgs {
         let mut report = RowReport::create(self.report.as_deref())?;
         let (input, bar) =
             open_list(self.file(), "importing").map_err(|error| self.read_failure(&error))?;
+        self.check_complete(session).await?;
         let resume_header = bar.length().map(|_| self.resume_header(&mapping, session));
         let mut resume_header =
             resume_header.transpose().map_err(|error| self.read_failure(&error))?;
@@ -169,18 +179,13 @@ impl ImportArgs {
             totals.add(record);
             report.add_step(record.rejected_rows());
         }
-        let header = ImportHeader {
-            import_id: plan.import_id.clone(),
-            namespace: String::new(),
-            schema_version: self.schema_version,
-            list: self.list(),
-        };
+        let header = self.header(&plan.import_id);
         // Show the progress bar only now, so that the notes above are not printed on the same line
         // as the bar.
         bar.set_draw_target(ProgressDrawTarget::stderr());
         let report = RefCell::new(report);
         let (client, from) = (&session.client, plan.first_unreported_row());
-        let outcome = rows::send(client, header, from, table, &report, |step, results, sha256| {
+        let on_step = |step: &ImportStep, results: &[TaggedResult], sha256: Option<[u8; 32]>| {
             let mut record = StepRecord::new(step, sha256, totals.tally.clone());
             for (line, result) in results {
                 record.tally.add(*line, result);
@@ -194,14 +199,19 @@ impl ImportArgs {
                 });
                 plan.resume_file = None;
             }
-        })
-        .await;
+        };
+        let outcome =
+            rows::send(client, header, from, self.complete, table, &report, on_step).await;
         bar.finish_and_clear();
         let mut report = report.into_inner();
         let reported = report.finish();
         let import = completed(&outcome, &report, &plan, default_region, session)?;
+        totals.may_miss_returns = outcome.has_undated_rows && !self.complete;
         totals.show(import, &report, self.import_id.is_some(), session)?;
         reported?;
+        if self.complete {
+            self.set_baseline(import, &outcome, &report, &saved, session).await?;
+        }
         if let Some(resume_file) = plan.resume_file {
             resume_file.remove()?;
         }
@@ -237,6 +247,15 @@ impl ImportArgs {
         let status = dry_run::show(&preview, &report, &session.output)?;
         self.check_answered(preview.questions)?;
         Ok(status)
+    }
+
+    fn header(&self, import_id: &str) -> ImportHeader {
+        ImportHeader {
+            import_id: import_id.to_owned(),
+            namespace: String::new(),
+            schema_version: self.schema_version,
+            list: self.list(),
+        }
     }
 
     fn check_answered(&self, questions: Vec<Question>) -> Result<(), CommandError> {
@@ -318,11 +337,13 @@ impl ImportArgs {
     fn resume_header(&self, mapping: &Mapping, session: &Session) -> io::Result<ResumeHeader> {
         let mut file = File::open(self.file())?;
         let (size, head_sha256) = resume::fingerprint(&mut file)?;
+        let mut columns = self.mapping.fingerprint(mapping);
+        columns.extend(self.complete.then(|| "complete".to_owned()));
         Ok(ResumeHeader {
             import_id: String::new(),
             namespace: session.flags.namespace.clone().unwrap_or_default(),
             purposes: mapping.purposes.clone(),
-            columns: self.mapping.fingerprint(mapping),
+            columns,
             phone_country: None,
             size,
             head_sha256,
@@ -400,8 +421,9 @@ fn completed<'a>(
             let start_over =
                 if plan.resume_file.is_some() { "pass --restart" } else { "omit --import-id" };
             Err(CommandError::from(error.clone()).advise(format!(
-                "the import {id} was started with a different principal, namespace or list name; \
-                 resume it with the original ones, or {start_over} to import the whole list again"
+                "the import {id} was started with a different principal, namespace or list name, \
+                 or differs in --complete; resume it with the original ones, or {start_over} to \
+                 import the whole list again"
             )))
         }
         (Err(error), _) if error.code() == tonic::Code::PermissionDenied && !outcome.has_rows => {

@@ -190,6 +190,11 @@ impl RowReport {
         self.subscribed + self.held
     }
 
+    /// Returns whether a row, or an identifier that its purposes need, was rejected.
+    pub fn has_rejections(&self) -> bool {
+        self.count > 0 || self.has_missed_identifier
+    }
+
     pub fn held(&self) -> u64 {
         self.held
     }
@@ -283,11 +288,7 @@ impl RowReport {
 
     /// Returns the exit status of an import that ran to the end.
     pub fn exit_status(&self) -> u8 {
-        if self.count == 0 && self.untimed.count == 0 && !self.has_missed_identifier {
-            exit::OK
-        } else {
-            exit::DATA
-        }
+        if !self.has_rejections() && self.untimed.count == 0 { exit::OK } else { exit::DATA }
     }
 
     pub fn count(&self) -> u64 {

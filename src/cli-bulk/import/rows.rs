@@ -2,11 +2,12 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     io,
 };
 
 use futures::stream;
+use refrain_base::limits::MAX_PURPOSES;
 use refrain_client::{Client, Error, Import, ImportStep, TaggedResult};
 use refrain_lists::{Line, Question, RejectedRow, Remark, Table, TableError};
 use refrain_proto::v1::ImportHeader;
@@ -32,6 +33,10 @@ pub struct ImportOutcome {
     pub questions: Vec<Question>,
     /// See [`Table::date_question`].
     pub date_question: Option<Question>,
+    /// Whether a row has no time.
+    pub has_undated_rows: bool,
+    /// The purposes of a complete import's rows, up to the maximum that a cluster can have.
+    pub purposes: BTreeSet<String>,
 }
 
 /// Imports `table` from the beginning, skipping the rows before `first_unreported` that an
@@ -44,6 +49,7 @@ pub async fn send(
     client: &Client,
     header: ImportHeader,
     first_unreported: u64,
+    is_complete: bool,
     table: Table,
     report: &RefCell<RowReport>,
     mut on_step: impl FnMut(&ImportStep, &[TaggedResult], Option<[u8; 32]>),
@@ -55,6 +61,8 @@ pub async fn send(
     let hashes = RefCell::new((VecDeque::new(), 0_u64));
     // Whether the cluster has been asked if it accepts bounces, and the error if that failed.
     let (has_asked, call_error) = (Cell::new(false), Cell::new(None));
+    let has_undated_rows = Cell::new(false);
+    let purposes = RefCell::new(BTreeSet::new());
     let namespace = header.namespace.clone();
     report.borrow_mut().is_named_bounces = header.list.to_lowercase().contains("bounce");
     let rows = stream::unfold(spawn_reader(table), |mut receiver| async {
@@ -75,6 +83,11 @@ pub async fn send(
                     let Some(row) = report.borrow_mut().record_line(line) else {
                         continue;
                     };
+                    has_undated_rows
+                        .set(has_undated_rows.get() || row.0.row.expressed_at.is_none());
+                    if is_complete && purposes.borrow().len() <= MAX_PURPOSES {
+                        purposes.borrow_mut().extend(row.0.row.purposes.iter().cloned());
+                    }
                     let (recent, read) = &mut *hashes.borrow_mut();
                     recent.truncate(RECENT_HASHES - 1);
                     recent.push_front(sha256);
@@ -97,14 +110,23 @@ pub async fn send(
         let state: Option<&Sha256> = age.and_then(|age| recent.get(age));
         on_step(step, results, state.map(|state| state.clone().finalize().into()));
     };
-    let import = Box::pin(client.import_from(first_unreported, header, rows, on_step)).await;
+    let import =
+        Box::pin(client.import_from(first_unreported, is_complete, header, rows, on_step)).await;
     let import = call_error.take().map_or(import, Err);
     let (error, date_question) = end.take();
     let (read_error, questions) = match error {
         Some(TableError::Ambiguous(questions)) => (None, questions),
         error => (error, Vec::new()),
     };
-    ImportOutcome { import, has_rows, read_error, questions, date_question }
+    ImportOutcome {
+        import,
+        has_rows,
+        read_error,
+        questions,
+        date_question,
+        has_undated_rows: has_undated_rows.get(),
+        purposes: purposes.take(),
+    }
 }
 
 /// Returns the rows that the cluster rejected in `step`, with their line numbers.

@@ -16,6 +16,8 @@ pub struct ImportTotals {
     /// Number of rows that this run sent again because a response was lost.
     pub retried: u64,
     pub tally: Tally,
+    /// Whether the import has undated rows and lacks `--complete`.
+    pub may_miss_returns: bool,
 }
 
 impl ImportTotals {
@@ -77,6 +79,13 @@ impl ImportTotals {
             json[name] = count.into();
         }
         let mut details = tally.remarks();
+        if self.may_miss_returns && tally.kept_consent.count > 0 {
+            details.push(
+                "a row without a date cannot show a second unsubscribe; if the file is a full \
+                 export, always import it with --complete"
+                    .to_owned(),
+            );
+        }
         if unverified > 0 {
             details.push(format!(
                 "{} skipped because of --import-id, and not compared with the earlier input; if \

@@ -127,7 +127,7 @@ async fn import(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Result<u64, 
     })?;
     let report = RefCell::new(RowReport::default());
     let header = ImportHeader { list: "suppression-list".to_owned(), ..Default::default() };
-    let outcome = rows::send(&client, header, 0, table, &report, |done, _, _| {
+    let outcome = rows::send(&client, header, 0, false, table, &report, |done, _, _| {
         task.set_message(format!("importing: {} rows", group_digits(done.next_row)));
     })
     .await;

@@ -127,6 +127,7 @@ async fn slow_leader(
             first_row: chunk * 1_000,
             rows: rows(chunk),
             list: None,
+            complete: None,
         };
         let imported = proposal(Body::ImportChunk(chunk));
         leader.consensus.write(imported, default_deadline()).await.unwrap();

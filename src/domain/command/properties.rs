@@ -135,6 +135,7 @@ impl Body {
             Self::ReportSignal(report) => {
                 report.opaque_key.is_some().then_some(Feature::OpaqueKeys)
             }
+            Self::ImportChunk(chunk) if chunk.complete.is_some() => Some(Feature::CompleteImports),
             Self::ImportChunk(ImportChunk { rows, .. })
             | Self::AppendRows(AppendRows { rows, .. })
                 if rows.iter().any(ImportRow::is_bounce) =>

@@ -54,6 +54,7 @@ impl ImportChunk {
                 first_row,
                 rows,
                 list: self.list.clone(),
+                complete: self.complete.clone(),
             }
         });
         parts.collect()

@@ -4,14 +4,14 @@
 use smallvec::SmallVec;
 
 use super::{
-    BackfillLinks, Body, Create, ImportRow, LinkIdentifiers, ReportSignal, SetPreference, Signal,
-    TokensByNamespace,
+    BackfillLinks, Body, CompleteImport, Create, ImportChunk, ImportRow, LinkIdentifiers,
+    ReportSignal, SetPreference, Signal, TokensByNamespace,
 };
 use crate::{
     evidence::SealedEvidence,
     feature::FEATURE_LEVEL,
     limits,
-    names::PurposeName,
+    names::{ListName, PurposeName},
     purpose::{Purpose, is_version_label},
     rejection::Rejection,
     validate::{check_purposes, check_tokens, fits},
@@ -24,7 +24,7 @@ impl Body {
             Self::Create(create) => create.validate(),
             Self::SetPreference(set) => set.validate(),
             Self::ReportSignal(report) => report.validate(),
-            Self::ImportChunk(chunk) => check_rows(chunk.first_row, &chunk.rows),
+            Self::ImportChunk(chunk) => chunk.validate(),
             Self::AppendRows(append) => check_rows(0, &append.rows),
             Self::PutPurpose(put) => put.purpose.validate(),
             Self::ConfigureNamespace(configure) => configure.settings.validate(),
@@ -215,6 +215,30 @@ fn check_rows(first_row: u64, rows: &[ImportRow]) -> Result<(), Rejection> {
         return Err(Rejection::ImportChunkTooLarge);
     }
     Ok(())
+}
+
+impl ImportChunk {
+    fn validate(&self) -> Result<(), Rejection> {
+        if self.complete.is_some()
+            && self.list.as_ref().is_none_or(|list| *list == ListName::unnamed())
+        {
+            return Err(Rejection::ImportIncomplete { why: "the list has no name; set `list`" });
+        }
+        if self.baseline_purposes().is_empty() {
+            return check_rows(self.first_row, &self.rows);
+        }
+        if !self.rows.is_empty() {
+            return Err(CompleteImport::FINAL_ROWS);
+        }
+        check_purposes(self.baseline_purposes())
+    }
+}
+
+impl CompleteImport {
+    /// The error for a final chunk that has rows.
+    pub const FINAL_ROWS: Rejection = Rejection::ImportIncomplete {
+        why: "`baseline_purposes` must be sent in a separate request, after the last row",
+    };
 }
 
 impl ImportRow {

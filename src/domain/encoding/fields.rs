@@ -16,10 +16,10 @@ use crate::{
         ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
     },
     command::{
-        AddNamespace, AppendRows, BackfillLinks, BackfillTypes, CleanUpUndone, ConfigureNamespace,
-        Create, DatePurposes, Decision, ImportChunk, LinkIdentifiers, PutPurpose,
-        RaiseFeatureLevel, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal,
-        ResetTime, SetSchemaFloor, TypeHistory,
+        AddNamespace, AppendRows, BackfillLinks, BackfillTypes, CleanUpUndone, CompleteImport,
+        ConfigureNamespace, Create, DatePurposes, Decision, ImportChunk, LinkIdentifiers,
+        PutPurpose, RaiseFeatureLevel, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey,
+        ReportSignal, ResetTime, SetSchemaFloor, TypeHistory,
     },
     erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey},
     event::{Detail, Event, EventToken, ListRef},
@@ -137,8 +137,9 @@ messages! {
         request_id, namespace, tokens, signal, schema_version, service, children, opaque_key
     }
     ImportChunk = persisted::ImportChunk {
-        import_id, namespace, schema_version, first_row, rows, list
+        import_id, namespace, schema_version, first_row, rows, list, complete
     }
+    CompleteImport = persisted::CompleteImport { baseline_purposes }
     AppendRows = persisted::AppendRows { namespace, list, rows, keep_times }
     CleanUpUndone = persisted::CleanUpUndone { namespace, list, tokens, after, to }
     PutPurpose = persisted::PutPurpose { request_id, purpose }

@@ -37,6 +37,10 @@ pub struct Import {
     /// The target list and this import's sequence number within it. `None` if the import began
     /// before feature level 4.
     pub list: Option<(ListName, u32)>,
+    /// Whether the import is a complete export of its list.
+    is_complete: bool,
+    /// Whether a row was rejected. Tracked only for complete imports.
+    has_rejections: bool,
 }
 
 impl Entry for Import {
@@ -121,6 +125,10 @@ impl Apply<'_> {
     pub fn import(&mut self, chunk: &ImportChunk) -> Reply {
         let mut import = self.resume_import(chunk)?;
         let namespace_id = self.check_chunk(chunk, &import)?;
+        if !chunk.baseline_purposes().is_empty() {
+            self.finish_complete_import(chunk, namespace_id, &mut import)?;
+        }
+        let baselines = chunk.list.as_ref().map(|name| self.state.baselines(namespace_id, name));
         // The list gets its partition with the first valid row.
         let mut target: Option<(NamespaceId, ListRef)> = None;
         let mut plans = Vec::new();
@@ -155,7 +163,11 @@ impl Apply<'_> {
             let mut consents = Vec::new();
             let result = match &target {
                 Some((partition, list)) => {
-                    let list_row = row.in_list(&chunk.namespace, *partition, list);
+                    let list_row = ListRow {
+                        is_complete: import.is_complete,
+                        baselines: baselines.as_deref().unwrap_or_default(),
+                        ..row.in_list(&chunk.namespace, *partition, list)
+                    };
                     if has_results {
                         consents = self.state.consents_at_stake(&list_row);
                     }
@@ -175,6 +187,8 @@ impl Apply<'_> {
         if let Some((_, list)) = target {
             import.list = Some((list.name, list.number));
         }
+        import.has_rejections |= import.is_complete
+            && (!rejections.is_empty() || chunk.rows.contains(&ImportRow::Refused));
         let next_row = self.save_progress(chunk, namespace_id, import);
         Ok(CommandOutcome::Import {
             changed,
@@ -187,12 +201,42 @@ impl Apply<'_> {
         })
     }
 
+    /// Makes a complete import the baseline of its list.
+    fn finish_complete_import(
+        &mut self,
+        chunk: &ImportChunk,
+        namespace: NamespaceId,
+        import: &mut Import,
+    ) -> Result<(), Rejection> {
+        let incomplete = |why| Err(Rejection::ImportIncomplete { why });
+        let purposes = self.state.preferable(chunk.baseline_purposes())?;
+        if import.has_rejections {
+            return incomplete("a row was rejected; correct the list and start a new import");
+        }
+        if chunk.first_row != import.next_row {
+            return incomplete("an earlier attempt had more rows; start a new import");
+        }
+        // A list without a partition has no entries that could return.
+        if let Some((name, number)) = &mut import.list
+            && let Some(partition) = self.state.namespaces.list(namespace, name)
+        {
+            // An empty import has no sequence number yet.
+            *number = self.state.assign_import_number(partition, (*number > 0).then_some(*number));
+            if *number == 0 {
+                return incomplete("the list has too many imports; import into a new list");
+            }
+            self.state.set_baselines(partition, &purposes, *number);
+        }
+        Ok(())
+    }
+
     /// Returns the progress of the chunk's import, which starts at row 0 if the import is new.
     fn resume_import(&mut self, chunk: &ImportChunk) -> Result<Import, Rejection> {
         let principal = &self.command.principal;
         if let Some(import) = self.state.imports.get(chunk.import_id) {
             let is_same = import.namespace == chunk.namespace
                 && import.principal == *principal
+                && import.is_complete == chunk.complete.is_some()
                 && import.matches_list(chunk.list.as_ref());
             return is_same.then(|| import.clone()).ok_or(Rejection::RequestIdReused);
         }
@@ -203,6 +247,8 @@ impl Apply<'_> {
             principal: principal.clone(),
             next_row: 0,
             list: chunk.list.clone().map(|name| (name, 0)),
+            is_complete: chunk.complete.is_some(),
+            has_rejections: false,
         })
     }
 
@@ -315,6 +361,8 @@ impl ValidRow<'_> {
             purposes: &self.purposes,
             stated_at: self.expressed_at,
             keeps_time: false,
+            is_complete: false,
+            baselines: &[],
             is_bounce: self.is_bounce,
             children: self.children,
             list,
@@ -354,7 +402,8 @@ impl Apply<'_> {
 
 impl Imports {
     /// Clears the sequence numbers of all imports. If an import is resumed afterward, it gets a new
-    /// number. Undoing that import then reverts only the rows sent after it was resumed.
+    /// number. Undoing that import then reverts only the rows sent after it was resumed. A
+    /// complete import cannot be resumed, because its earlier rows would count as absent.
     pub fn reset_numbers(&mut self) {
         let all: Vec<(RequestId, Import)> =
             self.iter().map(|(id, import)| (id, import.clone())).collect();
@@ -362,6 +411,7 @@ impl Imports {
             if let Some((_, number)) = &mut import.list {
                 *number = 0;
             }
+            import.is_complete = false;
             self.insert(id, import);
         }
     }
@@ -391,6 +441,8 @@ impl Imports {
             next_row: import.next_row,
             list: import.list.as_ref().map(|(name, _)| name.clone()).store(),
             number: import.list.as_ref().map_or(0, |(_, number)| *number),
+            is_complete: import.is_complete,
+            has_rejections: import.has_rejections,
         })
     }
 
@@ -401,6 +453,8 @@ impl Imports {
                 principal: Stored::load(&row.principal)?,
                 next_row: row.next_row,
                 list: Option::load(&row.list)?.map(|name| (name, row.number)),
+                is_complete: row.is_complete,
+                has_rejections: row.has_rejections,
             };
             if !self.restore(Stored::load(&row.id)?, import) {
                 return Err(DecodeError::Damaged("the import records are out of order"));

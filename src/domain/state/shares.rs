@@ -201,6 +201,7 @@ mod tests {
                 first_row: 0,
                 rows: vec![ImportRow::Refused],
                 list: None,
+                complete: None,
             })
         };
         for number in 0..7_499 {

@@ -149,3 +149,29 @@ async fn repeated_import_prints_its_id() {
     let (_, id) = output.split_once("import ID ").expect(&output);
     assert_contains(&fixture.run("imports -o json", 0).await, &[&id[..36]]);
 }
+
+#[tokio::test]
+async fn complete_import_detects_second_unsubscribe() {
+    let both = "email\na@example.com\nb@example.com\n";
+    let complete = format!("{IMPORT} --complete");
+    let fixture = Fixture::with_list(both).await;
+    assert_contains(&fixture.run(&complete, 0).await, &["only sets the baseline"]);
+    fixture.opt_in("--email a@example.com").await;
+    fixture.opt_in("--email b@example.com").await;
+    assert_contains(&fixture.run(IMPORT, 0).await, &["kept a newer consent", "--complete"]);
+
+    fixture.write("list.csv", "email\nb@example.com\nb@\n");
+    assert_contains(&fixture.run(&complete, 65).await, &["not the list's new baseline"]);
+    fixture.write("list.csv", both);
+    fixture.run(&complete, 0).await;
+    fixture.assert_denied("").await;
+
+    fixture.write("list.csv", "email\nb@example.com\n");
+    fixture.run(&complete, 0).await;
+    fixture.write("list.csv", both);
+    assert_contains(&fixture.run(&complete, 0).await, &["1 row revoked a consent"]);
+    fixture.assert_denied("a").await;
+
+    let output = fixture.run(&format!("{complete} --list unnamed"), 64).await;
+    assert_contains(&output, &["requires a named list"]);
+}

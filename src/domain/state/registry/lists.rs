@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use refrain_proto::persisted::{ImportedList, RuleSection};
+use refrain_proto::persisted::{ImportedList, ListBaseline, RuleSection};
 
 use super::namespaces::{ListInfo, NamespaceId, Namespaces, UndoProgress};
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
     event::{Event, ListRef},
     ids::{EventId, Revision},
     limits,
-    names::{ListName, Namespace},
+    names::{ListName, Namespace, PurposeName},
+    registry::PurposeId,
     rejection::Rejection,
     state::{State, fold::inconsistent, snapshot::rule_sections},
 };
@@ -95,6 +96,7 @@ impl State {
         for partition in partitions {
             if let Some(info) = namespaces.list_info_mut(partition) {
                 info.undone.insert(list.number);
+                info.baselines.retain(|_, number| *number != list.number);
                 info.undo_progress = Some(UndoProgress {
                     undone_by: event.id,
                     scanned_to: info.since.saturating_sub(1),
@@ -117,6 +119,7 @@ impl State {
         for partition in lists {
             if let Some(info) = namespaces.list_info_mut(partition) {
                 info.undone.clear();
+                info.baselines.clear();
                 info.undo_progress = None;
             }
         }
@@ -169,6 +172,35 @@ impl State {
         number
     }
 
+    /// Returns the sequence number of a list's baseline for each purpose that has one.
+    pub(crate) fn baselines(&self, id: NamespaceId, name: &ListName) -> Vec<(PurposeId, u32)> {
+        let list = self.namespaces.list(id, name).and_then(|slot| self.namespaces.list_info(slot));
+        let baselines = list.into_iter().flat_map(|list| &list.baselines);
+        baselines.map(|(purpose, number)| (*purpose, *number)).collect()
+    }
+
+    /// Returns whether a list has no baseline for one of `purposes`.
+    pub fn lacks_baseline(
+        &self,
+        namespace: &Namespace,
+        name: &ListName,
+        purposes: &[PurposeName],
+    ) -> Result<bool, Rejection> {
+        let baselines = self.baselines(self.namespaces.id(namespace)?, name);
+        let purposes = self.preferable(purposes)?;
+        Ok(purposes.iter().any(|id| baselines.iter().all(|(purpose, _)| purpose != id)))
+    }
+
+    /// Makes import `number` the baseline for `purposes`, unless a later import already is.
+    pub(crate) fn set_baselines(&mut self, list: NamespaceId, purposes: &[PurposeId], number: u32) {
+        if let Some(info) = Arc::make_mut(&mut self.namespaces).list_info_mut(list) {
+            for purpose in purposes {
+                let baseline = info.baselines.entry(*purpose).or_default();
+                *baseline = number.max(*baseline);
+            }
+        }
+    }
+
     pub fn list_sections(&self) -> impl Iterator<Item = RuleSection> + '_ {
         let rows = self.namespaces.all_lists().map(|(partition, list)| ImportedList {
             place: partition.0.into(),
@@ -178,6 +210,11 @@ impl State {
             undone_by: list.undo_progress.map(|progress| progress.undone_by).store(),
             ended_to: list.undo_progress.map_or(0, |progress| progress.scanned_to),
             end_until: list.undo_progress.map_or(0, |progress| progress.until),
+            baselines: list
+                .baselines
+                .iter()
+                .map(|(id, number)| ListBaseline { purpose: id.0.into(), number: *number })
+                .collect(),
         });
         rule_sections(rows, |section| &mut section.lists)
     }
@@ -189,7 +226,13 @@ impl State {
                 .list_info_mut(NamespaceId::stored(row.place)?)
                 .ok_or(DecodeError::Damaged("the snapshot refers to an unknown imported list"))?;
             let undone_by: Option<EventId> = Stored::load(&row.undone_by)?;
+            let baselines = row.baselines.iter().map(|baseline| {
+                Some((PurposeId(u16::try_from(baseline.purpose).ok()?), baseline.number))
+            });
             *info = ListInfo {
+                baselines: baselines
+                    .collect::<Option<_>>()
+                    .ok_or(DecodeError::Damaged("a baseline's purpose is out of range"))?,
                 imports: row.imports.min(limits::MAX_IMPORTS_PER_LIST),
                 undone: row.undone.iter().copied().collect(),
                 since: row.since,

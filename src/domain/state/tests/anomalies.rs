@@ -38,6 +38,7 @@ fn import(harness: &mut StateHarness, n: u64, first_row: u64, rows: u64) -> Repl
         first_row,
         rows: rows.collect(),
         list: None,
+        complete: None,
     }))
 }
 

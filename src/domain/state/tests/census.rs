@@ -31,6 +31,7 @@ fn census_matches_one_check_per_person() {
                         is_bounce: false,
                     }],
                     list: Some(ListName::parse("crm").unwrap()),
+                    complete: None,
                 };
                 harness.send(Body::ImportChunk(chunk))
             }

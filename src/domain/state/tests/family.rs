@@ -196,6 +196,7 @@ impl Family {
             first_row: 0,
             rows: vec![row],
             list: Some(ListName::parse("crm").unwrap()),
+            complete: None,
         }))
         .unwrap();
         UndoImport { namespace: ns(name), import_id }

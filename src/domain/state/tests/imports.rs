@@ -20,6 +20,7 @@ fn chunk(first_row: u64, rows: Vec<ImportRow>) -> ImportChunk {
         first_row,
         rows,
         list: None,
+        complete: None,
     }
 }
 
@@ -212,6 +213,7 @@ fn backdated_row_keeps_later_opt_in() {
         first_row: 0,
         rows: vec![row(1, "marketing"), row(3, "sale")],
         list: None,
+        complete: None,
     };
     harness.send(Body::ImportChunk(chunk)).unwrap();
     let request_id = harness.next_request_id();

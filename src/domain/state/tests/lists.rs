@@ -40,6 +40,7 @@ pub(super) fn send_chunk(
         first_row,
         rows: rows.iter().map(row).collect(),
         list: Some(list(name)),
+        complete: None,
     }));
     let CommandOutcome::Import { changed, refusals, .. } = reply? else {
         panic!("expected an import outcome");
@@ -482,6 +483,7 @@ fn unnamed_reimport_denies_by_phone_suffix() {
             first_row: 0,
             rows: vec![row],
             list: Some(ListName::unnamed()),
+            complete: None,
         };
         harness.send(Body::ImportChunk(chunk)).unwrap();
     };

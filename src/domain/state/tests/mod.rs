@@ -5,6 +5,7 @@ mod anomalies;
 mod approvals;
 mod census;
 mod channels;
+mod complete_imports;
 mod consent;
 mod decisions;
 mod erasure;

@@ -137,6 +137,7 @@ fn imported_row_applies_from_expressed_at() {
             first_row: 0,
             rows: vec![row],
             list: None,
+            complete: None,
         };
         match harness.send(Body::ImportChunk(chunk)) {
             Ok(CommandOutcome::Import { changed, .. }) => changed,

@@ -259,6 +259,7 @@ fn child_import_links_in_parent_until_undone() {
             is_bounce: false,
         }],
         list: Some(ListName::parse("crm").unwrap()),
+        complete: None,
     });
     harness.send(chunk).unwrap();
     let mut rebuilt = State::default();

@@ -310,6 +310,7 @@ fn imported_opt_out_survives_unlink() {
             first_row: 0,
             rows,
             list: None,
+            complete: None,
         }))
         .unwrap();
     unlink(&mut harness, 1);
@@ -429,6 +430,7 @@ fn row(harness: &mut StateHarness, n: u8, at: u64) {
         first_row: 0,
         rows: vec![row],
         list: None,
+        complete: None,
     };
     harness.send(Body::ImportChunk(chunk)).unwrap();
 }

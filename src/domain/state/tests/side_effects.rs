@@ -49,6 +49,7 @@ fn import(
             is_bounce: false,
         }],
         list: Some(list("crm")),
+        complete: None,
     };
     let Ok(CommandOutcome::Import { results, .. }) = harness.send(Body::ImportChunk(chunk)) else {
         panic!("expected an import outcome");

@@ -17,6 +17,7 @@ fn populated() -> StateHarness {
         first_row: 0,
         rows: vec![ImportRow::Refused; 3],
         list: None,
+        complete: None,
     };
     harness.send(Body::ImportChunk(import)).unwrap();
     harness

@@ -33,6 +33,7 @@ fn import(harness: &mut StateHarness) {
         first_row: 0,
         rows,
         list: None,
+        complete: None,
     };
     harness.send(Body::ImportChunk(chunk)).unwrap();
 }

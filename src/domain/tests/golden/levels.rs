@@ -79,6 +79,7 @@ fn random_body(rng: &mut SplitMix64, now: u64, number: u64, proposed: Option<Eve
                 })
                 .collect(),
             list: None,
+            complete: None,
         }),
         9 => Body::Propose(Propose {
             request_id,

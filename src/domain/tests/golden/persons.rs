@@ -70,6 +70,7 @@ fn expressed_at_matches_golden() {
             is_bounce: false,
         }],
         list: None,
+        complete: None,
     };
     for (file, body) in
         [("said-before", Body::SetPreference(set)), ("import-dated", Body::ImportChunk(rows))]

@@ -35,6 +35,7 @@ fn chunk() -> ImportChunk {
             ImportRow::Refused,
         ],
         list: None,
+        complete: None,
     }
 }
 

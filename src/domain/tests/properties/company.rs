@@ -321,6 +321,7 @@ impl Company {
                     first_row: 0,
                     rows: vec![row],
                     list,
+                    complete: None,
                 })
             }
             _ => {

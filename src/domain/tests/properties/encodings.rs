@@ -22,6 +22,7 @@ pub(super) fn bodies() -> impl Strategy<Value = Body> {
                 first_row,
                 rows,
                 list: None,
+                complete: None,
             })
         });
     prop_oneof![

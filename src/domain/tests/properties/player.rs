@@ -192,6 +192,7 @@ impl Player {
                     first_row: (next + 1).saturating_sub(*back),
                     rows: rows.collect(),
                     list: None,
+                    complete: None,
                 })
             }
             Step::Put { purpose: at, default_deny, essential, reworded, also_denied_by } => {

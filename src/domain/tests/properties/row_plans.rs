@@ -81,6 +81,7 @@ proptest! {
                 first_row: 0,
                 rows,
                 list: Some(ListName::parse(&format!("list{list}")).unwrap()),
+                complete: None,
             };
             let command = player.driven.command(Body::ImportChunk(chunk));
             let planned = player.driven.state.apply(&command);

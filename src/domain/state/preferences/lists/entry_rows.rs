@@ -13,13 +13,28 @@ pub fn entry_time(rows: &[Contribution]) -> Option<Millis> {
 }
 
 /// Adds a row. `repeats` tells whether an undated row repeats one with the given date.
-pub fn add_row(rows: &mut Vec<Contribution>, new: Contribution, repeats: impl Fn(Millis) -> bool) {
+///
+/// An undated row is not merged across a `baseline` import that lacked it, because the next
+/// complete import must see that absence.
+pub fn add_row(
+    rows: &mut Vec<Contribution>,
+    new: Contribution,
+    baseline: Option<u32>,
+    repeats: impl Fn(Millis) -> bool,
+) {
     let is_dated = new.kind == ContributionKind::Dated;
     let is_same = |(at, row): &(usize, &mut Contribution)| {
         // No undo can make a row matter that a permanent first row outranks.
         let is_outranked = *at == 0 && row.imports.is_permanent() && (!is_dated || new.at < row.at);
+        let hides_absence = baseline.is_some_and(|number| {
+            !is_dated
+                && !row.imports.contains(number)
+                && !row.imports.starts_after(number)
+                && new.imports.starts_after(number)
+        });
         is_outranked
-            || (*at == 0 || row.kind == new.kind)
+            || !hides_absence
+                && (*at == 0 || row.kind == new.kind)
                 && (row.at == new.at || !is_dated && repeats(row.at))
     };
     if is_dated && new.imports.is_permanent() && rows.iter().all(|row| row.at <= new.at) {

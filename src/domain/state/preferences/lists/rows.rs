@@ -27,6 +27,10 @@ pub struct ListRow<'a> {
     pub stated_at: Option<Millis>,
     /// Whether an existing entry keeps its time even if `stated_at` is later.
     pub keeps_time: bool,
+    /// Whether the row belongs to a complete export of its list.
+    pub is_complete: bool,
+    /// The sequence number of the list's latest finished complete import, by purpose.
+    pub baselines: &'a [(PurposeId, u32)],
     pub is_bounce: bool,
     pub list: &'a ListRef,
     pub children: &'a [(Namespace, Vec<SubjectToken>)],
@@ -35,6 +39,12 @@ pub struct ListRow<'a> {
 impl<'a> ListRow<'a> {
     fn entry(&self, purpose: PurposeId) -> Selector {
         Selector::entry(purpose, self.is_bounce)
+    }
+
+    /// Returns the baseline for `purpose`, if it began before the row's import.
+    fn baseline(&self, purpose: PurposeId) -> Option<u32> {
+        let (_, number) = self.baselines.iter().find(|(id, _)| *id == purpose)?;
+        (*number < self.list.number).then_some(*number)
     }
 
     pub fn subject(&self) -> Subject<'a> {
@@ -107,10 +117,48 @@ impl Apply<'_> {
             // different sources. If the person opted in after being added to that shared list,
             // treat an undated row as a new opt-out.
             None if self.opted_in_since_listed(row, linked_opt_ins) => Some(self.state.log_time),
-            None if row.is_bounce => self.listed_before_bounce(row),
-            None => None,
+            None if row.is_bounce => {
+                self.returned_at(row).or_else(|| self.listed_before_bounce(row))
+            }
+            None => self.returned_at(row),
         };
         ListRow { stated_at, ..*row }
+    }
+
+    /// Returns the time at which a row of a complete import returned to its list, if the list had
+    /// the row before and the baseline lacked it.
+    ///
+    /// That is the time of the first import since the baseline that had the row, so repeating the
+    /// row does not revoke a later opt-in.
+    fn returned_at(&self, row: &ListRow<'_>) -> Option<Millis> {
+        if !row.is_complete {
+            return None;
+        }
+        let state = &*self.state;
+        let undone = &state.namespaces.list_info(row.partition)?.undone;
+        let for_purpose = |purpose: &PurposeId| {
+            let baseline = row.baseline(*purpose)?;
+            let mut returned_at: Option<Millis> = None;
+            for subject in row.tokens {
+                let key = Key::new(row.partition, subject.token);
+                let mut rows = state.records.entry_rows(&key, row.entry(*purpose));
+                if rows.is_empty() && row.is_bounce {
+                    // See `listed_before_bounce`.
+                    rows = state.records.entry_rows(&key, Selector::entry(*purpose, false));
+                }
+                if rows.iter().any(|one| one.imports.contains(baseline)) {
+                    return None;
+                }
+                let since = rows.iter().find(|one| {
+                    one.imports.starts_after(baseline) && !one.imports.are_all_undone(undone)
+                });
+                if !rows.is_empty() {
+                    returned_at = returned_at.max(Some(since.map_or(state.log_time, |one| one.at)));
+                }
+            }
+            returned_at
+        };
+        row.purposes.iter().filter_map(for_purpose).max()
     }
 
     /// Returns the date of the opt-out that an address's first bounce repeats. Earlier imports of
@@ -172,7 +220,7 @@ impl Apply<'_> {
                 at: row.stated_at.unwrap_or(state.log_time),
                 imports: ImportRange::including(None, row.list.number),
             };
-            add_row(rows, new, |at| {
+            add_row(rows, new, row.baseline(entry.purpose), |at| {
                 row.stated_at.is_none()
                     && SubjectRecords::of(&opt_ins)
                         .consents(&state.registry, entry.purpose)

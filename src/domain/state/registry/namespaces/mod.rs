@@ -66,6 +66,9 @@ pub struct ListInfo {
     /// Revision of the first event that refers to this list.
     pub since: Revision,
     pub undo_progress: Option<UndoProgress>,
+    /// Sequence number of the latest finished complete import, by purpose. No event records it, so
+    /// it is excluded from the state hash.
+    pub baselines: BTreeMap<PurposeId, u32>,
 }
 
 /// Progress of the journal scan that removes the records of undone imports.
@@ -79,7 +82,15 @@ pub struct UndoProgress {
 
 impl ListInfo {
     pub fn new(owner: NamespaceId, name: ListName, since: Revision) -> Self {
-        Self { owner, name, imports: 0, undone: BTreeSet::new(), since, undo_progress: None }
+        Self {
+            owner,
+            name,
+            imports: 0,
+            undone: BTreeSet::new(),
+            since,
+            undo_progress: None,
+            baselines: BTreeMap::new(),
+        }
     }
 }
 

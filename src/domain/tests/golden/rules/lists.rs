@@ -43,6 +43,7 @@ impl Script {
             first_row: 0,
             rows: self.rows(),
             list: (self.level >= 4).then(|| self.list()),
+            complete: None,
         };
         if self.one_in(3)
             && let Some(earlier) = self.recent(&self.history.imports, 2)

@@ -97,6 +97,7 @@ impl Script {
                 is_bounce: false,
             }],
             list: Some(list.clone()),
+            complete: None,
         }));
         list
     }

@@ -271,6 +271,7 @@ impl Cluster {
                     first_row: 0,
                     rows: vec![row(purpose, ago)],
                     list: Some(list_name(list)),
+                    complete: None,
                 })
             }
             Action::Append(list, purpose, ago) | Action::AppendIfNew(list, purpose, ago) => {

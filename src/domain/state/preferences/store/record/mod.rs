@@ -47,6 +47,16 @@ impl ImportRange {
         self.0 == 0
     }
 
+    /// Returns whether import `number` is in the range. A permanent range contains every import.
+    pub fn contains(self, number: u32) -> bool {
+        let (first, last) = self.numbers();
+        self.is_permanent() || (first..=last).contains(&number)
+    }
+
+    pub fn starts_after(self, number: u32) -> bool {
+        self.numbers().0 > number
+    }
+
     fn numbers(self) -> (u32, u32) {
         let number = |bits: u64| u32::try_from(bits & u64::from(limits::MAX_IMPORTS_PER_LIST));
         (number(self.0 >> 20).unwrap_or_default(), number(self.0).unwrap_or_default())

@@ -1,0 +1,80 @@
+//! `refrain import --complete`: each full export is the baseline for the next one.
+
+use refrain_base::limits::MAX_PURPOSES_PER_REQUEST;
+use refrain_cli_shared::{CommandError, Session};
+use refrain_client::Import;
+use refrain_domain::ListName;
+use refrain_lists::Mapping;
+
+use super::{ImportArgs, report::RowReport, rows::ImportOutcome};
+
+impl ImportArgs {
+    /// Rejects `--complete` if the list has no name or the cluster does not support it.
+    pub(super) async fn check_complete(&self, session: &Session) -> Result<(), CommandError> {
+        if !self.complete {
+            return Ok(());
+        }
+        let list = self.list();
+        if list.is_empty() || list == ListName::unnamed().to_string() {
+            return Err(CommandError::usage("--complete requires a named list")
+                .advise("pass --list with the same name for every export"));
+        }
+        // Bounces and complete imports were introduced at the same feature level.
+        if !self.dry_run && !session.client.accepts_bounces("").await? {
+            return Err(CommandError::usage("--complete requires feature level 19")
+                .advise("nothing was imported; run `refrain cluster upgrade`, or omit the flag"));
+        }
+        Ok(())
+    }
+
+    /// Makes a finished import the baseline of its list, or reports why it cannot be.
+    pub(super) async fn set_baseline(
+        &self,
+        import: &Import,
+        outcome: &ImportOutcome,
+        report: &RowReport,
+        mapping: &Mapping,
+        session: &Session,
+    ) -> Result<(), CommandError> {
+        let Session { client, output, .. } = session;
+        let obstacle = if report.has_rejections() {
+            Some("rows or identifiers were rejected")
+        } else if report.held() > 0 || !outcome.questions.is_empty() {
+            Some("it has open questions")
+        } else {
+            None
+        };
+        if let Some(obstacle) = obstacle {
+            output.note(format_args!(
+                "warning: this import is not the list's new baseline, because {obstacle}; until an \
+                 import succeeds, a person who leaves the list and returns can be missed"
+            ));
+            return Ok(());
+        }
+        let mut purposes = outcome.purposes.clone();
+        purposes.extend(mapping.purposes.iter().cloned());
+        let purposes: Vec<String> = purposes.into_iter().collect();
+        if purposes.is_empty() {
+            return Err(CommandError::usage("an empty export needs a purpose to be a baseline")
+                .advise("import it again with --purpose"));
+        }
+        let mut is_first = false;
+        for part in purposes.chunks(MAX_PURPOSES_PER_REQUEST) {
+            let header = self.header(&import.import_id);
+            let set = client.set_import_baseline(header, import.rows, part.to_vec());
+            is_first |= Box::pin(set).await.map_err(|error| {
+                CommandError::from(error).advise(
+                    "the rows were imported, but may not be the list's new baseline; import the \
+                     list again with --restart and without --import-id",
+                )
+            })?;
+        }
+        if is_first {
+            output.note(
+                "the first complete import for a purpose only sets the baseline; from the next one \
+                 on, a row that returns to the list is a new opt-out",
+            );
+        }
+        Ok(())
+    }
+}
