@@ -53,7 +53,7 @@ impl DoctorArgs {
         if is_serving {
             match identifier_types::report(&session.client).await {
                 Ok(report) => {
-                    findings.extend([report.findings(), report.reach_findings()].concat())
+                    findings.extend([report.findings(), report.reach_findings()].concat());
                 }
                 Err(error) => findings.push((
                     Severity::Note,

@@ -41,7 +41,7 @@ pub enum NamespaceCommand {
     /// Change the settings of a namespace
     ///
     /// Settings that are not specified keep their current values.
-    Configure(ConfigureArgs),
+    Configure(Box<ConfigureArgs>),
 }
 
 #[derive(Debug, Args)]

@@ -26,6 +26,7 @@ impl RegistryService for Api {
         self.response_without_fault(|model| {
             Ok(ListNamespacesResponse {
                 shares_links: true,
+                spreading: false,
                 namespaces: model.namespaces.clone(),
                 revision: model.revision(),
                 settings: vec![NamespaceSettings::default(); model.namespaces.len()],

@@ -8,13 +8,9 @@ const TARGETED: &str = "advertising.targeted";
 
 impl Family {
     fn erase(&mut self, name: &str, who: &str, linked: bool) -> Reply {
-        let (namespace, tokens) = (ns(name), self.tokens(name, who));
-        self.send(Body::ErasePerson(ErasePerson {
-            namespace,
-            tokens,
-            linked,
-            ..self.0.erasure(&[])
-        }))
+        let tokens = self.tokens(name, who);
+        let erase = ErasePerson { namespace: ns(name), tokens, linked, ..self.0.erasure(&[]) };
+        self.send(Body::ErasePerson(erase))
     }
 
     fn needs_approval(&self, edit: impl Fn(&mut NamespaceSettings)) -> bool {

@@ -67,10 +67,23 @@ impl Script {
                 let first_row = self.pick(&[next - 1, next, next, next, next + 1]);
                 ImportChunk { first_row, rows: self.rows(), ..earlier }
             }
-            _ => self.new_import(),
+            _ => ImportChunk {
+                complete: self.since(19, 2).then(CompleteImport::default),
+                ..self.new_import()
+            },
         };
         self.history.imports.push(chunk.clone());
-        self.send_unreliably(Body::ImportChunk(chunk));
+        self.send_unreliably(Body::ImportChunk(chunk.clone()));
+        if chunk.complete.is_some()
+            && let Some(ImportRow::OptOut { purposes, .. }) = chunk.rows.first()
+        {
+            self.send_unreliably(Body::ImportChunk(ImportChunk {
+                first_row: chunk.first_row + chunk.rows.len() as u64,
+                rows: Vec::new(),
+                complete: Some(CompleteImport { baseline_purposes: purposes.clone() }),
+                ..chunk
+            }));
+        }
     }
 
     pub fn append_rows(&mut self) {

@@ -143,8 +143,12 @@ impl Records {
         shard.attachment_count -= before.as_ref().map_or(0, |ends| ends.len() as u64);
         self.update_occupancy(key.namespace(), before.is_some(), added.is_some());
         if let Some(sum) = &mut self.sum {
-            added.into_iter().for_each(|added| sum.add(added));
-            before.into_iter().for_each(|before| sum.sub(hash(key, &before)));
+            if let Some(added) = added {
+                sum.add(added);
+            }
+            if let Some(before) = before {
+                sum.sub(hash(key, &before));
+            }
         }
     }
 
