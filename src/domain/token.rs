@@ -62,9 +62,9 @@ pub enum TokenRole {
     /// An alternative hash of the same identifier as the preceding primary token, as computed by an
     /// earlier version or another system. Lookups merge the records of both tokens.
     Alternate,
-    /// A token that may stand for the same identifier or for someone else's, such as the last digits
-    /// of a phone number, or an ID without its leading zeros. Lookups consider only its opt-outs,
-    /// and writes do not use it.
+    /// A token that may stand for the same identifier or for someone else's, such as the last
+    /// digits of a phone number, or an ID without its leading zeros. Lookups consider only its
+    /// opt-outs, and writes do not use it.
     Ambiguous,
     /// A token for the same value under another name of its type. Lookups consider only its
     /// opt-outs, so that adding an alias never allows anyone. Writes treat it as an alternate.

@@ -5,7 +5,7 @@ use super::rejection::Rejection;
 use super::token::{SubjectToken, TokenRole};
 use crate::limits;
 
-/// Checks that a subject has 1 to 16 identifiers and no duplicate tokens. Only phone suffix tokens
+/// Checks that a subject has 1 to 16 identifiers and no duplicate tokens. Only ambiguous tokens
 /// may repeat. Tokens are compared without their identifier type.
 pub fn check_tokens(tokens: &[SubjectToken]) -> Result<(), Rejection> {
     if tokens.is_empty() {

@@ -315,7 +315,7 @@ async fn child_records_the_opt_out_for_linked_identifiers() {
 #[tokio::test]
 async fn shared_event_does_not_lead_to_the_erased_history() {
     let node = Node::start().await;
-    let own = node.opt_out(ADA, "sale").await.revision;
+    let own = node.opt_out(ADA, "marketing").await.revision;
     let identifiers = vec![builders::email(ADA), builders::value("device", "1")];
     let shared = SetOptOutRequest {
         identifiers: identifiers.clone(),

@@ -64,7 +64,8 @@ async fn invalid_link_is_rejected() {
     for (identifiers, reason) in [
         (vec![], "IDENTIFIERS_REQUIRED"),
         (vec![email(ADA)], "LINK_INVALID"),
-        (vec![email(ADA), value("device", "d-1")], "LINK_INVALID"),
+        (vec![email(ADA), value("card", "1")], "LINK_INVALID"),
+        (vec![value("ctv", "1"), value("device", "d-1")], "LINK_INVALID"),
         (vec![email(ADA), email(ADA)], "LINK_INVALID"),
     ] {
         let response = link(&node, identifiers).await;

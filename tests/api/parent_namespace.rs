@@ -199,7 +199,8 @@ async fn batch_checks_each_item_in_its_own_namespace() {
                 namespace: namespace.to_owned(),
                 ..check_request(&address(person), purpose)
             });
-            let is_denied = *person == namespace || (*person, namespace) == ("company", "brand");
+            let is_denied = *person == namespace
+                || namespace != "default" && ["company", "brand"].contains(person);
             expected.push((purpose == "sale").then_some(is_denied));
         }
     }

@@ -86,3 +86,28 @@ async fn leading_zeros_share_opt_outs_but_no_consent_link_or_history() {
         assert!(!family.denies_sale(&format!("--id account:{other}")).await, "{other}");
     }
 }
+
+#[tokio::test]
+async fn opt_in_reports_a_device_that_stays_denied() {
+    let family = Family::start().await;
+    family.cli("identifiers link --id subscriber:1 --id ctv:tv").await;
+    family.cli("opt-out --id subscriber:1 --purpose sale").await;
+    let text = family.cli("opt-in --id subscriber:1 --purpose sale --evidence form").await;
+    assert!(text.contains("still denies sale for a linked identifier or device"), "{text}");
+}
+
+#[tokio::test]
+async fn erasure_removes_the_events_of_a_zero_padded_account() {
+    let family = Family::start().await;
+    family.cli(&format!("opt-out {EMAIL} --id account:0088 --purpose analytics")).await;
+    let preview = family.cli(&format!("erase {EMAIL} --linked --dry-run")).await;
+    let plain = "--email bob@example.com";
+    family.cli(&format!("opt-out {plain} --id account:99 --purpose analytics")).await;
+    assert_eq!(preview, family.cli(&format!("erase {plain} --linked --dry-run")).await);
+
+    family.choose("opt-in --evidence form", "77").await;
+    family.cli("erase --id account:0077 --yes").await;
+    assert!(family.denies_sale("--id account:77").await);
+    family.choose("opt-in --evidence form", "77").await;
+    assert!(!family.denies_sale("--id account:77").await);
+}

@@ -95,7 +95,7 @@ async fn preview_hides_sibling_from_brand_principal() {
     let listed = &family.json("owner", "changes list").await["changes"][0];
     assert_eq!(&listed["unlink_effect"], effect);
     let listed = &family.json("second", "changes list").await["changes"][0];
-    assert_eq!(listed["unlink_effect"]["ended"], json!([ended("brand"), ended("sibling")]));
+    assert_eq!(listed["unlink_effect"]["ended"], json!(["default", "brand", "sibling"].map(ended)));
 }
 
 #[tokio::test]

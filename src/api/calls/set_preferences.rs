@@ -134,12 +134,13 @@ impl Api {
             None => None,
         };
         let list = convert::optional_list(&request.list)?;
-        let (namespace, tokens) =
-            (&converter.settings.namespace, converter.preference_tokens(identifiers)?);
-        let children = if request.opt_out.is_empty() && list.is_none() {
-            converter.child_tokens_for_linking(identifiers).await
-        } else {
+        let namespace = &converter.settings.namespace;
+        let affects_opt_outs = !request.opt_out.is_empty() || list.is_some();
+        let tokens = converter.preference_tokens(identifiers, affects_opt_outs)?;
+        let children = if affects_opt_outs {
             converter.child_tokens(identifiers).await
+        } else {
+            converter.child_tokens_for_linking(identifiers).await
         };
         let purposes = convert::purposes(request.opt_out.iter().chain(&request.opt_in))?;
         let (opt_out, opt_in) = purposes.split_at(request.opt_out.len());

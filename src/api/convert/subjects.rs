@@ -56,8 +56,7 @@ impl Drop for RawIdentifiers {
 }
 
 /// Returns the subject tokens under which a change is stored. Each identifier contributes its
-/// primary token and a token for each of its alternate hashes. Tokens derived from the trailing
-/// digits of a phone number are excluded.
+/// primary token and a token for each of its alternate hashes. Ambiguous tokens are excluded.
 ///
 /// Set `roles_supported` to `false` if some members run an older version that does not support
 /// `TokenRole`. The result is then limited to 16 tokens, and each token is treated as a separate
@@ -200,18 +199,25 @@ impl Converter<'_> {
         Ok((writable_tokens(tokens, self.settings.has_roles), positions))
     }
 
-    /// Returns [`Self::write_tokens`], followed by the tokens for the trailing digits of each phone
-    /// number. Imported opt-outs can be stored under those, so the state machine needs them to
-    /// detect changes made since the caller's last read.
+    /// Returns [`Self::write_tokens`], followed by the ambiguous tokens. Opt-outs can be stored
+    /// under those, so the state machine needs them to detect changes made since the caller's last
+    /// read. The token of all zero-padded spellings stores only opt-outs.
     pub fn preference_tokens(
         &self,
         identifiers: &[Identifier],
+        affects_opt_outs: bool,
     ) -> Result<Vec<SubjectToken>, Rejection> {
         let mut tokens = self.lasting_tokens(identifiers)?;
         if !self.settings.has_roles {
             return Ok(writable_tokens(tokens, false));
         }
         assign_write_roles(&mut tokens);
+        for subject in tokens.iter_mut().filter(|one| one.identifier_type == IdentifierType::PADDED)
+        {
+            if !affects_opt_outs && subject.role == TokenRole::Alternate {
+                subject.role = TokenRole::Ambiguous;
+            }
+        }
         tokens.sort_by_key(|subject| subject.role == TokenRole::Ambiguous);
         Ok(tokens)
     }

@@ -186,6 +186,8 @@ mod tests {
                 "linked_types": [],
                 "identifier_types": [],
                 "type_aliases": [],
+                "family_purposes": [],
+                "devices_inherit": null,
                 "ask_again_after_days": null,
                 "parent": "company",
                 "phone_country": "",

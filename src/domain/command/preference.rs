@@ -91,8 +91,8 @@ impl SetPreference {
         }
     }
 
-    /// Returns the tokens under which the change is recorded. `tokens` may end with tokens derived
-    /// from only the last digits of a phone number, and those are excluded.
+    /// Returns the tokens under which the change is recorded. `tokens` may end with ambiguous
+    /// ones, which are excluded.
     pub fn recorded_tokens(&self) -> &[SubjectToken] {
         let last = self.tokens.iter().rposition(|token| token.role != TokenRole::Ambiguous);
         &self.tokens[..last.map_or(0, |index| index + 1)]

@@ -6,9 +6,10 @@ use super::hashed_type;
 const ENDINGS: [&str; 11] =
     ["identifier", "address", "number", "addr", "uuid", "guid", "key", "num", "_no", "_nr", "id"];
 
-const SYNONYMS: [&[&str]; 2] = [
+const SYNONYMS: [&[&str]; 3] = [
     &["account", "user", "customer", "member", "client", "uid", "id"],
     &["device", "advertising", "idfa", "gaid", "aaid", "adid", "maid", "ifa"],
+    &["ctv", "tv", "roku", "rida", "tifa"],
 ];
 
 /// Returns the significant part of a name, such as `account` for `account_id`.

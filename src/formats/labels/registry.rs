@@ -134,7 +134,7 @@ pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
             false,
             false,
             "An opt-out still denies",
-            "for a linked identifier, and so in every check that includes it.",
+            "for a linked identifier or device, and so in every check that includes it.",
         ),
         (
             true,

@@ -41,7 +41,7 @@ impl Api {
             return Err(Input::LinkTooLarge.into());
         }
         let evidence = request.evidence.clone().ok_or(Rejection::EvidenceRequired)?;
-        let tokens = converter.preference_tokens(identifiers)?;
+        let tokens = converter.preference_tokens(identifiers, false)?;
         let purposes = convert::purposes(&request.opt_in)?;
         let (id, opaque_key) = self.idempotency_key(call, &request.request_id, true)?;
         let request_id =

@@ -158,10 +158,11 @@ fn devices_are_not_linked_by_default() {
     let link = harness.send(Body::LinkIdentifiers(LinkIdentifiers {
         request_id,
         namespace: Namespace::default_namespace(),
-        tokens: vec![subject(1), device],
+        tokens: vec![subject(2), device],
         children: Vec::new(),
     }));
-    assert_eq!(rejection_reason(&link), "LINK_INVALID");
+    link.unwrap();
+    assert_eq!(harness.reason(&[2], "sale"), Reason::DefaultAllow);
 }
 
 #[test]

@@ -13,6 +13,20 @@ impl Family {
         self.send(Body::ErasePerson(erase))
     }
 
+    fn signal(&mut self, name: &str, who: &str) {
+        let report = ReportSignal {
+            request_id: self.0.next_request_id(),
+            namespace: ns(name),
+            tokens: self.tokens(name, who),
+            signal: Signal::Gpc,
+            schema_version: 0,
+            service: ServiceName::none(),
+            children: Vec::new(),
+            opaque_key: None,
+        };
+        self.send(Body::ReportSignal(report)).unwrap();
+    }
+
     fn needs_approval(&self, edit: impl Fn(&mut NamespaceSettings)) -> bool {
         let mut settings = unchanged_settings(ns("co"));
         edit(&mut settings);
@@ -44,6 +58,17 @@ fn opt_in_revokes_a_part_like_the_whole_opt_out() {
     family.set(OptOut, "a", "ada@", TARGETED);
     family.set(OptIn, "b", "ada@", "advertising");
     assert_eq!(family.denied_for("ada@", TARGETED), "co a b");
+}
+
+#[test]
+fn opt_in_prevails_after_the_first_signal_in_the_family() {
+    for (first, second) in [("a", "b"), ("b", "a")] {
+        let mut family = Family::new();
+        family.signal(first, "ada");
+        family.set(OptIn, "b", "ada", "sale");
+        family.signal(second, "ada");
+        assert_eq!(family.denied_for("ada", "sale"), "co a", "{first}");
+    }
 }
 
 #[test]
@@ -182,4 +207,14 @@ fn erasure_does_not_pass_through_a_number_that_joined_two_people() {
     let cy = family.set(OptIn, "solo", "3 +12025550103", "marketing").revision;
     family.erase("solo", "cy@", true).unwrap();
     assert!(family.0.state.evidence_key(cy).is_none());
+}
+
+#[test]
+fn spelling_from_before_the_upgrade_is_no_second_account() {
+    let mut family = Family::at_level(18);
+    let who = "ada@ gid://shopify/Customer/7000000000102";
+    family.set(OptIn, "solo", who, "marketing");
+    family.raise();
+    family.set(OptIn, "solo", who, "analytics");
+    family.erase("solo", "ada@", true).unwrap();
 }

@@ -89,7 +89,7 @@ fn missing_duplicate_and_swapped_chunks_are_rejected() {
     let chunks: Vec<_> = populated().state.chunks().collect();
     let usage = |chunk: &Vec<u8>| chunk[0] == 0x4A;
     let sections = chunks.len() - chunks.iter().filter(|chunk| usage(chunk)).count();
-    assert_eq!(sections, 8, "expected one chunk for each section other than usage");
+    assert_eq!(sections, 9, "expected one chunk for each section other than usage");
     for at in 0..chunks.len() {
         let mut missing = chunks.clone();
         missing.remove(at);

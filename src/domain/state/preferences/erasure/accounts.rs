@@ -279,7 +279,14 @@ impl Customers {
         if !has_evidence && erased.iter().all(is_account) {
             return 1;
         }
-        let at_stake = erased.iter().chain(own.iter().filter(|_| has_evidence));
-        self.of_type(at_stake.map(|(at, _)| *at), &IdentifierType::ACCOUNT).len()
+        let mut at_stake: Vec<usize> = erased.iter().map(|(at, _)| *at).collect();
+        if own.is_empty() {
+            // A request that names only a shared number could be from any of its users.
+            let consents = self.groups.iter().filter(|group| group.evidence.is_some());
+            at_stake.extend(consents.flat_map(|group| &group.members));
+        } else if has_evidence {
+            at_stake.extend(own.iter().map(|(at, _)| at));
+        }
+        self.of_type(at_stake.into_iter(), &IdentifierType::ACCOUNT).len()
     }
 }

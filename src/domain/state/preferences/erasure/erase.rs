@@ -77,6 +77,10 @@ impl State {
         let record =
             Record::new(PurposeId::ROOT, kind, event.id, event.revision, event.received_at);
         self.records.put(key, record);
+        if self.supports(Feature::IdSpellings) {
+            // An ID with other leading zeros must be able to repeat its opt-in after this opt-out.
+            self.track_opt_out(event.received_at);
+        }
         self.mark_erased(key, event, erasure, opt_out);
         Ok(())
     }

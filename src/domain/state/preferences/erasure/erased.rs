@@ -6,8 +6,8 @@ use refrain_proto::persisted::{ErasedToken, StateHeader, UsageSection};
 
 use crate::state::preferences::store::record::{Key, Record};
 use crate::{
-    Body, Command, Event, Feature, ImportRow, Millis, Namespace, Revision, SubjectToken, Token,
-    TokenRole, TokensByNamespace,
+    Body, Command, Event, Feature, IdentifierType, ImportRow, Millis, Namespace, Revision,
+    SubjectToken, Token, TokenRole, TokensByNamespace,
     encoding::{DecodeError, Stored},
     state::{
         State,
@@ -162,7 +162,10 @@ impl ErasedSubjects {
         event: &'a Event,
         also: &[Token],
     ) -> Option<Vec<&'a SubjectToken>> {
-        let is_device = |subject: &SubjectToken| subject.identifier_type.is_device();
+        // No link leads to the token of all zero-padded spellings either.
+        let is_device = |SubjectToken { identifier_type: name, .. }: &SubjectToken| {
+            name.is_device() || *name == IdentifierType::PADDED
+        };
         let remains = |subject: &&SubjectToken| {
             !also.contains(&subject.token) && !self.hides(event, subject.token)
         };

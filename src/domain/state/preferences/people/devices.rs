@@ -52,6 +52,28 @@ impl State {
         all.any(|(owner, device)| !self.records.is_recently_attached(owner, &device))
     }
 
+    /// Returns the primary tokens of a person's attached devices, except those in `tokens`.
+    pub(crate) fn other_devices(
+        &self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> Vec<SubjectToken> {
+        if !self.may_inherit(id, tokens) {
+            return Vec::new();
+        }
+        let graph = Graph::new(self, id, tokens, &[]).with_devices(self);
+        let person = graph.linked_to(self, Some(id), &graph.named);
+        let own = graph.attachments.iter().filter(|(owner, _)| person.contains(owner));
+        let devices: BTreeSet<usize> = own.map(|(_, device)| *device).collect();
+        let others = devices.into_iter().filter(|at| !graph.named.contains(at));
+        let subjects =
+            others.filter_map(|at| graph.members[at].subjects(self, id).into_iter().next());
+        subjects
+            .filter(|one| one.role == TokenRole::Primary)
+            .map(|one| self.extended(id, one))
+            .collect()
+    }
+
     /// Returns the keys of a token's attachments in a namespace and its lists.
     fn attached_keys(&self, id: NamespaceId, token: Token) -> Vec<Key> {
         let keys = self.records.attachments(token).map(|(key, _)| key);

@@ -19,6 +19,18 @@ fn fits(graph: &Graph, members: impl Iterator<Item = usize> + Clone) -> bool {
         && members.count() <= limits::MAX_LINKED_TOKENS
 }
 
+/// Leaves each identifier in `group` one primary token in a ring. Earlier writes may have linked
+/// its spellings as separate identifiers.
+fn demote_spellings(ring: &mut [Identifier], group: &[Identifier]) {
+    for spellings in group.chunk_by(|_, next| next.role() != TokenRole::Primary) {
+        if spellings[0].role() == TokenRole::Primary && ring.contains(&spellings[0]) {
+            for member in ring.iter_mut() {
+                *member = *spellings.iter().find(|one| one.key == member.key).unwrap_or(member);
+            }
+        }
+    }
+}
+
 impl Graph {
     /// Joins the persons of the named `tokens`, smallest first, as far as the members that count
     /// fit. Returns the members of each resulting person.
@@ -159,6 +171,9 @@ impl State {
             if ring.iter().all(|member| member.key != one.key) {
                 ring.push(*one);
             }
+        }
+        if self.supports(Feature::IdSpellings) {
+            demote_spellings(&mut ring, group);
         }
         ring.sort_by_key(|one| {
             self.is_device(*one).then(|| group.iter().position(|named| named.key == one.key))

@@ -103,9 +103,14 @@ impl State {
         let is_linkable =
             |subject: &SubjectToken| self.namespaces.identifier(id, subject).is_some();
         let attaches = |one: &SubjectToken| self.namespaces.attaches(id, &one.identifier_type);
+        let (devices, people): (Vec<_>, Vec<_>) =
+            SubjectToken::identifiers(tokens).partition(|group| group.iter().any(attaches));
+        if people.len() == 1 && !devices.is_empty() {
+            return Ok(());
+        }
         let is_rejected = |group: &[SubjectToken]| {
-            if group.iter().any(attaches) {
-                !tokens.iter().any(is_linkable)
+            if devices.contains(&group) {
+                people.is_empty()
             } else if self.supports(Feature::IdentifierTypes) {
                 // The tokens of one identifier can have different types.
                 !group.iter().any(is_linkable)
@@ -119,7 +124,7 @@ impl State {
         };
         let why = "only the identifier types listed in the namespace's settings can be linked \
                    (by default `email`, `phone` and `account`); with `devices_inherit`, a device \
-                   can accompany one of them";
+                   can be attached to any other identifier";
         Err(Rejection::LinkInvalid { why }.at_identifier(index, group[0].identifier_type.as_str()))
     }
 

@@ -275,7 +275,7 @@ impl State {
             return Vec::new();
         };
         let head = |token| (token, self.last_revision_at(id, &token));
-        // An ID with more or fewer leading zeros may be another customer's, with a history of its own.
+        // An ID with other leading zeros may be another customer's, with a history of its own.
         let mut of = of.to_vec();
         of.retain(|one| {
             one.identifier_type != IdentifierType::PADDED

@@ -12,7 +12,8 @@ use crate::{
 };
 
 impl State {
-    /// Returns the `wanted` purposes that an opt-out denies for the subject or a linked identifier.
+    /// Returns the `wanted` purposes that an opt-out denies for the subject, a linked identifier or
+    /// one of their devices.
     pub fn remaining_opt_outs(
         &self,
         namespace: &Namespace,
@@ -30,7 +31,8 @@ impl State {
         real.retain(|one| one.identifier_type != IdentifierType::PLACEHOLDER);
         let linked = self.identifiers(namespace, &real)?.into_iter().flatten().filter(is_linked);
         let all: Vec<SubjectToken> = tokens.iter().cloned().chain(linked).collect();
-        let person = MergedSubject { is_one_check: false, ..self.merge_subject(id, &all) };
+        let with_devices = [all.clone(), self.other_devices(id, &real)].concat();
+        let person = MergedSubject { is_one_check: false, ..self.merge_subject(id, &with_devices) };
         let is_wish = |record: &Record| record.opts_out() && !record.is_bounce();
         let has_opt_outs = person.identifiers().any(|(tokens, merged)| {
             let view = self.identifier_view(id, tokens, merged, at);

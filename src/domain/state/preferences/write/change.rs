@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 
 use crate::state::State;
 use crate::state::apply::Apply;
-use crate::state::preferences::people::person::Subject;
+use crate::state::preferences::people::{graph::Graph, person::Subject};
 use crate::state::preferences::store::record::{Key, Record, RecordKind};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::state::registry::NamespaceId;
@@ -269,10 +269,31 @@ impl State {
         for subject in affected {
             for purpose in &change.denied {
                 let existing = self.records_of(change, subject).signal_at(*purpose);
-                since = since.max(existing.filter(|record| record.opts_out())?.stated_at());
+                let own = existing.filter(|record| record.opts_out()).map(Record::stated_at);
+                let in_family =
+                    || self.first_signal_in_family(change.namespace_id, subject, *purpose);
+                since = since.max(own.or_else(in_family)?);
             }
         }
         Some(since)
+    }
+
+    /// Returns the time of an identifier's first signal in any related namespace, if opt-outs of
+    /// the purpose apply in the whole family.
+    fn first_signal_in_family(
+        &self,
+        id: NamespaceId,
+        subject: &SubjectToken,
+        purpose: PurposeId,
+    ) -> Option<Millis> {
+        let listed = self.family_purposes(id);
+        self.registry.path(purpose).find(|step| listed.contains(step))?;
+        let graph = Graph::new(self, id, std::slice::from_ref(subject), &[]);
+        let records = graph.members[graph.named[0]].records(self).into_iter();
+        let signals = records.filter(|(_, record)| {
+            record.kind() == RecordKind::SignalOptOut && record.purpose() == purpose
+        });
+        signals.map(|(_, record)| record.stated_at()).min()
     }
 
     /// Returns whether the change reverses the person's previous preference for any purpose.

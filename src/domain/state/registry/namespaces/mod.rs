@@ -140,7 +140,7 @@ struct NamespaceRow {
 }
 
 impl NamespaceRow {
-    /// Returns whether any setting other than a list of purposes or `devices_inherit` is configured.
+    /// Returns whether a setting other than purposes or `devices_inherit` is configured.
     fn has_other_settings(&self) -> bool {
         // Destructured, so that a new setting cannot be left out of snapshots and gate updates.
         let Self {

@@ -34,8 +34,9 @@ impl Event {
         // Other tokens can have the name of an alias that no caller uses.
         tokens
             .filter(|subject| subject.role == TokenRole::Primary)
-            .map(|subject| subject.identifier_type.as_str())
-            .filter(|name| *name != IdentifierType::PLACEHOLDER.as_str())
+            .map(|subject| &subject.identifier_type)
+            .filter(|name| ![IdentifierType::PLACEHOLDER, IdentifierType::PADDED].contains(name))
+            .map(IdentifierType::as_str)
     }
 
     /// Returns whether the event may take a namespace from its parent, which needs approval.

@@ -89,7 +89,7 @@ impl Records {
         all.map(|(key, ends)| (*key, &ends[..]))
     }
 
-    /// Returns the ends of a key's attachments, starting with the one that was named least recently.
+    /// Returns the ends of a key's attachments, starting with the least recently named.
     fn ends(&self, key: Key) -> &[Attached] {
         self.token_shard(key.token()).devices.get(&key).map_or(&[], |ends| ends)
     }
