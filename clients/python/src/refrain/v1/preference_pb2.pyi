@@ -353,22 +353,32 @@ class ImportOptOutsRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., rows: _Optional[_Union[ImportRows, _Mapping]] = ...) -> None: ...
 
 class ImportEntriesRequest(_message.Message):
-    __slots__ = ("header", "first_row", "entries", "return_at_commit")
+    __slots__ = ("header", "first_row", "entries", "return_at_commit", "complete")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     FIRST_ROW_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     RETURN_AT_COMMIT_FIELD_NUMBER: _ClassVar[int]
+    COMPLETE_FIELD_NUMBER: _ClassVar[int]
     header: ImportHeader
     first_row: int
     entries: _containers.RepeatedCompositeFieldContainer[ImportEntry]
     return_at_commit: bool
-    def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., first_row: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[ImportEntry, _Mapping]]] = ..., return_at_commit: bool = ...) -> None: ...
+    complete: CompleteImport
+    def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., first_row: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[ImportEntry, _Mapping]]] = ..., return_at_commit: bool = ..., complete: _Optional[_Union[CompleteImport, _Mapping]] = ...) -> None: ...
+
+class CompleteImport(_message.Message):
+    __slots__ = ("baseline_purposes",)
+    BASELINE_PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    baseline_purposes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, baseline_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ImportEntriesResponse(_message.Message):
-    __slots__ = ("report",)
+    __slots__ = ("report", "is_first_baseline")
     REPORT_FIELD_NUMBER: _ClassVar[int]
+    IS_FIRST_BASELINE_FIELD_NUMBER: _ClassVar[int]
     report: ImportOptOutsResponse
-    def __init__(self, report: _Optional[_Union[ImportOptOutsResponse, _Mapping]] = ...) -> None: ...
+    is_first_baseline: bool
+    def __init__(self, report: _Optional[_Union[ImportOptOutsResponse, _Mapping]] = ..., is_first_baseline: bool = ...) -> None: ...
 
 class ImportEntry(_message.Message):
     __slots__ = ("opt_out", "bounce")

@@ -36,6 +36,8 @@ class Derivation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DERIVATION_PLACEHOLDER: _ClassVar[Derivation]
     DERIVATION_SHARED: _ClassVar[Derivation]
     DERIVATION_UNMARKED: _ClassVar[Derivation]
+    DERIVATION_INHERITED_PART: _ClassVar[Derivation]
+    DERIVATION_KEPT_PART: _ClassVar[Derivation]
 
 class Mark(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -159,6 +161,8 @@ DERIVATION_SPLIT: Derivation
 DERIVATION_PLACEHOLDER: Derivation
 DERIVATION_SHARED: Derivation
 DERIVATION_UNMARKED: Derivation
+DERIVATION_INHERITED_PART: Derivation
+DERIVATION_KEPT_PART: Derivation
 MARK_UNSPECIFIED: Mark
 MARK_PERSONAL: Mark
 MARK_PLACEHOLDER: Mark
