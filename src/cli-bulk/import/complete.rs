@@ -1,7 +1,7 @@
 //! `refrain import --complete`: each full export is the baseline for the next one.
 
 use refrain_base::limits::MAX_PURPOSES_PER_REQUEST;
-use refrain_cli_shared::{CommandError, Session};
+use refrain_cli_shared::{CommandError, Format, Session, warn};
 use refrain_client::Import;
 use refrain_domain::ListName;
 use refrain_lists::Mapping;
@@ -41,21 +41,25 @@ impl ImportArgs {
             Some("rows or identifiers were rejected")
         } else if report.held() > 0 || !outcome.questions.is_empty() {
             Some("it has open questions")
+        } else if import.rows == 0 {
+            // A failed export often leaves only a header.
+            Some("it has no opt-outs")
         } else {
             None
         };
         if let Some(obstacle) = obstacle {
-            output.note(format_args!(
-                "warning: this import is not the list's new baseline, because {obstacle}; until an \
-                 import succeeds, a person who leaves the list and returns can be missed"
-            ));
+            let message = format!(
+                "this import is not the list's new baseline, because {obstacle}; until an import \
+                 succeeds, a person who leaves the list and returns can be missed"
+            );
+            warn(output.format, &message);
             return Ok(());
         }
         let mut purposes = outcome.purposes.clone();
         purposes.extend(mapping.purposes.iter().cloned());
         let purposes: Vec<String> = purposes.into_iter().collect();
         if purposes.is_empty() {
-            return Err(CommandError::usage("an empty export needs a purpose to be a baseline")
+            return Err(CommandError::usage("an export needs a purpose to be a baseline")
                 .advise("import it again with --purpose"));
         }
         let mut is_first = false;
@@ -70,10 +74,12 @@ impl ImportArgs {
             })?;
         }
         if is_first {
-            output.note(
-                "the first complete import for a purpose only sets the baseline; from the next one \
-                 on, a row that returns to the list is a new opt-out",
-            );
+            let message = "the first complete import for a purpose only sets the baseline; from \
+                 the next one on, a row that returns to the list is a new opt-out";
+            match output.format {
+                Format::Table => output.note(message),
+                Format::Json => warn(Format::Json, message),
+            }
         }
         Ok(())
     }

@@ -175,3 +175,17 @@ async fn complete_import_detects_second_unsubscribe() {
     let output = fixture.run(&format!("{complete} --list unnamed"), 64).await;
     assert_contains(&output, &["requires a named list"]);
 }
+
+#[tokio::test]
+async fn empty_export_keeps_the_baseline() {
+    let list = "email\na@example.com\n";
+    let complete = format!("{IMPORT} --complete -o json");
+    let fixture = Fixture::with_list(list).await;
+    assert_contains(&fixture.run(&complete, 0).await, &["only sets the baseline"]);
+    fixture.opt_in("--email a@example.com").await;
+    fixture.write("list.csv", "email\n");
+    assert_contains(&fixture.run(&complete, 0).await, &["not the list's new baseline"]);
+    fixture.write("list.csv", list);
+    fixture.run(&complete, 0).await;
+    fixture.assert_denied("").await;
+}
