@@ -189,3 +189,25 @@ async fn empty_export_keeps_the_baseline() {
     fixture.run(&complete, 0).await;
     fixture.assert_denied("").await;
 }
+
+#[tokio::test]
+async fn row_returns_although_its_shared_number_stayed() {
+    let both = "email,phone\na@example.com,+12025550143\nb@example.com,+12025550143\n";
+    let complete = format!("{IMPORT} --complete");
+    let fixture = Fixture::with_list(both).await;
+    fixture.run(&complete, 0).await;
+    fixture.opt_in("--email a@example.com").await;
+    fixture.opt_in("--email b@example.com").await;
+    fixture.write("list.csv", "email,phone\nb@example.com,+12025550143\n");
+    fixture.run(&complete, 0).await;
+    fixture.assert_denied("").await;
+
+    fixture.write("list.csv", both);
+    fixture.run(&complete, 0).await;
+    fixture.run("check --email a@example.com --purpose marketing.email", 3).await;
+
+    // The number's new opt-out can reach its other owner, but rows that stay revoke nothing.
+    fixture.opt_in("--email b@example.com").await;
+    fixture.run(&complete, 0).await;
+    fixture.assert_denied("a").await;
+}

@@ -126,7 +126,8 @@ impl Apply<'_> {
     }
 
     /// Returns the time at which a row of a complete import returned to its list, if the list had
-    /// the row before and the baseline lacked it.
+    /// one of the row's identifiers before and the baseline lacked it. Another of its identifiers,
+    /// such as a shared phone number, may have stayed in the list through someone else's row.
     ///
     /// That is the time of the first import since the baseline that had the row, so repeating the
     /// row does not revoke a later opt-in.
@@ -136,10 +137,10 @@ impl Apply<'_> {
         }
         let state = &*self.state;
         let undone = &state.namespaces.list_info(row.partition)?.undone;
-        let for_purpose = |purpose: &PurposeId| {
+        let for_identifier = |identifier: &[SubjectToken], purpose: &PurposeId| {
             let baseline = row.baseline(*purpose)?;
             let mut returned_at: Option<Millis> = None;
-            for subject in row.tokens {
+            for subject in identifier {
                 let key = Key::new(row.partition, subject.token);
                 let mut rows = state.records.entry_rows(&key, row.entry(*purpose));
                 if rows.is_empty() && row.is_bounce {
@@ -157,6 +158,11 @@ impl Apply<'_> {
                 }
             }
             returned_at
+        };
+        let for_purpose = |purpose: &PurposeId| {
+            SubjectToken::identifiers(row.tokens)
+                .filter_map(|identifier| for_identifier(identifier, purpose))
+                .max()
         };
         row.purposes.iter().filter_map(for_purpose).max()
     }
