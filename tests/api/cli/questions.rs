@@ -211,3 +211,19 @@ async fn row_returns_although_its_shared_number_stayed() {
     fixture.run(&complete, 0).await;
     fixture.assert_denied("a").await;
 }
+
+#[tokio::test]
+async fn returning_row_redates_only_the_absent_purpose() {
+    let both = "email,purposes\na@example.com,sale;marketing.email\n";
+    let complete = "import list.csv --complete";
+    let fixture = Fixture::with_list(both).await;
+    fixture.run(complete, 0).await;
+    fixture.opt_in("--email a@example.com --purpose sale").await;
+    fixture
+        .write("list.csv", "email,purposes\na@example.com,sale\nb@example.com,marketing.email\n");
+    fixture.run(complete, 0).await;
+    fixture.write("list.csv", both);
+    fixture.run(complete, 0).await;
+    fixture.assert_denied("ab").await;
+    fixture.run("check --email a@example.com --purpose sale", 0).await;
+}

@@ -3,7 +3,7 @@
 //! Each list stores its records in its own partition, separate from the person's stated
 //! preferences, so that a faulty import can be undone.
 
-use std::cell::LazyCell;
+use std::{cell::LazyCell, slice};
 
 use super::entry_rows::{add_row, entry_time};
 use crate::state::preferences::people::person::Subject;
@@ -75,6 +75,32 @@ impl Apply<'_> {
     /// Applies a row in one namespace. If the list already contains all of the row's opt-outs,
     /// creates no event and returns a reference to the existing one.
     pub(super) fn apply_list_row(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
+        if row.purposes.len() < 2 || row.stated_at.is_some() || self.returned_at(row).is_none() {
+            return self.apply_with_one_date(row);
+        }
+        // The purposes that stayed in the list keep their dates. They record no opt-out, so the
+        // row's event ID is still used only once.
+        let (stayed, changed): (Vec<PurposeId>, Vec<PurposeId>) =
+            row.purposes.iter().copied().partition(|purpose| self.only_repeats(row, *purpose));
+        if !stayed.is_empty() {
+            self.apply_with_one_date(&ListRow { purposes: &stayed, ..*row })?;
+        }
+        self.apply_with_one_date(&ListRow { purposes: &changed, ..*row })
+    }
+
+    /// Returns whether a row neither adds nor redates an entry for `purpose`.
+    fn only_repeats(&self, row: &ListRow<'_>, purpose: PurposeId) -> bool {
+        let state = &*self.state;
+        let part = ListRow { purposes: slice::from_ref(&purpose), ..*row };
+        let is_new = |subject: &SubjectToken| {
+            let entries = state.records.get(&Key::new(row.partition, subject.token));
+            entries.is_new_to_list(row.entry(purpose), None)
+        };
+        !row.tokens.iter().any(is_new)
+            && self.dated(&part, &|| state.opt_ins_of_person(&row.subject())).stated_at.is_none()
+    }
+
+    fn apply_with_one_date(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
         let state = &*self.state;
         let row = &self.dated(row, &|| state.opt_ins_of_person(&row.subject()));
         let keys = || row.tokens.iter().map(|one| Key::new(row.partition, one.token));
