@@ -1,11 +1,13 @@
 """An opt-out of marketing texts also ends marketing calls."""
 
+import hashlib
 import json
+from types import SimpleNamespace
 
 import pytest
 from cluster import Cluster
 from fakes import Generic, Twilio, each
-from harness import binary, run
+from harness import Node, binary, run
 from support import minutes_ago, new_phone, wait_until
 
 TEXTS, CALLS = "marketing.sms", "marketing.phone"
@@ -72,3 +74,36 @@ def test_rejected_calls_keep_texts_and_are_recorded_after_restart(fake, connect,
         assert cluster.is_out(phone, CALLS)
         connector.once()
         assert fake.full_polls == 2
+
+
+@each(Twilio)
+def test_denied_calls_postpone_reading_the_history(fake, connect, tmp_path):
+    config, phone = tmp_path / "node.toml", new_phone()
+
+    def grant_import(*purposes):
+        config.write_text(f"""
+            [[principal]]
+            name = "sync"
+            token_sha256 = "{hashlib.sha256(b"sync").hexdigest()}"
+            [[principal.grant]]
+            permissions = ["check", "watch", "audit"]
+            [[principal.grant]]
+            permissions = ["import"]
+            purposes = {json.dumps(purposes)}
+        """)
+
+    grant_import(TEXTS)
+    with Node(tmp_path / "node", "--config", config) as node:
+        connector = connect(fake, SimpleNamespace(addresses=[node.address], metrics=str), **DEFAULTS)
+        connector.environment["REFRAIN_TOKEN"] = "sync"
+        fake.text(phone, minutes_ago(30 * 24 * 60), "STOP")
+        for _ in range(2):
+            connector.once()
+            assert connector.skipped() == {"calls_not_ended": 1}
+            assert "PERMISSION_DENIED" in json.dumps(connector.status())
+            assert fake.full_polls == 1
+        node.kill()
+        grant_import(TEXTS, CALLS)
+        node.start()
+        connector.once()
+        assert fake.full_polls == 2 and not connector.skipped()

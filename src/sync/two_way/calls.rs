@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use refrain_base::clock::Millis;
 use refrain_client::{Outcome, identifier};
-use refrain_proto::v1::{AppendOptOutsRequest, ImportRow};
+use refrain_proto::v1::{AppendOptOutsRequest, CheckAudienceRequest, ImportRow};
 
 use super::{Connector, inbound::Row};
 use crate::provider::event::now;
@@ -63,6 +63,31 @@ impl Connector<'_> {
         Ok(())
     }
 
+    /// Tries an opt-out of calls in a dry run, and reports a rejection in the status.
+    pub(super) async fn probe_calls(&self) -> Result<()> {
+        let append = AppendOptOutsRequest {
+            list: "probe".to_owned(),
+            rows: vec![ImportRow {
+                identifiers: vec![identifier::value("phone", "+12025550100")],
+                purposes: vec![CALLS.to_owned()],
+                expressed_at: None,
+            }],
+            ..AppendOptOutsRequest::default()
+        };
+        let request = CheckAudienceRequest { assumed: vec![append], ..self.config.request() };
+        let Err(error) = self.client.check_audience(request).await else {
+            return Ok(());
+        };
+        if error.is_temporary() {
+            return Err(error).context("cannot test opt-outs of calls");
+        }
+        // Any other rejection may concern only the made-up row.
+        if matches!(error.reason(), "PERMISSION_DENIED" | "PURPOSE_UNKNOWN" | "PURPOSE_ESSENTIAL") {
+            self.skip_calls(1, error.reason());
+        }
+        Ok(())
+    }
+
     fn skip_calls(&self, count: usize, reason: &str) {
         let remedy = match reason {
             "PERMISSION_DENIED" => "grant `import` for",
@@ -71,8 +96,8 @@ impl Connector<'_> {
             _ => "check that the cluster accepts imports for",
         };
         let message = format!(
-            "opt-outs ended texts but not calls ({reason}); {remedy} `{CALLS}` and restart the \
-             connector, or set `fallback_purposes` to omit calls"
+            "of the opt-outs ended texts but not calls ({reason}); {remedy} `{CALLS}` and restart \
+             the connector, or set `fallback_purposes = [\"marketing.sms\"]` to omit calls"
         );
         self.state.borrow_mut().lacks_calls = true;
         self.status.skip("calls_not_ended", count, &message);

@@ -73,6 +73,9 @@ impl Connector<'_> {
         let (started_at, polled_at) = (now(), self.state.borrow().ledger.polled_at);
         let (polling, retried) = (self.config.profile.polling, self.overflow_to_retry()?);
         let is_full = wants_full && polling != Polling::Log || self.is_always_full();
+        if beside.is_none() && self.preview.is_none() && self.lacks_only_calls() {
+            self.probe_calls().await?;
+        }
         // A new number, phrase or purpose also applies to earlier messages.
         let is_changed = beside.is_none() && self.new_fingerprint().is_some();
         let previous = polled_at.or(beside).filter(|_| !is_changed);
@@ -113,11 +116,17 @@ impl Connector<'_> {
     }
 
     /// Returns the fingerprint if it differs from the ledger's. After a rejected opt-out of calls,
-    /// it omits calls, so that the next process reads the log again.
+    /// it omits calls, so that a later process reads the log again once the cluster accepts them.
     fn new_fingerprint(&self) -> Option<Digest> {
         let state = self.state.borrow();
         let fingerprint = self.config.fingerprint(!state.lacks_calls);
         fingerprint.filter(|new| Some(*new) != state.ledger.fingerprint)
+    }
+
+    /// Returns whether the log would be read again only for its opt-outs of calls.
+    fn lacks_only_calls(&self) -> bool {
+        self.new_fingerprint().is_some()
+            && self.state.borrow().ledger.fingerprint == self.config.fingerprint(false)
     }
 
     /// Records each batch of a listing as it arrives, and adds the slots to `seen`.
