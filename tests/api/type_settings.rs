@@ -258,7 +258,7 @@ async fn doctor_fails_until_opt_outs_from_before_an_alias_are_sent_again() {
     configure(&node, "--type-aliases account_id=account").await;
     check(&node, "email:ada@example.com", 0).await;
     for id in ["account_id:1", "account_id:2"] {
-        assert_contains(&cli(&node, "doctor", 2).await, &["--column account_id=COLUMN"]);
+        assert_contains(&cli(&node, "doctor", 2).await, &["account_id=COLUMN --time-column"]);
         opt_out(&node, id).await;
     }
     cli(&node, "doctor", 0).await;

@@ -14,7 +14,7 @@ use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
 use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
 use refrain_domain::{Feature, escaped, usual_deciding_type};
-use refrain_proto::v1::{Connector, Purpose, StatusResponse, UnlinkedAlias};
+use refrain_proto::v1::{Connector, NamespaceSettings, Purpose, StatusResponse, UnlinkedAlias};
 use serde_json::{Value, json};
 
 use super::verified;
@@ -111,7 +111,8 @@ async fn link_findings(session: &Session) -> Vec<Finding> {
                 "namespace {namespace} has opt-outs under `{identifier_type}` that miss the \
                  identifiers linked to `{linked_type}`, starting at revision {revision}; send \
                  them again with their original dates, for example with `refrain import FILE \
-                 --namespace {namespace} --column {identifier_type}=COLUMN --purpose PURPOSE`"
+                 --namespace {namespace} --column {identifier_type}=COLUMN --time-column \
+                 COLUMN --purpose PURPOSE`"
             );
             findings.push((Severity::Fix, text));
         }
@@ -121,9 +122,20 @@ async fn link_findings(session: &Session) -> Vec<Finding> {
             findings.push((Severity::Fix, text.to_owned()));
         }
     }
+    if let Err(error) = &counted
+        && let Ok(listed) = session.client.namespaces().await
+        && listed.settings.iter().any(has_aliases)
+    {
+        let text = format!("cannot search for opt-outs from before an alias: {}", error.message());
+        findings.push((Severity::Fix, text));
+    }
     // The links of former customers cannot be sent again, so this must not fail every run.
     findings.extend(unshared_links(None, counted).into_iter().map(|text| (Severity::Note, text)));
     findings
+}
+
+fn has_aliases(settings: &NamespaceSettings) -> bool {
+    settings.type_aliases.iter().any(|alias| alias.contains('='))
 }
 
 /// Suggests the deciding types that a new cluster would have.
