@@ -310,8 +310,8 @@ fn context_flag_outranks_namespace_variable() {
 fn sync_sql_checks_the_namespace() {
     let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
     let config = home.path().join("sync.toml");
-    let section =
-        "[postgres.shop]\npurpose = 'sale'\ntable = 'customers'\ncolumns = { id = 'account' }";
+    let section = "[postgres.shop]\nurl = 'postgres://refrain_sync@127.0.0.1/shop'\n\
+        purpose = 'sale'\ntable = 'customers'\ncolumns = { id = 'account' }";
     let line = format!("sync sql --namespace outlet --config {}", config.display());
     for (setting, expected) in [("", 64), ("namespace = 'outlet'", 0)] {
         fs::write(&config, format!("{section}\n{setting}")).unwrap();
