@@ -203,6 +203,20 @@ async fn doctor_fails_if_it_cannot_search_aliases() {
 }
 
 #[tokio::test]
+async fn console_finds_a_connected_tv_id() {
+    let shop = Shop::start("default").await;
+    let browser = Browser::signed_in(&shop.node, "root").await;
+    let page = browser.post("/console/person", "who=ctv%3Aabc123").await;
+    page.assert_contains("No record for this connected TV ID");
+    shop.cli("opt-out --id ctv:abc123 --purpose sale").await;
+    for form in ["who=abc123&type=ctv", "who=ctv%3Aabc123"] {
+        let page = browser.post("/console/person", form).await;
+        page.assert_contains("abc123 <small>Connected TV ID</small>");
+        assert!(!page.body.contains("No record for"), "{form}");
+    }
+}
+
+#[tokio::test]
 async fn stale_form_neither_revokes_nor_links_again() {
     let shop = Shop::start("default").await;
     let account = input(&shop.resubscribe().await, "linked:account");

@@ -50,7 +50,7 @@ pub fn form(person: &PersonQuery, entered: Option<&Fields>) -> Markup {
                     select name="new_type" {
                         option value="" { "Automatic" }
                         @for (kind, caption) in KINDS {
-                            @if kind != "device" {
+                            @if kind != "device" && kind != "ctv" {
                                 option value=(kind) selected[kind == chosen] { (caption) }
                             }
                         }

@@ -29,12 +29,16 @@ pub struct PersonQuery {
 
 impl PersonQuery {
     pub fn from_fields(fields: &Fields) -> Self {
-        let value = fields.get("who").to_owned();
-        let kind = match fields.get("type") {
-            "" => infer_kind(&value),
-            kind => kind,
+        let who = fields.get("who");
+        let (kind, value) = match fields.get("type") {
+            "" => split_kind(who).unwrap_or_else(|| (infer_kind(who), who)),
+            kind => (kind, who),
         };
-        Self { namespace: namespaces::selected_name(fields), kind: kind.to_owned(), value }
+        Self {
+            namespace: namespaces::selected_name(fields),
+            kind: kind.to_owned(),
+            value: value.to_owned(),
+        }
     }
 
     pub fn identifiers(&self) -> Vec<Identifier> {
@@ -92,6 +96,13 @@ impl PersonQuery {
     }
 }
 
+/// Splits `TYPE:VALUE` if the type is built in.
+fn split_kind(text: &str) -> Option<(&str, &str)> {
+    let (kind, value) = text.split_once(':')?;
+    let is_built_in = KINDS.iter().any(|(known, _)| *known == kind);
+    (is_built_in && !value.is_empty()).then_some((kind, value))
+}
+
 /// Returns the identifier type if the syntax of `value` leaves no doubt, and otherwise an empty
 /// string. Any text could be an account ID, so that type is never inferred.
 pub fn infer_kind(value: &str) -> &'static str {
@@ -122,11 +133,12 @@ pub fn is_token(value: &str) -> bool {
 }
 
 /// The identifier types offered in the form, with their labels.
-pub const KINDS: [(&str, &str); 4] = [
+pub const KINDS: [(&str, &str); 5] = [
     ("email", "Email address"),
     ("phone", "Phone number"),
     ("account", "Account ID"),
     ("device", "Device ID"),
+    ("ctv", "Connected TV ID"),
 ];
 
 pub fn kind_label(kind: &str) -> &str {
