@@ -24,7 +24,7 @@ pub fn summary(event: &Event) -> String {
         .erasure
         .map(|_| if event.from_parent { "(erased in the parent)" } else { "(erased)" }.to_owned());
     let removed = event.removed_events.map(|count| pluralize(count, "event"));
-    let inherited = event.from_parent.then(|| "(from the parent)".to_owned());
+    let inherited = event.from_parent.then(|| "(from a related namespace)".to_owned());
     purposes.chain(erased.or(inherited)).chain(removed).collect::<Vec<String>>().join(" ")
 }
 

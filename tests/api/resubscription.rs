@@ -254,7 +254,7 @@ async fn only_parent_hints_that_opt_in_skips_brands() {
         let in_brand = shop.allows(&format!("{EMAIL} --namespace brand")).await;
         assert_eq!(in_brand, !is_parent);
         let history = shop.cli(&format!("history {EMAIL} --namespace brand")).await;
-        assert_eq!(history.contains("(from the parent)"), is_parent);
+        assert_eq!(history.contains("(from a related namespace)"), is_parent);
         shop.resubscribe().await;
         let page = shop.center(EMAIL, "en").await;
         assert!(page.contains(HINT));
