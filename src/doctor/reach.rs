@@ -42,3 +42,38 @@ impl TypeReport {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use refrain_proto::v1::{ListNamespacesResponse, ListServicesResponse, WrittenTypes};
+
+    use super::*;
+
+    #[test]
+    fn upgraded_family_gets_both_suggestions_until_it_is_configured() {
+        for (family_purposes, devices_inherit, count) in
+            [(vec![], None, 0), (vec![], Some(false), 2), (vec!["none".to_owned()], Some(true), 0)]
+        {
+            let parent =
+                NamespaceSettings { family_purposes, devices_inherit, ..Default::default() };
+            let child = NamespaceSettings { parent: "company".into(), ..Default::default() };
+            let written = WrittenTypes {
+                namespace: "company".into(),
+                types: vec!["ctv".into()],
+                ..Default::default()
+            };
+            let report = TypeReport {
+                services: ListServicesResponse {
+                    written_types: vec![written],
+                    ..Default::default()
+                },
+                namespaces: ListNamespacesResponse {
+                    namespaces: vec!["company".into(), "brand".into()],
+                    settings: vec![parent, child],
+                    ..Default::default()
+                },
+            };
+            assert_eq!(report.reach_findings().len(), count);
+        }
+    }
+}

@@ -6,6 +6,7 @@ use super::hashed_type;
 const ENDINGS: [&str; 11] =
     ["identifier", "address", "number", "addr", "uuid", "guid", "key", "num", "_no", "_nr", "id"];
 
+/// Each list starts with a built-in type.
 const SYNONYMS: [&[&str]; 3] = [
     &["account", "user", "customer", "member", "client", "uid", "id"],
     &["device", "advertising", "idfa", "gaid", "aaid", "adid", "maid", "ifa"],
@@ -52,9 +53,11 @@ pub fn is_synonym(name: &str, known: &str) -> bool {
 /// Returns whether two names are different words for an account or a device. Two kinds of device
 /// ID, such as `idfa` and `gaid`, never have the same values.
 pub fn is_other_word(one: &str, other: &str) -> bool {
-    let ([accounts, devices], stems) = (SYNONYMS, [stem(one), stem(other)]);
+    let [accounts, devices @ ..] = SYNONYMS;
+    let stems = [stem(one), stem(other)];
     let are_in = |words: &[&str]| stems.iter().all(|stem| words.contains(stem));
-    stems[0] != stems[1] && (are_in(accounts) || are_in(devices) && stems.contains(&"device"))
+    let is_device = |words: &[&str]| are_in(words) && stems.contains(&words[0]);
+    stems[0] != stems[1] && (are_in(accounts) || devices.into_iter().any(is_device))
 }
 
 /// Returns whether `known` is worth suggesting for `name`, although they may differ in meaning.
@@ -67,6 +70,11 @@ pub fn is_related(name: &str, known: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn vendor_name_is_another_word_for_a_tv() {
+        assert!(is_other_word("roku_id", "ctv") && !is_other_word("roku_id", "tifa"));
+    }
 
     #[test]
     fn names_are_similar_only_if_they_mean_the_same() {
