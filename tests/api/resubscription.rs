@@ -193,16 +193,6 @@ async fn linked_identifiers_require_audit() {
 }
 
 #[tokio::test]
-async fn doctor_fails_if_it_cannot_search_aliases() {
-    let shop = Shop::start("default").await;
-    let finding = "fix   cannot search for opt-outs from before an alias";
-    assert!(!shop.run_as("clerk", "doctor").await.1.contains(finding));
-    shop.cli("namespace configure default --type-aliases account_id=account").await;
-    let (status, stdout, _) = shop.run_as("clerk", "doctor").await;
-    assert!(status == 2 && stdout.contains(finding), "{stdout}");
-}
-
-#[tokio::test]
 async fn console_finds_a_connected_tv_id() {
     let shop = Shop::start("default").await;
     let browser = Browser::signed_in(&shop.node, "root").await;

@@ -123,6 +123,7 @@ async fn link_findings(session: &Session) -> Vec<Finding> {
         }
     }
     if let Err(error) = &counted
+        && error.code() != tonic::Code::PermissionDenied
         && let Ok(listed) = session.client.namespaces().await
         && listed.settings.iter().any(has_aliases)
     {

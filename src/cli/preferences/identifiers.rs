@@ -101,11 +101,11 @@ impl IdentifiersCommand {
                 let identifiers = subject.identifiers()?;
                 let has_device =
                     identifiers.iter().any(|one| matches!(&*one.r#type, "device" | "ctv"));
-                let devices = if has_device {
-                    "\nunless its type is linked, a device inherits only the opt-outs of the GPC \
+                let effect = if has_device {
+                    "unless its type is linked, a device inherits only the opt-outs of the GPC \
                      purposes, and passes nothing back"
                 } else {
-                    ""
+                    "a future opt-out for any of these identifiers applies to all of them"
                 };
                 let link = LinkIdentifiersRequest {
                     request_id: request.id(session),
@@ -117,10 +117,8 @@ impl IdentifiersCommand {
                     let linked = session.output.paint.text(Good, "linked");
                     let revision = group_digits(response.revision);
                     format!(
-                        "{linked}, revision {revision}: a future opt-out for any of these \
-                         identifiers applies to all of them\nexisting opt-outs were copied, \
-                         unless the identifier has newer consent; those from erasures are not copied\
-                         {devices}"
+                        "{linked}, revision {revision}: {effect}\nexisting opt-outs were copied, \
+                         unless the identifier has newer consent; those from erasures are not copied"
                     )
                 } else if response
                     .warnings

@@ -89,7 +89,7 @@ fn missing_duplicate_and_swapped_chunks_are_rejected() {
     let chunks: Vec<_> = populated().state.chunks().collect();
     let usage = |chunk: &Vec<u8>| chunk[0] == 0x4A;
     let sections = chunks.len() - chunks.iter().filter(|chunk| usage(chunk)).count();
-    assert_eq!(sections, 9, "expected one chunk for each section other than usage");
+    assert_eq!(sections, 9, "expected two rule chunks, and one for each other section but usage");
     for at in 0..chunks.len() {
         let mut missing = chunks.clone();
         missing.remove(at);
@@ -97,9 +97,9 @@ fn missing_duplicate_and_swapped_chunks_are_rejected() {
         let mut doubled = chunks.clone();
         doubled.insert(at, chunks[at].clone());
         assert!(restore(&doubled).is_err(), "chunk {at} duplicated");
-        // Swapping two adjacent chunks must fail, unless both are usage chunks, which may appear in
-        // any order.
-        if at > 0 && !(usage(&chunks[at - 1]) && usage(&chunks[at])) {
+        // Swapping two adjacent chunks must fail, unless both are usage chunks or rule chunks,
+        // which may appear in any order.
+        if at > 0 && chunks[at - 1][0] != chunks[at][0] {
             let mut swapped = chunks.clone();
             swapped.swap(at - 1, at);
             assert!(restore(&swapped).is_err(), "chunk {at} swapped");
