@@ -18,6 +18,7 @@ fn import_and_scrub_guide_works() {
               > examples/suppression-list.csv
             printf 'email\nada@example.com\n' > newsletter.csv
             refrain import newsletter.csv --list newsletter --purpose marketing.email
+            printf 'email\nlin@example.com\n' > suppressed.csv
             printf 'email\nada@example.com\ngrace@example.com\n' > customers.csv
             consume() { printf '{"email":"%s@example.com"}\n' grace ada; }
             send() { sed 's/^/sent /'; }"#,
