@@ -56,24 +56,30 @@ def test_old_stop_keeps_newer_consent_to_calls(fake, connect, cluster):
     assert cluster.is_out(phone, TEXTS) and not cluster.is_out(phone, CALLS)
 
 
-@each(Twilio)
-def test_rejected_calls_keep_texts_and_are_recorded_after_restart(fake, connect, tmp_path):
+@pytest.fixture
+def own_cluster(tmp_path):
+    """Request this before `connect`, whose teardown reads the cluster's metrics."""
     with Cluster.running(tmp_path, 1) as cluster:
-        endpoint, phone = f"--endpoint={cluster.addresses[0]}", new_phone()
-        run(binary(), "purpose", "remove", CALLS, endpoint)
-        fake.text(phone, minutes_ago(30 * 24 * 60), "STOP")
-        connector = connect(fake, cluster, **DEFAULTS).start()
-        wait_until(lambda: connector.skipped().get("calls_not_ended"), "the rejection is reported")
-        assert CALLS in json.dumps(connector.status()) and not connector.status().get("error")
-        assert cluster.is_out(phone, TEXTS)
-        assert connector.deliver(fake.text(new_phone(), minutes_ago(0), "STOP")) == 200
-        assert fake.full_polls == 1
-        connector.kill()
-        run(binary(), "purpose", "put", CALLS, "--default-deny=false", endpoint)
-        connector.once()
-        assert cluster.is_out(phone, CALLS)
-        connector.once()
-        assert fake.full_polls == 2
+        yield cluster
+
+
+@each(Twilio)
+def test_rejected_calls_keep_texts_and_are_recorded_after_restart(fake, own_cluster, connect):
+    endpoint, phone = f"--endpoint={own_cluster.addresses[0]}", new_phone()
+    run(binary(), "purpose", "remove", CALLS, endpoint)
+    fake.text(phone, minutes_ago(30 * 24 * 60), "STOP")
+    connector = connect(fake, own_cluster, **DEFAULTS).start()
+    wait_until(lambda: connector.skipped().get("calls_not_ended"), "the rejection is reported")
+    assert CALLS in json.dumps(connector.status()) and not connector.status().get("error")
+    assert own_cluster.is_out(phone, TEXTS)
+    assert connector.deliver(fake.text(new_phone(), minutes_ago(0), "STOP")) == 200
+    assert fake.full_polls == 1
+    connector.kill()
+    run(binary(), "purpose", "put", CALLS, "--default-deny=false", endpoint)
+    connector.once()
+    assert own_cluster.is_out(phone, CALLS)
+    connector.once()
+    assert fake.full_polls == 2
 
 
 @each(Twilio)
