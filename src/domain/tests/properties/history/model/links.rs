@@ -52,11 +52,13 @@ impl Model {
             let person = self.linked(self.members(link.holders.iter().copied()));
             self.persons.retain(|other| other & person == 0);
             self.persons.push(person);
-            let has = |id: Id| {
-                SPACES.iter().any(|space| person & 1 << (8 * *space as usize + id as usize) != 0)
+            let count = |id: Id| {
+                let bits = SPACES.iter().map(|space| 1 << (8 * *space as usize + id as usize));
+                bits.filter(|bit| person & bit != 0).count()
             };
-            self.may_be_contested |=
-                [Id::Phone, Id::Account, Id::OtherAccount].into_iter().all(has);
+            // An account that a child has not shared is distinct from the family's.
+            let accounts = count(Id::Account) + count(Id::OtherAccount);
+            self.may_be_contested |= count(Id::Phone) > 0 && accounts > 1;
         }
     }
 
