@@ -246,19 +246,20 @@ impl Apply<'_> {
                 return Ok(Some(graph));
             }
         }
-        // The write may connect a number to its last digits.
+        // The write may connect a number to its last digits, also in the parent.
+        let parent = self.state.namespaces.parent(self.state.namespaces.owner(subject.partition));
+        let parent = parent.filter(|_| self.state.supports(Feature::FamilyPurposes));
         for number in subject.tokens {
-            let digits = number.suffix.as_ref().map(|suffix| {
-                SubjectToken::new(
-                    number.identifier_type.clone(),
-                    Token { bytes: suffix.token, ..number.token },
-                )
-            });
-            if let Some(digits) = digits.filter(|digits| self.state.is_stored(digits)) {
-                self.keep_orphans(&Graph::of(
-                    self.state,
-                    &Subject::new(subject.partition, &[digits]),
-                ))?;
+            let Some(suffix) = &number.suffix else {
+                continue;
+            };
+            let in_parent = parent.zip(suffix.parent_token);
+            for (id, bytes) in [(subject.partition, suffix.token)].into_iter().chain(in_parent) {
+                let token = Token { bytes, ..number.token };
+                let digits = SubjectToken::new(number.identifier_type.clone(), token);
+                if self.state.is_stored(&digits) {
+                    self.keep_orphans(&Graph::of(self.state, &Subject::new(id, &[digits])))?;
+                }
             }
         }
         if makes_room && subject.tokens.len() > 1 {

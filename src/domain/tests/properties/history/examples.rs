@@ -186,3 +186,15 @@ fn examples_have_expected_reasons() {
         assert_eq!(compared, Ok(()), "{history:?}");
     }
 }
+
+#[test]
+fn device_inherits_what_a_hash_kept_from_a_former_sibling() {
+    let history = [
+        Attach(Shop),
+        ByValue(Shop, vec![Id::Digits], OptOut(Marketing, None)),
+        Detach(Shop),
+        ByValue(Brand, vec![Device, Phone], Link),
+    ];
+    let start = Cluster::at_level(crate::FEATURE_LEVEL);
+    assert_eq!(super::compare(start, &history, &mut Coverage::new()), Ok(()));
+}
