@@ -65,7 +65,7 @@ impl State {
         self.names(&self.nonessential(&self.signal_settings(namespace)))
     }
 
-    /// Skips the purposes that have become essential, and can no longer be opted out of.
+    /// Omits essential purposes, which nobody can opt out of.
     pub(crate) fn nonessential(&self, ids: &[PurposeId]) -> Vec<PurposeId> {
         let is_optional =
             |id: &PurposeId| self.registry.purpose(*id).is_none_or(|purpose| !purpose.essential);
