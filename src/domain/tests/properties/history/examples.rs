@@ -160,6 +160,14 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
             ByValue(Company, vec![Account, Email], ERASE),
             ByValue(Brand, vec![Email, Phone], Link),
         ]),
+        // A former child's device keeps nothing from its own row.
+        (Brand, Device, DefaultAllow, vec![
+            ByValue(Brand, vec![Phone], Action::Mark { is_placeholder: true }),
+            ByValue(Brand, vec![Device, Phone], Import(Crm, Mail, None)),
+            ByValue(Company, vec![Device, Phone], Link),
+            Detach(Brand),
+            Undo(0),
+        ]),
         // A backdated opt-in does not revoke a later repeat.
         (Shop, Device, OptedOut, vec![
             ByValue(Company, vec![Device], OptOut(All, None)),

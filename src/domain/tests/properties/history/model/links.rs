@@ -107,8 +107,8 @@ impl Model {
         self.keep(&before);
     }
 
-    /// Returns whether an opt-out to keep is hidden by a newer one that can still be removed. The
-    /// state stores only the newer one.
+    /// Returns whether an opt-out to keep is hidden by one that can still be removed: a newer one,
+    /// or a device's own entry from the same row. The state stores only the latter.
     pub(super) fn is_inexact_detach(&self, space: Space) -> bool {
         let mut after = self.clone();
         after.now += 1;
@@ -118,8 +118,12 @@ impl Model {
             let sources = after.sources(kept.holder.space, after.member(kept.holder));
             let same = sources.filter(|one| (one.purpose, one.kind) == (kept.purpose, kept.kind));
             let newest = same.max_by_key(|one| (one.at, !is_new(&one))).unwrap();
-            !is_new(&&newest)
-                && (newest.holder != kept.holder || matches!(kept.kind, Kind::Entry(..)))
+            let is_hidden_by_newer = !is_new(&&newest)
+                && (newest.holder != kept.holder || matches!(kept.kind, Kind::Entry(..)));
+            let is_same_row =
+                |one: &Statement| matches!(one.kind, Kind::Entry(..)) && one.at == kept.at;
+            is_hidden_by_newer
+                || kept.holder.id == Id::Device && after.of(kept.holder).any(is_same_row)
         })
     }
 
