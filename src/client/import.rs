@@ -229,7 +229,7 @@ impl Client {
         &self,
         mut header: ImportHeader,
         rows: u64,
-        baseline_purposes: Vec<String>,
+        complete: CompleteImport,
     ) -> Result<bool, Error> {
         self.set_namespace(&mut header.namespace);
         self.set_service(&mut String::new(), &mut header.schema_version);
@@ -238,7 +238,7 @@ impl Client {
             first_row: rows,
             entries: Vec::new(),
             return_at_commit: true,
-            complete: Some(CompleteImport { baseline_purposes }),
+            complete: Some(complete),
         });
         let response: ImportEntriesResponse = self.send_import(&call, true).await?;
         Ok(response.is_first_baseline)

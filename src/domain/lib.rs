@@ -97,8 +97,8 @@ pub use rejection::{Rejection, RejectionKind};
 pub use state::{
     Capacity, ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, JournalScan, Mistakes,
     OptOutOrigin, PartialReplica, PeopleCounts, PreferenceEffect, Preferences, Reason,
-    RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference, Verdict,
-    linkable_identifiers,
+    ReplacedBaselines, RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference,
+    Verdict, linkable_identifiers,
 };
 pub use state::{Erased, ErasedSubjects, ErasureScope, RemovalProgress};
 pub use token::derive;

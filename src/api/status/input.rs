@@ -59,6 +59,9 @@ failures! {
             the header once, followed by rows");
         ImportPartRequired "IMPORT_PART_REQUIRED" ("the import stream contains an empty message; \
             each message must contain the header or `rows`");
+        ImportShrunk "IMPORT_SHRUNK"
+            ("the export has lost more than a fifth of the rows in the list's baseline, so it may \
+              be truncated and is not the new baseline");
         IdempotencyKeyInvalid "IDEMPOTENCY_KEY_INVALID"
             ("the `Idempotency-Key` header is empty; send a unique value such as a UUID, or omit \
                  the header");

@@ -19,7 +19,7 @@ fn rejections() -> Vec<Rejection> {
     all
 }
 
-const INPUTS: [Input; 52] = [
+const INPUTS: [Input; 53] = [
     Input::BatchEmpty,
     Input::BatchTooLarge,
     Input::CorrelationIdInvalid,
@@ -37,6 +37,7 @@ const INPUTS: [Input; 52] = [
     Input::ImportHeaderRequired,
     Input::ImportHeaderRepeated,
     Input::ImportPartRequired,
+    Input::ImportShrunk,
     Input::IdempotencyKeyInvalid,
     Input::IfMatchInvalid,
     Input::LastEventIdInvalid,

@@ -2,9 +2,10 @@
 
 use refrain_base::limits::MAX_PURPOSES_PER_REQUEST;
 use refrain_cli_shared::{CommandError, Format, Session, warn};
-use refrain_client::Import;
+use refrain_client::{Error, Import};
 use refrain_domain::ListName;
 use refrain_lists::Mapping;
+use refrain_proto::v1::CompleteImport;
 
 use super::{ImportArgs, report::RowReport, rows::ImportOutcome};
 
@@ -41,9 +42,6 @@ impl ImportArgs {
             Some("rows or identifiers were rejected")
         } else if report.held() > 0 || !outcome.questions.is_empty() {
             Some("it has open questions")
-        } else if import.rows == 0 {
-            // A failed export often leaves only a header.
-            Some("it has no opt-outs")
         } else {
             None
         };
@@ -57,6 +55,7 @@ impl ImportArgs {
         }
         let mut purposes = outcome.purposes.clone();
         purposes.extend(mapping.purposes.iter().cloned());
+        purposes.extend(mapping.rules.iter().filter_map(|rule| rule.purpose.clone()));
         let purposes: Vec<String> = purposes.into_iter().collect();
         if purposes.is_empty() {
             return Err(CommandError::usage("an export needs a purpose to be a baseline")
@@ -65,13 +64,13 @@ impl ImportArgs {
         let mut is_first = false;
         for part in purposes.chunks(MAX_PURPOSES_PER_REQUEST) {
             let header = self.header(&import.import_id);
-            let set = client.set_import_baseline(header, import.rows, part.to_vec());
-            is_first |= Box::pin(set).await.map_err(|error| {
-                CommandError::from(error).advise(
-                    "the rows were imported, but may not be the list's new baseline; import the \
-                     list again with --restart and without --import-id",
-                )
-            })?;
+            let complete = CompleteImport {
+                baseline_purposes: part.to_vec(),
+                covers_earlier_purposes: mapping.columns.values().any(|kind| kind == "purposes"),
+                allow_shrink: self.allow_shrink,
+            };
+            let set = client.set_import_baseline(header, import.rows, complete);
+            is_first |= Box::pin(set).await.map_err(baseline_failure)?;
         }
         if is_first {
             let message = "the first complete import for a purpose only sets the baseline; from \
@@ -83,4 +82,15 @@ impl ImportArgs {
         }
         Ok(())
     }
+}
+
+fn baseline_failure(error: Error) -> CommandError {
+    let advice = if error.reason() == "IMPORT_SHRUNK" {
+        "the rows were imported; export the list again, or pass --allow-shrink if the missing \
+         people have left it"
+    } else {
+        "the rows were imported, but may not be the list's new baseline; import the list again \
+         without --import-id"
+    };
+    CommandError::from(error).advise(advice)
 }

@@ -74,6 +74,7 @@ enum ImportCommand {
 #[derive(Debug, Args)]
 #[command(about = "Import a suppression list", long_about = ABOUT)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ImportArgs {
     #[command(subcommand)]
     command: Option<ImportCommand>,
@@ -97,6 +98,13 @@ pub struct ImportArgs {
     /// questions becomes the baseline for the next one. Requires feature level 19.
     #[arg(long)]
     complete: bool,
+
+    /// Accept a full export that has lost more than a fifth of its rows
+    ///
+    /// By default, such an export is imported but does not become the baseline, because it may be
+    /// truncated.
+    #[arg(long, requires = "complete")]
+    allow_shrink: bool,
 
     /// Preview the import without sending anything
     ///
@@ -209,11 +217,11 @@ impl ImportArgs {
         totals.may_miss_returns = outcome.has_undated_rows && !self.complete;
         totals.show(import, &report, self.import_id.is_some(), session)?;
         reported?;
-        if self.complete {
-            self.set_baseline(import, &outcome, &report, &saved, session).await?;
-        }
         if let Some(resume_file) = plan.resume_file {
             resume_file.remove()?;
+        }
+        if self.complete {
+            self.set_baseline(import, &outcome, &report, &saved, session).await?;
         }
         let mut dates = outcome.date_question.clone();
         if let Some(dates) = dates.as_ref().filter(|_| totals.lacks_results()) {

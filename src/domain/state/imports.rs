@@ -14,7 +14,7 @@ use crate::{
     feature::Feature,
     ids::{EventId, Millis, RequestId},
     limits,
-    names::{ListName, Namespace, Principal, ServiceName},
+    names::{ListName, Namespace, Principal, PurposeName, ServiceName},
     outcome::{CommandOutcome, Recorded, Reply},
     registry::PurposeId,
     rejection::Rejection,
@@ -48,7 +48,43 @@ impl Entry for Import {
     const WINDOW_MS: u64 = limits::IMPORT_WINDOW_MS;
 }
 
+/// The baselines of a list that a complete import would replace.
+pub struct ReplacedBaselines {
+    /// Whether one of the import's purposes has no baseline.
+    pub is_first: bool,
+    /// The number of rows in the largest of them whose import is still retained.
+    pub rows: u64,
+    /// The purposes that they cover in addition to the import's.
+    pub other_purposes: Vec<PurposeName>,
+}
+
 impl State {
+    /// Describes the baselines of a list for `purposes`.
+    pub fn replaced_baselines(
+        &self,
+        namespace: &Namespace,
+        list: &ListName,
+        purposes: &[PurposeName],
+    ) -> Result<ReplacedBaselines, Rejection> {
+        let purposes = self.preferable(purposes)?;
+        let baselines = self.baselines(self.namespaces.id(namespace)?, list);
+        let (replaced, others): (Vec<_>, Vec<_>) =
+            baselines.into_iter().partition(|(purpose, _)| purposes.contains(purpose));
+        let is_replaced = |number: u32| replaced.iter().any(|(_, other)| *other == number);
+        let imports = self.imports.iter().map(|(_, import)| import).filter(|import| {
+            let target = import.list.as_ref().filter(|(name, _)| name == list);
+            import.namespace == *namespace && target.is_some_and(|(_, number)| is_replaced(*number))
+        });
+        let others = others.into_iter().filter(|(_, number)| is_replaced(*number));
+        let mut other_purposes = self.names(&others.map(|(id, _)| id).collect::<Vec<_>>());
+        other_purposes.retain(|name| self.registry.resolve_for_preference(name).is_ok());
+        Ok(ReplacedBaselines {
+            is_first: replaced.len() < purposes.len(),
+            rows: imports.map(|import| import.next_row).max().unwrap_or(0),
+            other_purposes,
+        })
+    }
+
     /// Returns the row at which an import resumes, or 0 if the ID is unknown in this namespace.
     pub fn import_next_row(&self, namespace: &Namespace, import_id: &RequestId) -> u64 {
         self.imports

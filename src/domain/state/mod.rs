@@ -61,6 +61,7 @@ use usage::Usage;
 
 pub use capacity::Capacity;
 pub use gates::{ChangeLog, GateDelta, PartialReplica};
+pub use imports::ReplacedBaselines;
 pub use mistakes::Mistakes;
 pub use node_keys::{JournalKey, StampKey};
 #[cfg(test)]

@@ -177,16 +177,63 @@ async fn complete_import_detects_second_unsubscribe() {
 }
 
 #[tokio::test]
-async fn empty_export_keeps_the_baseline() {
+async fn empty_export_of_a_short_list_is_a_baseline() {
     let list = "email\na@example.com\n";
     let complete = format!("{IMPORT} --complete -o json");
     let fixture = Fixture::with_list(list).await;
     assert_contains(&fixture.run(&complete, 0).await, &["only sets the baseline"]);
     fixture.opt_in("--email a@example.com").await;
     fixture.write("list.csv", "email\n");
-    assert_contains(&fixture.run(&complete, 0).await, &["not the list's new baseline"]);
+    fixture.run(&complete, 0).await;
     fixture.write("list.csv", list);
     fixture.run(&complete, 0).await;
+    fixture.assert_denied("a").await;
+}
+
+#[tokio::test]
+async fn truncated_export_is_a_baseline_only_with_a_flag() {
+    let others: Vec<_> = (0..100).map(|number| format!("x{number}@example.com")).collect();
+    let full = format!("email\nb@example.com\n{}\na@example.com\n", others.join("\n"));
+    let complete = format!("{IMPORT} --complete");
+    let fixture = Fixture::with_list(&full).await;
+    fixture.run(&complete, 0).await;
+    fixture.opt_in("--email a@example.com").await;
+
+    fixture.write("list.csv", "email\nb@example.com\n");
+    assert_contains(&fixture.run(&complete, 65).await, &["may be truncated", "--allow-shrink"]);
+    fixture.write("list.csv", &full);
+    fixture.run(&complete, 0).await;
+    fixture.assert_denied("b").await;
+
+    fixture.write("list.csv", "email\nb@example.com\n");
+    fixture.run(&format!("{complete} --allow-shrink"), 0).await;
+    fixture.write("list.csv", &full);
+    fixture.run(&complete, 0).await;
+    fixture.assert_denied("ab").await;
+}
+
+#[tokio::test]
+async fn export_covers_a_purpose_whose_last_row_has_left() {
+    let both = "email,purposes\na@example.com,marketing.email\nb@example.com,sale\n";
+    let complete = "import list.csv --complete";
+    let fixture = Fixture::with_list(both).await;
+    fixture.run(complete, 0).await;
+    fixture.opt_in("--email a@example.com").await;
+    fixture.write("list.csv", "email,purposes\nb@example.com,sale\n");
+    fixture.run(complete, 0).await;
+    fixture.write("list.csv", both);
+    fixture.run(complete, 0).await;
+    fixture.assert_denied("a").await;
+}
+
+#[tokio::test]
+async fn exports_of_different_purposes_have_separate_baselines() {
+    let fixture = Fixture::with_list("email,purposes\na@example.com,marketing.email\n").await;
+    fixture.write("sale.csv", "email,purposes\nb@example.com,sale\n");
+    fixture.run("import list.csv --list crm --complete", 0).await;
+    fixture.opt_in("--email a@example.com").await;
+    fixture.run("import sale.csv --list crm --complete", 0).await;
+    fixture.run("import list.csv --list crm --complete", 0).await;
     fixture.assert_denied("").await;
 }
 

@@ -84,8 +84,7 @@ impl Api {
                 if !request.entries.is_empty() {
                     return Err(CompleteImport::FINAL_ROWS.into());
                 }
-                is_first_baseline =
-                    import.set_baseline(request.first_row, &complete.baseline_purposes).await?;
+                is_first_baseline = import.set_baseline(request.first_row, &complete).await?;
             }
             complete => {
                 import.is_complete = complete.is_some();

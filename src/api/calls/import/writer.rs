@@ -51,6 +51,12 @@ pub(super) async fn next_message(
     }
 }
 
+/// Returns whether an export has lost more rows than resubscriptions usually explain. As a
+/// baseline, it would turn the missing rows of the next export into new opt-outs.
+fn may_be_truncated(rows: u64, baseline_rows: u64) -> bool {
+    baseline_rows.saturating_sub(rows) > (baseline_rows / 5).max(100)
+}
+
 struct Row {
     row: v1::ImportRow,
     is_bounce: bool,
@@ -282,24 +288,34 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Makes a complete import of `rows` rows the baseline of its list. Returns whether one of
-    /// `purposes` had no baseline.
+    /// Makes a complete import of `rows` rows the baseline of its list. Returns whether one of its
+    /// purposes had no baseline.
     pub(super) async fn set_baseline(
         &mut self,
         rows: u64,
-        purposes: &[String],
+        request: &v1::CompleteImport,
     ) -> Result<bool, Failure> {
-        let baseline_purposes = convert::purposes(purposes)?;
-        let is_first = self.list.as_ref().is_some_and(|list| {
+        let mut purposes = convert::purposes(&request.baseline_purposes)?;
+        // The write reports any error, after it has checked the caller's permissions.
+        let replaced = self.list.as_ref().and_then(|list| {
             self.api.authority().with_local_state(|state| {
-                // The write reports any error, after it has checked the caller's permissions.
-                state.lacks_baseline(&self.namespace, list, &baseline_purposes).unwrap_or(true)
+                state.replaced_baselines(&self.namespace, list, &purposes).ok()
             })
         });
-        let complete = Some(CompleteImport { baseline_purposes });
-        let write = self.write(ImportChunk { complete, ..self.chunk(rows, Vec::new()) }, None);
-        self.finish_write(write).await?;
-        Ok(is_first)
+        if let Some(replaced) = &replaced {
+            if !request.allow_shrink && may_be_truncated(rows, replaced.rows) {
+                return Err(Input::ImportShrunk.into());
+            }
+            if request.covers_earlier_purposes {
+                purposes.extend_from_slice(&replaced.other_purposes);
+            }
+        }
+        for part in purposes.chunks(limits::MAX_PURPOSES_PER_REQUEST) {
+            let complete = Some(CompleteImport { baseline_purposes: part.to_vec() });
+            let write = self.write(ImportChunk { complete, ..self.chunk(rows, Vec::new()) }, None);
+            self.finish_write(write).await?;
+        }
+        Ok(replaced.is_none_or(|replaced| replaced.is_first))
     }
 
     /// Starts writing `part` in the background.

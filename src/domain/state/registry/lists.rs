@@ -11,7 +11,7 @@ use crate::{
     event::{Event, ListRef},
     ids::{EventId, Revision},
     limits,
-    names::{ListName, Namespace, PurposeName},
+    names::{ListName, Namespace},
     registry::PurposeId,
     rejection::Rejection,
     state::{State, fold::inconsistent, snapshot::rule_sections},
@@ -177,18 +177,6 @@ impl State {
         let list = self.namespaces.list(id, name).and_then(|slot| self.namespaces.list_info(slot));
         let baselines = list.into_iter().flat_map(|list| &list.baselines);
         baselines.map(|(purpose, number)| (*purpose, *number)).collect()
-    }
-
-    /// Returns whether a list has no baseline for one of `purposes`.
-    pub fn lacks_baseline(
-        &self,
-        namespace: &Namespace,
-        name: &ListName,
-        purposes: &[PurposeName],
-    ) -> Result<bool, Rejection> {
-        let baselines = self.baselines(self.namespaces.id(namespace)?, name);
-        let purposes = self.preferable(purposes)?;
-        Ok(purposes.iter().any(|id| baselines.iter().all(|(purpose, _)| purpose != id)))
     }
 
     /// Makes import `number` the baseline for `purposes`, unless a later import already is.

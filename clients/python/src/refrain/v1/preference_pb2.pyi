@@ -367,10 +367,14 @@ class ImportEntriesRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., first_row: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[ImportEntry, _Mapping]]] = ..., return_at_commit: bool = ..., complete: _Optional[_Union[CompleteImport, _Mapping]] = ...) -> None: ...
 
 class CompleteImport(_message.Message):
-    __slots__ = ("baseline_purposes",)
+    __slots__ = ("baseline_purposes", "covers_earlier_purposes", "allow_shrink")
     BASELINE_PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    COVERS_EARLIER_PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_SHRINK_FIELD_NUMBER: _ClassVar[int]
     baseline_purposes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, baseline_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
+    covers_earlier_purposes: bool
+    allow_shrink: bool
+    def __init__(self, baseline_purposes: _Optional[_Iterable[str]] = ..., covers_earlier_purposes: bool = ..., allow_shrink: bool = ...) -> None: ...
 
 class ImportEntriesResponse(_message.Message):
     __slots__ = ("report", "is_first_baseline")
