@@ -1,13 +1,13 @@
 //! `refrain import --complete`: each full export is the baseline for the next one.
 
-use refrain_base::limits::MAX_PURPOSES_PER_REQUEST;
+use refrain_base::{limits::MAX_PURPOSES_PER_REQUEST, purpose_tree::is_within};
 use refrain_cli_shared::{CommandError, Format, Session, warn};
 use refrain_client::{Error, Import};
 use refrain_domain::ListName;
 use refrain_lists::Mapping;
 use refrain_proto::v1::CompleteImport;
 
-use super::{ImportArgs, report::RowReport, rows::ImportOutcome};
+use super::{ImportArgs, report::RowReport, rows::ImportOutcome, undo};
 
 impl ImportArgs {
     /// Rejects `--complete` if the list has no name or the cluster does not support it.
@@ -55,18 +55,17 @@ impl ImportArgs {
         }
         let mut purposes = outcome.purposes.clone();
         purposes.extend(mapping.purposes.iter().cloned());
-        purposes.extend(mapping.rules.iter().filter_map(|rule| rule.purpose.clone()));
         let purposes: Vec<String> = purposes.into_iter().collect();
         if purposes.is_empty() {
-            return Err(CommandError::usage("an export needs a purpose to be a baseline")
-                .advise("import it again with --purpose"));
+            return Err(CommandError::data("the export has no opt-outs, so it may have failed")
+                .advise("if the list is really empty, import it with --purpose for each purpose"));
         }
         let mut is_first = false;
         for part in purposes.chunks(MAX_PURPOSES_PER_REQUEST) {
             let header = self.header(&import.import_id);
             let complete = CompleteImport {
                 baseline_purposes: part.to_vec(),
-                covers_earlier_purposes: mapping.columns.values().any(|kind| kind == "purposes"),
+                covers_earlier_purposes: has_purposes_per_row(mapping),
                 allow_shrink: self.allow_shrink,
             };
             let set = client.set_import_baseline(header, import.rows, complete);
@@ -79,9 +78,26 @@ impl ImportArgs {
                 Format::Table => output.note(message),
                 Format::Json => warn(Format::Json, message),
             }
+        } else if import.rows == 0 {
+            let message = format!(
+                "the export has no opt-outs, so every row of the next one will be a new opt-out; \
+                 if the export has failed, run `{}`",
+                undo::command(&import.import_id, session)
+            );
+            warn(output.format, &message);
         }
         Ok(())
     }
+}
+
+/// Returns whether a row can name its purposes, or opt out of only some channels of one.
+fn has_purposes_per_row(mapping: &Mapping) -> bool {
+    let is_channel = |scope: &String| {
+        let mut purposes = mapping.purposes.iter();
+        purposes.any(|purpose| scope != purpose && is_within(scope, purpose))
+    };
+    mapping.columns.values().any(|kind| kind == "purposes")
+        || mapping.rules.iter().any(|rule| rule.purpose.as_ref().is_some_and(is_channel))
 }
 
 fn baseline_failure(error: Error) -> CommandError {

@@ -99,7 +99,7 @@ pub struct ImportArgs {
     #[arg(long)]
     complete: bool,
 
-    /// Accept a full export that has lost more than a fifth of its rows
+    /// Accept a full export that has lost more than a fifth of its rows, and more than 100
     ///
     /// By default, such an export is imported but does not become the baseline, because it may be
     /// truncated.

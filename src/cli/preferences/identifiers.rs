@@ -102,8 +102,8 @@ impl IdentifiersCommand {
                 let has_device =
                     identifiers.iter().any(|one| matches!(&*one.r#type, "device" | "ctv"));
                 let effect = if has_device {
-                    "unless its type is linked, a device inherits only the opt-outs of the GPC \
-                     purposes, and passes nothing back"
+                    "a device inherits only the opt-outs of the GPC purposes and passes nothing \
+                     back, unless its type is in --linked-types"
                 } else {
                     "a future opt-out for any of these identifiers applies to all of them"
                 };

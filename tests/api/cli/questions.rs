@@ -184,7 +184,7 @@ async fn empty_export_of_a_short_list_is_a_baseline() {
     assert_contains(&fixture.run(&complete, 0).await, &["only sets the baseline"]);
     fixture.opt_in("--email a@example.com").await;
     fixture.write("list.csv", "email\n");
-    fixture.run(&complete, 0).await;
+    assert_contains(&fixture.run(&complete, 0).await, &["has no opt-outs", "import undo"]);
     fixture.write("list.csv", list);
     fixture.run(&complete, 0).await;
     fixture.assert_denied("a").await;
@@ -222,6 +222,21 @@ async fn export_covers_a_purpose_whose_last_row_has_left() {
     fixture.write("list.csv", "email,purposes\nb@example.com,sale\n");
     fixture.run(complete, 0).await;
     fixture.write("list.csv", both);
+    fixture.run(complete, 0).await;
+    fixture.assert_denied("a").await;
+}
+
+#[tokio::test]
+async fn export_covers_a_channel_whose_last_row_has_left() {
+    let header = "email,Email Opt Out,SMS Opt Out,Do Not Fax\nb@example.com,0,1,0\n";
+    let both = format!("{header}a@example.com,1,0,0\n");
+    let complete = "import list.csv --purpose marketing --complete";
+    let fixture = Fixture::with_list(&both).await;
+    fixture.run(complete, 0).await;
+    fixture.opt_in("--email a@example.com").await;
+    fixture.write("list.csv", header);
+    fixture.run(complete, 0).await;
+    fixture.write("list.csv", &both);
     fixture.run(complete, 0).await;
     fixture.assert_denied("a").await;
 }

@@ -1,7 +1,10 @@
 //! Imported lists. Each list has its own partition, so its records are stored separately from those
 //! of its namespace.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use refrain_proto::persisted::{ImportedList, ListBaseline, RuleSection};
 
@@ -16,6 +19,10 @@ use crate::{
     rejection::Rejection,
     state::{State, fold::inconsistent, snapshot::rule_sections},
 };
+
+/// Number of complete imports that a list remembers for each purpose, so that an undo can restore
+/// the previous baseline.
+const RETAINED_BASELINES: usize = 4;
 
 impl Namespaces {
     /// Returns the ID of the owning namespace if `id` identifies an imported list, or `id` itself
@@ -96,7 +103,10 @@ impl State {
         for partition in partitions {
             if let Some(info) = namespaces.list_info_mut(partition) {
                 info.undone.insert(list.number);
-                info.baselines.retain(|_, number| *number != list.number);
+                info.baselines.retain(|_, numbers| {
+                    numbers.remove(&list.number);
+                    !numbers.is_empty()
+                });
                 info.undo_progress = Some(UndoProgress {
                     undone_by: event.id,
                     scanned_to: info.since.saturating_sub(1),
@@ -176,15 +186,18 @@ impl State {
     pub(crate) fn baselines(&self, id: NamespaceId, name: &ListName) -> Vec<(PurposeId, u32)> {
         let list = self.namespaces.list(id, name).and_then(|slot| self.namespaces.list_info(slot));
         let baselines = list.into_iter().flat_map(|list| &list.baselines);
-        baselines.map(|(purpose, number)| (*purpose, *number)).collect()
+        baselines.filter_map(|(purpose, numbers)| Some((*purpose, *numbers.last()?))).collect()
     }
 
     /// Makes import `number` the baseline for `purposes`, unless a later import already is.
     pub(crate) fn set_baselines(&mut self, list: NamespaceId, purposes: &[PurposeId], number: u32) {
         if let Some(info) = Arc::make_mut(&mut self.namespaces).list_info_mut(list) {
             for purpose in purposes {
-                let baseline = info.baselines.entry(*purpose).or_default();
-                *baseline = number.max(*baseline);
+                let numbers = info.baselines.entry(*purpose).or_default();
+                numbers.insert(number);
+                if numbers.len() > RETAINED_BASELINES {
+                    numbers.pop_first();
+                }
             }
         }
     }
@@ -201,7 +214,8 @@ impl State {
             baselines: list
                 .baselines
                 .iter()
-                .map(|(id, number)| ListBaseline { purpose: id.0.into(), number: *number })
+                .flat_map(|(id, numbers)| numbers.iter().map(|number| (id.0.into(), *number)))
+                .map(|(purpose, number)| ListBaseline { purpose, number })
                 .collect(),
         });
         rule_sections(rows, |section| &mut section.lists)
@@ -214,13 +228,14 @@ impl State {
                 .list_info_mut(NamespaceId::stored(row.place)?)
                 .ok_or(DecodeError::Damaged("the snapshot refers to an unknown imported list"))?;
             let undone_by: Option<EventId> = Stored::load(&row.undone_by)?;
-            let baselines = row.baselines.iter().map(|baseline| {
-                Some((PurposeId(u16::try_from(baseline.purpose).ok()?), baseline.number))
-            });
+            let mut baselines = BTreeMap::<PurposeId, BTreeSet<u32>>::new();
+            for baseline in &row.baselines {
+                let purpose = u16::try_from(baseline.purpose)
+                    .map_err(|_| DecodeError::Damaged("a baseline's purpose is out of range"))?;
+                baselines.entry(PurposeId(purpose)).or_default().insert(baseline.number);
+            }
             *info = ListInfo {
-                baselines: baselines
-                    .collect::<Option<_>>()
-                    .ok_or(DecodeError::Damaged("a baseline's purpose is out of range"))?,
+                baselines,
                 imports: row.imports.min(limits::MAX_IMPORTS_PER_LIST),
                 undone: row.undone.iter().copied().collect(),
                 since: row.since,

@@ -87,6 +87,29 @@ fn empty_export_is_a_baseline_until_it_is_undone() {
 }
 
 #[test]
+fn undo_restores_the_previous_baseline() {
+    let mut harness = resubscribed();
+    export(&mut harness, "sale", &[2]);
+    let id = export(&mut harness, "sale", &[1, 3]);
+    harness.state = restored(&harness.state);
+    undo(&mut harness, id);
+    assert_eq!(allowed(&harness), [true, true]);
+    export(&mut harness, "sale", &[1, 2]);
+    assert_eq!(allowed(&harness), [false, true]);
+}
+
+#[test]
+fn undoing_a_truncated_export_and_the_next_keeps_consents() {
+    let mut harness = resubscribed();
+    let truncated = export(&mut harness, "sale", &[2]);
+    let next = export(&mut harness, "sale", &[1, 2]);
+    undo(&mut harness, next);
+    undo(&mut harness, truncated);
+    export(&mut harness, "sale", &[1, 2]);
+    assert_eq!(allowed(&harness), [true, true]);
+}
+
+#[test]
 fn partial_import_does_not_hide_an_absence() {
     let mut harness = resubscribed();
     export(&mut harness, "sale", &[1, 2]);

@@ -66,9 +66,9 @@ pub struct ListInfo {
     /// Revision of the first event that refers to this list.
     pub since: Revision,
     pub undo_progress: Option<UndoProgress>,
-    /// Sequence number of the latest finished complete import, by purpose. No event records it, so
-    /// it is excluded from the state hash.
-    pub baselines: BTreeMap<PurposeId, u32>,
+    /// Sequence numbers of the latest finished complete imports, by purpose. The last one is the
+    /// baseline. No event records them, so they are excluded from the state hash.
+    pub baselines: BTreeMap<PurposeId, BTreeSet<u32>>,
 }
 
 /// Progress of the journal scan that removes the records of undone imports.
