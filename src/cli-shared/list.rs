@@ -80,11 +80,7 @@ pub fn open_list(path: &Path, label: &str) -> io::Result<(Input, ProgressBar)> {
         if metadata.is_file() {
             let bar = progress(label, Some(metadata.len()));
             let observer = bar.clone();
-            return Ok((
-                Input::file(file, move |position| observer.set_position(position))?
-                    .with_name(&path.file_name().unwrap_or_default().to_string_lossy()),
-                bar,
-            ));
+            return Ok((Input::file(file, move |position| observer.set_position(position))?, bar));
         }
         Box::new(file)
     };

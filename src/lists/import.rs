@@ -95,7 +95,6 @@ impl Table {
     /// Other questions do not hold back the rows that are opt-outs under every answer.
     /// [`Self::next`] returns them at the end of the list.
     pub fn open(input: Input, mapping: &Mapping) -> Result<Self, TableError> {
-        let is_named_list = input.is_named_opt_outs;
         let mut source = Source::open(input, mapping)?;
         source.convert_json(mapping)?;
         let (format, mut notes) = (source.format, std::mem::take(&mut source.notes));
@@ -110,9 +109,7 @@ impl Table {
             let (title, rest) = record.fields.split_first()?;
             rest.iter().all(String::is_empty).then_some(title)
         });
-        let is_named_opt_outs = source.is_named_opt_outs
-            || mapping.sheet.iter().chain(&mapping.member).any(|name| has_only_opt_outs(name))
-            || titles.any(|title| has_only_opt_outs(title));
+        let is_titled_opt_outs = titles.any(|title| has_only_opt_outs(title));
         preamble.retain(|record| record.fields.iter().any(|field| may_be_identifier(field)));
         preamble.reverse();
 
@@ -138,8 +135,7 @@ impl Table {
             }
             error => error,
         })?;
-        resolved.selects_all &= !is_named_opt_outs;
-        resolved.is_named_list = is_named_list;
+        resolved.selects_all &= !is_titled_opt_outs;
         resolved.set_time_column(&layout.names);
         let mut reader = RowReader::new(&resolved, &layout);
         reader.selection.doubts_unmarked = resolved.doubts_unmarked;

@@ -19,7 +19,6 @@ use crate::{
 };
 
 /// A complete mapping for one list.
-#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Resolved {
     pub mapping: Mapping,
     /// The settings that the user chose.
@@ -39,8 +38,6 @@ pub struct Resolved {
     pub doubts_unmarked: bool,
     /// Whether every row is an opt-out only because it is in a list of unknown contents.
     pub selects_all: bool,
-    /// Whether the name of the file says that it is a list of opt-outs.
-    pub is_named_list: bool,
     /// The indexes of the columns that have no effect, or only through explicit opt-outs in text.
     /// Omits those that are ignored on purpose.
     pub(super) unread: Vec<usize>,
@@ -132,7 +129,6 @@ pub fn resolve(
         selects_all: set.selects_all && !is_known_list,
         unread: (0..names.len()).filter(|index| !taken.contains(index)).collect(),
         withheld: set.withheld,
-        is_named_list: false,
     })
 }
 

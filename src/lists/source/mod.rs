@@ -30,7 +30,7 @@ use super::{
     columns::{has_word, name_words, simplified},
     identifiers::{detect_type, may_be_identifier},
     layout::Layout,
-    mapping::{names_opt_out, words::Word},
+    mapping::words::Word,
     records::Records,
 };
 
@@ -43,7 +43,6 @@ type Reader = Box<dyn Read + Send>;
 pub struct Input {
     content: Content,
     budget: Budget,
-    pub(crate) is_named_opt_outs: bool,
 }
 
 enum Content {
@@ -61,7 +60,6 @@ impl Input {
         Ok(Self {
             content: Content::Stored(stored),
             budget: Budget::default(),
-            is_named_opt_outs: false,
         })
     }
 
@@ -70,7 +68,6 @@ impl Input {
         Self {
             content: Content::Stream(Box::new(reader)),
             budget: Budget::default(),
-            is_named_opt_outs: false,
         }
     }
 
@@ -79,18 +76,7 @@ impl Input {
         Self {
             content: Content::Stored(Stored::from_bytes(bytes)),
             budget: Budget::in_memory(limit),
-            is_named_opt_outs: false,
         }
-    }
-
-    /// Sets the name of the file, which may say that it is a list of opt-outs.
-    #[must_use]
-    pub fn with_name(mut self, name: &str) -> Self {
-        const MIXED: &str = "active after allowed and before check checked con excl excluding flag \
-            flags in incl including minus mit no non ohne removed sans scrubbed sin status \
-            subscribed with without";
-        self.is_named_opt_outs = names_opt_out(name) && !has_word(name, MIXED);
-        self
     }
 
     /// Copies a stream to a temporary file, so that it can be read twice.
@@ -174,8 +160,6 @@ pub struct Source {
     pub was_packed: bool,
     /// Messages for the user about the sheets and archive members that were read or skipped.
     pub notes: Vec<String>,
-    /// Whether the list is a sheet or an archive member whose name says that it has opt-outs.
-    pub is_named_opt_outs: bool,
     /// Whether the file has other sheets or members, which are not read.
     pub has_skipped_parts: bool,
 }
@@ -219,7 +203,6 @@ impl Source {
             format,
             was_packed: false,
             notes: Vec::new(),
-            is_named_opt_outs: false,
             has_skipped_parts: false,
         }
     }
@@ -311,7 +294,7 @@ fn is_subscriber_list(name: &str) -> bool {
     words.iter().any(is_subscribed) && !is_opt_out_list(name)
 }
 
-/// Returns whether a title or a name says that a list has opt-outs and nobody else.
+/// Returns whether a title says that a list has opt-outs and nobody else.
 pub fn has_only_opt_outs(title: &str) -> bool {
     is_opt_out_list(title)
         && !has_word(title, "active incl including non status subscribed without")
@@ -354,7 +337,6 @@ fn select_part(
             Err(Question::Part { part, names }.into())
         }
         (Some(mut source), [name]) => {
-            source.is_named_opt_outs |= has_only_opt_outs(name);
             source.has_skipped_parts |= !skipped.is_empty() || !hidden.is_empty();
             if part == Part::Member || !skipped.is_empty() {
                 source.notes.push(format!("reading the {noun} `{}`", escaped(name)));

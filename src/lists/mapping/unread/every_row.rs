@@ -59,9 +59,8 @@ impl Resolved {
             // A subscription is as often a paid plan.
             let is_choice = roles::is_choice(name) && !has_word(name, "subscription subscriptions");
             let is_negative = roles::is_negative_flag(name, purposes);
-            // A file name outweighs only the columns whose names say nothing about opt-outs.
             roles::may_concern(name, purposes)
-                && ((varies && (is_choice || !self.is_named_list))
+                && (varies
                     || (is_unset && (is_choice || is_negative))
                     || has_some_markers(name, column, purposes))
         };
@@ -86,7 +85,6 @@ impl Resolved {
             let column = &survey.columns[position(names, &rule.column)?];
             let is_marker = matches!(roles::classify(&rule.column).0, Role::Cause | Role::Detail);
             (is_marker
-                && !self.is_named_list
                 && column.has_any(&[Word::No, Word::Blank])
                 && !roles::is_opt_out_time(&rule.column))
             .then(|| rule_set::question(Cause::EveryRow, rule, column))
@@ -95,7 +93,6 @@ impl Resolved {
         let mut questions: Vec<_> = unread.chain(partial.into_iter().flatten()).collect();
         let mut columns = names.iter().zip(&survey.columns);
         if questions.is_empty()
-            && !self.is_named_list
             && !columns.any(|(name, column)| has_withdrawals(name, column))
         {
             let mut dated = self.unread.iter().chain(&self.time_column);

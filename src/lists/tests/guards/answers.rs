@@ -120,20 +120,6 @@ fn blank_deciding_cell_is_held_back_at_any_size() {
 }
 
 #[test]
-fn file_name_outweighs_only_unrelated_columns() {
-    for (name, column, questions) in [
-        ("opt-outs from support.csv", "Confirmation sent", 0),
-        ("Abmeldungen.csv", "Kunde", 0),
-        ("unsubscribes.csv", "DND", 1),
-        ("contacts with opt-outs.csv", "Zgoda", 1),
-        ("contacts_cleaned.csv", "Zgoda", 1),
-    ] {
-        let file = input(list(column, &["yes", "no"])).with_name(name);
-        assert_eq!(examine(file, &options(&[EMAIL])).1.len(), questions, "{name}");
-    }
-}
-
-#[test]
 fn country_flags_make_national_numbers_checkable() {
     let (text, advice) = ("phone,Market\n020 7946 0142,GB\n", Question::Country.flags().concat());
     assert!(!scrubbed(text, &options(&[SMS])).concat().concat().contains('+'));
@@ -150,10 +136,6 @@ fn list_of_consents_is_held_back() {
     for column in ["consented_at", "OPTIN_TIME", "Consent Date", "granted_at"] {
         let text = list(column, &["2026-03-02"]);
         assert_asks(&text, &options(&[EMAIL]), "", &["migrate consents"]);
-        let file = input(&text).with_name("unsubscribed.csv");
-        let table = Table::open(file, &options(&[EMAIL])).unwrap();
-        assert_eq!(table.date_question(), None);
-        assert!(matches!(read_all(table)[..], [Line::Row(..)]));
     }
 }
 

@@ -288,8 +288,7 @@ impl Form {
         open: fn(Input, &Mapping) -> Result<T, TableError>,
         mapping: &Mapping,
     ) -> Result<T, UploadError> {
-        let input = Input::memory(self.file.bytes.clone(), limits::MAX_UNPACKED_UPLOAD_BYTES)
-            .with_name(self.file.stem());
+        let input = Input::memory(self.file.bytes.clone(), limits::MAX_UNPACKED_UPLOAD_BYTES);
         let effective = Mapping {
             region: mapping.region.or(self.phone_country),
             is_region_implied: mapping.region.is_none(),
