@@ -83,12 +83,14 @@ fn search(value: &Value, depth: usize) -> bool {
     search_by_name("", value, depth) || fields.any(|field| is_identifier(field.1))
 }
 
-/// Returns the channel or purpose that an object states, such as `email`. Its flags are named after
-/// it, because the order of the objects may vary.
-fn channel(object: &Map<String, Value>) -> Option<&str> {
-    let mut labels =
-        ["channel", "purpose", "type"].iter().filter_map(|key| object.get(*key)?.as_str());
-    labels.find(|label| label.len() <= 32 && !may_be_identifier(label) && has_topic(label))
+/// Returns the channel, purpose or custom field that an object is about, such as `email`. Its flags
+/// are named after that, because the order of the objects may vary.
+fn label(object: &Map<String, Value>) -> Option<&str> {
+    let keys = ["channel", "purpose", "type", "name", "key", "id"];
+    let mut labels = keys.iter().filter_map(|key| object.get(*key)?.as_str());
+    labels.find(|label| {
+        label.len() <= 32 && !may_be_identifier(label) && (has_topic(label) || is_choice(label))
+    })
 }
 
 /// Returns whether the field `key` is or contains an object such as `"email": {"status": ...}`.
@@ -171,9 +173,12 @@ impl Header {
             for (key, value) in object {
                 let is_opt_out = value.as_str().is_some_and(|text| Word::of(text).is_opt_out());
                 let has_room = index < MAX_IDENTIFIERS;
-                let flag = channel(object).filter(|_| value.is_boolean());
-                let flag = flag.map(|channel| join_path(name, &single_line(channel)));
-                if let Some(parent) = flag.filter(|_| is_choice(&join_path(name, key))) {
+                let is_flag = |label: &&str| match &**key {
+                    "value" => is_choice(label),
+                    _ => value.is_boolean() && is_choice(&join_path(name, key)),
+                };
+                if let Some(label) = label(object).filter(is_flag) {
+                    let parent = join_path(name, &single_line(label));
                     let name = self.vacant_path(&parent, key, index, fields);
                     self.flatten(&name, value, fields)?;
                 } else if is_opt_out

@@ -151,3 +151,22 @@ fn bare_dnc_needs_an_answer_for_email() {
     assert_asks(&text, &options(&[EMAIL]), "", &["--opted-out-if", "dnc="]);
     assert_silent(&text, &with_rules(EMAIL, &["dnc=1"]), "a");
 }
+
+#[test]
+fn flag_in_a_list_of_objects_is_named_after_its_label() {
+    let person = |name: &str, list: &str| format!(r#"{{"email":"{name}@example.com",{list}}}"#);
+    let field = |value: &str| {
+        let fields = format!(r#"[{{"name":"Do Not Email","value":"{value}"}}]"#);
+        format!(r#""status":"subscribed","custom_fields":{fields}"#)
+    };
+    let text = [person("a", &field("No")), person("b", &field("Yes"))].join("\n");
+    assert_silent(&text, &options(&[EMAIL]), "b");
+
+    let consents = |first: &str, second: &str| {
+        format!(r#""consents":[{{"id":"{first}","enabled":false}},{{"id":"{second}","enabled":true}}]"#)
+    };
+    let [refuses, accepts] =
+        [consents("newsletter", "analytics"), consents("analytics", "newsletter")];
+    let text = [person("a", &refuses), person("b", &accepts)].join("\n");
+    assert_silent(&text, &with_rules(EMAIL, &["consents.newsletter.enabled=false"]), "a");
+}
