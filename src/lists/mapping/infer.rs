@@ -9,7 +9,7 @@ use super::{
     survey::ColumnSurvey,
     words::{Word, key},
 };
-use crate::columns::{name_words, simplified};
+use crate::columns::{is_phone_name, name_words, simplified};
 
 /// The facts about a list that inference uses.
 #[allow(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -262,6 +262,18 @@ impl<'a> Context<'a> {
         }
         let says_opt_out =
             |text: &str| ["optout", "optedout"].iter().any(|stem| simplified(text).contains(stem));
+        // `Phone Blacklisted` is about the number, so it covers texts. `Do Not Phone` is about
+        // calls, and so is `Phone Opt Out` next to a choice about texts.
+        let is_about_number = topics == ["marketing.phone"]
+            && roles::names_opt_out(name)
+            && is_phone_name(name)
+            && !simplified(name).contains("donot");
+        let is_about_texts = |other: &String| {
+            roles::is_choice(other) && scope::topics(&name_words(other)) == ["marketing.sms"]
+        };
+        if is_about_number && !(says_opt_out(name) && self.names.iter().any(is_about_texts)) {
+            topics.push("marketing.sms");
+        }
         let is_general = match role {
             Role::Status => column.values().iter().any(|value| says_opt_out(value.0)),
             Role::Annotation => true,

@@ -170,3 +170,17 @@ fn flag_in_a_list_of_objects_is_named_after_its_label() {
     let text = [person("a", &refuses), person("b", &accepts)].join("\n");
     assert_silent(&text, &with_rules(EMAIL, &["consents.newsletter.enabled=false"]), "a");
 }
+
+#[test]
+fn flag_about_the_number_covers_texts() {
+    for (header, expected) in [
+        ("Phone Blacklisted,Accepts SMS", "a"),
+        ("phone_unsubscribed,Accepts SMS", "a"),
+        ("phone_opt_out,Accepts Email", "a"),
+        ("phone_opt_out,Accepts SMS", ""),
+        ("Do Not Phone,Accepts SMS", ""),
+    ] {
+        let text = list(header, &["True,yes", "False,yes"]);
+        assert_silent(&text, &mapping(SMS, BY_EMAIL), expected);
+    }
+}
