@@ -49,7 +49,7 @@ pub enum Remark {
     NotOptedOut,
     /// The row may be an opt-out, depending on the answer to a question.
     Held,
-    /// The row is skipped, because a row with a later time opts the person in again.
+    /// The row is skipped, because the file has a later opt-in of the person.
     Superseded,
     /// The row is imported, although the file has an opt-in that may be later.
     Contradicted,

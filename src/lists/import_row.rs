@@ -219,8 +219,8 @@ impl RowReader {
         let expressed_at =
             (!is_shifted).then(|| self.expressed_at(fields, is_misaligned, &mut remarks));
         let expressed_at = expressed_at.flatten();
-        let at = expressed_at.filter(|_| !self.doubts_dates && !is_misaligned);
-        match self.opt_ins.check(fields, at, &self.selection) {
+        let is_dated = expressed_at.is_some() && !self.doubts_dates && !is_misaligned;
+        match self.opt_ins.check(fields, is_dated, &self.selection) {
             Some(Remark::Superseded) => return Outcome::Skipped(Remark::Superseded),
             remark => remarks.extend(remark),
         }

@@ -6,18 +6,16 @@ use std::{
     io,
 };
 
-use prost_types::Timestamp;
-
 use super::{
     DateOrder, Remark,
     cell::cell,
-    columns::{ColumnKind, has_word},
+    columns::{ColumnKind, has_word, name_words},
     mapping::{
         Resolved, Selection, roles,
-        words::{flag, key},
+        words::{Word, flag, key},
     },
     records::Records,
-    time,
+    time::{self, Span},
 };
 
 /// Maximum number of people whose opt-ins are kept. The opt-outs of all others are imported.
@@ -33,14 +31,16 @@ const CONFIRMATIONS: &str = "bestatigt confirm confirmation confirmed doi double
 #[derive(Default)]
 pub struct OptIns {
     /// The time and the scope of each person's latest opt-in, by the hash of an identifier.
-    latest: HashMap<u64, (Option<i64>, u64)>,
+    latest: HashMap<u64, (Span, u64)>,
     hasher: RandomState,
     identifiers: Vec<usize>,
     scopes: Vec<usize>,
     confirmations: Vec<usize>,
-    /// Columns such as `resubscribed_at`.
-    opt_in_times: Vec<usize>,
+    /// Columns such as `consent_date`, each with whether a later time in it revokes the opt-out.
+    opt_in_times: Vec<(usize, bool)>,
     time_column: Option<usize>,
+    /// Columns such as `Complaint Date`.
+    other_time_columns: Vec<usize>,
     order: Option<DateOrder>,
 }
 
@@ -58,8 +58,21 @@ impl OptIns {
             resolved.survey.columns[*index].has_dates(false)
                 && roles::is_opt_in_time(&names[*index])
         };
+        // In a list of opt-outs, `subscribed_at` may be the day on which the list was migrated.
+        let mut times = resolved.time_column.iter();
+        let has_subscribers = times.any(|index| resolved.survey.columns[*index].has(Word::Blank));
+        let is_decisive = |index: usize| {
+            let mut words = name_words(&names[index]);
+            words.retain(|word| !has_word(word, roles::TIMES));
+            let name = words.concat();
+            resolved.columns.iter().all(|column| column.0 != index)
+                && (name.starts_with("resub") || has_subscribers)
+                && Word::of(&name) == Word::Subscribed
+        };
+        let opt_in_times = others.clone().filter(is_opt_in_time).take(8);
         Self {
-            opt_in_times: others.clone().filter(is_opt_in_time).take(8).collect(),
+            opt_in_times: opt_in_times.map(|index| (index, is_decisive(index))).collect(),
+            other_time_columns: resolved.dated_rules(names, &resolved.survey),
             scopes: others
                 .filter(|index| identifiers.contains(index) || has_word(&names[*index], SCOPES))
                 .collect(),
@@ -86,10 +99,9 @@ impl OptIns {
                 && let Some(person) = self.person(fields)
             {
                 // Without a time, an opt-in is reported but supersedes nothing.
-                let opt_in = (
-                    self.time(fields, self.time_column).filter(|_| self.is_confirmed(fields)),
-                    self.scope(fields, &columns),
-                );
+                let time = self.time_column.filter(|_| self.is_confirmed(fields));
+                let time = time.map_or(Span::UNKNOWN, |index| self.time(fields, index));
+                let opt_in = (time, self.scope(fields, &columns));
                 let latest = self.latest.entry(person).or_insert(opt_in);
                 *latest = opt_in.max(*latest);
             }
@@ -111,31 +123,36 @@ impl OptIns {
         ))
     }
 
-    /// Returns a remark about an opt-out from `at` if the person may have opted in afterward.
-    pub fn check(
-        &self,
-        fields: &[String],
-        at: Option<Timestamp>,
-        selection: &Selection,
-    ) -> Option<Remark> {
-        if self.latest.is_empty() && self.opt_in_times.is_empty() && !selection.can_skip() {
+    /// Returns a remark about an opt-out if the person may have opted in afterward.
+    pub fn check(&self, fields: &[String], is_dated: bool, rules: &Selection) -> Option<Remark> {
+        if self.latest.is_empty() && self.opt_in_times.is_empty() && !rules.can_skip() {
             return None;
         }
-        let at = at.map(|at| at.seconds);
-        let is_later = |time: Option<i64>| at.is_some() && time > at;
-        let columns: Vec<usize> = selection.opt_outs(fields).collect();
+        let precedes = |other: Span| is_dated && self.opted_out_at(fields).precedes(other);
+        let columns: Vec<usize> = rules.opt_outs(fields).collect();
         // A person who subscribes again may keep the time of the earlier opt-out.
-        let is_stale = at.is_some()
-            && columns == self.time_column.as_slice()
-            && selection.opt_ins(fields).next().is_some();
-        let mut times = self.opt_in_times.iter().map(|index| self.time(fields, Some(*index)));
+        let is_only_time = is_dated && columns == self.time_column.as_slice();
+        let later = self.opt_in_times.iter().filter(|one| precedes(self.time(fields, one.0)));
+        let is_decisive = later.map(|one| one.1).max();
         match self.person(fields).and_then(|person| self.latest.get(&person)) {
-            Some(&(time, scope)) if is_later(time) && scope == self.scope(fields, &columns) => {
+            _ if is_only_time && is_decisive == Some(true) && self.is_confirmed(fields) => {
                 Some(Remark::Superseded)
             }
-            Some(&(time, _)) if time.is_none() || time >= at => Some(Remark::Contradicted),
-            _ => (is_stale || times.any(is_later)).then_some(Remark::Contradicted),
+            Some(&(time, scope)) if precedes(time) && scope == self.scope(fields, &columns) => {
+                Some(Remark::Superseded)
+            }
+            Some((time, _)) if !is_dated || !time.precedes(self.opted_out_at(fields)) => {
+                Some(Remark::Contradicted)
+            }
+            _ => (is_decisive.is_some() || is_only_time && rules.opt_ins(fields).next().is_some())
+                .then_some(Remark::Contradicted),
         }
+    }
+
+    fn opted_out_at(&self, fields: &[String]) -> Span {
+        let columns = self.time_column.iter().chain(&self.other_time_columns);
+        let filled = columns.filter(|index| !time::is_missing(cell(fields, **index)));
+        filled.map(|index| self.time(fields, *index)).reduce(Span::union).unwrap_or(Span::UNKNOWN)
     }
 
     fn is_confirmed(&self, fields: &[String]) -> bool {
@@ -153,19 +170,17 @@ impl OptIns {
         Some(self.hasher.hash_one(identifier.to_ascii_lowercase()))
     }
 
-    /// Hashes everything that two rows must share to be about the same choice. That includes the
-    /// precision of their times, because a date alone is read as the end of the day.
+    /// Hashes everything that two rows must share to be about the same choice.
     fn scope(&self, fields: &[String], deciding: &[usize]) -> u64 {
         let cells = self.scopes.iter().take_while(|index| **index < fields.len());
         let cells = cells.map(|index| match cell(fields, *index) {
             address if address.contains('@') => address.to_ascii_lowercase(),
             text => text.to_owned(),
         });
-        let precision = self.time_column.map(|index| cell(fields, index).matches(':').count());
-        self.hasher.hash_one((cells.collect::<Vec<_>>(), deciding, precision))
+        self.hasher.hash_one((cells.collect::<Vec<_>>(), deciding))
     }
 
-    fn time(&self, fields: &[String], column: Option<usize>) -> Option<i64> {
-        Some(time::parse(cell(fields, column?), self.order).ok()?.seconds)
+    fn time(&self, fields: &[String], column: usize) -> Span {
+        Span::of(cell(fields, column), self.order)
     }
 }

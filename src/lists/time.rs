@@ -3,7 +3,7 @@
 use std::fmt;
 
 use prost_types::Timestamp;
-use refrain_base::clock::{Clock as _, SystemClock, said, said_earliest};
+use refrain_base::clock::{Clock as _, Millis, SystemClock, said, said_earliest};
 use serde::Deserialize;
 
 use super::{columns::simplified, mapping::words::Word};
@@ -151,7 +151,52 @@ pub fn parse_consent(text: &str, order: Option<DateOrder>) -> Result<Timestamp, 
 /// Returns the earliest instant that `text` can denote, which may be in the future.
 pub fn parse_expiry(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
     let reading = read_in_order(text, order)?;
-    said_earliest(&reading, refrain_domain::Millis::MAX).map_err(TimeError::Invalid)
+    said_earliest(&reading, Millis::MAX).map_err(TimeError::Invalid)
+}
+
+/// The earliest and latest instant that a cell can denote, in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Span {
+    earliest: i64,
+    latest: i64,
+    has_offset: bool,
+}
+
+impl Span {
+    pub const UNKNOWN: Self = Self { earliest: i64::MIN, latest: i64::MAX, has_offset: true };
+
+    /// The difference between the first and the last time zone.
+    const ZONES_MS: i64 = 26 * 3_600_000;
+
+    pub fn of(text: &str, order: Option<DateOrder>) -> Self {
+        let latest = read_in_order(text, order).map(|reading| said(&reading, Millis::MAX));
+        let (Ok(earliest), Ok(Ok(Some(latest)))) = (parse_consent(text, order), latest) else {
+            return Self::UNKNOWN;
+        };
+        let (earliest, latest) = (millis(earliest), millis(latest));
+        Self { earliest, latest, has_offset: latest - earliest < Self::ZONES_MS }
+    }
+
+    pub fn union(self, other: Self) -> Self {
+        Self {
+            earliest: self.earliest.min(other.earliest),
+            latest: self.latest.max(other.latest),
+            has_offset: self.has_offset || other.has_offset,
+        }
+    }
+
+    /// Returns whether this is certainly earlier than another time of the same file. Times without
+    /// a UTC offset are taken to be in one zone.
+    pub fn precedes(self, other: Self) -> bool {
+        let margin = if self.has_offset || other.has_offset { 0 } else { Self::ZONES_MS };
+        self.latest - margin < other.earliest
+    }
+}
+
+/// Converts a time to the precision in which the cluster stores it.
+pub fn millis(time: Timestamp) -> i64 {
+    let fraction = i64::from(time.nanos / 1_000_000);
+    time.seconds.saturating_mul(1_000).saturating_add(fraction)
 }
 
 fn read_in_order(text: &str, order: Option<DateOrder>) -> Result<String, TimeError> {

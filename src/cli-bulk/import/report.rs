@@ -164,7 +164,7 @@ impl RowReport {
             Remark::NewRange => self.new_ranges.add(line, "check that the country is right"),
             Remark::Superseded => {
                 self.subscribed += 1;
-                self.conflicts.add(line, "skipped, because a later row opts in again");
+                self.conflicts.add(line, "skipped, because a later row or time opts in again");
             }
             Remark::Contradicted => self.conflicts.add(
                 line,

@@ -8,12 +8,12 @@ mod consent;
 
 use std::io;
 
-use prost_types::Timestamp;
 use refrain_base::limits::MAX_IDENTIFIERS;
 use refrain_domain::escaped;
 use refrain_proto::v1::Identifier;
 
 pub use self::consent::{Consent, ConsentColumns};
+pub use super::time::millis;
 use super::{
     Input, Mapping, ROW_ABOVE_FIRST, ROW_TOO_LONG, RowEffect, RowError, TableError,
     cell::{UNCALCULATED, cell, is_comment},
@@ -291,12 +291,6 @@ impl Export {
 
 fn in_column(reason: &'static str, name: &str, message: &str) -> RowRejection {
     (reason, format!("column `{}`: {message}", escaped(name)))
-}
-
-/// Converts a time to the precision in which the cluster stores it.
-pub fn millis(time: Timestamp) -> i64 {
-    let fraction = i64::from(time.nanos / 1_000_000);
-    time.seconds.saturating_mul(1_000).saturating_add(fraction)
 }
 
 /// The columns of the mapping's rules, which state whether a person has opted out.

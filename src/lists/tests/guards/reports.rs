@@ -6,6 +6,8 @@ use super::*;
 fn opt_out_is_skipped_only_for_a_later_opt_in_to_the_same_list() {
     for (other, expected) in [
         ("subscribe,2026-03-03 09:00,news", Some(Remark::Superseded)),
+        ("subscribe,2026-03-02 09:01:30,news", Some(Remark::Superseded)),
+        ("subscribe,2026-03-02 19:00:00Z,news", Some(Remark::Contradicted)),
         ("subscribe,2026-03-03 09:00,offers", Some(Remark::Contradicted)),
         ("subscribe,2026-03-02 09:00,news", Some(Remark::Contradicted)),
         ("subscribe,2026-03-02,news", Some(Remark::Contradicted)),
@@ -20,12 +22,21 @@ fn opt_out_is_skipped_only_for_a_later_opt_in_to_the_same_list() {
         assert_eq!(first_remark(&text), expected, "{other}");
     }
     for text in [
-        list("unsubscribed_at,resubscribed_at", &["2026-03-02,2026-04-02"]),
+        list("unsubscribed_at,subscribed_at", &["2026-03-02,2026-04-02"]),
+        list("unsubscribed_at,resubscribed_at,opt_out", &["2026-03-02,2026-04-02,yes"]),
         list("unsubscribed_at,status", &["2026-03-02,subscribed"]),
         list("unsub,created", &["1,2026-03-02", "0,2026-04-02"]).replace("b@", "a@"),
     ] {
         assert_eq!(first_remark(&text), Some(Remark::Contradicted), "{text}");
     }
+}
+
+#[test]
+fn later_time_in_the_same_row_decides() {
+    let rows = ["2026-03-02,", "2026-03-02,2026-03-03", "2026-03-02,2026-03-02", "2026-03-02,x"];
+    assert_eq!(initials(list("unsubscribed_at,resubscribed_at", &rows), &options(&[EMAIL])), "acd");
+    let everyone = list("opted_out_at,opted_in_at", &[&rows[..], &[",2026-03-02"]].concat());
+    assert_eq!(initials(everyone, &with_rules(EMAIL, &["opted_out_at=*"])), "acd");
 }
 
 fn first_remark(text: &str) -> Option<Remark> {

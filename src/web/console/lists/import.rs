@@ -238,7 +238,7 @@ fn describe(remark: Remark) -> String {
         Remark::Bounce => {
             "a bounce, which from feature level 19 blocks only its address".to_owned()
         }
-        Remark::Superseded => "skipped because a later row opts in again".to_owned(),
+        Remark::Superseded => "skipped because a later row or time opts in again".to_owned(),
         Remark::Contradicted => "opted out, although the file also has an opt-in".to_owned(),
         Remark::NewRange => {
             "a phone number is in no known range, but was accepted because it fits \
