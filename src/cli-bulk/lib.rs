@@ -6,6 +6,7 @@
 pub mod bench;
 pub mod gate;
 pub mod import;
+mod mapping;
 pub mod migrate;
 mod rate_limit;
 pub mod relay;

@@ -54,7 +54,7 @@ impl Bounces {
     /// Returns whether a row is selected only because its one address has bounced.
     pub fn is_bounce(&self, row: &ImportRow, fields: &[String], selection: &Selection) -> bool {
         let mut causes: Vec<Cause> =
-            selection.opt_outs(fields).map(|at| self.cause(at, cell(fields, at))).collect();
+            selection.opt_outs(fields, "*").map(|at| self.cause(at, cell(fields, at))).collect();
         if !causes.contains(&Cause::Bounce) && !self.is_bounce_list {
             let given = self.reasons.iter().map(|at| (*at, cell(fields, *at)));
             let given = given.filter(|(_, text)| Word::of(text) != Word::Blank);

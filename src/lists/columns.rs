@@ -119,6 +119,13 @@ pub fn has_word(name: &str, words: &str) -> bool {
     name_words(name).iter().any(is_listed)
 }
 
+/// Returns whether a name has words, and each is in one of the space-separated `lists`.
+pub fn has_only(name: &str, lists: &[&str]) -> bool {
+    let words = name_words(name);
+    let known = lists.iter().flat_map(|list| list.split_whitespace());
+    !words.is_empty() && words.iter().all(|word| known.clone().any(|one| one == word))
+}
+
 /// Returns whether a name suggests phone numbers, though not necessarily the person's own.
 pub fn is_phone_name(name: &str) -> bool {
     let is_phone = |word: &String| {

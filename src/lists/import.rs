@@ -74,17 +74,18 @@ pub struct Table {
     records: Records<'static>,
     /// The lines above the data that may contain an identifier, last line first.
     preamble: Vec<Record>,
-    layout: Layout,
-    resolved: Resolved,
-    reader: RowReader,
+    pub(crate) source: Source,
+    pub(crate) layout: Layout,
+    pub(crate) resolved: Resolved,
+    pub(crate) reader: RowReader,
     notes: Vec<String>,
     /// Further rows of the most recently read line.
-    pending: Vec<Line>,
-    /// The cells of the most recently read line.
-    cells: Vec<String>,
+    pub(crate) pending: Vec<Line>,
+    /// The most recently read line.
+    pub(crate) record: Record,
     cancellation: Cancellation,
     /// The questions about the list as a whole.
-    questions: Vec<Question>,
+    pub(crate) questions: Vec<Question>,
     /// A survey of the rows read so far, if the list could not be examined in advance.
     stream_survey: Option<Survey>,
 }
@@ -102,16 +103,14 @@ impl Table {
         let mut records = Records::hashing(source.reader())?;
         let layout = Layout::find(&records, mapping, format)?;
         layout.check_names(mapping)?;
-        let mut preamble = layout.take_preamble(&mut records, format);
-        preamble.truncate(preamble.len().saturating_sub(usize::from(layout.has_header)));
+        let preamble = layout.take_preamble(&mut records, format);
+        let above_header = preamble.len().saturating_sub(usize::from(layout.has_header));
         // Text beyond the first cell may label a group of columns instead of the whole list.
-        let mut titles = preamble.iter().filter_map(|record| {
+        let mut titles = preamble[..above_header].iter().filter_map(|record| {
             let (title, rest) = record.fields.split_first()?;
             rest.iter().all(String::is_empty).then_some(title)
         });
         let is_titled_opt_outs = titles.any(|title| has_only_opt_outs(title));
-        preamble.retain(|record| record.fields.iter().any(|field| may_be_identifier(field)));
-        preamble.reverse();
 
         let is_complete = !source.is_stream() || records.is_fully_buffered();
         let mut mapping = mapping.clone();
@@ -147,11 +146,12 @@ impl Table {
         }
         let mut table = Self {
             records,
-            preamble,
+            preamble: misplaced_rows(preamble, &layout),
+            source,
             reader,
             notes,
             pending: Vec::new(),
-            cells: Vec::new(),
+            record: Record::default(),
             cancellation,
             questions: resolved.questions.clone(),
             stream_survey: None,
@@ -163,6 +163,14 @@ impl Table {
             table.stream_survey = Some(Survey::new(&table.layout.names, None, false));
         }
         Ok(table)
+    }
+
+    /// Returns to the first line. The input must not be a stream.
+    pub(crate) fn rewind(&mut self) -> std::io::Result<()> {
+        self.records = Records::new(self.source.reader())?;
+        let preamble = self.layout.take_preamble(&mut self.records, self.source.format);
+        self.preamble = misplaced_rows(preamble, &self.layout);
+        Ok(())
     }
 
     fn survey(&self) -> &Survey {
@@ -223,8 +231,22 @@ impl Table {
         &self.resolved.mapping
     }
 
+    /// Returns the complete mapping in the form that rejects a file with further columns.
+    pub fn saved_mapping(&self) -> Mapping {
+        let mut mapping = self.mapping().clone();
+        if mapping.is_region_implied {
+            mapping.country_column.clone_from(&self.resolved.user.country_column);
+        }
+        mapping.saved_for(&self.layout.names)
+    }
+
     /// Describes for the user how the list is interpreted, including every column that matters.
     pub fn notes(&self) -> Vec<String> {
+        self.notes_with(&[], &[])
+    }
+
+    /// Like [`Self::notes`], with further `roles` and without the `unused` columns.
+    pub(crate) fn notes_with(&self, roles: &[(usize, &str)], unused: &[usize]) -> Vec<String> {
         let (names, resolved) = (&self.layout.names, &self.resolved);
         let mut notes = self.notes.clone();
         let mut influential = Vec::new();
@@ -242,8 +264,7 @@ impl Table {
             ));
         }
         let read = resolved.columns.iter().filter(|column| column.1 != ColumnKind::Ignored);
-        let mut used: Vec<(usize, String)> =
-            read.map(|(index, kind)| (*index, kind.to_string())).collect();
+        let read = read.map(|(index, kind)| (Some(*index), kind.to_string()));
         let conditions =
             resolved.mapping.only_if.keys().map(|name| (position(names, name), "row filter"));
         let rules = resolved
@@ -252,10 +273,14 @@ impl Table {
             .iter()
             .map(|rule| (position(names, &rule.column), "opt-out status"));
         let others = [(resolved.time_column, "opt-out time"), (resolved.country_column, "country")];
-        for (index, content) in others.into_iter().chain(conditions).chain(rules) {
-            if let Some(index) = index.filter(|index| used.iter().all(|column| column.0 != *index))
+        let others = others.into_iter().chain(conditions).chain(rules);
+        let others = roles.iter().map(|(index, role)| (Some(*index), *role)).chain(others);
+        let mut used: Vec<(usize, String)> = Vec::new();
+        for (index, content) in read.chain(others.map(|(index, role)| (index, role.to_owned()))) {
+            if let Some(index) = index.filter(|index| !unused.contains(index))
+                && used.iter().all(|column| column.0 != index)
             {
-                used.push((index, content.to_owned()));
+                used.push((index, content));
             }
         }
         let describe = |(index, content): &(usize, String)| {
@@ -263,6 +288,7 @@ impl Table {
         };
         notes.push(format!("reading {}", used.iter().map(describe).collect::<Vec<_>>().join(", ")));
         notes.extend(resolved.notes.iter().cloned());
+        influential.retain(|index| !unused.contains(index));
         influential.extend(used.iter().map(|column| column.0));
         let is_ignored = |index: &usize| {
             !influential.contains(index) && resolved.survey.columns[*index].filled > 0
@@ -289,7 +315,7 @@ impl Table {
 
     /// Returns the cells of the most recently read line.
     pub fn cells(&self) -> &[String] {
-        &self.cells
+        &self.record.fields
     }
 
     /// Returns the SHA-256 of the text up to the end of the most recently read line.
@@ -317,8 +343,8 @@ impl Table {
             },
         };
         if self.records.is_in_footer {
-            self.cells = record.fields;
-            return Ok(Some(Line::Remark(record.line, Remark::Comment)));
+            self.record = record;
+            return Ok(Some(Line::Remark(self.record.line, Remark::Comment)));
         }
         if let Some(survey) = &mut self.stream_survey {
             let (names, before) = (&self.layout.names, survey.rows);
@@ -353,7 +379,7 @@ impl Table {
             Outcome::Skipped(remark) => Line::Remark(record.line, remark),
             Outcome::Rejected(error) => Line::Rejected(RejectedRow::new(record.line, error)),
         };
-        self.cells = record.fields;
+        self.record = record;
         Ok(Some(line))
     }
 
@@ -367,6 +393,14 @@ impl Table {
         }
         Err(TableError::Ambiguous(questions))
     }
+}
+
+/// Returns the lines above the header that may contain an identifier, last line first.
+fn misplaced_rows(mut preamble: Vec<Record>, layout: &Layout) -> Vec<Record> {
+    preamble.truncate(preamble.len().saturating_sub(usize::from(layout.has_header)));
+    preamble.retain(|record| record.fields.iter().any(|field| may_be_identifier(field)));
+    preamble.reverse();
+    preamble
 }
 
 /// Adds a question, unless the same column or subject is already in question.

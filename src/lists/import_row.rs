@@ -116,6 +116,12 @@ impl RowReader {
         self.watches.iter().filter_map(Watch::question)
     }
 
+    /// Returns the columns that suggest an opt-out in a row, although no rule says so.
+    pub fn hints(&self, fields: &[String], purposes: &[String]) -> impl Iterator<Item = usize> {
+        let watches = self.watches.iter().take_while(|watch| watch.index < fields.len());
+        watches.filter(|watch| watch.find(fields, purposes).is_some()).map(|watch| watch.index)
+    }
+
     /// Returns whether a multiline field seems to consist of rows between two stray quotation
     /// marks. One of its lines then has an identifier at the position of an identifier column.
     pub fn has_enclosed_rows(&self, record: &Record, separator: u8) -> bool {
@@ -154,7 +160,7 @@ impl RowReader {
         // Most rows of a full export are not opt-outs, so their identifiers are not parsed.
         let is_skipped = fields.len() == self.header.len() && verdict == Some(Verdict::default());
         if is_skipped && !is_comment(&fields[0]) {
-            return self.skip(fields, &purposes);
+            return self.skip(fields, &purposes, Remark::NotOptedOut);
         }
         let mut remarks = Vec::new();
         let (mut identifiers, mut unlinked) = self.identifiers(record, &purposes, &mut remarks);
@@ -214,12 +220,15 @@ impl RowReader {
                 purposes
             }
             (true, false) if verdict.doubt.is_some() => return Outcome::Skipped(Remark::Held),
-            (true, false) => return self.skip(fields, &purposes),
+            (true, false) => return self.skip(fields, &purposes, Remark::NotOptedOut),
         };
         let expressed_at =
             (!is_shifted).then(|| self.expressed_at(fields, is_misaligned, &mut remarks));
         let expressed_at = expressed_at.flatten();
         let is_dated = expressed_at.is_some() && !self.doubts_dates && !is_misaligned;
+        if is_dated && self.opt_ins.is_resubscribed(fields, &self.selection) {
+            return self.skip(fields, &purposes, Remark::Superseded);
+        }
         match self.opt_ins.check(fields, is_dated, &self.selection) {
             Some(Remark::Superseded) => return Outcome::Skipped(Remark::Superseded),
             remark => remarks.extend(remark),
@@ -262,12 +271,11 @@ impl RowReader {
     }
 
     fn has_hint(&self, fields: &[String], purposes: &[String]) -> bool {
-        let mut watches = self.watches.iter().take_while(|watch| watch.index < fields.len());
-        purposes.len() == 1 && watches.any(|watch| watch.find(fields, purposes).is_some())
+        purposes.len() == 1 && self.hints(fields, purposes).next().is_some()
     }
 
     /// Skips a row that is not an opt-out, or holds it back if another cell disagrees.
-    fn skip(&mut self, fields: &[String], purposes: &[String]) -> Outcome {
+    fn skip(&mut self, fields: &[String], purposes: &[String], reason: Remark) -> Outcome {
         let mut is_held = false;
         if !self.watches.is_empty() && self.selection.meets_conditions(fields) {
             let watches = self.watches.iter_mut();
@@ -275,7 +283,7 @@ impl RowReader {
                 is_held |= watch.check(fields, purposes);
             }
         }
-        Outcome::Skipped(if is_held { Remark::Held } else { Remark::NotOptedOut })
+        Outcome::Skipped(if is_held { Remark::Held } else { reason })
     }
 
     /// Parses the time of an opt-out.

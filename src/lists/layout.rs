@@ -220,23 +220,18 @@ impl Layout {
             })
     }
 
-    /// Fails if `mapping` refers to a column that the table does not have.
+    /// Fails if `mapping` refers to a column that the table does not have, or was saved without one
+    /// that it has.
     pub fn check_names(&self, mapping: &Mapping) -> Result<(), TableError> {
-        let rules = mapping.rules.iter().map(|rule| &rule.column);
-        let mut requested = mapping
-            .columns
-            .keys()
-            .chain(mapping.only_if.keys())
-            .chain(rules)
-            .chain(&mapping.time_column)
-            .chain(&mapping.country_column);
-        match requested.find(|name| position(&self.names, name).is_none()) {
-            Some(name) => Err(TableError::Invalid(format!(
-                "there is no column named `{name}`; found {}",
-                quoted_list(&self.names)
-            ))),
-            None => Ok(()),
-        }
+        mapping.check_known(&self.names)?;
+        mapping.column_names().try_for_each(|name| self.position(name).map(drop))
+    }
+
+    pub fn position(&self, name: &str) -> Result<usize, TableError> {
+        position(&self.names, name).ok_or_else(|| {
+            let found = quoted_list(&self.names);
+            TableError::Invalid(format!("there is no column named `{name}`; found {found}"))
+        })
     }
 
     /// Advances `records` to the first data row, and returns the records before it.

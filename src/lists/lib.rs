@@ -51,8 +51,11 @@ pub use self::{
     cell::{csv_line, escape_formula},
     error::TableError,
     import::{Line, Remark, Table},
-    mapping::{Mapping, RowEffect, Rule, Words, parse_condition, words::opt_out_statuses},
-    question::{Cause, Part, Question, ValueCount},
+    mapping::{
+        Conditions, ConsentMapping, Mapping, RowEffect, Rule, Words, parse_condition,
+        words::opt_out_statuses,
+    },
+    question::{Cause, Part, Question, ValueCount, shell_word},
     scrub::{Person, RawRow, RowFormat, ScrubReader, ScrubRow, UncheckedColumn},
     source::{Cancellation, Input},
     suppress::SuppressionList,

@@ -9,10 +9,10 @@ use std::{
 use super::{
     DateOrder, Remark,
     cell::cell,
-    columns::{ColumnKind, has_word, name_words},
+    columns::{ColumnKind, has_word, name_words, simplified},
     mapping::{
-        Resolved, Selection, roles,
-        words::{Word, flag, key},
+        Resolved, Selection, roles, scope,
+        words::{flag, key},
     },
     records::Records,
     time::{self, Span},
@@ -22,11 +22,11 @@ use super::{
 const PEOPLE_MAX: usize = if cfg!(test) { 1_000 } else { 400_000 };
 
 /// Words in the names of columns that limit the scope of a choice.
-const SCOPES: &str = "audience brand category channel group list liste newsletter notice program \
-    publication purpose purposes site store subscription to topic type";
+pub const SCOPES: &str = "audience brand category channel group list liste newsletter notice \
+    program publication purpose purposes shop site store subscription tenant topic version";
 
 /// Words in the names of columns that say whether or when a signup was confirmed.
-const CONFIRMATIONS: &str = "bestatigt confirm confirmation confirmed doi double verified";
+pub const CONFIRMATIONS: &str = "bestatigt confirm confirmation confirmed doi double verified";
 
 #[derive(Default)]
 pub struct OptIns {
@@ -36,8 +36,10 @@ pub struct OptIns {
     identifiers: Vec<usize>,
     scopes: Vec<usize>,
     confirmations: Vec<usize>,
-    /// Columns such as `consent_date`, each with whether a later time in it revokes the opt-out.
-    opt_in_times: Vec<(usize, bool)>,
+    /// Columns such as `consent_date`.
+    opt_in_times: Vec<usize>,
+    /// A column such as `resubscribed_at`, about the same channel as the time column.
+    resubscribed_at: Option<usize>,
     time_column: Option<usize>,
     /// Columns such as `Complaint Date`.
     other_time_columns: Vec<usize>,
@@ -59,22 +61,23 @@ impl OptIns {
                 && roles::is_opt_in_time(&names[*index])
         };
         // In a list of opt-outs, `subscribed_at` may be the day on which the list was migrated.
-        let mut times = resolved.time_column.iter();
-        let has_subscribers = times.any(|index| resolved.survey.columns[*index].has(Word::Blank));
-        let is_decisive = |index: usize| {
-            let mut words = name_words(&names[index]);
-            words.retain(|word| !has_word(word, roles::TIMES));
-            let name = words.concat();
-            resolved.columns.iter().all(|column| column.0 != index)
-                && (name.starts_with("resub") || has_subscribers)
-                && Word::of(&name) == Word::Subscribed
+        let channels = |index: usize| {
+            let topics = scope::topics(&name_words(&names[index]));
+            topics.into_iter().filter(|topic| *topic != scope::MARKETING).collect::<Vec<_>>()
         };
+        let is_resubscription = |index: &usize| {
+            simplified(&names[*index]).contains("resubscri")
+                && resolved.time_column.is_some_and(|time| channels(time) == channels(*index))
+                && resolved.columns.iter().all(|column| column.0 != *index)
+        };
+        let may_be_scope = |name| has_word(name, SCOPES) || has_word(name, "to type");
         let opt_in_times = others.clone().filter(is_opt_in_time).take(8);
         Self {
-            opt_in_times: opt_in_times.map(|index| (index, is_decisive(index))).collect(),
+            resubscribed_at: opt_in_times.clone().find(is_resubscription),
+            opt_in_times: opt_in_times.collect(),
             other_time_columns: resolved.dated_rules(names, &resolved.survey),
             scopes: others
-                .filter(|index| identifiers.contains(index) || has_word(&names[*index], SCOPES))
+                .filter(|index| identifiers.contains(index) || may_be_scope(&names[*index]))
                 .collect(),
             confirmations: (0..names.len())
                 .filter(|index| has_word(&names[*index], CONFIRMATIONS))
@@ -95,7 +98,7 @@ impl OptIns {
             let columns: Vec<usize> = selection.opt_ins(fields).collect();
             if !columns.is_empty()
                 && selection.meets_conditions(fields)
-                && selection.opt_outs(fields).next().is_none()
+                && selection.opt_outs(fields, "*").next().is_none()
                 && let Some(person) = self.person(fields)
             {
                 // Without a time, an opt-in is reported but supersedes nothing.
@@ -123,29 +126,34 @@ impl OptIns {
         ))
     }
 
+    /// Returns whether a row's only opt-out is a time, which a resubscription in that row follows.
+    pub fn is_resubscribed(&self, fields: &[String], rules: &Selection) -> bool {
+        self.resubscribed_at.is_some_and(|index| {
+            self.opted_out_at(fields).precedes(self.time(fields, index))
+                && rules.opt_outs(fields, "*").eq(self.time_column)
+                && self.is_confirmed(fields)
+        })
+    }
+
     /// Returns a remark about an opt-out if the person may have opted in afterward.
     pub fn check(&self, fields: &[String], is_dated: bool, rules: &Selection) -> Option<Remark> {
         if self.latest.is_empty() && self.opt_in_times.is_empty() && !rules.can_skip() {
             return None;
         }
         let precedes = |other: Span| is_dated && self.opted_out_at(fields).precedes(other);
-        let columns: Vec<usize> = rules.opt_outs(fields).collect();
+        let columns: Vec<usize> = rules.opt_outs(fields, "*").collect();
         // A person who subscribes again may keep the time of the earlier opt-out.
         let is_only_time = is_dated && columns == self.time_column.as_slice();
-        let later = self.opt_in_times.iter().filter(|one| precedes(self.time(fields, one.0)));
-        let is_decisive = later.map(|one| one.1).max();
         match self.person(fields).and_then(|person| self.latest.get(&person)) {
-            _ if is_only_time && is_decisive == Some(true) && self.is_confirmed(fields) => {
-                Some(Remark::Superseded)
-            }
             Some(&(time, scope)) if precedes(time) && scope == self.scope(fields, &columns) => {
                 Some(Remark::Superseded)
             }
             Some((time, _)) if !is_dated || !time.precedes(self.opted_out_at(fields)) => {
                 Some(Remark::Contradicted)
             }
-            _ => (is_decisive.is_some() || is_only_time && rules.opt_ins(fields).next().is_some())
-                .then_some(Remark::Contradicted),
+            _ => (self.opt_in_times.iter().any(|index| precedes(self.time(fields, *index)))
+                || is_only_time && rules.opt_ins(fields).next().is_some())
+            .then_some(Remark::Contradicted),
         }
     }
 

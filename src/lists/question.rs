@@ -283,7 +283,7 @@ impl Question {
                 ),
             ],
             Self::UnreadIdentifiers { kind, column } => vec![
-                format!("to opt them out too, pass {}", typed(kind, column)),
+                format!("to include them, pass {}", typed(kind, column)),
                 format!("if they are not the person's, pass {}", ignore(column)),
             ],
             Self::Country => vec!["pass --region COUNTRY or --country-column NAME".to_owned()],

@@ -59,7 +59,7 @@ pub struct Records<'a> {
 }
 
 /// A parsed CSV record.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Record {
     /// The 1-based number of the record's first line.
     pub line: u64,

@@ -123,9 +123,10 @@ async fn corrected_report_can_be_loaded() {
     let csv = "email,phone,at,source,unsubscribed_at,status
         ada@example.com,555,2024-03-02,form,2023-01-01,subscribed
         bob@example.com,+12025550101,soon,form,,subscribed";
-    let load = format!("{LOAD} --report {}", path.display());
+    let load = format!("{LOAD} --column phone=phone --report {}", path.display());
     assert_contains(&test.read(&load, csv, 65), &["1 recorded"]);
     let corrected = fs::read_to_string(&path).unwrap().replace("soon", "2024-03-02");
+    assert_contains(&corrected, &["IDENTIFIER_IGNORED,ignored the identifier in `phone`"]);
     assert_contains(&test.read(&load, &corrected, 0), &["1 recorded"]);
     assert_contains(&test.run("check --phone +12025550101", 0), &["OPTED_IN"]);
     test.run(&format!("{load} {}", path.display()), 64);
@@ -155,8 +156,8 @@ async fn comparison_explains_differences_in_both_directions() {
     assert_contains(&output, &["line 3: changed"]);
     let output = test.read(COMPARE, "email,out\nada@example.com,f\n", 2);
     assert_contains(&output, &["from the list old"]);
-    let output = test.read(COMPARE, "email,out,do_not_email\nada@example.com,t,1\n", 65);
-    assert_contains(&output, &["may also mark opt-outs"]);
+    let csv = "email,out,do_not_email\nada@example.com,t,0\neve@example.com,f,1\n";
+    assert_contains(&test.read(COMPARE, csv, 2), &["line 3: allowed"]);
     for unclear in
         ["", "eve@example.com,true\n", "eve,t\n", "eve@example.com,U\n", "eve@example.com\n"]
     {
@@ -205,4 +206,127 @@ async fn unrelated_rows_and_columns_need_no_flags() {
         1,ada@example.com,2024-01-01,form,sms,192.0.2.1,UTC";
     let output = test.read(&format!("{LOAD} --only-if consent_type=email"), csv, 0);
     assert_contains(&output, &["1 recorded", "1 skipped"]);
+}
+
+#[tokio::test]
+async fn default_does_not_agree_with_an_opt_out() {
+    let test = Fixture::start().await;
+    let put = ["purpose", "put", "marketing.email", "--default-in", "EU=deny"];
+    expect(&test.node.run(&put), 0);
+    let csv = "email,unsubscribed\nada@example.com,t\n";
+    assert_contains(&test.read("migrate compare", csv, 2), &["line 2: allowed", "DEFAULT_DENY"]);
+    test.read("import", csv, 0);
+    test.read("migrate compare", csv, 0);
+}
+
+#[tokio::test]
+async fn file_without_a_status_can_agree() {
+    let test = Fixture::start().await;
+    let csv = "email\nada@example.com\n";
+    assert_contains(&test.read("migrate compare", csv, 2), &["--subscribers"]);
+    test.read("migrate compare --subscribers", csv, 0);
+    test.read("migrate compare --opted-out-if email=", csv, 0);
+    test.read("import", csv, 0);
+    test.read("migrate compare", csv, 0);
+    test.read("migrate compare --subscribers", csv, 2);
+    let csv = "email,out,do_not_email\nada@example.com,f,1\n";
+    assert_contains(&test.read(COMPARE, csv, 65), &["no row matches"]);
+}
+
+#[tokio::test]
+async fn mass_revocation_needs_a_flag_and_can_be_restored() {
+    let test = Fixture::start().await;
+    let file = |header: &str, rows: u32, cells: &str| {
+        let rows = (0..rows).map(|number| format!("p{number}@example.com,{cells}\n"));
+        std::iter::once(format!("email,{header}\n")).chain(rows).collect::<String>()
+    };
+    test.read("import", &file("unsubscribed_at", 51, "2024-01-01"), 0);
+    let consents = |rows| file("at,source", rows, "2025-01-01,form");
+    assert_contains(&test.read(LOAD, &consents(51), 65), &["--allow-revocations"]);
+    assert_contains(
+        &test.read(&format!("{LOAD} --dry-run"), &consents(50), 0),
+        &["50 resubscribed"],
+    );
+    test.check("p0", 3);
+
+    let output = test.read(&format!("{LOAD} --allow-revocations"), &consents(51), 0);
+    test.check("p50", 0);
+    let command = output.lines().find_map(|line| line.split_once("to restore them: refrain "));
+    let restored = test.node.run(&command.unwrap().1.split(' ').collect::<Vec<_>>());
+    assert_contains(&expect(&restored, 0), &["51 rows revoked a consent"]);
+    assert_contains(&test.read(LOAD, &consents(51), 0), &["51 superseded"]);
+}
+
+#[tokio::test]
+async fn nothing_is_revoked_without_a_record() {
+    let test = Fixture::start().await;
+    test.read("import", "email,unsubscribed_at\nada@example.com,2024-01-01\n", 0);
+    let missing = test.files.path().join("missing");
+    let load = format!("{LOAD} --revoked-dir {}", missing.display());
+    let output = test.read(&load, "email,at,source\nada@example.com,2025-01-01,form\n", 1);
+    assert_contains(&output, &["cannot record an opt-out"]);
+    test.check("ada", 3);
+}
+
+#[tokio::test]
+async fn report_keeps_the_changes_of_a_failed_run() {
+    let test = Fixture::start().await;
+    test.read("import", "email,unsubscribed_at\nbob@example.com,2024-01-01\n", 0);
+    let (report, dir) = (test.files.path().join("report.csv"), test.files.path().join("revoked"));
+    let flags = format!("--report {} --revoked-dir {}", report.display(), dir.display());
+    let load = format!("{LOAD} --column account=id {flags}");
+    test.run("opt-in --email ada@example.com --id account:1 --evidence form", 0);
+    // The first row joins two accounts, and the second cannot be recorded as revoked.
+    let csv =
+        "id,email,at,source\n2,ada@example.com,2025-01-01,form\n3,bob@example.com,2025-01-01,form";
+    test.read(&load, csv, 1);
+    assert_contains(&fs::read_to_string(&report).unwrap(), &["JOINED_ACCOUNTS"]);
+    fs::create_dir(dir).unwrap();
+    assert_contains(&test.read(&load, csv, 0), &["1 unchanged"]);
+    assert_contains(&fs::read_to_string(&report).unwrap(), &["JOINED_ACCOUNTS", "resubscribed"]);
+    test.read(&load, csv, 0);
+    assert_eq!(fs::read_to_string(&report).unwrap().lines().count(), 1);
+}
+
+#[tokio::test]
+async fn every_opt_out_outranks_an_undated_consent() {
+    let test = Fixture::start().await;
+    let opt_out = |name: &str| format!("email,unsubscribed_at\n{name}@example.com,2000-01-02\n");
+    test.read("import", &opt_out("bob"), 0);
+    let csv = "email,Accepts Marketing\nada@example.com,yes\nbob@example.com,yes\n";
+    assert_contains(&test.read("migrate consents", csv, 65), &["--undated"]);
+    let load = "migrate consents --undated";
+    assert_contains(&test.read(load, csv, 0), &["1 recorded", "1 superseded"]);
+    assert_eq!(test.check("ada", 0)["reason"], "OPTED_IN");
+    assert_contains(&test.read(load, csv, 0), &["1 unchanged"]);
+    test.read("import", &opt_out("ada"), 0);
+    test.check("ada", 3);
+}
+
+#[tokio::test]
+async fn commands_share_a_saved_mapping() {
+    let test = Fixture::start().await;
+    let path = test.files.path().join("crm.toml");
+    let (save, read) =
+        (format!("--save-mapping {}", path.display()), format!("--mapping {}", path.display()));
+    let csv = "Contact,Phone,Stage,at,source,EffectiveTo
+        ada@example.com,+12025550100,gone,,,
+        bob@example.com,+12025550100,member,2025-01-01,form,2099-01-01
+        eve@example.com,+12025550100,member,2025-01-01,form,2025-06-01";
+    test.read(&format!("import --dry-run --opted-out-if Stage=gone {save}"), csv, 0);
+    let flags = "--only-if Stage=member --expiry-column EffectiveTo";
+    assert_contains(&test.read(&format!("{LOAD} {flags} {read} {save}"), csv, 0), &["2 recorded"]);
+    assert_contains(&test.read(&format!("migrate consents {read}"), csv, 0), &["2 unchanged"]);
+    assert_eq!(test.check("eve", 3)["reason"], "CONSENT_ENDED");
+    assert_contains(&test.run("check --phone +12025550100", 0), &["DEFAULT_ALLOW"]);
+    assert_contains(&test.read(&format!("migrate compare {read}"), csv, 2), &["line 2: allowed"]);
+    assert_contains(&test.read(&format!("import {read}"), csv, 0), &["imported 1 of 3"]);
+    for command in ["import", "migrate consents", "migrate compare", "scrub"] {
+        let output = test.read(
+            &format!("{command} {read}"),
+            &csv.replace("EffectiveTo", "EffectiveTo,Tier"),
+            65,
+        );
+        assert_contains(&output, &["does not know `Tier`"]);
+    }
 }

@@ -16,10 +16,8 @@ use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
 use refrain_proto::v1::{LinkIdentifiersRequest, identifier::Form};
 use serde_json::json;
 
-use super::{
-    mapping::read_file,
-    rows::{Read, spawn_reader},
-};
+use super::rows::{Read, spawn_reader};
+use crate::mapping::read_file;
 
 const CONCURRENCY: usize = 16;
 

@@ -3,13 +3,12 @@
 mod complete;
 mod dry_run;
 pub mod links;
-pub(crate) mod mapping;
 mod plan;
 pub mod report;
 mod resume;
 pub mod rows;
 mod summary;
-mod undo;
+pub(crate) mod undo;
 
 use std::{
     cell::RefCell,
@@ -23,15 +22,14 @@ use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_cli_shared::{
     CommandError, CommandFuture, CommandResult, Session, group_digits, list_failure, open_list,
 };
-use refrain_cli_support::target::is_same_file;
 use refrain_client::{Import, ImportStep, TaggedResult};
 use refrain_domain::Region;
 use refrain_drop::{FileName, List};
 use refrain_lists::{Mapping, Question, Table, TableError, list_name};
 use refrain_proto::v1::ImportHeader;
+use sha2::{Digest as _, Sha256};
 
 use self::{
-    mapping::MappingArgs,
     plan::ImportPlan,
     report::RowReport,
     resume::{ResumeHeader, StepRecord},
@@ -39,6 +37,7 @@ use self::{
     summary::ImportTotals,
     undo::UndoArgs,
 };
+use crate::mapping::{MappingArgs, OptOutArgs, RowArgs};
 
 const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file. An import never \
     records an opt-in. If a row has an unsubscribe time and the person opted in after that time, \
@@ -132,6 +131,16 @@ pub struct ImportArgs {
     #[arg(long, value_name = "VERSION", default_value_t = 0)]
     schema_version: u32,
 
+    /// Purpose for rows that do not specify one; may be repeated
+    #[arg(long, value_name = "PURPOSE", help_heading = "Mapping")]
+    purpose: Vec<String>,
+
+    #[command(flatten)]
+    rows: RowArgs,
+
+    #[command(flatten)]
+    opt_outs: OptOutArgs,
+
     #[command(flatten)]
     mapping: MappingArgs,
 }
@@ -147,7 +156,7 @@ impl ImportArgs {
         }
         let output = &session.output;
         let mut mapping = self.mapping()?;
-        self.check_output_paths()?;
+        self.mapping.check_outputs(self.file(), self.report.as_deref().as_slice())?;
         let mut report = RowReport::create(self.report.as_deref())?;
         let (input, bar) =
             open_list(self.file(), "importing").map_err(|error| self.read_failure(&error))?;
@@ -165,13 +174,7 @@ impl ImportArgs {
         for note in table.notes() {
             output.note(note);
         }
-        let mut saved = table.mapping().clone();
-        if default_region.is_some() {
-            // Omit the settings that come from the namespace, so that they do not carry over to
-            // other namespaces.
-            saved.region = None;
-            saved.country_column.clone_from(&mapping.country_column);
-        }
+        let saved = table.saved_mapping();
         bar.reset_eta();
         if self.dry_run {
             let status = self.preview(table, report, &bar, session).await?;
@@ -277,28 +280,6 @@ impl ImportArgs {
         self.file.as_deref().unwrap_or(Path::new("-"))
     }
 
-    /// Returns a path of the list that also resolves to a file on standard input.
-    fn input_path(&self) -> &Path {
-        let file = self.file();
-        if file == Path::new("-") { Path::new("/dev/stdin") } else { file }
-    }
-
-    /// Rejects an output file that would overwrite the list or another file of the command.
-    fn check_output_paths(&self) -> Result<(), CommandError> {
-        let (input, saved) = (self.input_path(), self.mapping.save_mapping.as_deref());
-        if saved.is_some_and(|path| is_same_file(path, input)) {
-            return Err(CommandError::usage("--save-mapping would overwrite the list"));
-        }
-        let mut others = self.mapping.paths().chain([input]);
-        if let Some(report) = &self.report
-            && others.any(|other| is_same_file(report, other))
-        {
-            let message = format!("{} is used more than once", report.display());
-            return Err(CommandError::usage(message).advise("use a different path for --report"));
-        }
-        Ok(())
-    }
-
     /// Returns the name of the opt-out list: the value of `--list`, or a default name.
     ///
     /// A deletion list from DROP (California's deletion request platform) has a fixed default name.
@@ -335,6 +316,11 @@ impl ImportArgs {
     /// Returns the user's mapping. A DROP list has default columns, which depend on its type.
     fn mapping(&self) -> Result<Mapping, CommandError> {
         let mut mapping = self.mapping.load()?;
+        if !self.purpose.is_empty() {
+            mapping.purposes.clone_from(&self.purpose);
+        }
+        self.rows.apply(&mut mapping);
+        self.opt_outs.apply(&mut mapping);
         if let Some(list) = self.drop_list().filter(|_| mapping.columns.is_empty()) {
             mapping.set_column("Hash", &format!("sha256_{}", list.identifier_type()));
             mapping.set_column("ID", "ignore");
@@ -345,7 +331,7 @@ impl ImportArgs {
     fn resume_header(&self, mapping: &Mapping, session: &Session) -> io::Result<ResumeHeader> {
         let mut file = File::open(self.file())?;
         let (size, head_sha256) = resume::fingerprint(&mut file)?;
-        let mut columns = self.mapping.fingerprint(mapping);
+        let mut columns = self.fingerprint(mapping);
         columns.extend(self.complete.then(|| "complete".to_owned()));
         Ok(ResumeHeader {
             import_id: String::new(),
@@ -357,6 +343,29 @@ impl ImportArgs {
             head_sha256,
             sha256: Some(resume::hash(&mut file)?),
         })
+    }
+
+    /// Describes the settings in `mapping` for the resume file. An import can be resumed only if
+    /// the description is unchanged, so the entries that earlier versions wrote keep their form.
+    fn fingerprint(&self, mapping: &Mapping) -> Vec<String> {
+        let columns = self.mapping.table.column.iter().map(|(kind, name)| format!("{kind}={name}"));
+        let time = self.opt_outs.time_column.iter().map(|name| format!("time={name}"));
+        let all = self.opt_outs.all_rows.then(|| "all rows".to_owned());
+        let region = self.mapping.table.region.map(|region| format!("numbers of {region}"));
+        let rest = match self.mapping.mapping {
+            Some(_) => mapping.clone(),
+            None => Mapping {
+                purposes: Vec::new(),
+                columns: [].into(),
+                time_column: None,
+                all_rows: false,
+                region: None,
+                ..mapping.clone()
+            },
+        };
+        let rest =
+            (rest != Mapping::default()).then(|| hex::encode(Sha256::digest(rest.to_string())));
+        columns.chain(time).chain(all).chain(region).chain(rest).collect()
     }
 
     fn read_failure(&self, error: &io::Error) -> CommandError {

@@ -49,9 +49,14 @@ pub fn instructions(import_id: &str, session: &Session) -> Vec<String> {
 }
 
 pub fn command(import_id: &str, session: &Session) -> String {
+    format!("refrain import undo {import_id}{}", namespace_flag(session))
+}
+
+/// Returns the flag, with a leading space, that makes a printed command use this namespace.
+pub fn namespace_flag(session: &Session) -> String {
     match session.flags.namespace.as_deref() {
-        None | Some("" | "default") => format!("refrain import undo {import_id}"),
-        Some(namespace) => format!("refrain import undo {import_id} --namespace {namespace}"),
+        None | Some("" | "default") => String::new(),
+        Some(namespace) => format!(" --namespace {namespace}"),
     }
 }
 

@@ -1,41 +1,43 @@
 //! `refrain migrate compare`: lists the rows of an export on which Refrain decides differently.
 
-use std::{cell::Cell, sync::Arc};
+use std::sync::Arc;
 
 use clap::Args;
 use prost_types::Timestamp;
 use refrain_cli_shared::{
     CommandError, CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time,
 };
-use refrain_client::Error;
 use refrain_lists::{
-    Mapping, Rule,
-    migration::{DecidingColumns, millis},
+    TableError,
+    migration::{Decisions, millis},
 };
 use refrain_proto::v1::{Change, Preference, Reason};
 use serde_json::json;
 
 use super::{
     ExportArgs,
-    findings::{Finding, Outcome},
+    findings::{Finding, Findings, Outcome},
     lookup::{Checked, Lookup},
 };
+use crate::mapping::OptOutArgs;
+
+const SUBSCRIBERS: &str = "if nobody in the file has opted out, pass --subscribers";
 
 /// List every row of another system's export on which Refrain disagrees, with the reason
 ///
-/// Each identifier of a row is checked separately, so an opt-out that covers an address but not its
-/// account ID is a difference. The command changes nothing and requires the `check` permission.
+/// The opt-outs in the export are the rows that `refrain import` would record, and the old system
+/// is taken to allow the others. An opt-out agrees only with a recorded one, not with a default of
+/// DENY. Each identifier of a row is checked separately, so an opt-out that covers an address but
+/// not its account ID is a difference. The command changes nothing and requires the `check`
+/// permission.
 ///
-/// The exit status is 2 if any row differs. Otherwise, it is 65 if a row is unreadable, or if
-/// none is an opt-out.
+/// The exit status is 2 if any row differs. Otherwise, it is 65 if a row is unreadable, or if the
+/// status matches no row.
 #[derive(Debug, Args)]
 pub struct CompareArgs {
-    /// The deciding column, and the values for which the old system denies; may be repeated
-    ///
-    /// For example, `unsubscribed=t`. An empty value matches a blank cell, and `*` matches any
-    /// other. The old system is taken to allow all remaining rows.
-    #[arg(long, value_name = "COLUMN=VALUES", value_parser = Rule::opted_out_if, required = true)]
-    opted_out_if: Vec<Rule>,
+    /// Treat a row as an opt-out only if its status says so, and accept a file that has none
+    #[arg(long, conflicts_with = "all_rows")]
+    subscribers: bool,
 
     /// Time at which the export began, such as 2026-01-31T02:00:00Z or 10m
     ///
@@ -50,26 +52,39 @@ pub struct CompareArgs {
 
     #[command(flatten)]
     export: ExportArgs,
+
+    #[command(flatten)]
+    opt_outs: OptOutArgs,
 }
 
 impl CompareArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
-        let (args, mut mapping) = (&self.export, Mapping::default());
-        mapping.set_rules(self.opted_out_if);
-        let input = args.open(mapping, session).await?;
-        let columns = DecidingColumns::new(&input.0).map_err(|error| args.failure(&error))?;
+        let (args, output) = (&self.export, &session.output);
+        let mut mapping = args.load_mapping()?;
+        args.rows.apply(&mut mapping);
+        self.opt_outs.apply(&mut mapping);
+        mapping.subscribers |= self.subscribers;
+        let is_subscribers = mapping.subscribers;
+        let (input, job) = args.open(&mut mapping, &self.people_in, session).await?;
+        let decisions = Decisions::open(input, mapping).map_err(|error| match error {
+            TableError::Ambiguous(_) if !is_subscribers => args.failure(&error).advise(SUBSCRIBERS),
+            error => args.failure(&error),
+        })?;
+        for note in decisions.notes() {
+            output.note(note);
+        }
+        let header = decisions.export.header();
+        let mut findings = Findings::create(args.report.as_deref(), header, false, output.format)?;
         let comparison = Arc::new(Comparison {
-            lookup: args.lookup(&self.people_in, session),
-            header: input.0.header().to_vec(),
+            lookup: job.lookup.clone(),
+            header: header.to_vec(),
             exported_at: self.exported_at.map_or(i64::MAX, millis),
         });
-        let opt_outs = Cell::new(0);
-        let compare = |is_opted_out, checked| {
-            opt_outs.set(opt_outs.get() + u64::from(is_opted_out));
-            Arc::clone(&comparison).compare(is_opted_out, checked)
+        let compare = |is_opted_out, row| Arc::clone(&comparison).compare(is_opted_out, row);
+        let decisions = match job.process(decisions, Some(&mut findings), compare).await {
+            Ok(decisions) => decisions,
+            Err(failure) => return Err(findings.abandon(failure).await),
         };
-        let findings = args.process(input, columns, &comparison.lookup, session, compare);
-        let mut findings = findings.await?;
         let outcomes = [
             Outcome::Same,
             Outcome::Allowed,
@@ -77,13 +92,19 @@ impl CompareArgs {
             Outcome::Changed,
             Outcome::Unidentified,
         ];
-        let title = format!("the export has {} in", pluralize(opt_outs.get(), "opt-out"));
-        let summary = (&*title, json!({ "opt_outs": opt_outs.get() }));
-        findings.finish(summary, &outcomes, &session.output).await?;
+        let title = format!("the export has {} in", pluralize(decisions.opt_outs, "opt-out"));
+        let summary = (&*title, json!({ "opt_outs": decisions.opt_outs }));
+        findings.finish(summary, &outcomes, output).await?;
         let differences = findings.count(Outcome::Allowed) + findings.count(Outcome::Denied);
-        if differences == 0 && opt_outs.get() == 0 {
-            return Err(CommandError::data("no row matches --opted-out-if; check its values"));
+        if let Err(questions) = decisions.check_answered() {
+            let status = if differences > 0 { exit::ALARM } else { exit::DATA };
+            return Err(args.failure(&questions).with_status(status));
         }
+        if differences == 0 && decisions.lacks_opt_outs() {
+            let message = "no row matches --opted-out-if or the detected status; check its values";
+            return Err(CommandError::data(message).advise(SUBSCRIBERS));
+        }
+        args.mapping.save(&decisions.saved_mapping())?;
         Ok(match (differences, findings.count(Outcome::Rejected)) {
             (0, 0) => exit::OK,
             (0, _) => exit::DATA,
@@ -102,8 +123,8 @@ impl Comparison {
     async fn compare(
         self: Arc<Self>,
         is_opted_out: bool,
-        row: Vec<Checked>,
-    ) -> Result<Finding, Error> {
+        mut row: Vec<Checked>,
+    ) -> Result<Finding, CommandError> {
         if row.is_empty() {
             let message = "the row is an opt-out, but has no identifier";
             return Ok(if is_opted_out {
@@ -112,9 +133,22 @@ impl Comparison {
                 Outcome::Unidentified.into()
             });
         }
-        let (agreeing, differing): (Vec<_>, Vec<_>) =
-            row.iter().partition(|one| one.is_allowed != is_opted_out);
-        let Some(first) = differing.first() else {
+        for checked in row.iter_mut().filter(|one| one.reason == Reason::ConsentEnded) {
+            let (all, purpose) =
+                (self.lookup.preferences(checked).await?, &self.lookup.template.purpose);
+            if let Some(opt_out) = all.into_iter().find(|one| checked.is_denied_by(one, purpose)) {
+                (checked.reason, checked.event_id) = (Reason::OptedOut, opt_out.event_id);
+            }
+        }
+        // A default of DENY can change, and may not apply in every region.
+        let is_recorded = |one: &&Checked| one.reason == Reason::OptedOut;
+        let (agreeing, differing): (Vec<_>, Vec<_>) = row
+            .iter()
+            .partition(|one| if is_opted_out { is_recorded(one) } else { one.is_allowed });
+        // A rollback selects the rows by this reason.
+        let Some(first) =
+            differing.iter().copied().find(is_recorded).or(differing.first().copied())
+        else {
             return Ok(Outcome::Same.into());
         };
         let (mut details, mut is_newer) = (Vec::new(), true);

@@ -1,26 +1,21 @@
 //! `refrain migrate consents`: records each row of an export as a backdated opt-in.
 
-use std::sync::Arc;
+use std::{mem, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use refrain_base::{clock::DAY_MS, purpose_tree::is_within};
-use refrain_cli_shared::{CommandError, CommandResult, JOINED_ACCOUNTS, Session, exit};
-use refrain_client::Error;
-use refrain_lists::{
-    DateOrder, Mapping,
-    migration::{Consent, ConsentColumns, millis},
-    partition::is_row_error,
-};
-use refrain_proto::v1::{Change, Evidence, Preference, SetOptInRequest, Signal};
+use refrain_base::atomic_file::parent_dir;
+use refrain_cli_shared::{CommandError, CommandResult, Session, exit};
+use refrain_cli_support::target::is_pipe;
+use refrain_lists::{ConsentMapping, Mapping, migration::Consents, parse_condition};
 use serde_json::json;
 
 use super::{
     ExportArgs,
-    compare::describe,
-    findings::{Finding, Outcome},
-    lookup::{Checked, Lookup},
+    findings::{Findings, Outcome},
+    loader::Loader,
+    revocations::{RevocationCounts, RevokedFile},
 };
-use crate::{import::mapping::date_order, rate_limit::within_rate_limit};
+use crate::{import::undo::namespace_flag, mapping::set_conditions};
 
 /// Record the consents in a file as opt-ins, each with its original date and evidence
 ///
@@ -29,23 +24,42 @@ use crate::{import::mapping::date_order, rate_limit::within_rate_limit};
 /// `opt_in` and `check` permissions.
 ///
 /// A row is rejected if it lacks a date or evidence, or if another column or row shows that the
-/// consent was withdrawn or never confirmed. The exit status is then 65. Because a load cannot be
-/// undone, each unknown column must be named in --only-if, --evidence-column or --column.
+/// consent was withdrawn or never confirmed. The exit status is then 65.
+///
+/// A load cannot be undone, so a flag must explain each unknown column. Before an opt-out is
+/// revoked, it is written to a file, and the command that restores it is printed. An identifier of
+/// another channel, such as a phone number in a load for email, counts only if --column names it.
 #[derive(Debug, Args)]
 pub struct ConsentsArgs {
-    /// Column with the time at which each person consented
+    /// Column with the time at which each person consented [default: detected by name, such as
+    /// `consented_at`]
     ///
-    /// A time without a UTC offset counts from its earliest instant in any time zone.
+    /// Against recorded opt-outs, a time without a UTC offset counts from its earliest instant in
+    /// any time zone.
     #[arg(long, value_name = "NAME")]
-    time_column: String,
+    time_column: Option<String>,
 
-    /// How to read a date such as 03/04/2026: `day-first` or `month-first`
-    #[arg(long, value_name = "ORDER", value_parser = date_order)]
-    date_format: Option<DateOrder>,
+    /// Accept consents without a date
+    ///
+    /// Every opt-out outranks such a consent, even one that is imported later. The evidence says
+    /// that the date is unknown, and defaults to the row's status.
+    #[arg(long, conflicts_with = "valid_for")]
+    undated: bool,
 
     /// Column with the evidence of consent; may be repeated to append optional columns
-    #[arg(long, value_name = "NAME", required = true)]
+    #[arg(long, value_name = "NAME")]
     evidence_column: Vec<String>,
+
+    /// Column with the time at which each consent ends [default: detected by name, such as
+    /// `expires_at`]
+    #[arg(long, value_name = "NAME")]
+    expiry_column: Vec<String>,
+
+    /// Load only the rows of one list or brand; may be repeated
+    ///
+    /// Works like --only-if, except that the other rows never withdraw a consent.
+    #[arg(long, value_name = "COLUMN=VALUES", value_parser = parse_condition)]
+    scope: Vec<(String, Vec<String>)>,
 
     /// Number of days after its date at which each consent expires, unless a column such as
     /// `expires_at` has an earlier date
@@ -61,27 +75,52 @@ pub struct ConsentsArgs {
     #[arg(long)]
     dry_run: bool,
 
+    /// Load the file even if more than 50 consents with the same time revoke opt-outs
+    #[arg(long)]
+    allow_revocations: bool,
+
+    /// Directory for the file of revoked opt-outs [default: that of FILE, or else the current one]
+    #[arg(long, value_name = "DIR")]
+    revoked_dir: Option<PathBuf>,
+
     #[command(flatten)]
     export: ExportArgs,
 }
 
 impl ConsentsArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
-        self.check_purpose(session).await?;
-        let (args, date_format) = (&self.export, self.date_format);
-        let mapping = Mapping { date_format, ..Mapping::default() };
-        let mut input = args.open(mapping, session).await?;
-        let (time, evidence) = (&self.time_column, &self.evidence_column);
-        let columns = ConsentColumns::new(&mut input.0, time, evidence);
-        let columns = columns.map_err(|error| args.failure(&error))?;
+        let (args, output) = (&self.export, &session.output);
+        let mut mapping = self.mapping()?;
+        let (input, job) = args.open(&mut mapping, "", session).await?;
+        let purpose = &job.lookup.template.purpose;
+        self.check_purpose(purpose, session).await?;
+        let mut consents = Consents::open(input, mapping).map_err(|error| args.failure(&error))?;
+        for note in consents.notes() {
+            output.note(note);
+        }
+        let (report, header) = (args.report.as_deref(), consents.export.header());
+        let mut findings = Findings::create(report, header, !self.dry_run, output.format)?;
         let loader = Arc::new(Loader {
-            lookup: args.lookup("", session),
+            lookup: job.lookup.clone(),
             valid_for_days: self.valid_for,
-            consent_text: self.consent_text,
+            consent_text: self.consent_text.clone(),
             is_dry_run: self.dry_run,
+            counts: RevocationCounts::default(),
+            revoked: self.revoked_file(purpose, session),
         });
+        if !self.allow_revocations {
+            let count = |consent, checked| Arc::clone(&loader).count(consent, checked);
+            consents = job.process(consents, None, count).await?;
+            consents.rewind().map_err(|error| args.failure(&error))?;
+        }
+        if !self.dry_run {
+            loader.counts.check()?;
+        }
         let load = |consent, checked| Arc::clone(&loader).load(consent, checked);
-        let mut findings = args.process(input, columns, &loader.lookup, session, load).await?;
+        let consents = match job.process(consents, Some(&mut findings), load).await {
+            Ok(consents) => consents,
+            Err(failure) => return Err(findings.abandon(failure).await),
+        };
         let title = if self.dry_run {
             "dry run, nothing was changed; expected results for"
         } else {
@@ -89,19 +128,70 @@ impl ConsentsArgs {
         };
         let outcomes =
             [Outcome::Recorded, Outcome::Resubscribed, Outcome::Unchanged, Outcome::Superseded];
-        let summary = (title, json!({ "dry_run": self.dry_run }));
-        findings.finish(summary, &outcomes, &session.output).await?;
+        let json = json!({ "dry_run": self.dry_run, "restore_command": loader.revoked.command() });
+        findings.finish((title, json), &outcomes, output).await?;
+        loader.counts.check()?;
+        args.mapping.save(&consents.mapping)?;
         Ok(match findings.count(Outcome::Rejected) {
             0 => exit::OK,
             _ => exit::DATA,
         })
     }
 
+    /// Returns the mapping from the file and the flags.
+    fn mapping(&self) -> Result<Mapping, CommandError> {
+        let mut mapping = self.export.load_mapping()?;
+        // In a mapping for an import, a row that has no status is an opt-out.
+        let selects_rows =
+            mapping.known_columns.is_some() || mapping.all_rows || !mapping.only_if.is_empty();
+        mapping.subscribers |= !selects_rows || mapping.consent != ConsentMapping::default();
+
+        // The file's common conditions are scopes. Those from --only-if may be about a status.
+        let scopes: Vec<String> = mapping.only_if.keys().cloned().collect();
+        self.export.rows.apply(&mut mapping);
+        let Mapping { consent, only_if, .. } = &mut mapping;
+        for (name, values) in mem::take(only_if) {
+            let all = if scopes.contains(&name) { &mut *only_if } else { &mut consent.only_if };
+            all.insert(name, values);
+        }
+        set_conditions(only_if, &self.scope);
+
+        // The `columns` of a mapping file may have been detected, so they do not count as named.
+        let named = self.export.mapping.table.column.iter().filter(|(kind, _)| kind != "ignore");
+        consent.identifier_columns.extend(named.map(|(_, name)| name.clone()));
+        consent.identifier_columns.sort_unstable();
+        consent.identifier_columns.dedup();
+
+        consent.time_column = self.time_column.clone().or(consent.time_column.take());
+        consent.undated |= self.undated;
+        if !self.evidence_column.is_empty() {
+            consent.evidence_columns.clone_from(&self.evidence_column);
+        }
+        if !self.expiry_column.is_empty() {
+            consent.expiry_columns.clone_from(&self.expiry_column);
+        }
+        if consent.undated && self.valid_for.is_some() {
+            return Err(CommandError::usage("--valid-for needs the date of every consent")
+                .advise("remove `undated` from the mapping"));
+        }
+        Ok(mapping)
+    }
+
+    fn revoked_file(&self, purpose: &str, session: &Session) -> RevokedFile {
+        let (input, current) = (&self.export.file, PathBuf::from("."));
+        let dirs = match &self.revoked_dir {
+            Some(dir) => vec![dir.clone()],
+            None if is_pipe(input) => vec![current],
+            None => vec![parent_dir(input).to_owned(), current],
+        };
+        RevokedFile::new(dirs, purpose.to_owned(), namespace_flag(session), session.output.format)
+    }
+
     /// Requires the purpose's current name, under which the cluster lists existing consents.
-    async fn check_purpose(&self, session: &Session) -> Result<(), CommandError> {
-        let (name, all) = (&self.export.purpose, session.client.purposes().await?);
+    async fn check_purpose(&self, name: &str, session: &Session) -> Result<(), CommandError> {
+        let all = session.client.purposes().await?;
         let mut purposes = all.purposes.iter();
-        let Some(purpose) = purposes.find(|one| one.name == *name && !one.essential) else {
+        let Some(purpose) = purposes.find(|one| one.name == name && !one.essential) else {
             let message = format!("`{name}` is not the current name of a nonessential purpose");
             return Err(CommandError::data(message).advise("see `refrain purpose list`"));
         };
@@ -113,92 +203,5 @@ impl ConsentsArgs {
             )));
         }
         Ok(())
-    }
-}
-
-struct Loader {
-    lookup: Lookup,
-    valid_for_days: Option<u32>,
-    consent_text: String,
-    is_dry_run: bool,
-}
-
-impl Loader {
-    /// Records a consent, unless it would have no effect. An opt-out that arrives after the lookup
-    /// is safe, because the cluster compares the dates again.
-    async fn load(self: Arc<Self>, consent: Consent, row: Vec<Checked>) -> Result<Finding, Error> {
-        if row.is_empty() {
-            let message = "the line has no identifier";
-            return Ok(Outcome::Rejected.because("ROW_WITHOUT_IDENTIFIER", message));
-        }
-        let template = &self.lookup.template;
-        let given_at = millis(consent.given_at);
-        let days = self.valid_for_days.into_iter().chain(consent.valid_for_days).min();
-        let end = days.map_or(i64::MAX, |days| given_at + i64::from(days) * DAY_MS.cast_signed());
-        // Of two consents with the same date, the shorter one prevails.
-        let is_current = |one: &Preference| {
-            let stated_at = one.stated_at.or(one.received_at).map_or(0, millis);
-            let outlasts =
-                one.change() == Change::OptIn && one.valid_until.map_or(i64::MAX, millis) > end;
-            stated_at > given_at || (stated_at == given_at && !outlasts)
-        };
-        let (mut is_known, mut revoked) = (true, None);
-        for checked in &row {
-            let preferences = self.lookup.preferences(checked).await?;
-            is_known &= preferences.iter().any(|one| {
-                one.change() == Change::OptIn && one.purpose == template.purpose && is_current(one)
-            });
-            let opt_outs = preferences.iter().filter(|one| {
-                checked.is_opted_out()
-                    && one.change() == Change::OptOut
-                    && !one.unconfirmed
-                    && (one.purpose == "*" || is_within(&template.purpose, &one.purpose))
-            });
-            for opt_out in opt_outs {
-                if is_current(opt_out) {
-                    return Ok(Outcome::Superseded.because("OPTED_OUT_SINCE", describe(opt_out)));
-                }
-                revoked = Some(format!("revokes the {}", describe(opt_out)));
-            }
-        }
-        let recorded = match revoked {
-            _ if is_known => return Ok(Outcome::Unchanged.into()),
-            Some(detail) => Outcome::Resubscribed.because("OPT_OUT_REVOKED", detail),
-            None => Outcome::Recorded.into(),
-        };
-        if self.is_dry_run {
-            return Ok(recorded);
-        }
-        let request = SetOptInRequest {
-            identifiers: row.into_iter().map(|one| one.identifier).collect(),
-            purposes: vec![template.purpose.clone()],
-            signal: Signal::Operator.into(),
-            service: template.service.clone(),
-            schema_version: template.schema_version,
-            expressed_at: Some(consent.given_at),
-            evidence: Some(Evidence { statement: consent.evidence, ..Evidence::default() }),
-            valid_for_days: days.unwrap_or_default(),
-            consent_text: self.consent_text.clone(),
-            ..SetOptInRequest::default()
-        };
-        match within_rate_limit(|| self.lookup.client.opt_in(request.clone())).await {
-            Ok(response) if response.joined_accounts => {
-                Ok(recorded.with_cause("JOINED_ACCOUNTS", JOINED_ACCOUNTS))
-            }
-            Ok(response) if response.changed => Ok(recorded),
-            Ok(_) => Ok(Outcome::Unchanged.into()),
-            Err(error) => match error.reason() {
-                reason @ "OPTED_OUT_SINCE" => {
-                    Ok(Outcome::Superseded.because(reason, "an opt-out is newer than the consent"))
-                }
-                reason @ ("EVIDENCE_INVALID" | "EVIDENCE_REQUIRED" | "EXPRESSED_AT_INVALID") => {
-                    Ok(Outcome::Rejected.because(reason, error.message()))
-                }
-                reason if is_row_error(reason) => {
-                    Ok(Outcome::Rejected.because(reason, error.message()))
-                }
-                _ => Err(error),
-            },
-        }
     }
 }

@@ -1,26 +1,12 @@
 //! Counts the outcome of each row, and reports the rows that need attention.
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Write as _},
-    mem,
-    path::Path,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, path::Path};
 
 use indicatif::ProgressBar;
 use refrain_cli_shared::{CommandError, Format, Output, group_digits, pluralize, print_stderr};
-use refrain_cli_support::target::{Target, finish, is_pipe, is_same_file};
-use refrain_lists::csv_line;
 use serde_json::{Value, json};
-use tokio::task::spawn_blocking;
 
-use super::ExportArgs;
-
-const ADDED_COLUMNS: [&str; 4] =
-    ["refrain_line", "refrain_result", "refrain_reason", "refrain_detail"];
-
-const BUFFER_BYTES: usize = 1 << 16;
+use super::report::Report;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
@@ -46,11 +32,11 @@ impl Outcome {
             Self::Unchanged => ("unchanged", "Refrain has this consent or a newer one"),
             Self::Superseded => ("superseded", "a later opt-out stays in effect"),
             Self::Same => ("same", "both systems agree"),
-            Self::Allowed => ("allowed", "opted out in the export, but Refrain allows"),
+            Self::Allowed => ("allowed", "opted out in the export, but not in Refrain"),
             Self::Denied => ("denied", "not opted out in the export, but Refrain denies"),
             Self::Changed => ("changed", "the person chose again after the export"),
             Self::Unidentified => ("unidentified", "the row has no identifier"),
-            Self::Skipped => ("skipped", "excluded by --only-if"),
+            Self::Skipped => ("skipped", "excluded by a filter, or about another purpose"),
             Self::Rejected => ("rejected", "the row is invalid or ambiguous"),
         }
     }
@@ -77,93 +63,90 @@ impl From<Outcome> for Finding {
 }
 
 pub struct Findings {
-    pub rows: u64,
-    pub unused_identifiers: u64,
+    rows: u64,
+    /// Number of rows in which an identifier was ignored.
+    unused_identifiers: u64,
     counts: BTreeMap<Outcome, u64>,
     reasons: BTreeMap<(Outcome, String), u64>,
-    report: Option<Target>,
-    buffer: String,
-    /// Whether each input column is copied. The columns of an earlier report are replaced.
-    is_copied: Vec<bool>,
+    header: Vec<String>,
+    report: Option<Report>,
     format: Format,
 }
 
 impl Findings {
     pub fn create(
-        args: &ExportArgs,
+        report: Option<&Path>,
         header: &[String],
+        makes_changes: bool,
         format: Format,
     ) -> Result<Self, CommandError> {
-        let input = if is_pipe(&args.file) { Path::new("/dev/stdin") } else { &args.file };
-        let report = args.report.as_deref();
-        if report.is_some_and(|path| !is_pipe(path) && is_same_file(path, input)) {
-            return Err(CommandError::usage("--report would overwrite the input"));
-        }
-        let report = report.map(|path| Target::create(path, true, 0o600));
-        let is_copied = |name: &&str| !ADDED_COLUMNS.contains(name);
-        let names = || header.iter().map(String::as_str);
         Ok(Self {
             rows: 0,
             unused_identifiers: 0,
             counts: BTreeMap::new(),
             reasons: BTreeMap::new(),
-            report: report.transpose()?,
-            buffer: csv_line(names().filter(is_copied).chain(ADDED_COLUMNS)),
-            is_copied: names().map(|name| is_copied(&name)).collect(),
+            header: header.to_vec(),
+            report: report.map(|path| Report::create(path, header, makes_changes)).transpose()?,
             format,
         })
     }
 
+    /// Adds a row. `ignored` are the columns of the identifiers that were left out of it.
     pub async fn add(
         &mut self,
         line: u64,
-        mut cells: Vec<String>,
-        Finding(outcome, cause): &Finding,
+        cells: Vec<String>,
+        ignored: &[usize],
+        Finding(outcome, mut cause): Finding,
         bar: &ProgressBar,
     ) -> Result<(), CommandError> {
         self.rows += 1;
-        *self.counts.entry(*outcome).or_default() += 1;
+        self.unused_identifiers += u64::from(!ignored.is_empty());
+        *self.counts.entry(outcome).or_default() += 1;
         if self.rows.is_multiple_of(100) {
             bar.set_message(pluralize(self.rows, "row"));
         }
-        let Some((reason, detail)) = cause else {
+        let is_change =
+            cause.is_some() && matches!(outcome, Outcome::Recorded | Outcome::Resubscribed);
+        if let Some((reason, _)) = &cause {
+            *self.reasons.entry((outcome, reason.clone())).or_default() += 1;
+        }
+        // A whole column may be ignored, so only a report lists these rows.
+        for column in ignored.iter().filter(|_| self.report.is_some()) {
+            let note = format!("ignored the identifier in `{}`", self.header[*column]);
+            cause = Some(match cause {
+                Some((reason, detail)) => (reason, format!("{detail}; {note}")),
+                None => ("IDENTIFIER_IGNORED".to_owned(), note),
+            });
+        }
+        let Some((reason, detail)) = &cause else {
             return Ok(());
         };
-        *self.reasons.entry((*outcome, reason.clone())).or_default() += 1;
         let result = outcome.labels().0;
-        if self.report.is_none() {
-            let text = match self.format {
-                Format::Table => format!("line {line}: {result}: {detail} ({reason})"),
-                Format::Json => {
-                    json!({ "line": line, "result": result, "reason": reason, "detail": detail })
-                        .to_string()
-                }
-            };
-            bar.suspend(|| print_stderr(&text));
-            return Ok(());
+        if let Some(report) = &mut self.report {
+            return report.add(cells, [&line.to_string(), result, reason, detail], is_change).await;
         }
-        // Extra cells go last, so that the row is still rejected if the report is loaded as it is.
-        let width = self.is_copied.len();
-        cells.resize(cells.len().max(width), String::new());
-        let extra = cells[width..].iter().map(String::as_str);
-        let copied = cells.iter().zip(&self.is_copied).filter(|cell| *cell.1);
-        let added = [&*line.to_string(), result, reason, detail];
-        let cells = copied.map(|cell| cell.0.as_str()).chain(added).chain(extra);
-        self.buffer.push_str(&csv_line(cells));
-        if self.buffer.len() >= BUFFER_BYTES {
-            self.flush().await?;
-        }
+        let text = match self.format {
+            Format::Table => format!("line {line}: {result}: {detail} ({reason})"),
+            Format::Json => {
+                json!({ "line": line, "result": result, "reason": reason, "detail": detail })
+                    .to_string()
+            }
+        };
+        bar.suspend(|| print_stderr(&text));
         Ok(())
     }
 
-    async fn flush(&mut self) -> Result<(), CommandError> {
-        let Some(report) = &self.report else {
-            return Ok(());
+    /// Saves the report of a load that `failure` has stopped, and returns the failure.
+    pub async fn abandon(&mut self, failure: CommandError) -> CommandError {
+        let failure = failure.advise(format!("stopped after {}", pluralize(self.rows, "row")));
+        let Some(report) = self.report.take() else {
+            return failure;
         };
-        let (file, text) = (Arc::clone(&report.file), mem::take(&mut self.buffer));
-        let written = spawn_blocking(move || (&*file).write_all(text.as_bytes())).await;
-        let written = written.map_err(io::Error::from)?;
-        written.map_err(|error| CommandError::other(format!("cannot write the report: {error}")))
+        match report.abandon().await {
+            Ok(()) => failure,
+            Err(error) => failure.advise(error.text()),
+        }
     }
 
     pub fn count(&self, outcome: Outcome) -> u64 {
@@ -178,9 +161,10 @@ impl Findings {
         outcomes: &[Outcome],
         output: &Output,
     ) -> Result<(), CommandError> {
-        self.flush().await?;
-        let is_stdout_used = self.report.as_ref().is_some_and(|report| report.is_pipe);
-        finish(self.report.take().into_iter().collect())?;
+        let is_stdout_used = self.report.as_ref().is_some_and(Report::is_stdout);
+        if let Some(report) = self.report.take() {
+            report.finish().await?;
+        }
         let mut lines = vec![format!("{title} {}", pluralize(self.rows, "row"))];
         json["rows"] = self.rows.into();
         json["unused_identifiers"] = self.unused_identifiers.into();
@@ -198,7 +182,8 @@ impl Findings {
         }
         if self.unused_identifiers > 0 {
             lines.push(format!(
-                "left out an unreadable address or number of another channel in {}",
+                "ignored a placeholder or another channel's identifier in {}; --report lists \
+                 them, and --column TYPE=NAME includes a column",
                 pluralize(self.unused_identifiers, "row")
             ));
         }

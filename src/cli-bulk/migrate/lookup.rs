@@ -2,9 +2,12 @@
 
 use std::{mem, slice};
 
+use refrain_base::purpose_tree::is_within;
 use refrain_client::{Client, Error};
 use refrain_lists::{migration::Row, partition::is_row_error};
-use refrain_proto::v1::{CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason};
+use refrain_proto::v1::{
+    Change, CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason,
+};
 
 use super::findings::{Finding, Outcome};
 use crate::rate_limit::within_rate_limit;
@@ -21,19 +24,29 @@ pub struct Checked {
 }
 
 impl Checked {
-    /// Returns whether a confirmed opt-out decided the check.
-    pub fn is_opted_out(&self) -> bool {
+    /// Returns whether an opt-out may be in effect. An ended consent or an override can hide one.
+    pub fn may_be_opted_out(&self) -> bool {
         match self.reason {
-            Reason::OptedOut => true,
+            Reason::OptedOut | Reason::ConsentEnded | Reason::Overridden => true,
             Reason::Unspecified
             | Reason::DefaultDeny
             | Reason::OptedIn
             | Reason::DefaultAllow
             | Reason::Essential
-            | Reason::Overridden
-            | Reason::Unconfirmed
-            | Reason::ConsentEnded => false,
+            | Reason::Unconfirmed => false,
         }
+    }
+
+    /// Returns whether a preference is an opt-out that denies all of `purpose`.
+    pub fn is_denied_by(&self, preference: &Preference, purpose: &str) -> bool {
+        // A purpose that is not related decides through `also_denied_by`.
+        let covers = preference.purpose == "*"
+            || is_within(purpose, &preference.purpose)
+            || (preference.event_id == self.event_id && !is_within(&preference.purpose, purpose));
+        self.may_be_opted_out()
+            && preference.change() == Change::OptOut
+            && !preference.unconfirmed
+            && covers
     }
 }
 

@@ -3,30 +3,35 @@
 mod compare;
 mod consents;
 mod findings;
+mod loader;
 mod lookup;
+mod report;
+mod revocations;
 
-use std::{io, path::PathBuf, pin::pin};
+use std::{cell::Cell, future::ready, io, path::PathBuf, pin::pin, time::Duration};
 
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_cli_shared::{
-    CallerArgs, CommandError, CommandFuture, PhoneCountry, Session, TableArgs, list_failure,
-    open_list, pluralize, shutdown_signal,
+    CallerArgs, CommandError, CommandFuture, PhoneCountry, Session, list_failure, open_list,
+    shutdown_signal,
 };
-use refrain_client::Error;
 use refrain_lists::{
-    Mapping, TableError,
-    migration::{Columns, Export, Row},
-    parse_condition,
+    Input, Mapping, TableError,
+    migration::{Row, Rows},
 };
 use refrain_proto::v1::CheckRequest;
-use tokio::{sync::mpsc, task::spawn_blocking};
+use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
 
 use self::{
     findings::{Finding, Findings, Outcome},
     lookup::{Checked, Lookup},
 };
+use crate::mapping::{MappingArgs, RowArgs};
+
+/// Maximum time to wait for the requests in flight after a signal.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of rows whose requests are in flight.
 const CONCURRENCY: usize = 128;
@@ -56,29 +61,22 @@ struct ExportArgs {
     file: PathBuf,
 
     /// Purpose that the rows concern, such as marketing.email
-    #[arg(long, value_name = "PURPOSE")]
-    purpose: String,
-
-    /// Skip the rows that do not have one of these values in a column; may be repeated
-    ///
-    /// An empty value matches a blank cell, and `*` matches any other.
-    #[arg(long, value_name = "COLUMN=VALUES", value_parser = parse_condition)]
-    only_if: Vec<(String, Vec<String>)>,
+    #[arg(long, value_name = "PURPOSE", required_unless_present = "mapping")]
+    purpose: Option<String>,
 
     /// Write the reported rows and their reasons to this CSV file, or `-` for standard output
     /// [default: print line numbers and reasons to standard error]
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 
-    /// Dotted path of the array of people in a JSON document [default: detected]
-    #[arg(long, value_name = "PATH")]
-    json_path: Option<String>,
-
-    #[command(flatten)]
-    table: TableArgs,
-
     #[command(flatten)]
     caller: CallerArgs,
+
+    #[command(flatten)]
+    rows: RowArgs,
+
+    #[command(flatten)]
+    mapping: MappingArgs,
 }
 
 impl ExportArgs {
@@ -86,17 +84,19 @@ impl ExportArgs {
         list_failure("migrate", &self.file, error)
     }
 
+    /// Returns the mapping from the file and the flags, except for the flags that select rows.
+    fn load_mapping(&self) -> Result<Mapping, CommandError> {
+        self.mapping.check_outputs(&self.file, self.report.as_deref().as_slice())?;
+        self.mapping.load_for(self.purpose.as_deref())
+    }
+
+    /// Opens the export, and completes `mapping` with the namespace's phone country.
     async fn open(
         &self,
-        mapping: Mapping,
+        mapping: &mut Mapping,
+        region: &str,
         session: &Session,
-    ) -> Result<(Export, ProgressBar), CommandError> {
-        let mut mapping = self.table.apply(mapping);
-        mapping.purposes = vec![self.purpose.clone()];
-        mapping.json_path.clone_from(&self.json_path);
-        for (column, values) in self.only_if.clone() {
-            mapping.only_if.entry(column).or_default().extend(values);
-        }
+    ) -> Result<(Input, Job<'_>), CommandError> {
         let opened = open_list(&self.file, "reading");
         let (input, bar) = opened.map_err(CommandError::file("read", &self.file))?;
         if mapping.region.is_none() {
@@ -104,50 +104,51 @@ impl ExportArgs {
             mapping.region = country.require_response()?.announce(&session.output);
             mapping.is_region_implied = true;
         }
-        let export = Export::open(input, mapping).map_err(|error| self.failure(&error))?;
-        Ok((export, bar))
+        let template = CheckRequest {
+            purpose: mapping.purposes.concat(),
+            service: self.caller.service.clone(),
+            schema_version: self.caller.schema_version,
+            region: region.to_owned(),
+            ..CheckRequest::default()
+        };
+        let lookup = Lookup { client: session.client.clone(), template };
+        Ok((input, Job { args: self, lookup, bar }))
     }
+}
 
-    fn lookup(&self, region: &str, session: &Session) -> Lookup {
-        Lookup {
-            client: session.client.clone(),
-            template: CheckRequest {
-                purpose: self.purpose.clone(),
-                service: self.caller.service.clone(),
-                schema_version: self.caller.schema_version,
-                region: region.to_owned(),
-                ..CheckRequest::default()
-            },
-        }
-    }
+struct Job<'a> {
+    args: &'a ExportArgs,
+    lookup: Lookup,
+    bar: ProgressBar,
+}
 
+impl Job<'_> {
     /// Checks each identifier of each row, and passes the decisions and the row's statement to
-    /// `handle`. Reports the findings in input order.
-    async fn process<C: Columns, F>(
+    /// `handle`. Adds the results to `findings` in input order, and returns the reader at its end.
+    ///
+    /// After an error or a signal, the rows in flight are still added, because they may have
+    /// changed the cluster.
+    async fn process<R: Rows, F>(
         &self,
-        (export, bar): (Export, ProgressBar),
-        columns: C,
-        lookup: &Lookup,
-        session: &Session,
-        handle: impl Fn(C::Statement, Vec<Checked>) -> F,
-    ) -> Result<Findings, CommandError>
+        reader: R,
+        mut findings: Option<&mut Findings>,
+        handle: impl Fn(R::Statement, Vec<Checked>) -> F,
+    ) -> Result<R, CommandError>
     where
-        F: Future<Output = Result<Finding, Error>> + Send + 'static,
+        F: Future<Output = Result<Finding, CommandError>> + Send + 'static,
     {
-        for note in export.notes(&columns) {
-            session.output.note(note);
-        }
-        let stopped = shutdown_signal()?;
-        let mut findings = Findings::create(self, export.header(), session.output.format)?;
-        bar.set_draw_target(ProgressDrawTarget::stderr());
+        let (stopped, is_stopping) = (shutdown_signal()?, Cell::new(false));
+        self.bar.reset();
+        self.bar.set_draw_target(ProgressDrawTarget::stderr());
         let (sender, mut batches) = mpsc::channel(1);
-        let reader = spawn_blocking(move || read(export, &columns, &sender));
+        let reader = spawn_blocking(move || read(reader, &sender));
         // Requests run in their own tasks, because a full buffer is not polled.
         let rows = stream::poll_fn(move |context| batches.poll_recv(context))
-            .map(|rows| joined(lookup.clone().check(rows)))
+            .map(|rows| joined(self.lookup.clone().check(rows)))
             .buffered(2)
             .map_ok(|rows| stream::iter(rows).map(Ok::<_, CommandError>))
-            .try_flatten();
+            .try_flatten()
+            .take_while(|_| ready(!is_stopping.get()));
         let results = rows.map_ok(|(row, checked)| {
             let request = match (row.statement, checked) {
                 (Ok(Some(statement)), Ok(checked)) => Ok(joined(handle(statement, checked))),
@@ -160,57 +161,67 @@ impl ExportArgs {
                     Ok(request) => request.await?,
                     Err(finding) => finding,
                 };
-                Ok((row.line, row.cells, row.has_unused_identifier, finding))
+                Ok((row.line, row.cells, row.ignored, finding))
             }
         });
+        let interrupted = || CommandError::other("interrupted");
         let all = async {
-            let mut results = pin!(results.try_buffered(CONCURRENCY));
-            while let Some((line, cells, has_unused, finding)) = results.try_next().await? {
-                findings.unused_identifiers += u64::from(has_unused);
-                findings.add(line, cells, &finding, &bar).await?;
+            let (mut results, mut failure) = (pin!(results.try_buffered(CONCURRENCY)), None);
+            while let Some(result) = results.next().await {
+                match (result, &mut findings) {
+                    (Ok((line, cells, ignored, finding)), Some(findings)) => {
+                        findings.add(line, cells, &ignored, finding, &self.bar).await?;
+                    }
+                    (Ok(_), None) => {}
+                    (Err(error), _) => {
+                        is_stopping.set(true);
+                        failure.get_or_insert(error);
+                    }
+                }
+            }
+            if is_stopping.get() {
+                return Err(failure.unwrap_or_else(interrupted));
             }
             let read = reader.await.map_err(io::Error::from)?;
-            read.map_err(|error| self.failure(&error.into()))
+            read.map_err(|error| self.args.failure(&error))
+        };
+        let abandon = async {
+            stopped.await;
+            is_stopping.set(true);
+            sleep(DRAIN_TIMEOUT).await;
         };
         let result = tokio::select! {
             result = all => result,
-            () = stopped => Err(CommandError::other("interrupted")),
+            () = abandon => Err(interrupted()),
         };
-        bar.finish_and_clear();
-        match result {
-            Ok(()) => Ok(findings),
-            Err(failure) => Err(failure.advise(format!(
-                "stopped after {}; it is safe to run the command again",
-                pluralize(findings.rows, "row")
-            ))),
-        }
+        self.bar.finish_and_clear();
+        result.map_err(|failure| failure.advise("it is safe to run the command again"))
     }
 }
 
 /// Starts a request in its own task.
-fn joined<T: Send + 'static>(
-    request: impl Future<Output = Result<T, Error>> + Send + 'static,
+fn joined<T: Send + 'static, E: Into<CommandError> + Send + 'static>(
+    request: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> impl Future<Output = Result<T, CommandError>> {
     let task = tokio::spawn(request);
-    async { Ok(task.await.map_err(io::Error::from)??) }
+    async { task.await.map_err(io::Error::from)?.map_err(Into::into) }
 }
 
 /// Sends the rows in batches, until the input ends or the receiver is dropped.
-fn read<C: Columns>(
-    mut export: Export,
-    columns: &C,
-    sender: &mpsc::Sender<Vec<Row<C::Statement>>>,
-) -> io::Result<()> {
+fn read<R: Rows>(
+    mut reader: R,
+    sender: &mpsc::Sender<Vec<Row<R::Statement>>>,
+) -> Result<R, TableError> {
     loop {
         let (mut batch, mut size) = (Vec::new(), 0);
         while size < BATCH_SIZE
-            && let Some(row) = export.next(columns)?
+            && let Some(row) = reader.next()?
         {
             size += row.identifiers.len().max(1);
             batch.push(row);
         }
         if batch.is_empty() || sender.blocking_send(batch).is_err() {
-            return Ok(());
+            return Ok(reader);
         }
     }
 }

@@ -17,7 +17,7 @@ use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_cli_shared::{
     CallerArgs, CommandError, CommandFuture, CommandResult, Format, Output, PhoneCountry, Session,
-    TableArgs, exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
+    exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
 };
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
@@ -27,7 +27,7 @@ use refrain_lists::{
 use refrain_proto::v1::CheckRequest;
 
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
-use super::{import::report::RowReport, rate_limit::RATE_LIMIT_TIMEOUT};
+use super::{import::report::RowReport, mapping::MappingArgs, rate_limit::RATE_LIMIT_TIMEOUT};
 
 /// Maximum number of concurrent batch checks.
 const MAX_IN_FLIGHT: usize = 4;
@@ -57,11 +57,8 @@ pub struct ScrubArgs {
     file: PathBuf,
 
     /// Purpose that the list will be used for, such as marketing.email
-    #[arg(long, value_name = "PURPOSE")]
-    purpose: String,
-
-    #[command(flatten)]
-    table: TableArgs,
+    #[arg(long, value_name = "PURPOSE", required_unless_present = "mapping")]
+    purpose: Option<String>,
 
     /// Also deny the people in this suppression file; may be repeated
     ///
@@ -98,6 +95,9 @@ pub struct ScrubArgs {
 
     #[command(flatten)]
     caller: CallerArgs,
+
+    #[command(flatten)]
+    mapping: MappingArgs,
 }
 
 impl ScrubArgs {
@@ -105,24 +105,29 @@ impl ScrubArgs {
         Box::pin(self.execute(session))
     }
 
-    async fn execute(self, session: &Session) -> CommandResult {
+    async fn execute(mut self, session: &Session) -> CommandResult {
         let output = &session.output;
         let read_failure = CommandError::file("read", &self.file);
         let (input, bar) = open_list(&self.file, "scrubbing").map_err(&read_failure)?;
         // Output files are created only next to a regular file.
         let metadata = bar.length().map(|_| self.file.metadata()).transpose();
         let mode = metadata.map_err(&read_failure)?.map(|metadata| metadata.mode());
-        let mut mapping = self.table.apply(Mapping::default());
-        mapping.purposes = vec![self.purpose.clone()];
+        let mut mapping = self.mapping.load_for(self.purpose.as_deref())?;
+        self.purpose = mapping.purposes.first().cloned();
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;
             mapping.region = country.require_response()?.announce(output);
             mapping.is_region_implied = true;
         }
-        let people = ScrubReader::open(input, &mapping)
+        let mut people = ScrubReader::open(input, &mapping)
             .map_err(|error| list_failure("scrub", &self.file, &error))?;
         for note in people.notes() {
             output.note(note);
+        }
+        let saved = people.saved_mapping.take();
+        if saved.is_none() && self.mapping.save_mapping.is_some() {
+            return Err(CommandError::usage("a scrub cannot save the mapping of JSON")
+                .advise("save it with `refrain import --dry-run`, which reads all fields first"));
         }
         let suppressed = self.read_suppression_files(&mapping, session)?;
         // Install the signal handler first, so that an interrupt does not leave temporary files
@@ -164,6 +169,7 @@ impl ScrubArgs {
         let rows_on_stdout = targets.has_stdout();
         targets.finish()?;
         summary.show(output, rows_on_stdout)?;
+        saved.iter().try_for_each(|saved| self.mapping.save(saved))?;
         Ok(status)
     }
 
@@ -213,7 +219,7 @@ impl ScrubArgs {
         bar: &ProgressBar,
     ) -> Result<Option<Vec<UncheckedColumn>>, CommandError> {
         let template = CheckRequest {
-            purpose: self.purpose.clone(),
+            purpose: self.purpose.clone().unwrap_or_default(),
             service: self.caller.service.clone(),
             schema_version: self.caller.schema_version,
             region: self.people_in.clone(),

@@ -52,6 +52,7 @@ impl ScrubArgs {
                 return Err(CommandError::usage(message)
                     .advise("use a different path for the input and for each output"));
             }
+            self.mapping.check_outputs(&self.file, &[path])?;
             used_paths.push(resolved);
         }
         let open = |path: &Path| Target::create(path, self.force, mode.unwrap_or(0o666));

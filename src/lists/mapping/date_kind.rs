@@ -1,7 +1,7 @@
 //! Classifies a date column by its name.
 
 use super::roles::{self, PARTICLES, TIMES};
-use crate::columns::{has_word, name_words};
+use crate::columns::{has_only, has_word};
 
 /// Words for the dates of a person's life as a contact.
 const UNRELATED: &str = "active activity alta anmeldedatum anniversary birth birthdate birthday \
@@ -13,7 +13,7 @@ const CREATED: &str = "added ajout angelegt creacion create created createdat cr
 const ENTRY: &str = "anfrage bounce bounced complained complaint demande eingang eingegangen event \
     horodateur logged occurred received recorded removal removed reported request requested \
     solicitud submission submitted";
-const CHANGED: &str = "change changed geandert modification modified update updated updatedat";
+pub const CHANGED: &str = "change changed geandert modification modified update updated updatedat";
 pub const CHOICES: &str = "consent email marketing preference status subscription";
 
 /// The meaning of a date column's name, in ascending order of preference as the time column.
@@ -32,11 +32,8 @@ pub enum DateKind {
 
 impl DateKind {
     pub fn of(name: &str) -> Self {
-        let words = name_words(name);
-        let is_only = |own: &str, others: &str| {
-            let known = [own, others, TIMES, PARTICLES].into_iter().flat_map(str::split_whitespace);
-            has_word(name, own) && words.iter().all(|word| known.clone().any(|known| known == word))
-        };
+        let is_only =
+            |own, others| has_word(name, own) && has_only(name, &[own, others, TIMES, PARTICLES]);
         match () {
             () if roles::is_plain_opt_out(name) => Self::OptOut,
             () if is_only(CHANGED, "last") => Self::Changed,

@@ -25,12 +25,13 @@ const CANDIDATES_MAX: usize = 8;
 /// Words for the columns that describe a contact rather than a list entry.
 const PROFILE: &str = "city company firstname fullname lastname naam nachname name nom nombre nome \
     plan prenom surname tier username vorname";
-const EXPIRY: &str = "expiration expires expiry until";
+pub const EXPIRY: &str = "expiration expires expiry until";
 
 impl Resolved {
     /// Detects the time column unless the mapping has one, and the order of its dates.
     pub fn set_time_column(&mut self, names: &[String]) {
-        if self.mapping.time_column.is_none() {
+        let has_opt_outs = !(self.mapping.subscribers && self.mapping.rules.is_empty());
+        if self.mapping.time_column.is_none() && has_opt_outs {
             self.time_column = self.detect_time_column(names);
         }
         self.mapping.time_column = self.time_column.map(|index| names[index].clone());

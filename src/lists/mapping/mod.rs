@@ -2,8 +2,8 @@
 //!
 //! The user's settings take precedence over a known export format, and inference fills in the rest.
 
-mod date_kind;
-mod dates;
+pub mod date_kind;
+pub mod dates;
 mod exports;
 mod infer;
 mod markers;
@@ -20,7 +20,7 @@ mod unread;
 pub mod words;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     fmt,
 };
 
@@ -34,13 +34,13 @@ pub use self::{
     person::{candidate_columns, country_column, drop_flags, named_columns},
     resolve::{Resolved, resolve},
     roles::{is_choice, names_opt_out},
-    rule::{Matcher, RowEffect, Rule, Words, parse_condition},
-    scope::{has_topic, may_need, needs_phone},
+    rule::{RowEffect, Rule, Words, parse_condition},
+    scope::{has_topic, needs_phone},
     selection::{Doubt, Selection, Verdict},
-    survey::Survey,
+    survey::{ColumnSurvey, Survey},
     unread::{Watch, missing_phone},
 };
-use super::{DateOrder, TableError, columns::name_key};
+use super::{DateOrder, TableError, columns::name_key, quoted_list};
 
 /// Defines which columns identify a person, which rows are opt-outs and for which purposes, and
 /// where the time and the country come from. Unset parts are detected.
@@ -48,6 +48,7 @@ use super::{DateOrder, TableError, columns::name_key};
 /// A mapping is stored as TOML. [`Self::parse`] reads it, and `Display` writes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Mapping {
     /// The purposes of rows that do not specify any.
     pub purposes: Vec<String>,
@@ -69,12 +70,43 @@ pub struct Mapping {
     pub all_rows: bool,
     /// Whether every imported row is a bounce, unless it states a wish.
     pub bounces: bool,
+    /// Whether a row is an opt-out only if a rule says so.
+    pub subscribers: bool,
+    /// The columns of the file for which the mapping was saved. Any other column needs a role.
+    pub known_columns: Option<Vec<String>>,
     /// The kind of each column, by column name, as accepted by `ColumnKind::parse`.
     pub columns: BTreeMap<String, String>,
     /// Conditions that a row must all meet to be considered, as accepted values by column name.
-    pub only_if: BTreeMap<String, Vec<String>>,
+    pub only_if: Conditions,
+    pub consent: ConsentMapping,
     #[serde(rename = "rule")]
     pub rules: Vec<Rule>,
+}
+
+pub type Conditions = BTreeMap<String, Vec<String>>;
+
+/// The settings that only a consent load uses.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ConsentMapping {
+    pub time_column: Option<String>,
+    /// Whether a consent may lack a date.
+    pub undated: bool,
+    pub evidence_columns: Vec<String>,
+    pub expiry_columns: Vec<String>,
+    /// The identifier columns that the user has named.
+    pub identifier_columns: Vec<String>,
+    /// Conditions that a row must meet to be a consent.
+    pub only_if: Conditions,
+}
+
+impl ConsentMapping {
+    /// Returns the role and the name of each column that describes a consent.
+    pub fn roles(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let time = self.time_column.iter().map(|name| ("consent time", name));
+        time.chain(self.evidence_columns.iter().map(|name| ("evidence", name)))
+            .chain(self.expiry_columns.iter().map(|name| ("expiry", name)))
+    }
 }
 
 fn deserialize_country<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Region>, D::Error> {
@@ -119,8 +151,43 @@ impl Mapping {
             )));
         }
         check_entries(self.columns.len(), "typed columns")?;
-        check_entries(self.only_if.len(), "conditions")?;
+        check_entries(self.only_if.len() + self.consent.only_if.len(), "conditions")?;
         check_entries(self.rules.len(), "rules")
+    }
+
+    /// Returns the columns that have a role in an import.
+    pub fn column_names(&self) -> impl Iterator<Item = &String> {
+        let names = self.columns.keys().chain(self.only_if.keys());
+        let rules = self.rules.iter().map(|rule| &rule.column);
+        names.chain(rules).chain(&self.time_column).chain(&self.country_column)
+    }
+
+    /// Fails if the mapping was saved for a file that lacked one of `names`.
+    pub fn check_known(&self, names: &[String]) -> Result<(), TableError> {
+        let Some(known) = &self.known_columns else {
+            return Ok(());
+        };
+        let consent = self.consent.roles().map(|role| role.1).chain(self.consent.only_if.keys());
+        let known = known.iter().chain(self.column_names()).chain(consent);
+        let known: HashSet<String> = known.map(|name| name_key(name)).collect();
+        let mut new = names.to_vec();
+        new.retain(|name| !known.contains(&name_key(name)) && !name.starts_with("refrain_"));
+        if new.is_empty() {
+            return Ok(());
+        }
+        Err(TableError::Invalid(format!(
+            "the saved mapping does not know {}; add each new column to its `known_columns`, or \
+             give the column a role with a flag",
+            quoted_list(&new)
+        )))
+    }
+
+    /// Returns the mapping to save for a file with these columns. It omits the namespace's phone
+    /// country, which must not carry over to other namespaces.
+    #[must_use]
+    pub fn saved_for(self, names: &[String]) -> Self {
+        let region = if self.is_region_implied { None } else { self.region };
+        Self { region, known_columns: Some(names.to_vec()), ..self }
     }
 
     /// Sets the kind of a column, replacing any earlier entry for it.
@@ -161,23 +228,25 @@ impl fmt::Display for Mapping {
         ] {
             write_value(f, name, value.as_deref())?;
         }
-        if self.all_rows {
-            writeln!(f, "all_rows = true")?;
-        }
-        if self.bounces {
-            writeln!(f, "bounces = true")?;
-        }
+        write_flag(f, "all_rows", self.all_rows)?;
+        write_flag(f, "bounces", self.bounces)?;
+        write_flag(f, "subscribers", self.subscribers)?;
+        write_list(f, "known_columns", self.known_columns.as_deref().unwrap_or_default())?;
         if !self.columns.is_empty() {
             writeln!(f, "\n[columns]")?;
         }
         for (name, kind) in &self.columns {
             write_value(f, &quoted(name), Some(kind))?;
         }
-        if !self.only_if.is_empty() {
-            writeln!(f, "\n[only_if]")?;
-        }
-        for (name, values) in &self.only_if {
-            write_list(f, &quoted(name), values)?;
+        write_conditions(f, "only_if", &self.only_if)?;
+        if self.consent != ConsentMapping::default() {
+            writeln!(f, "\n[consent]")?;
+            write_value(f, "time_column", self.consent.time_column.as_deref())?;
+            write_flag(f, "undated", self.consent.undated)?;
+            write_list(f, "evidence_columns", &self.consent.evidence_columns)?;
+            write_list(f, "expiry_columns", &self.consent.expiry_columns)?;
+            write_list(f, "identifier_columns", &self.consent.identifier_columns)?;
+            write_conditions(f, "consent.only_if", &self.consent.only_if)?;
         }
         for rule in &self.rules {
             writeln!(f, "\n[[rule]]")?;
@@ -188,12 +257,21 @@ impl fmt::Display for Mapping {
             write_list(f, "no_effect", &rule.no_effect)?;
             write_value(f, "words", rule.words.map(Words::name))?;
             write_value(f, "other", Some(rule.other.name()))?;
-            if rule.ask_about_new {
-                writeln!(f, "ask_about_new = true")?;
-            }
+            write_flag(f, "ask_about_new", rule.ask_about_new)?;
         }
         Ok(())
     }
+}
+
+fn write_conditions(f: &mut fmt::Formatter<'_>, table: &str, all: &Conditions) -> fmt::Result {
+    if !all.is_empty() {
+        writeln!(f, "\n[{table}]")?;
+    }
+    all.iter().try_for_each(|(name, values)| write_list(f, &quoted(name), values))
+}
+
+fn write_flag(f: &mut fmt::Formatter<'_>, name: &str, is_set: bool) -> fmt::Result {
+    if is_set { writeln!(f, "{name} = true") } else { Ok(()) }
 }
 
 fn write_value(f: &mut fmt::Formatter<'_>, name: &str, value: Option<&str>) -> fmt::Result {

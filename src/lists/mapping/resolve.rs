@@ -22,7 +22,7 @@ use crate::{
 pub struct Resolved {
     pub mapping: Mapping,
     /// The settings that the user chose.
-    pub(super) user: Mapping,
+    pub user: Mapping,
     pub columns: Columns,
     pub time_column: Option<usize>,
     pub country_column: Option<usize>,
@@ -99,11 +99,15 @@ pub fn resolve(
     for (column, values) in &user.only_if {
         notes.extend(builder.absent_values(column, values));
     }
-    let set = if mapping.all_rows {
+    let mut set = if mapping.all_rows {
         RuleSet::default()
     } else {
         builder.build(export_rules.unwrap_or_default(), &mut notes)?
     };
+    if mapping.subscribers && !mapping.all_rows && set.rules.is_empty() {
+        let export = "mapped with `subscribers`".to_owned();
+        set.questions.push(Question::Purpose { export, purpose: mapping.purposes.join(", ") });
+    }
     mapping.rules = set.rules;
     mapping.only_if.extend(set.conditions);
 
@@ -126,7 +130,7 @@ pub fn resolve(
         notes,
         questions: set.questions,
         doubts_unmarked: set.doubts_unmarked,
-        selects_all: set.selects_all && !is_known_list,
+        selects_all: set.selects_all && !is_known_list && !user.subscribers,
         unread: (0..names.len()).filter(|index| !taken.contains(index)).collect(),
         withheld: set.withheld,
     })
@@ -153,10 +157,8 @@ fn mistyped_columns(names: &[String], columns: &Columns, survey: &Survey) -> Vec
 fn merge_export(mapping: &mut Mapping, export: &Export, names: &[String]) -> Vec<Rule> {
     let is_identifier = |kind: &String| ColumnKind::parse(kind).is_identifier();
     let has_person = mapping.columns.values().any(is_identifier);
-    let used = mapping.columns.keys().chain(mapping.only_if.keys());
-    let used = used.chain(mapping.rules.iter().map(|rule| &rule.column));
-    let used = used.chain(&mapping.time_column).chain(&mapping.country_column);
-    let used: Vec<usize> = used.filter_map(|name| position(names, name)).collect();
+    let used: Vec<usize> =
+        mapping.column_names().filter_map(|name| position(names, name)).collect();
     let find = |name: &String| {
         let index = names.iter().position(|other| simplified(other) == simplified(name))?;
         (!used.contains(&index)).then(|| names[index].clone())

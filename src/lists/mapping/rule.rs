@@ -222,6 +222,7 @@ impl Matcher {
         };
         matches!(Word::exact(&key), Some(Word::OptOut | Word::Ended | Word::Bounce))
             || Word::is_stop_keyword(&key)
+            || text == crate::cell::UNCALCULATED
             || markers::find(text, purposes).is_some()
             || listed.any(is_alike)
     }

@@ -231,10 +231,10 @@ impl RuleBuilder<'_> {
                 continue;
             }
             set.unrelated.extend(position(self.names, &rule.column));
-            if Matcher::new(&rule).can_skip() {
+            if Matcher::new(&rule).can_skip() && !self.column(&rule).has_only(&[Word::Unknown]) {
                 let (name, scope) =
                     (escaped(&rule.column), rule.purpose.as_deref().unwrap_or("other purposes"));
-                notes.push(format!("`{name}` is about {scope}, so it does not affect this import"));
+                notes.push(format!("`{name}` is about {scope}, so it has no effect"));
             }
         }
         Ok(related)

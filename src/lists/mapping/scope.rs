@@ -1,5 +1,7 @@
 //! Decides whether a column about one purpose applies to another.
 
+use refrain_base::purpose_tree::is_within;
+
 pub const MARKETING: &str = "marketing";
 
 /// The top-level purposes of a new cluster, other than marketing.
@@ -67,12 +69,6 @@ pub fn has_topic(name: &str) -> bool {
 
 pub fn is_topic_word(word: &str) -> bool {
     TOPICS.iter().any(|(_, keys)| keys.contains(&word))
-}
-
-/// Returns whether `purpose` is `ancestor` or one of its descendants.
-pub fn is_within(purpose: &str, ancestor: &str) -> bool {
-    let rest = purpose.strip_prefix(ancestor);
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 /// Returns whether a rule about `scope` says anything about `purpose`.

@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use refrain_base::purpose_tree::is_within;
+
 use super::{
     Mapping, RowEffect,
     rule::{ANY_VALUE, Matcher},
@@ -40,6 +42,8 @@ pub struct Selection {
     pub doubts_unmarked: bool,
     /// Whether the format has only opt-outs, so that a blank cell raises no doubt.
     pub is_known_list: bool,
+    /// Whether a row is an opt-out only if a rule says so.
+    skips_unmarked: bool,
 }
 
 struct BoundRule {
@@ -67,6 +71,7 @@ impl Selection {
             applicable: HashMap::new(),
             doubts_unmarked: false,
             is_known_list: false,
+            skips_unmarked: mapping.subscribers && !mapping.all_rows,
         }
     }
 
@@ -91,7 +96,7 @@ impl Selection {
         if !self.meets_conditions(fields) {
             return Verdict::default();
         }
-        if self.rules.is_empty() && !self.doubts_unmarked {
+        if self.rules.is_empty() && !self.doubts_unmarked && !self.skips_unmarked {
             let doubt = None;
             return Verdict { purposes, doubt };
         }
@@ -109,7 +114,7 @@ impl Selection {
             // Returns the rule's purpose if it is narrower than the requested one.
             let channel = |index: usize| {
                 let scope = self.rules[index].purpose.as_ref();
-                scope.filter(|scope| **scope != purpose && scope::is_within(scope, &purpose))
+                scope.filter(|scope| **scope != purpose && is_within(scope, &purpose))
             };
             let left: Option<Vec<&String>> = with(RowEffect::OptedOut).map(channel).collect();
             let scopes: HashSet<&String> = left.iter().flatten().copied().collect();
@@ -123,7 +128,8 @@ impl Selection {
             match &left {
                 Some(left) if left.is_empty() => match with(RowEffect::Stop).next() {
                     Some(index) => doubt = Some(Doubt::UnknownValue(index)),
-                    None if with(RowEffect::NotOptedOut).next().is_some() => {}
+                    None if self.skips_unmarked
+                        || with(RowEffect::NotOptedOut).next().is_some() => {}
                     None if self.doubts_unmarked => doubt = doubt.or(Some(Doubt::Unmarked)),
                     None => match with(RowEffect::NoEffect).find(is_blank) {
                         Some(index) => doubt = Some(Doubt::UnknownValue(index)),
@@ -162,11 +168,12 @@ impl Selection {
         rules.map(|rule| rule.column)
     }
 
-    /// Returns the columns in which a row opts out.
-    pub fn opt_outs(&self, fields: &[String]) -> impl Iterator<Item = usize> {
-        let rules = self.rules.iter();
-        let rules = rules
-            .filter(|rule| rule.matcher.effect(cell(fields, rule.column)) == RowEffect::OptedOut);
+    /// Returns the columns in which a row opts out of `purpose`, which may be `*`.
+    pub fn opt_outs(&self, fields: &[String], purpose: &str) -> impl Iterator<Item = usize> {
+        let rules = self.rules.iter().filter(move |rule| {
+            rule.matcher.effect(cell(fields, rule.column)) == RowEffect::OptedOut
+                && scope::applies(rule.purpose.as_deref(), purpose)
+        });
         rules.map(|rule| rule.column)
     }
 
@@ -189,7 +196,7 @@ impl Selection {
 
     /// Returns whether a row is an opt-out even though its cells may be in the wrong columns.
     pub fn accepts_misaligned(&self, fields: &[String]) -> bool {
-        let can_skip = self.doubts_unmarked || self.can_skip();
+        let can_skip = self.doubts_unmarked || self.skips_unmarked || self.can_skip();
         self.conditions.is_empty()
             && (!can_skip || fields.iter().any(|field| Word::of(field).is_opt_out()))
     }

@@ -3,42 +3,41 @@
 //! A load cannot be undone, and any column could hold a refusal or a brand. The user must therefore
 //! explain each column whose name is not understood.
 
-use super::{Export, millis};
+use super::Export;
 use crate::{
-    DateOrder, TableError,
-    columns::{ColumnKind, has_word, name_words},
+    TableError,
+    columns::{ColumnKind, has_only, has_word, name_words, position},
+    layout::column_name,
     mapping::{
-        roles::{self, Role},
+        ColumnSurvey,
+        date_kind::CHOICES,
+        dates::EXPIRY,
+        roles::{self, Role, TIMES},
         scope,
         words::{Word, flag, key},
     },
-    quoted_list, time,
+    opt_ins::{CONFIRMATIONS, SCOPES},
+    quoted_list,
+    time::{self, Span},
 };
 
 /// The reason code of a consent that another row withdraws. A report lacks that other row.
 pub const WITHDRAWN: &str = "ROW_WITHDRAWN";
 
-/// Words in the names of columns that assign a row to one of several subscriptions.
-const SCOPES: &str = "audience brand category channel list purpose purposes shop site store \
-    tenant topic version";
 /// Words in the names of dates that can be later than the consent.
 const LATER: &str = "activity changed last login modified modstamp seen updated";
 const TRANSFER: &str = "exported imported synced";
-const CONSENT: &str = "consent consented opt opted optin subscribed";
-const WITHDRAWAL: &str = "deleted revocation revoked widerruf widerrufen withdrawal withdrawn";
-const EXPIRY: &str = "expiration expires expiry until";
-const CONFIRMATION: &str = "bestatigt confirm confirmed doi double";
+const CONSENT: &str = "consent consented opt opted optin subscribed valid";
 const REFUSALS: &str = "decline deny pending refuse reject rejected removed unconfirmed withdraw";
-const TIME: &str = "at date on time timestamp";
 /// Words in the names of columns that only describe the person.
 const PROFILE: &str = "address agent birth birthday cc changed city code company country \
-    created customer dstoff euid first firstname full gmtoff id ip language last lastname \
-    latitude leid locale longitude modified nachname name number postal rating region street \
-    surname timezone updated user uuid vorname zip";
+    created customer default dstoff euid first firstname full gmtoff id ip language last lastname \
+    latitude leid locale longitude modified nachname name number postal province rating region \
+    street surname timezone updated user uuid vorname zip";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// Nothing, `no`, or a date before the consent.
+    /// Nothing or `no`.
     NoWithdrawal,
     /// A value such as `yes` or `subscribed`, or a date.
     Yes,
@@ -50,123 +49,157 @@ pub enum Condition {
     Evidence,
     /// Anything other than [`WITHDRAWN`].
     NotReported,
-    Expiry,
 }
 
-fn has_only(name: &str, lists: &[&str]) -> bool {
-    let words = name_words(name);
-    let known = lists.iter().flat_map(|list| list.split_whitespace());
-    !words.is_empty() && words.iter().all(|word| known.clone().any(|one| one == word))
-}
-
-/// Returns whether a column selects one of several subscriptions, as opposed to its status.
-pub fn is_scope(name: &str) -> bool {
-    (has_word(name, SCOPES) || roles::classify(name).0 == Role::Channel)
-        && !has_word(name, "action event optin state status subscribed")
+pub fn is_expiry(name: &str) -> bool {
+    has_word(name, EXPIRY) && has_only(name, &[EXPIRY, CONSENT, TIMES])
 }
 
 impl Condition {
     fn by_name(name: &str) -> Option<Self> {
         Some(match roles::classify(name) {
-            _ if has_word(name, EXPIRY) && has_only(name, &[EXPIRY, CONSENT, TIME, "valid"]) => {
-                Self::Expiry
-            }
-            _ if has_word(name, WITHDRAWAL) => Self::NoWithdrawal,
+            _ if name == "refrain_reason" => Self::NotReported,
+            (Role::Unrelated, _) if roles::names_opt_out(name) => return None,
+            _ if roles::is_withdrawal_time(name) || has_word(name, "deleted") => Self::NoWithdrawal,
             (Role::OptOutFlag | Role::Detail | Role::Cause, _) => Self::NoWithdrawal,
-            _ if has_word(name, CONFIRMATION) && !has_word(name, "ip") => Self::Yes,
+            _ if has_word(name, CONFIRMATIONS) && !has_word(name, "ip") => Self::Yes,
             (Role::ConsentFlag | Role::Status, true) if !has_word(name, "text") => Self::Yes,
             _ => return None,
         })
     }
 
-    pub fn is_met(self, text: &str, given_at: &str, order: Option<DateOrder>) -> bool {
+    pub fn is_met(self, text: &str, time: impl FnOnce() -> Span) -> bool {
         match self {
             Self::NoWithdrawal if time::is_missing(text) => !time::is_end_of_time(text),
-            Self::NoWithdrawal if flag(text) == Some(false) => true,
-            Self::NoWithdrawal => matches!(
-                (time::parse(text, order), time::parse_consent(given_at, order)),
-                (Ok(withdrawn), Ok(given)) if millis(withdrawn) < millis(given)
-            ),
+            Self::NoWithdrawal => flag(text) == Some(false),
             Self::Yes => {
                 Word::of(text) == Word::Subscribed
                     || flag(text) == Some(true)
                     || text.eq_ignore_ascii_case("confirmed")
-                    || time::parse(text, order).is_ok()
+                    || time() != Span::UNKNOWN
             }
             Self::NoRefusal => !Word::of(text).is_opt_out() && flag(text) != Some(false),
             Self::NoOptOut => Word::of(text) != Word::OptOut,
-            Self::Evidence => {
-                let key = key(text);
-                !Word::exact(&key).is_some_and(|word| word.is_opt_out() || word == Word::No)
-                    && !has_word(&key, REFUSALS)
-            }
+            Self::Evidence => !is_refusal(text),
             Self::NotReported => text != WITHDRAWN,
-            Self::Expiry => true,
         }
     }
 }
 
-/// Returns the condition of each column that has one.
-pub fn conditions(
-    export: &Export,
-    time: usize,
-    evidence: &[usize],
-) -> Result<Vec<(usize, Condition)>, TableError> {
-    let (names, mapping) = (&export.layout.names, &export.mapping);
-    // In `consent_text`, the word does not stand for text messages.
-    let is_other_purpose = |name: &str| {
-        !has_word(name, "text") && !scope::concerns(&name_words(name), true, &mapping.purposes)
-    };
-    let name = &names[time];
-    let is_later = has_word(name, LATER) && !has_word(name, CONSENT)
-        || [TRANSFER, WITHDRAWAL, EXPIRY].iter().any(|words| has_word(name, words));
-    if is_later || roles::names_opt_out(name) || is_other_purpose(name) {
-        return Err(TableError::Invalid(format!(
-            "`{name}` does not seem to be the time of consent to this purpose, so it could revoke \
-             valid opt-outs; pass the right column to --time-column, or rename this one"
-        )));
+pub fn is_refusal(text: &str) -> bool {
+    let key = key(text);
+    Word::exact(&key).is_some_and(|word| word.is_opt_out() || word == Word::No)
+        || has_word(&key, REFUSALS)
+}
+
+impl Export {
+    pub(super) fn is_other_purpose(&self, name: &str) -> bool {
+        // In `consent_text`, the word does not stand for text messages.
+        !has_word(name, "text")
+            && !scope::concerns(&name_words(name), true, &self.table.mapping().purposes)
     }
-    let (mut conditions, mut unknown) = (Vec::new(), Vec::new());
-    for (index, name) in names.iter().enumerate().filter(|column| column.0 != time) {
-        if name == "refrain_reason" {
-            conditions.push((index, Condition::NotReported));
+
+    /// Returns whether one of `names` refers to the column at `index`.
+    pub(super) fn is_among<'a>(
+        &self,
+        index: usize,
+        names: impl IntoIterator<Item = &'a String>,
+    ) -> bool {
+        names.into_iter().any(|name| position(self.header(), name) == Some(index))
+    }
+
+    /// Fails if a column's name suggests another time than that of the consent.
+    pub(super) fn check_time_column(&self, name: &str) -> Result<(), TableError> {
+        let is_later = has_word(name, LATER) && !has_word(name, CONSENT)
+            || has_word(name, TRANSFER)
+            || has_word(name, EXPIRY)
+            || Condition::by_name(name) == Some(Condition::NoWithdrawal);
+        if is_later || roles::names_opt_out(name) || self.is_other_purpose(name) {
+            return Err(TableError::Invalid(format!(
+                "`{name}` does not seem to be the time of consent to this purpose, so it could \
+                 revoke valid opt-outs; pass the right column to --time-column, or rename this one"
+            )));
         }
-        let kind = export.columns.iter().find(|column| column.0 == index);
-        if let Some((_, kind)) = kind.filter(|column| column.1 != ColumnKind::Purposes) {
-            let alike = export.columns.iter().filter(|other| other.1 == *kind);
-            let is_chosen = export.is_among(index, mapping.columns.keys());
-            if kind.is_identifier() && alike.count() > 1 && !is_chosen {
-                return Err(TableError::Invalid(format!(
-                    "several columns have the type {kind}; pass --column '{kind}={name}' if the \
-                     consent covers `{name}`, or else --column 'ignore={name}'"
-                )));
-            }
-            continue;
+        Ok(())
+    }
+
+    /// Returns whether a column's name or values show that it is a status.
+    pub(super) fn is_status(&self, name: &str) -> bool {
+        let column =
+            position(self.header(), name).map(|at| &self.table.resolved.survey.columns[at]);
+        let values = column.map(ColumnSurvey::values).unwrap_or_default();
+        Condition::by_name(name).is_some()
+            || roles::classify(name).0 == Role::Event
+            || values.iter().any(|value| is_refusal(value.0))
+    }
+
+    /// Returns whether a filtered column seems to select one of several lists or brands.
+    pub(super) fn is_scope(&self, index: usize) -> bool {
+        let name = &self.header()[index];
+        (has_word(name, SCOPES) || roles::classify(name).0 == Role::Channel)
+            && !has_word(name, "action event optin state status subscribed")
+            && !self.is_status(name)
+    }
+
+    /// Returns the condition of each column that has one, except those in `dates`.
+    pub(super) fn conditions(
+        &self,
+        dates: &[usize],
+    ) -> Result<Vec<(usize, Condition)>, TableError> {
+        let (resolved, user) = (&self.table.resolved, &self.table.resolved.user);
+        let (mut conditions, mut unknown) = (Vec::new(), Vec::new());
+        for (index, name) in self.header().iter().enumerate() {
+            let kind = resolved.columns.iter().find(|one| one.0 == index).map(|one| &one.1);
+            // A known format may ignore a column that matters only to a consent.
+            let is_ignored = kind == Some(&ColumnKind::Ignored);
+            let has_role = kind.is_some_and(ColumnKind::is_identifier)
+                || (is_ignored && self.is_among(index, user.columns.keys()))
+                || resolved.country_column == Some(index)
+                || dates.contains(&index);
+            let is_filter =
+                self.is_among(index, user.only_if.keys().chain(user.consent.only_if.keys()));
+            let rules = user.rules.iter().filter(|rule| rule.words.is_none());
+            let is_padding = *name == column_name(&[], index)
+                && (resolved.survey.columns[index].filled == 0
+                    || (index == 0 && self.table.layout.has_header));
+            let is_known = is_ignored
+                || self.is_among(index, &user.time_column)
+                || (resolved.export.is_some() && roles::classify(name).0 == Role::Annotation);
+            let is_evidence = self.is_among(index, &user.consent.evidence_columns);
+            // `confirmation_url` is evidence, unlike `confirmed_at`.
+            let is_proof = has_word(name, CONFIRMATIONS)
+                && !has_only(name, &[CONFIRMATIONS, CONSENT, CHOICES, TIMES, "in is"]);
+            let condition = match Condition::by_name(name) {
+                Some(Condition::NotReported) => Condition::NotReported,
+                _ if has_role || self.is_other_purpose(name) => continue,
+                Some(Condition::Yes) if is_filter => Condition::NoRefusal,
+                Some(Condition::Yes) if is_evidence && is_proof => Condition::Evidence,
+                Some(condition) => condition,
+                None if is_filter => Condition::NoOptOut,
+                None if is_evidence => Condition::Evidence,
+                None if self.is_among(index, rules.map(|rule| &rule.column)) => Condition::NoOptOut,
+                None if has_only(name, &[PROFILE, TIMES]) || has_word(name, "ip rating") => {
+                    continue;
+                }
+                None if is_padding || is_known => continue,
+                None => {
+                    unknown.push(name.clone());
+                    continue;
+                }
+            };
+            conditions.push((index, condition));
         }
-        let is_filter = export.is_among(index, mapping.only_if.keys());
-        let condition = match Condition::by_name(name) {
-            _ if is_other_purpose(name) || export.country_column == Some(index) => continue,
-            Some(Condition::Yes) if is_filter => Condition::NoRefusal,
-            Some(condition) => condition,
-            None if is_filter => Condition::NoOptOut,
-            None if evidence.contains(&index) => Condition::Evidence,
-            None if has_only(name, &[PROFILE, TIME]) || has_word(name, "ip rating") => continue,
-            None if export.is_padding(index) => continue,
-            None => {
-                unknown.push(name.clone());
-                continue;
-            }
-        };
-        conditions.push((index, condition));
+        if unknown.is_empty() {
+            return Ok(conditions);
+        }
+        Err(TableError::Invalid(format!(
+            "nothing was loaded, because these columns could limit a consent: {}\n  \
+             if one says whether a person consented, pass --only-if 'NAME=VALUE'\n  \
+             if it says to which list or brand, pass --scope 'NAME=VALUE'\n  \
+             if it has the date on which a consent ends, pass --expiry-column NAME\n  \
+             if it describes how they consented, pass --evidence-column NAME\n  \
+             if it is unrelated, pass --column 'ignore=NAME' or leave it out of the export",
+            quoted_list(&unknown)
+        )))
     }
-    if unknown.is_empty() {
-        return Ok(conditions);
-    }
-    Err(TableError::Invalid(format!(
-        "nothing was loaded, because these columns could limit a consent: {}\n  \
-         if one says whether or to what a person consented, pass --only-if 'NAME=VALUE'\n  \
-         if it describes how they consented, pass --evidence-column NAME\n  \
-         if it is unrelated, pass --column 'ignore=NAME' or leave it out of the export",
-        quoted_list(&unknown)
-    )))
 }

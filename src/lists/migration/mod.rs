@@ -1,34 +1,34 @@
 //! Reads another system's export, to load its consents or to compare its decisions.
 //!
-//! An import resolves doubt in favor of an opt-out. Here, a guess could allow processing or hide a
-//! difference, so columns are selected only by name, and a doubtful row is rejected.
+//! A [`Table`] decides which rows are opt-outs, as it does for an import. An import resolves any
+//! other doubt in favor of an opt-out. Here, a guess could allow processing or hide a difference,
+//! so a doubtful row is rejected.
 
 mod conditions;
 mod consent;
+mod decisions;
 
-use std::io;
+use std::mem;
 
 use refrain_base::limits::MAX_IDENTIFIERS;
 use refrain_domain::escaped;
 use refrain_proto::v1::Identifier;
 
-pub use self::consent::{Consent, ConsentColumns};
+pub use self::{
+    consent::{Consent, Consents},
+    decisions::Decisions,
+};
 pub use super::time::millis;
 use super::{
-    Input, Mapping, ROW_ABOVE_FIRST, ROW_TOO_LONG, RowEffect, RowError, TableError,
-    cell::{UNCALCULATED, cell, is_comment},
-    columns::{ColumnKind, has_word, is_placeholder, position},
+    Input, Line, Mapping, Question, ROW_ABOVE_FIRST, ROW_TOO_LONG, Remark, RowError, Table,
+    TableError,
+    cell::cell,
+    columns::{ColumnKind, has_word, is_placeholder},
     fillers::Filler,
     identifiers::{GUESSED_ENCODING, may_be_identifier, parse_cell},
-    layout::{Layout, NO_IDENTIFIER_COLUMN, column_name},
-    mapping::{
-        Matcher, Selection, Survey, country_column, drop_flags, may_need, named_columns,
-        roles::{self, Role},
-    },
+    mapping::scope::may_need,
     phones::{Countries, UNKNOWN_COUNTRY},
-    quoted_list,
-    records::{Record, Records},
-    source::{Source, SourceFormat},
+    source::SourceFormat,
 };
 
 /// The reason code and the message of a rejected row. The message has none of the row's cells.
@@ -41,191 +41,122 @@ pub struct Row<T> {
     pub cells: Vec<String>,
     /// Each identifier, with the index of its column. Empty unless the row has a statement.
     pub identifiers: Vec<(usize, Identifier)>,
-    /// Whether an invalid identifier of a channel that the purpose does not use was left out.
-    pub has_unused_identifier: bool,
-    /// `None` if the mapping's conditions exclude the row.
+    /// The columns of the identifiers that were left out of the statement.
+    pub ignored: Vec<usize>,
+    /// `None` if the mapping excludes the row.
     pub statement: Result<Option<T>, RowRejection>,
 }
 
-/// Interprets the columns other than the identifiers.
-pub trait Columns: Send + 'static {
+/// A reader of one kind of statement.
+pub trait Rows: Send + 'static {
     type Statement: Send + 'static;
-    /// Whether the identifiers of a row will be linked.
-    const LINKS: bool;
 
-    /// Returns the index and the role of each column that is read.
-    fn roles(&self) -> Vec<(usize, &'static str)>;
-
-    fn read(
-        &self,
-        record: &Record,
-        person: &[(usize, Identifier)],
-    ) -> Result<Self::Statement, RowRejection>;
+    /// Returns the next row, or `None` at the end of the input.
+    fn next(&mut self) -> Result<Option<Row<Self::Statement>>, TableError>;
 }
 
 pub struct Export {
-    records: Records<'static>,
-    /// The lines above the header that may contain an identifier, last line first.
-    preamble: Vec<Record>,
-    layout: Layout,
+    table: Table,
+    /// The identifier columns that are read.
     columns: Vec<(usize, ColumnKind)>,
-    country_column: Option<usize>,
-    selection: Selection,
-    mapping: Mapping,
-    source: Source,
-    sample: Survey,
+    /// The questions that an import would ask. Complete only at the end of the input.
+    questions: Vec<Question>,
 }
 
 /// The identifiers of one row.
 #[derive(Default)]
 struct Identifiers {
     valid: Vec<(usize, Identifier)>,
-    has_unused: bool,
+    ignored: Vec<usize>,
     error: Option<RowRejection>,
 }
 
 impl Export {
-    pub fn open(input: Input, mapping: Mapping) -> Result<Self, TableError> {
-        let mut source = Source::open(input.into_stored()?, &mapping)?;
-        source.convert_json(&mapping)?;
-        let format = source.format;
-        let mut records = Records::new(source.reader())?;
-        let layout = Layout::find(&records, &mapping, format)?;
-        layout.check_names(&mapping)?;
-        let mut preamble = layout.take_preamble(&mut records, format);
-        preamble.retain(|record| record.fields.iter().any(|field| may_be_identifier(field)));
-        preamble.reverse();
-        let names = layout.names.clone();
-        let mut columns = named_columns(&names, &mapping);
-        let sample = Survey::take(records.buffered(), &names, None, false)?;
-        drop_flags(&mut columns, &names, &sample, &mapping);
-        columns.retain(|(index, kind)| {
-            *kind != ColumnKind::Id || sample.columns[*index].typed_ids > 0
-        });
-        if !columns.iter().any(|column| column.1.is_identifier()) {
-            return Err(TableError::invalid(NO_IDENTIFIER_COLUMN));
+    /// Opens an export for the mapping's only purpose.
+    fn open(input: Input, mut mapping: Mapping) -> Result<Self, TableError> {
+        // A flag's list of values may be incomplete.
+        for rule in &mut mapping.rules {
+            rule.ask_about_new |= mem::take(&mut rule.is_answer);
         }
-        Ok(Self {
-            country_column: country_column(&names, &columns, &mapping),
-            selection: Selection::new(&mapping, &names),
-            records,
-            preamble,
-            layout,
-            columns,
-            mapping,
-            source,
-            sample,
-        })
-    }
-
-    /// Returns a second reader at the first row.
-    fn reread(&mut self) -> io::Result<Records<'static>> {
-        let mut records = Records::new(self.source.reader())?;
-        self.layout.take_preamble(&mut records, self.source.format);
-        Ok(records)
-    }
-
-    /// Returns whether a column is unnamed, and either empty or a data frame's leading index.
-    fn is_padding(&self, index: usize) -> bool {
-        self.layout.names[index] == column_name(&[], index)
-            && (self.sample.columns[index].filled == 0 || (index == 0 && self.layout.has_header))
+        let table = Table::open(input.into_stored()?, &mapping)?;
+        let mut columns = table.resolved.columns.clone();
+        columns.retain(|(index, kind)| kind.is_identifier() && *index < table.layout.names.len());
+        Ok(Self { columns, questions: table.questions.clone(), table })
     }
 
     pub fn header(&self) -> &[String] {
-        &self.layout.names
+        &self.table.layout.names
     }
 
-    fn position(&self, name: &str) -> Result<usize, TableError> {
-        position(&self.layout.names, name).ok_or_else(|| {
-            let found = quoted_list(&self.layout.names);
-            TableError::Invalid(format!("there is no column named `{name}`; found {found}"))
-        })
+    fn purpose(&self) -> &str {
+        self.table.mapping().purposes.first().map_or("*", String::as_str)
     }
 
-    /// Returns whether one of `names` refers to the column at `index`.
-    fn is_among<'a>(&self, index: usize, mut names: impl Iterator<Item = &'a String>) -> bool {
-        names.any(|name| position(&self.layout.names, name) == Some(index))
+    /// Returns whether a column has addresses or numbers that the purpose does not use.
+    fn is_other_channel(&self, kind: &ColumnKind) -> bool {
+        matches!(kind.identifier_type(), Some(kind @ ("email" | "phone"))
+            if !may_need(kind, &self.table.mapping().purposes))
     }
 
     /// Describes which columns are read, and which are not.
-    pub fn notes(&self, others: &impl Columns) -> Vec<String> {
-        let (mut used, mut ignored, roles) = (Vec::new(), Vec::new(), others.roles());
-        for (index, name) in self.layout.names.iter().enumerate() {
-            let kind = self.columns.iter().find(|column| column.0 == index);
-            let role = match (kind, roles.iter().find(|role| role.0 == index)) {
-                (Some((_, kind)), _) if kind.is_identifier() => &kind.to_string(),
-                _ if self.is_among(index, self.mapping.only_if.keys()) => "row filter",
-                (_, Some((_, role))) => role,
-                _ if self.country_column == Some(index) => "country",
-                _ => {
-                    ignored.push(name.clone());
-                    continue;
-                }
-            };
-            used.push(format!("{role} from `{}`", escaped(name)));
-        }
-        let mut notes = self.source.notes.clone();
-        notes.push(format!("reading {}", used.join(", ")));
-        if !ignored.is_empty() {
-            notes.push(format!("ignored columns: {}", quoted_list(&ignored)));
-            let has_id = ignored.iter().any(|name| has_word(name, "account id uuid"));
-            if has_id && !self.columns.iter().any(|column| column.1.is_custom()) {
-                let hint = "if your services check by account ID, pass --column account=NAME";
-                notes.push(hint.to_owned());
-            }
+    fn notes(&self, roles: &[(usize, &str)], unused: &[usize]) -> Vec<String> {
+        let mut notes = self.table.notes_with(roles, unused);
+        if self.header().iter().any(|name| has_word(name, "account id uuid"))
+            && !self.columns.iter().any(|column| column.1.is_custom())
+        {
+            notes.push("if your services check by account ID, pass --column account=NAME".into());
         }
         notes
     }
 
-    /// Returns the next row, or `None` at the end of the input.
-    pub fn next<C: Columns>(&mut self, others: &C) -> io::Result<Option<Row<C::Statement>>> {
-        let is_above_header = !self.preamble.is_empty();
-        let mut next = self.preamble.pop();
-        while next.is_none() {
-            let Some(record) = self.records.next()? else {
-                return Ok(None);
-            };
-            let is_note = matches!(&record.fields[..],
-                [text] if is_comment(text) && !may_be_identifier(text));
-            next = (!is_note && record.fields != self.layout.names).then_some(record);
-        }
-        Ok(next.map(|record| {
-            let mut row = Row {
-                line: record.line,
-                cells: Vec::new(),
-                identifiers: Vec::new(),
-                has_unused_identifier: false,
-                statement: Ok(None),
-            };
-            let error = is_above_header.then_some(ROW_ABOVE_FIRST);
-            if let Some((reason, message)) = error.or_else(|| self.find_damage(&record)) {
-                row.statement = Err((reason, message.to_owned()));
-            } else if self.selection.meets_conditions(&record.fields) {
-                let person = self.identifiers(&record, C::LINKS);
-                let statement = others.read(&record, &person.valid).map(Some);
-                row.statement = person.error.map_or(statement, Err);
-                if row.statement.is_ok() {
-                    (row.identifiers, row.has_unused_identifier) =
-                        (person.valid, person.has_unused);
+    /// Advances to the next row. Returns an import's reading of it, unless the row is damaged.
+    fn advance(&mut self) -> Result<Option<Result<Line, RowRejection>>, TableError> {
+        let line = loop {
+            match self.table.next() {
+                Ok(Some(Line::Remark(_, Remark::Comment))) => {}
+                Ok(Some(line)) => break line,
+                Ok(None) => return Ok(None),
+                Err(TableError::Ambiguous(questions)) => {
+                    self.questions = questions;
+                    return Ok(None);
                 }
+                Err(error) => return Err(error),
             }
-            row.cells = record.fields;
-            row
+        };
+        self.table.pending.clear();
+        let is_cause =
+            |error: &RowError| matches!(&line, Line::Rejected(row) if row.reason == error.0);
+        let damage = [ROW_TOO_LONG, ROW_ABOVE_FIRST].into_iter().find(is_cause);
+        Ok(Some(match damage.or_else(|| self.find_damage()) {
+            Some((reason, message)) => Err((reason, message.to_owned())),
+            None => Ok(line),
         }))
     }
 
+    /// Completes the current row.
+    fn row<T>(
+        &mut self,
+        statement: Result<Option<T>, RowRejection>,
+        mut ids: Identifiers,
+    ) -> Row<T> {
+        let statement = ids.error.take().map_or(statement, Err);
+        let Identifiers { valid, ignored, .. } =
+            if matches!(statement, Ok(Some(_))) { ids } else { Identifiers::default() };
+        let cells = mem::take(&mut self.table.record.fields);
+        Row { line: self.table.record.line, cells, identifiers: valid, ignored, statement }
+    }
+
     /// Returns an error if the cells of a record may not be in their columns.
-    fn find_damage(&self, record: &Record) -> Option<RowError> {
-        let (fields, width) = (&record.fields, self.layout.names.len());
-        let is_text = self.source.format == SourceFormat::Delimited;
+    fn find_damage(&self) -> Option<RowError> {
+        let Table { record, layout, source, .. } = &self.table;
+        let (fields, width) = (&record.fields, layout.names.len());
+        let is_text = source.format == SourceFormat::Delimited;
         let is_row = |line: &str| {
-            let mut cells = line.split(char::from(self.records.separator));
+            let mut cells = line.split(char::from(layout.separator));
             cells.clone().count() == width && cells.any(may_be_identifier)
         };
         let has_rows = |field: &String| field.split(['\r', '\n']).skip(1).any(is_row);
-        if record.is_too_long {
-            Some(ROW_TOO_LONG)
-        } else if record.has_unclosed_quote || (is_text && fields.iter().any(has_rows)) {
+        if record.has_unclosed_quote || (is_text && fields.iter().any(has_rows)) {
             Some(("ROW_QUOTE_OPEN", "the line has an unclosed quotation mark"))
         } else if (is_text && fields.len() < width)
             || fields.iter().skip(width).any(|field| !field.is_empty())
@@ -237,14 +168,15 @@ impl Export {
         }
     }
 
-    fn identifiers(&self, record: &Record, links: bool) -> Identifiers {
-        let (mapping, mut found) = (&self.mapping, Identifiers::default());
-        let country = self.country_column.map(|index| cell(&record.fields, index));
+    /// Reads the identifiers of the current row. `links` says whether they will be linked.
+    fn identifiers(&self, links: bool) -> Identifiers {
+        let (record, mapping) = (&self.table.record, self.table.mapping());
+        let mut found = Identifiers::default();
+        let country = self.table.resolved.country_column.map(|index| cell(&record.fields, index));
         let countries = Countries::of_list(mapping.region, mapping.is_region_implied);
         let countries = countries.for_row(country.unwrap_or_default());
-        let identifying = self.columns.iter().filter(|column| column.1.is_identifier());
-        let links = links && identifying.clone().count() > 1;
-        for (index, kind) in identifying {
+        let links = links && self.columns.len() > 1;
+        for (index, kind) in &self.columns {
             let mut values = parse_cell(kind, cell(&record.fields, *index), countries);
             // An ID such as `42.0` has two readings, of which the integer is the original.
             if kind.is_custom() && values.len() == 2 {
@@ -256,7 +188,11 @@ impl Export {
                 let is_numbered =
                     parsed.text.contains('@') && parsed.text.contains(char::is_numeric);
                 let error = match parsed.result {
-                    _ if parsed.filler == Filler::Yes || is_placeholder(&parsed.text) => continue,
+                    _ if is_placeholder(&parsed.text) => continue,
+                    _ if parsed.filler == Filler::Yes => {
+                        found.ignored.push(*index);
+                        continue;
+                    }
                     _ if parsed.has_unknown_country => UNKNOWN_COUNTRY,
                     _ if record.has_guessed_encoding && !parsed.text.is_ascii() => GUESSED_ENCODING,
                     _ if links && parsed.filler == Filler::Possibly && !is_numbered => {
@@ -270,14 +206,10 @@ impl Export {
                     }
                     Err(error) => error,
                 };
-                match kind.identifier_type() {
-                    Some(kind @ ("email" | "phone")) if !may_need(kind, &mapping.purposes) => {
-                        found.has_unused = true;
-                    }
-                    _ => {
-                        let name = &self.layout.names[*index];
-                        found.error = Some(in_column("IDENTIFIER_INVALID", name, error));
-                    }
+                if self.is_other_channel(kind) {
+                    found.ignored.push(*index);
+                } else {
+                    found.error = Some(self.in_column("IDENTIFIER_INVALID", *index, error));
                 }
             }
         }
@@ -287,68 +219,8 @@ impl Export {
         }
         found
     }
-}
 
-fn in_column(reason: &'static str, name: &str, message: &str) -> RowRejection {
-    (reason, format!("column `{}`: {message}", escaped(name)))
-}
-
-/// The columns of the mapping's rules, which state whether a person has opted out.
-pub struct DecidingColumns {
-    rules: Vec<(usize, String, Matcher)>,
-    purposes: Vec<String>,
-}
-
-impl DecidingColumns {
-    pub fn new(export: &Export) -> Result<Self, TableError> {
-        let mut rules = Vec::new();
-        for rule in &export.mapping.rules {
-            let index = export.position(&rule.column)?;
-            rules.push((index, rule.column.clone(), Matcher::new(rule)));
-        }
-        let purposes = export.mapping.purposes.clone();
-        for (index, name) in export.header().iter().enumerate() {
-            let is_explained = rules.iter().any(|rule| rule.0 == index)
-                || export.is_among(
-                    index,
-                    export.mapping.columns.keys().chain(export.mapping.only_if.keys()),
-                );
-            if !is_explained
-                && roles::classify(name) == (Role::OptOutFlag, true)
-                && roles::may_concern(name, &purposes)
-            {
-                return Err(TableError::Invalid(format!(
-                    "`{name}` may also mark opt-outs; add it to --opted-out-if, or pass --column \
-                     'ignore={name}' if the old system ignores it for this purpose"
-                )));
-            }
-        }
-        Ok(Self { rules, purposes })
-    }
-}
-
-impl Columns for DecidingColumns {
-    /// Whether the person has opted out.
-    type Statement = bool;
-    const LINKS: bool = false;
-
-    fn roles(&self) -> Vec<(usize, &'static str)> {
-        let rules = self.rules.iter();
-        rules.map(|rule| (rule.0, "opt-out status")).collect()
-    }
-
-    fn read(&self, record: &Record, _: &[(usize, Identifier)]) -> Result<bool, RowRejection> {
-        let mut result = Ok(false);
-        for (index, name, matcher) in &self.rules {
-            let text = cell(&record.fields, *index);
-            if text == UNCALCULATED || matcher.is_new_opt_out(text, &self.purposes) {
-                let message = "the value may mean an opt-out; list it in --opted-out-if, or \
-                    select the other rows with --only-if";
-                result = Err(in_column("ROW_STATUS_UNKNOWN", name, message));
-            } else if matcher.effect(text) == RowEffect::OptedOut {
-                return Ok(true);
-            }
-        }
-        result
+    fn in_column(&self, reason: &'static str, column: usize, message: &str) -> RowRejection {
+        (reason, format!("column `{}`: {message}", escaped(&self.header()[column])))
     }
 }

@@ -103,7 +103,19 @@ impl JsonLinesReader {
         if flattened.is_none() {
             return Ok(rejected(TOO_MANY_FIELDS));
         }
-        let mut required = self.mapping.columns.iter().filter(|(_, kind)| *kind != "ignore");
+        // An import names only some of the fields in an array, so only the top level is compared.
+        if let Some(known) = &self.mapping.known_columns {
+            let top = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
+            let mut new = names.clone();
+            new.retain(|name| known.iter().all(|known| top(known) != top(name)));
+            self.mapping.check_known(&new).map_err(|error| io::Error::other(error.to_string()))?;
+        }
+        // A saved mapping also lists the fields that were recognized by name, which may be null.
+        let is_optional = |name: &str| {
+            self.mapping.known_columns.is_some() && ColumnKind::by_name(name).is_some()
+        };
+        let required = self.mapping.columns.iter();
+        let mut required = required.filter(|(name, kind)| *kind != "ignore" && !is_optional(name));
         if required.any(|(name, _)| position(&names, name).is_none()) {
             return reject(
                 "ROW_WITHOUT_COLUMN",
@@ -123,14 +135,7 @@ impl JsonLinesReader {
         unchecked.add_plain_ids(&layout, &fields);
         let candidates = (0..fields.len()).filter(|index| may_be_identifier(cell(&fields, *index)));
         ThirdParties::find(&layout, &names, candidates, None).skip(&layout, &mut fields, unchecked);
-        let record = &mut Record {
-            line: self.lines,
-            fields,
-            raw,
-            has_guessed_encoding: false,
-            has_unclosed_quote: false,
-            is_too_long: false,
-        };
+        let record = &mut Record { line: self.lines, fields, raw, ..Record::default() };
         let mut row = parse_row(&layout, record);
         // A stream cannot be examined in advance, so each object must show that it has no number.
         if let ScrubRow::Person(person) = &mut row

@@ -24,21 +24,21 @@ pub use self::{
     unchecked::UncheckedColumn,
 };
 use super::{
-    Input, Mapping, ROW_ABOVE_FIRST, TableError,
+    Input, Mapping, ROW_ABOVE_FIRST, Rule, TableError, Words,
     cell::is_comment,
     columns::ColumnKind,
     identifiers::{is_address, may_be_identifier},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name},
     mapping::{
-        Survey, candidate_columns, check_entries, drop_flags, missing_phone, named_columns,
-        needs_phone,
+        Resolved, Survey, candidate_columns, check_entries, drop_flags, missing_phone,
+        named_columns, needs_phone, resolve,
     },
+    quoted_list,
     records::{BYTE_ORDER_MARK, Record, Records},
     source::{Cancellation, Source, SourceFormat},
 };
 
-/// A reader for a list to be scrubbed. It uses only the purpose of a mapping and the parts that
-/// locate identifiers.
+/// A reader for a list to be scrubbed. It ignores the parts of a mapping that select rows.
 pub struct ScrubReader {
     rows: Rows,
     row_format: RowFormat,
@@ -47,6 +47,8 @@ pub struct ScrubReader {
     unchecked: UncheckedColumns,
     extension: Option<&'static str>,
     cancellation: Cancellation,
+    /// The mapping to save. JSON objects are read one at a time, so their fields are unknown.
+    pub saved_mapping: Option<Mapping>,
 }
 
 enum Rows {
@@ -91,6 +93,7 @@ impl ScrubReader {
             notes: std::mem::take(&mut source.notes),
             unchecked: UncheckedColumns::for_json(),
             extension: source.was_packed.then_some("jsonl"),
+            saved_mapping: None,
             cancellation: source.cancellation(),
         })
     }
@@ -113,6 +116,16 @@ impl ScrubReader {
         preamble.extend(leading, layout.has_header, row_format);
         let mut notes = std::mem::take(&mut source.notes);
         notes.push(describe(&row_layout, &third_parties, &layout.names));
+        // An import's doubts about the identifier columns do not concern a scrub, which checks all.
+        let sample = |time| Ok(Survey::take(records.buffered(), &layout.names, time, false)?);
+        let mut saved = mapping.clone().saved_for(&layout.names);
+        if let Ok(Resolved { mapping: shared, .. }) = resolve(mapping, &layout.names, sample) {
+            notes.extend(status_note(shared.rules));
+            let found = shared.columns.iter();
+            for (name, kind) in found.filter(|column| !matches!(&**column.1, "id" | "ignore")) {
+                saved.set_column(name, kind);
+            }
+        }
         if is_workbook {
             notes.push(
                 "the input is a spreadsheet, so the output will be written as UTF-8 CSV".to_owned(),
@@ -125,6 +138,7 @@ impl ScrubReader {
             notes,
             unchecked,
             extension: (is_workbook || source.was_packed).then_some("csv"),
+            saved_mapping: Some(saved),
             cancellation: source.cancellation(),
         })
     }
@@ -214,6 +228,16 @@ fn locate_identifiers(
     let layout = RowLayout::new(names, columns, mapped, mapping, is_email_only(&mapping.purposes));
     let third_parties = ThirdParties::find(&layout, names, 0..names.len(), Some(&sample));
     Ok((layout, third_parties))
+}
+
+/// Names the columns that an import would read as opt-outs. Only the cluster decides in a scrub.
+fn status_note(rules: Vec<Rule>) -> Option<String> {
+    let rules = rules.into_iter().filter(|rule| rule.words != Some(Words::Marker));
+    let columns: Vec<String> = rules.map(|rule| rule.column).collect();
+    (!columns.is_empty()).then(|| {
+        let columns = quoted_list(&columns);
+        format!("a scrub does not apply opt-outs in {columns}; record them with `refrain import`")
+    })
 }
 
 fn describe(layout: &RowLayout, third_parties: &ThirdParties, names: &[String]) -> String {

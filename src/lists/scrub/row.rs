@@ -8,13 +8,18 @@ use crate::{
     Mapping, ROW_TOO_LONG, RejectedRow, RowError, SuppressionList,
     cell::{cell, is_comment, unwrap_cell},
     column_names::COUNTRY,
-    columns::{ColumnKind, has_word, is_phone_name, is_placeholder, name_words, simplified},
+    columns::{
+        ColumnKind, has_only, has_word, is_phone_name, is_placeholder, name_words, simplified,
+    },
     fillers::Filler,
     identifiers::{
         GUESSED_ENCODING, by_value, detect_cell_type, is_address, may_be_identifier, parse_cell,
         parse_value, push_unique, resembles_number,
     },
-    mapping::{country_column, may_need, needs_phone, scope},
+    mapping::{
+        country_column, needs_phone,
+        scope::{self, may_need},
+    },
     normalize::normalized,
     phones::{self, Countries, NO_COUNTRY, UNKNOWN_COUNTRY},
     records::Record,
@@ -121,12 +126,11 @@ pub fn find_country(
     if chosen.is_some() || mapping.country_column.is_some() {
         return chosen;
     }
-    let is_known = |word: &String| COUNTRY_WORDS.split(' ').any(|known| known == word);
     let ranked = names.iter().enumerate().filter_map(|(index, name)| {
         let key = simplified(name);
         let rank = COUNTRY.iter().position(|known| *known == key);
         let is_country =
-            rank.is_some() || (key.contains("country") && name_words(name).iter().all(is_known));
+            rank.is_some() || (key.contains("country") && has_only(name, &[COUNTRY_WORDS]));
         (is_country && columns.iter().all(|column| column.0 != index)).then_some((rank, index))
     });
     let (_, index) = ranked.max()?;

@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 
 use super::scratch::single_line;
 use crate::{
-    columns::ColumnKind,
+    columns::{ColumnKind, name_words},
     identifiers::{detect_type, may_be_identifier},
-    mapping::{has_topic, is_choice, words::Word},
+    mapping::{has_topic, is_choice, scope::is_topic_word, words::Word},
     records::RECORD_BYTES_MAX,
 };
 
@@ -86,11 +86,13 @@ fn search(value: &Value, depth: usize) -> bool {
 /// Returns the channel, purpose or custom field that an object is about, such as `email`. Its flags
 /// are named after that, because the order of the objects may vary.
 fn label(object: &Map<String, Value>) -> Option<&str> {
-    let keys = ["channel", "purpose", "type", "name", "key", "id"];
-    let mut labels = keys.iter().filter_map(|key| object.get(*key)?.as_str());
-    labels.find(|label| {
-        label.len() <= 32 && !may_be_identifier(label) && (has_topic(label) || is_choice(label))
-    })
+    let text = |key: &str| object.get(key)?.as_str().filter(|label| label.len() <= 32);
+    let kinds = ["channel", "purpose", "type"].into_iter().filter_map(text);
+    // A name such as `Morning Post` is that of a list.
+    let is_topic = |name: &str| name_words(name).iter().all(|word| is_topic_word(word));
+    let names = ["name", "key", "id"].into_iter().filter_map(text);
+    let mut labels = kinds.chain(names.filter(|name| is_topic(name) || is_choice(name)));
+    labels.find(|label| !may_be_identifier(label) && (has_topic(label) || is_choice(label)))
 }
 
 /// Returns whether the field `key` is or contains an object such as `"email": {"status": ...}`.
@@ -171,17 +173,18 @@ impl Header {
         let objects = list.iter().filter_map(Value::as_object).take(NESTED_OBJECTS_MAX);
         for (index, object) in objects.enumerate() {
             for (key, value) in object {
-                let is_opt_out = value.as_str().is_some_and(|text| Word::of(text).is_opt_out());
+                // The name of a custom field, such as `Do Not Email`, is not its value.
+                let is_name = matches!(&**key, "name" | "key" | "id")
+                    && object.contains_key("value")
+                    && label(object) == value.as_str();
+                let is_opt_out =
+                    !is_name && value.as_str().is_some_and(|text| Word::of(text).is_opt_out());
                 let has_room = index < MAX_IDENTIFIERS;
                 let is_flag = |label: &&str| match &**key {
                     "value" => is_choice(label),
                     _ => value.is_boolean() && is_choice(&join_path(name, key)),
                 };
-                if let Some(label) = label(object).filter(is_flag) {
-                    let parent = join_path(name, &single_line(label));
-                    let name = self.vacant_path(&parent, key, index, fields);
-                    self.flatten(&name, value, fields)?;
-                } else if is_opt_out
+                if is_opt_out
                     || (key == "reason" && name.ends_with("suppression"))
                     || has_channel_status(key, value, SEARCH_DEPTH)
                     || (has_room && has_identifier_field(&join_path(name, key), value))
@@ -191,6 +194,10 @@ impl Header {
                         _ => join_path(name, &(index + 1).to_string()),
                     };
                     self.flatten(&join_path(&name, key), value, fields)?;
+                } else if let Some(label) = label(object).filter(is_flag) {
+                    let parent = join_path(name, &single_line(label));
+                    let name = self.vacant_path(&parent, key, index, fields);
+                    self.flatten(&name, value, fields)?;
                 }
             }
         }

@@ -57,18 +57,12 @@ impl Input {
     pub fn file(file: File, on_progress: impl Fn(u64) + Send + Sync + 'static) -> io::Result<Self> {
         let mut stored = Stored::from_file(file)?;
         stored.observer = Some(Arc::new(on_progress));
-        Ok(Self {
-            content: Content::Stored(stored),
-            budget: Budget::default(),
-        })
+        Ok(Self { content: Content::Stored(stored), budget: Budget::default() })
     }
 
     /// Reads input that is available only once, such as standard input.
     pub fn stream(reader: impl Read + Send + 'static) -> Self {
-        Self {
-            content: Content::Stream(Box::new(reader)),
-            budget: Budget::default(),
-        }
+        Self { content: Content::Stream(Box::new(reader)), budget: Budget::default() }
     }
 
     /// Reads a buffer without using temporary files. It may expand to `limit` bytes.

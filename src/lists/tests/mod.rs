@@ -7,6 +7,7 @@ mod guards;
 mod identifiers;
 mod limits;
 mod losses;
+mod migration;
 mod mistakes;
 mod packed;
 mod properties;

@@ -242,7 +242,7 @@ fn notes_list_every_column_that_matters() {
         open(text, &options(&[EMAIL])).unwrap().notes(),
         [
             "reading email from `email`, opt-out status from `status`, opt-out status from `Tags`",
-            "`Accepts SMS Marketing` is about marketing.sms, so it does not affect this import",
+            "`Accepts SMS Marketing` is about marketing.sms, so it has no effect",
             "ignored columns: id, Name, Accepts SMS Marketing",
         ]
     );

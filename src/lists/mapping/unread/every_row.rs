@@ -92,9 +92,7 @@ impl Resolved {
         let partial: Option<Vec<Question>> = partial.collect();
         let mut questions: Vec<_> = unread.chain(partial.into_iter().flatten()).collect();
         let mut columns = names.iter().zip(&survey.columns);
-        if questions.is_empty()
-            && !columns.any(|(name, column)| has_withdrawals(name, column))
-        {
+        if questions.is_empty() && !columns.any(|(name, column)| has_withdrawals(name, column)) {
             let mut dated = self.unread.iter().chain(&self.time_column);
             let consents = dated.find(|index| {
                 let name = &names[**index];

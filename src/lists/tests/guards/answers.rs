@@ -163,7 +163,9 @@ fn flag_in_a_list_of_objects_is_named_after_its_label() {
     assert_silent(&text, &options(&[EMAIL]), "b");
 
     let consents = |first: &str, second: &str| {
-        format!(r#""consents":[{{"id":"{first}","enabled":false}},{{"id":"{second}","enabled":true}}]"#)
+        format!(
+            r#""consents":[{{"id":"{first}","enabled":false}},{{"id":"{second}","enabled":true}}]"#
+        )
     };
     let [refuses, accepts] =
         [consents("newsletter", "analytics"), consents("analytics", "newsletter")];

@@ -35,8 +35,9 @@ fn opt_out_is_skipped_only_for_a_later_opt_in_to_the_same_list() {
 fn later_time_in_the_same_row_decides() {
     let rows = ["2026-03-02,", "2026-03-02,2026-03-03", "2026-03-02,2026-03-02", "2026-03-02,x"];
     assert_eq!(initials(list("unsubscribed_at,resubscribed_at", &rows), &options(&[EMAIL])), "acd");
-    let everyone = list("opted_out_at,opted_in_at", &[&rows[..], &[",2026-03-02"]].concat());
-    assert_eq!(initials(everyone, &with_rules(EMAIL, &["opted_out_at=*"])), "acd");
+    for header in ["unsubscribed_at,subscribed_at", "unsubscribed_at,sms_resubscribed_at"] {
+        assert_eq!(initials(list(header, &rows[1..2]), &options(&[EMAIL])), "a", "{header}");
+    }
 }
 
 fn first_remark(text: &str) -> Option<Remark> {

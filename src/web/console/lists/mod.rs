@@ -98,8 +98,6 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
                             input type="checkbox" name="all_rows";
                             "Also record opt-outs for rows that are marked as subscribed"
                         }
-                        label { "Mapping" small { "For full control, edit the mapping from a \
-                             preview and paste it here." } textarea name="mapping" {} }
                     }))
                     noscript { label { "Confirmed rows" small { "To opt out everyone in the file, \
                         enter the number of rows from the preview." } input name="confirmed"; } }
@@ -170,6 +168,8 @@ fn file_input(options: &Markup) -> Markup {
             label { "Default phone country" small { "For example, US or DE. Applies to numbers \
                  without a country code. If left blank, the namespace's phone country is used." } input name="country"; }
             (options)
+            label { "Mapping" small { "For full control, paste a mapping file, or edit the mapping \
+                 from a preview." } textarea name="mapping" {} }
         }
     }
 }

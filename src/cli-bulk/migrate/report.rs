@@ -1,0 +1,120 @@
+//! The file of `--report`, which copies rows of the input and adds their results.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    mem,
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use refrain_cli_shared::CommandError;
+use refrain_cli_support::target::{Target, finish};
+use refrain_lists::csv_line;
+use tokio::task::spawn_blocking;
+
+const ADDED_COLUMNS: [&str; 4] =
+    ["refrain_line", "refrain_result", "refrain_reason", "refrain_detail"];
+
+const BUFFER_BYTES: usize = 1 << 16;
+
+pub struct Report {
+    target: Target,
+    buffer: String,
+    /// Whether each input column is copied. The columns of an earlier report are replaced.
+    is_copied: Vec<bool>,
+    /// The file that keeps the lines about changes until a run finishes. A repeated run would find
+    /// those rows unchanged.
+    journal: Option<PathBuf>,
+}
+
+impl Report {
+    /// Starts a report. If the command `makes_changes`, adds the lines of unfinished runs.
+    pub fn create(
+        path: &Path,
+        header: &[String],
+        makes_changes: bool,
+    ) -> Result<Self, CommandError> {
+        let target = Target::create(path, true, 0o600)?;
+        let is_copied = |name: &&str| !ADDED_COLUMNS.contains(name);
+        let names = || header.iter().map(String::as_str);
+        let mut buffer = csv_line(names().filter(is_copied).chain(ADDED_COLUMNS));
+        let journal = target.destination().filter(|_| makes_changes).map(|path| {
+            let mut name = path.as_os_str().to_owned();
+            name.push(".unfinished");
+            PathBuf::from(name)
+        });
+        if let Some(journal) = journal.as_ref().filter(|journal| journal.exists()) {
+            let mut earlier = File::open(journal).map_err(CommandError::file("read", journal))?;
+            let mut file = &*target.file;
+            let written = file.write_all(mem::take(&mut buffer).as_bytes());
+            let copied = written.and_then(|()| io::copy(&mut earlier, &mut file));
+            copied.map_err(CommandError::file("write", path))?;
+        }
+        Ok(Self {
+            target,
+            buffer,
+            is_copied: names().map(|name| is_copied(&name)).collect(),
+            journal,
+        })
+    }
+
+    pub fn is_stdout(&self) -> bool {
+        self.target.is_pipe
+    }
+
+    /// Adds a row with the cells of [`ADDED_COLUMNS`]. `is_change` says whether it changed the
+    /// cluster.
+    pub async fn add(
+        &mut self,
+        mut cells: Vec<String>,
+        added: [&str; 4],
+        is_change: bool,
+    ) -> Result<(), CommandError> {
+        // Extra cells go last, so that the row is still rejected if the report is loaded as it is.
+        let width = self.is_copied.len();
+        cells.resize(cells.len().max(width), String::new());
+        let extra = cells[width..].iter().map(String::as_str);
+        let copied = cells.iter().zip(&self.is_copied).filter(|cell| *cell.1);
+        let line = csv_line(copied.map(|cell| cell.0.as_str()).chain(added).chain(extra));
+        self.buffer.push_str(&line);
+        if let Some(journal) = self.journal.as_ref().filter(|_| is_change) {
+            let file = File::options().append(true).create(true).mode(0o600).open(journal);
+            let written = file.and_then(|mut file| file.write_all(line.as_bytes()));
+            written.map_err(CommandError::file("write", journal))?;
+        }
+        if self.buffer.len() >= BUFFER_BYTES || (is_change && self.journal.is_none()) {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), CommandError> {
+        let (file, text) = (Arc::clone(&self.target.file), mem::take(&mut self.buffer));
+        let written = spawn_blocking(move || (&*file).write_all(text.as_bytes())).await;
+        let written = written.map_err(io::Error::from)?;
+        written.map_err(|error| CommandError::other(format!("cannot write the report: {error}")))
+    }
+
+    /// Replaces the previous report.
+    pub async fn finish(mut self) -> Result<(), CommandError> {
+        self.flush().await?;
+        finish(vec![self.target])?;
+        match self.journal.filter(|journal| journal.exists()) {
+            Some(journal) => {
+                fs::remove_file(&journal).map_err(CommandError::file("remove", &journal))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Saves the lines of a run that made changes and did not finish.
+    pub async fn abandon(mut self) -> Result<(), CommandError> {
+        match self.journal.take() {
+            Some(_) => self.finish().await,
+            None if self.is_stdout() => self.flush().await,
+            None => Ok(()),
+        }
+    }
+}

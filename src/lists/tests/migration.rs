@@ -1,0 +1,211 @@
+//! Tests for consent loads and comparisons, which share the mapping of an import.
+
+use std::collections::BTreeSet;
+
+use proptest::sample::{select, subsequence};
+
+use super::*;
+use crate::migration::{Consents, Decisions, Row, Rows};
+
+const CONSENT: &str =
+    "subscribers = true\n[consent]\ntime_column = 'at'\nevidence_columns = ['source']";
+
+fn rows<R: Rows>(mut reader: R) -> Vec<Row<R::Statement>> {
+    std::iter::from_fn(|| reader.next().unwrap()).collect()
+}
+
+/// Returns `+` for each consent, `-` for each rejected row and `.` for each skipped one.
+fn loaded(text: &str, mapping: Mapping) -> String {
+    let consents = Consents::open(input(text), mapping).unwrap_or_else(|error| panic!("{error}"));
+    let sign = |row: &Row<_>| match row.statement {
+        Ok(Some(_)) => '+',
+        Ok(None) => '.',
+        Err(_) => '-',
+    };
+    rows(consents).iter().map(sign).collect()
+}
+
+#[test]
+fn only_a_later_row_of_the_same_scope_withdraws() {
+    for (column, other, expected) in [
+        ("group", "2026-03-02 08:59:00,pending,news", "+."),
+        ("group", "2026-03-02 09:01:00,pending,news", "-."),
+        ("group", "2026-03-02,pending,news", "-."),
+        ("group", "2026-03-02 08:00:00Z,pending,news", "-."),
+        ("group", "2026-04-01,subscribed,events", "+."),
+        ("group", "2026-04-01,subscribed,all", "+."),
+        ("group", "2026-04-01,unsubscribed,events", "+."),
+        ("group", "2026-04-01,unsubscribed,all", "-."),
+        ("Verteiler", "2026-04-01,subscribed,events", "+."),
+        ("Verteiler", "2026-04-01,unsubscribed,events", "-."),
+        ("Vorgang", "2026-04-01,subscribed,withdraw", "-."),
+    ] {
+        let text = format!(
+            "email,source,at,status,{column}\na@example.com,form,2026-03-02 09:00:00,subscribed,news\n\
+             a@example.com,form,{other}\n"
+        );
+        let filters = format!("only_if = {{ status = ['subscribed'], {column} = ['news'] }}");
+        assert_eq!(
+            loaded(&text, mapping(EMAIL, &format!("{CONSENT}\n{filters}"))),
+            expected,
+            "{other}"
+        );
+    }
+}
+
+#[test]
+fn common_filter_on_a_status_hides_no_withdrawal() {
+    let text = "email,source,at,status\na@example.com,form,2026-03-02,subscribed\n\
+        a@example.com,form,2026-04-02,unsubscribed\n";
+    let file = format!("only_if = {{ status = ['subscribed'] }}\n{CONSENT}");
+    assert_eq!(loaded(text, mapping(EMAIL, &file)), "-.");
+}
+
+#[test]
+fn withdrawal_is_dated_by_the_time_of_the_opt_out() {
+    let text = "email,source,at,Gone\na@example.com,form,2026-01-02,2026-04-02\n\
+        a@example.com,form,2026-03-02,\n";
+    let file = format!("{CONSENT}\n[[rule]]\ncolumn = 'Gone'\nopted_out = ['*']");
+    assert_eq!(loaded(text, mapping(EMAIL, &file)), "--");
+}
+
+#[test]
+fn other_channel_is_used_only_if_it_is_named() {
+    let text = list("phone,at,source", &["+12025550100,2026-03-02,form"]);
+    for (named, used, ignored) in [("", 1, &[1][..]), ("identifier_columns = ['phone']", 2, &[])] {
+        let mapping = mapping(EMAIL, &format!("{CONSENT}\n{named}"));
+        let row = rows(Consents::open(input(&text), mapping).unwrap()).remove(0);
+        assert_eq!((row.identifiers.len(), &row.ignored[..]), (used, ignored));
+    }
+}
+
+#[test]
+fn evidence_may_mention_unsubscribing() {
+    for name in ["source", "consent_statement", "confirmation_page", "unsubscribe_notice_url"] {
+        let rows = ["2026-03-02,Send me news and offers. I can unsubscribe at any time."];
+        let file = CONSENT.replace("source", name);
+        assert_eq!(
+            loaded(&list(&format!("at,{name}"), &rows), mapping(EMAIL, &file)),
+            "+",
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn mapping_of_a_load_answers_no_question_of_a_comparison() {
+    let text = list("at,source,Stage", &["2026-03-02,form,member", "2026-03-02,form,gone"]);
+    let file = format!("{CONSENT}\nonly_if = {{ Stage = ['member'] }}");
+    let saved = Consents::open(input(&text), mapping(EMAIL, &file)).unwrap().mapping;
+    assert!(matches!(Decisions::open(input(&text), saved), Err(TableError::Ambiguous(_))));
+}
+
+#[test]
+fn comparison_asks_about_numbers_that_it_does_not_read() {
+    let text = list("Reach at,sms_opt_out", &["2025550100,1", "2025550101,0"]);
+    let error = Decisions::open(input(&text), options(&[SMS])).err().unwrap();
+    assert!(error.to_string().contains("`Reach at`"), "{error}");
+}
+
+#[test]
+fn mapping_of_opt_outs_loads_no_consent_and_the_reverse() {
+    let text = list("at,source", &["2026-03-02,form"]);
+    let for_opt_outs = Mapping { subscribers: false, ..mapping(EMAIL, CONSENT) };
+    assert_eq!(loaded(&text, for_opt_outs), "-");
+
+    let saved = Consents::open(input(&text), mapping(EMAIL, CONSENT)).unwrap().mapping;
+    let saved = Mapping::parse(&saved.to_string()).unwrap();
+    assert_eq!(loaded(&text, saved.clone()), "+");
+    let (lines, questions) = examine(input(&text), &saved);
+    assert_eq!((&lines[..], questions.len()), (&[Line::Remark(2, Remark::NotOptedOut)][..], 1));
+}
+
+#[test]
+fn saved_mapping_rejects_a_new_column() {
+    let saved = open(list("Name", &["Ada"]), &options(&[EMAIL])).unwrap().saved_mapping();
+    let mut saved = Mapping::parse(&saved.to_string()).unwrap();
+    let text = list("name,Tier", &["Ada,gold"]);
+    let errors = [
+        open(&text, &saved).err(),
+        Decisions::open(input(&text), saved.clone()).err(),
+        Consents::open(input(&text), saved.clone()).err(),
+        ScrubReader::open(input(&text), &saved).err(),
+    ];
+    for error in errors {
+        assert!(error.unwrap().to_string().contains("does not know `Tier`;"));
+    }
+    let object = r#"{"email":"a@example.com","Tier":"gold"}"#;
+    let error = ScrubReader::open(input(object), &saved).unwrap().next().unwrap_err();
+    assert!(error.to_string().contains("`Tier`"), "{error}");
+    saved.set_column("Tier", "ignore");
+    assert_eq!(initials(&text, &saved), "a");
+}
+
+#[test]
+fn scrub_saves_the_identifiers_that_it_detects() {
+    let text = "Contact,Tier\na@example.com,gold\n";
+    let saved = ScrubReader::open(input(text), &options(&[EMAIL])).unwrap().saved_mapping.unwrap();
+    assert_eq!(saved.columns, [("Contact".to_owned(), "email".to_owned())].into());
+}
+
+#[test]
+fn scrub_names_the_status_that_it_does_not_apply() {
+    let notes = |text| ScrubReader::open(input(text), &options(&[EMAIL])).unwrap().notes().concat();
+    assert!(notes(list("Do Not Email", &["yes", "no"])).contains("opt-outs in `Do Not Email`"));
+    assert!(!notes(list("Do Not Call,Notes", &["yes,", "no,"])).contains("opt-outs"));
+}
+
+const STATUSES: &[(&str, &[&str])] = &[
+    ("Status", &["subscribed", "unsubscribed", "cleaned", "Active", "paused", ""]),
+    ("Accepts Email Marketing", &["yes", "no", ""]),
+    ("Accepts SMS Marketing", &["yes", "no"]),
+    ("Do Not Email", &["1", "0", ""]),
+    ("Phone Blacklisted", &["True", "False"]),
+    ("opt_out", &["t", "f"]),
+    ("Abgemeldet", &["ja", "nein"]),
+    ("complained", &["true", "false"]),
+    ("unsubscribed_at", &["2026-04-02", ""]),
+    ("Company", &["North", "South", "do not contact"]),
+];
+
+fn export() -> impl Strategy<Value = String> {
+    subsequence(STATUSES, 1..=3).prop_flat_map(|columns| {
+        let row: Vec<_> = columns.iter().map(|column| select(column.1)).collect();
+        let names: Vec<&str> = columns.iter().map(|column| column.0).collect();
+        let header = format!("email,phone,at,source,{}\n", names.join(","));
+        vec(row, 1..12).prop_map(move |rows| {
+            let lines = (10..).zip(rows).map(|(n, cells): (u32, _)| {
+                format!("p{n}@example.com,+120255501{n},2026-03-02,form,{}\n", cells.join(","))
+            });
+            std::iter::once(header.clone()).chain(lines).collect()
+        })
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases(2048)))]
+
+    #[test]
+    fn commands_agree_on_the_opted_out_rows(text in export(), purpose in select(&[EMAIL, SMS][..])) {
+        let table = open(&text, &options(&[purpose])).unwrap();
+        let has_status = table.reader.selection.can_skip();
+        let (lines, questions) = examine(input(&text), &options(&[purpose]));
+        let line = |line: &Line| if let Line::Row(number, ..) = line { Some(*number) } else { None };
+        let imported: BTreeSet<u64> = lines.iter().filter_map(line).collect();
+
+        match Decisions::open(input(&text), options(&[purpose])) {
+            Ok(decisions) => {
+                let rows = rows(decisions).into_iter();
+                let compared = rows.filter(|row| row.statement == Ok(Some(true)));
+                prop_assert_eq!(compared.map(|row| row.line).collect::<BTreeSet<_>>(), imported.clone(), "{}", text);
+            }
+            Err(_) => prop_assert!(!questions.is_empty(), "{}", text),
+        }
+        // A load may first ask about a column. Without a status, it takes each row for a consent.
+        if has_status && let Ok(consents) = Consents::open(input(&text), mapping(purpose, CONSENT)) {
+            for row in rows(consents) {
+                prop_assert!(row.statement.is_err() || !imported.contains(&row.line), "line {}: {}", row.line, text);
+            }
+        }
+    }
+}
