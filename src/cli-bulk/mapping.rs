@@ -25,7 +25,7 @@ pub struct MappingArgs {
 
     /// Write the complete mapping to a file, for use with --mapping
     ///
-    /// The file is written at the end, and only if the list raised no question. A command that uses
+    /// The file is written at the end, unless the command stops at a question. A command that uses
     /// it stops if the list has a new column.
     #[arg(long, value_name = "FILE")]
     pub save_mapping: Option<PathBuf>,
@@ -98,7 +98,7 @@ pub struct RowArgs {
     only_if: Vec<(String, Vec<String>)>,
 
     /// How to read a date such as 03/04/2026: `day-first` or `month-first` [default: detected from
-    /// the whole column]
+    /// the whole column, except in a consent load]
     #[arg(long, value_name = "ORDER", value_parser = date_order)]
     date_format: Option<DateOrder>,
 
@@ -111,6 +111,7 @@ pub struct RowArgs {
 impl RowArgs {
     pub fn apply(&self, mapping: &mut Mapping) {
         mapping.all_rows &= self.opted_out_if.is_empty();
+        mapping.subscribers &= self.opted_out_if.is_empty();
         mapping.set_rules(self.opted_out_if.clone());
         set_conditions(&mut mapping.only_if, &self.only_if);
         mapping.date_format = self.date_format.or(mapping.date_format);

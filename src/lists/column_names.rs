@@ -112,23 +112,8 @@ pub const COUNTRY: &[&str] = &[
 ];
 
 /// Words in the names of columns that identify someone other than the person, such as an employee.
-pub const THIRD_PARTY: &[&str] = &[
-    "admin",
-    "agent",
-    "assigned",
-    "assignee",
-    "author",
-    "betreuer",
-    "by",
-    "company",
-    "manager",
-    "owner",
-    "referrer",
-    "rep",
-    "representative",
-    "salesperson",
-    "staff",
-];
+pub const THIRD_PARTY: &str = "admin agent assigned assignee author betreuer by company manager \
+    owner referrer rep representative salesperson staff";
 
 pub fn unnumbered(name: &str) -> &str {
     name.trim_matches(|c: char| c.is_ascii_digit())

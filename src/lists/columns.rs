@@ -113,17 +113,20 @@ pub fn name_words(name: &str) -> Vec<String> {
     spaced.split_whitespace().map(simplified).collect()
 }
 
+/// Returns whether a space-separated list contains `word`.
+pub fn is_in(list: &str, word: &str) -> bool {
+    list.split_whitespace().any(|entry| entry == word)
+}
+
 /// Returns whether a name has one of the space-separated `words`.
 pub fn has_word(name: &str, words: &str) -> bool {
-    let is_listed = |word: &String| words.split_whitespace().any(|listed| listed == word);
-    name_words(name).iter().any(is_listed)
+    name_words(name).iter().any(|word| is_in(words, word))
 }
 
 /// Returns whether a name has words, and each is in one of the space-separated `lists`.
 pub fn has_only(name: &str, lists: &[&str]) -> bool {
     let words = name_words(name);
-    let known = lists.iter().flat_map(|list| list.split_whitespace());
-    !words.is_empty() && words.iter().all(|word| known.clone().any(|one| one == word))
+    !words.is_empty() && words.iter().all(|word| lists.iter().any(|list| is_in(list, word)))
 }
 
 /// Returns whether a name suggests phone numbers, though not necessarily the person's own.

@@ -272,7 +272,11 @@ impl Table {
             .rules
             .iter()
             .map(|rule| (position(names, &rule.column), "opt-out status"));
-        let others = [(resolved.time_column, "opt-out time"), (resolved.country_column, "country")];
+        let others = [
+            (resolved.time_column, "opt-out time"),
+            (self.reader.opt_ins.resubscribed_at, "resubscription time"),
+            (resolved.country_column, "country"),
+        ];
         let others = others.into_iter().chain(conditions).chain(rules);
         let others = roles.iter().map(|(index, role)| (Some(*index), *role)).chain(others);
         let mut used: Vec<(usize, String)> = Vec::new();

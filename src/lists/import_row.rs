@@ -215,7 +215,9 @@ impl RowReader {
             (true, true) => return Outcome::Rejected(MISALIGNED),
             // The row is an opt-out both if the hint counts and if every row does.
             (true, false)
-                if verdict.doubt == Some(Doubt::Unmarked) && self.has_hint(fields, &purposes) =>
+                if verdict.doubt == Some(Doubt::Unmarked)
+                    && purposes.len() == 1
+                    && self.hints(fields, &purposes).next().is_some() =>
             {
                 purposes
             }
@@ -226,7 +228,10 @@ impl RowReader {
             (!is_shifted).then(|| self.expressed_at(fields, is_misaligned, &mut remarks));
         let expressed_at = expressed_at.flatten();
         let is_dated = expressed_at.is_some() && !self.doubts_dates && !is_misaligned;
-        if is_dated && self.opt_ins.is_resubscribed(fields, &self.selection) {
+        if is_dated
+            && self.selection.is_marked(fields)
+            && self.opt_ins.is_resubscribed(fields, &self.selection)
+        {
             return self.skip(fields, &purposes, Remark::Superseded);
         }
         match self.opt_ins.check(fields, is_dated, &self.selection) {
@@ -270,17 +275,15 @@ impl RowReader {
         })
     }
 
-    fn has_hint(&self, fields: &[String], purposes: &[String]) -> bool {
-        purposes.len() == 1 && self.hints(fields, purposes).next().is_some()
-    }
-
     /// Skips a row that is not an opt-out, or holds it back if another cell disagrees.
     fn skip(&mut self, fields: &[String], purposes: &[String], reason: Remark) -> Outcome {
         let mut is_held = false;
         if !self.watches.is_empty() && self.selection.meets_conditions(fields) {
             let watches = self.watches.iter_mut();
             for watch in watches.take_while(|watch| watch.index < fields.len()) {
-                is_held |= watch.check(fields, purposes);
+                let is_revoked = Some(watch.index) == self.time_column
+                    && self.opt_ins.is_resubscribed(fields, &self.selection);
+                is_held |= !is_revoked && watch.check(fields, purposes);
             }
         }
         Outcome::Skipped(if is_held { Remark::Held } else { reason })

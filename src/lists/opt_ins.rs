@@ -9,9 +9,11 @@ use std::{
 use super::{
     DateOrder, Remark,
     cell::cell,
-    columns::{ColumnKind, has_word, name_words, simplified},
+    columns::{ColumnKind, has_only, has_word},
     mapping::{
-        Resolved, Selection, roles, scope,
+        Resolved, Selection,
+        dates::specific_topics,
+        roles,
         words::{flag, key},
     },
     records::Records,
@@ -39,7 +41,7 @@ pub struct OptIns {
     /// Columns such as `consent_date`.
     opt_in_times: Vec<usize>,
     /// A column such as `resubscribed_at`, about the same channel as the time column.
-    resubscribed_at: Option<usize>,
+    pub resubscribed_at: Option<usize>,
     time_column: Option<usize>,
     /// Columns such as `Complaint Date`.
     other_time_columns: Vec<usize>,
@@ -59,15 +61,15 @@ impl OptIns {
         let is_opt_in_time = |index: &usize| {
             resolved.survey.columns[*index].has_dates(false)
                 && roles::is_opt_in_time(&names[*index])
+                && roles::may_concern(&names[*index], &resolved.mapping.purposes)
         };
         // In a list of opt-outs, `subscribed_at` may be the day on which the list was migrated.
-        let channels = |index: usize| {
-            let topics = scope::topics(&name_words(&names[index]));
-            topics.into_iter().filter(|topic| *topic != scope::MARKETING).collect::<Vec<_>>()
-        };
         let is_resubscription = |index: &usize| {
-            simplified(&names[*index]).contains("resubscri")
-                && resolved.time_column.is_some_and(|time| channels(time) == channels(*index))
+            let name = &names[*index];
+            let is_same_channel =
+                |time: usize| specific_topics(&names[time]) == specific_topics(name);
+            has_only(name, &["email last resubscribe resubscribed sms", roles::TIMES])
+                && resolved.time_column.is_some_and(is_same_channel)
                 && resolved.columns.iter().all(|column| column.0 != *index)
         };
         let may_be_scope = |name| has_word(name, SCOPES) || has_word(name, "to type");
@@ -98,7 +100,7 @@ impl OptIns {
             let columns: Vec<usize> = selection.opt_ins(fields).collect();
             if !columns.is_empty()
                 && selection.meets_conditions(fields)
-                && selection.opt_outs(fields, "*").next().is_none()
+                && !selection.is_marked(fields)
                 && let Some(person) = self.person(fields)
             {
                 // Without a time, an opt-in is reported but supersedes nothing.
@@ -126,13 +128,16 @@ impl OptIns {
         ))
     }
 
-    /// Returns whether a row's only opt-out is a time, which a resubscription in that row follows.
+    /// Returns whether a row has a confirmed opt-in that is later than its opt-out time. A date such
+    /// as `consented_at` counts only if a status in the row agrees.
     pub fn is_resubscribed(&self, fields: &[String], rules: &Selection) -> bool {
-        self.resubscribed_at.is_some_and(|index| {
-            self.opted_out_at(fields).precedes(self.time(fields, index))
-                && rules.opt_outs(fields, "*").eq(self.time_column)
-                && self.is_confirmed(fields)
-        })
+        let is_later =
+            |index: &usize| self.opted_out_at(fields).precedes(self.time(fields, *index));
+        (self.resubscribed_at.iter().any(is_later)
+            || (self.opt_in_times.iter().any(is_later) && rules.opt_ins(fields).next().is_some()))
+            && rules.opt_outs(fields, "*").all(|index| Some(index) == self.time_column)
+            && rules.understands(fields)
+            && self.is_confirmed(fields)
     }
 
     /// Returns a remark about an opt-out if the person may have opted in afterward.

@@ -6,7 +6,10 @@ use prost_types::Timestamp;
 use refrain_base::clock::{Clock as _, Millis, SystemClock, said, said_earliest};
 use serde::Deserialize;
 
-use super::{columns::simplified, mapping::words::Word};
+use super::{
+    columns::{is_in, simplified},
+    mapping::words::Word,
+};
 
 /// The reading of a time of day that unknown text makes uncertain.
 const END_OF_DAY: &str = "23:59:59";
@@ -327,10 +330,6 @@ const NEUTRAL_WORDS: &str = "ACDT ACST ADT AEDT AEST AKDT AKST ART AST AWST BRT 
 const ZONE_AREAS: &str = "AFRICA AMERICA ASIA ATLANTIC AUSTRALIA CANADA ETC EUROPE INDIAN PACIFIC \
     US";
 
-fn is_listed(list: &str, word: &str) -> bool {
-    list.split(' ').any(|entry| entry == word)
-}
-
 /// Separates the date from the time of day and its UTC offset.
 ///
 /// Unknown text could mean "in the afternoon". If it accompanies a time before 13:00 without AM or
@@ -385,15 +384,15 @@ fn split_time(text: &str) -> Option<(String, String)> {
 
 fn is_neutral(word: &str) -> bool {
     match word.split_once('/') {
-        Some((area, _)) => is_listed(ZONE_AREAS, area),
-        None => is_listed(NEUTRAL_WORDS, word),
+        Some((area, _)) => is_in(ZONE_AREAS, area),
+        None => is_in(NEUTRAL_WORDS, word),
     }
 }
 
 fn is_date_word(word: &str) -> bool {
     let key = simplified(word);
-    is_listed(DATE_WORDS, word)
-        || is_listed(DATE_WORDS, &key)
+    is_in(DATE_WORDS, word)
+        || is_in(DATE_WORDS, &key)
         || month_number(word).is_some()
         || (key.len() > 1 && WEEKDAYS.split(' ').any(|day| day.starts_with(&key)))
 }

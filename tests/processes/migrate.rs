@@ -220,6 +220,34 @@ async fn default_does_not_agree_with_an_opt_out() {
 }
 
 #[tokio::test]
+async fn bounce_agrees_only_with_a_bounce() {
+    let test = Fixture::start().await;
+    let file = |status: &str| {
+        format!("email,status\nada@example.com,{status}\nbob@example.com,subscribed\n")
+    };
+    test.read("import --list bounces", &file("hard bounce"), 0);
+    test.read("migrate compare", &file("hard bounce"), 0);
+    assert_contains(
+        &test.read("migrate compare", &file("unsubscribed"), 2),
+        &["allowed", "BOUNCED"],
+    );
+    assert_contains(&test.read("migrate compare", &file("subscribed"), 2), &["denied", "BOUNCED"]);
+    test.read("import", &file("unsubscribed"), 0);
+    test.read("import --list later", &file("hard bounce"), 0);
+    test.read("migrate compare", &file("unsubscribed"), 0);
+}
+
+#[tokio::test]
+async fn log_whose_opt_outs_are_superseded_can_agree() {
+    let test = Fixture::start().await;
+    let csv = "email,action,timestamp
+        ada@example.com,unsubscribe,2024-01-01
+        ada@example.com,subscribe,2024-02-01";
+    test.read("migrate compare", csv, 0);
+    test.read("migrate compare --opted-out-if action=unsubscribe", csv, 0);
+}
+
+#[tokio::test]
 async fn file_without_a_status_can_agree() {
     let test = Fixture::start().await;
     let csv = "email\nada@example.com\n";
@@ -231,6 +259,7 @@ async fn file_without_a_status_can_agree() {
     test.read("migrate compare --subscribers", csv, 2);
     let csv = "email,out,do_not_email\nada@example.com,f,1\n";
     assert_contains(&test.read(COMPARE, csv, 65), &["no row matches"]);
+    test.read(&format!("{COMPARE} --subscribers"), csv, 64);
 }
 
 #[tokio::test]

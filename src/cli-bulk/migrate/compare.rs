@@ -8,8 +8,8 @@ use refrain_cli_shared::{
     CommandError, CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time,
 };
 use refrain_lists::{
-    TableError,
-    migration::{Decisions, millis},
+    Question, TableError,
+    migration::{Decisions, Status, millis},
 };
 use refrain_proto::v1::{Change, Preference, Reason};
 use serde_json::json;
@@ -21,7 +21,8 @@ use super::{
 };
 use crate::mapping::OptOutArgs;
 
-const SUBSCRIBERS: &str = "if nobody in the file has opted out, pass --subscribers";
+const SUBSCRIBERS: &str =
+    "if nobody in the file has opted out, pass --subscribers, without --opted-out-if";
 
 /// List every row of another system's export on which Refrain disagrees, with the reason
 ///
@@ -36,7 +37,7 @@ const SUBSCRIBERS: &str = "if nobody in the file has opted out, pass --subscribe
 #[derive(Debug, Args)]
 pub struct CompareArgs {
     /// Treat a row as an opt-out only if its status says so, and accept a file that has none
-    #[arg(long, conflicts_with = "all_rows")]
+    #[arg(long, conflicts_with_all = ["all_rows", "opted_out_if"])]
     subscribers: bool,
 
     /// Time at which the export began, such as 2026-01-31T02:00:00Z or 10m
@@ -66,8 +67,11 @@ impl CompareArgs {
         mapping.subscribers |= self.subscribers;
         let is_subscribers = mapping.subscribers;
         let (input, job) = args.open(&mut mapping, &self.people_in, session).await?;
+        let is_about_rows = |one: &Question| matches!(one, Question::Rows { .. });
         let decisions = Decisions::open(input, mapping).map_err(|error| match error {
-            TableError::Ambiguous(_) if !is_subscribers => args.failure(&error).advise(SUBSCRIBERS),
+            TableError::Ambiguous(ref all) if !is_subscribers && all.iter().any(is_about_rows) => {
+                args.failure(&error).advise(SUBSCRIBERS)
+            }
             error => args.failure(&error),
         })?;
         for note in decisions.notes() {
@@ -80,7 +84,7 @@ impl CompareArgs {
             header: header.to_vec(),
             exported_at: self.exported_at.map_or(i64::MAX, millis),
         });
-        let compare = |is_opted_out, row| Arc::clone(&comparison).compare(is_opted_out, row);
+        let compare = |status, row| Arc::clone(&comparison).compare(status, row);
         let decisions = match job.process(decisions, Some(&mut findings), compare).await {
             Ok(decisions) => decisions,
             Err(failure) => return Err(findings.abandon(failure).await),
@@ -122,9 +126,10 @@ struct Comparison {
 impl Comparison {
     async fn compare(
         self: Arc<Self>,
-        is_opted_out: bool,
+        status: Status,
         mut row: Vec<Checked>,
     ) -> Result<Finding, CommandError> {
+        let is_opted_out = status != Status::Subscribed;
         if row.is_empty() {
             let message = "the row is an opt-out, but has no identifier";
             return Ok(if is_opted_out {
@@ -133,18 +138,16 @@ impl Comparison {
                 Outcome::Unidentified.into()
             });
         }
-        for checked in row.iter_mut().filter(|one| one.reason == Reason::ConsentEnded) {
-            let (all, purpose) =
-                (self.lookup.preferences(checked).await?, &self.lookup.template.purpose);
-            if let Some(opt_out) = all.into_iter().find(|one| checked.is_denied_by(one, purpose)) {
-                (checked.reason, checked.event_id) = (Reason::OptedOut, opt_out.event_id);
-            }
+        for checked in &mut row {
+            self.find_opt_out(checked).await?;
         }
         // A default of DENY can change, and may not apply in every region.
-        let is_recorded = |one: &&Checked| one.reason == Reason::OptedOut;
-        let (agreeing, differing): (Vec<_>, Vec<_>) = row
-            .iter()
-            .partition(|one| if is_opted_out { is_recorded(one) } else { one.is_allowed });
+        let is_recorded = |one: &&Checked| one.reason == Reason::OptedOut && !one.is_bounce;
+        let (agreeing, differing): (Vec<_>, Vec<_>) = row.iter().partition(|one| match status {
+            Status::Subscribed => one.is_allowed,
+            Status::OptedOut => is_recorded(one),
+            Status::Bounced => one.reason == Reason::OptedOut,
+        });
         // A rollback selects the rows by this reason.
         let Some(first) =
             differing.iter().copied().find(is_recorded).or(differing.first().copied())
@@ -187,13 +190,36 @@ impl Comparison {
             (false, false) => Outcome::Denied,
         };
         let reason = short_enum_name(first.reason.as_str_name(), "REASON_");
-        Ok(outcome.because(reason, details.join("; ")))
+        Ok(outcome.because(if first.is_bounce { "BOUNCED" } else { reason }, details.join("; ")))
+    }
+
+    /// Attributes a denial to the person's opt-out, if a bounce or an ended consent hides one.
+    async fn find_opt_out(&self, checked: &mut Checked) -> Result<(), CommandError> {
+        let has_address = matches!(&*checked.identifier.r#type, "email" | "phone");
+        if checked.reason != Reason::ConsentEnded
+            && !(checked.reason == Reason::OptedOut && has_address)
+        {
+            return Ok(());
+        }
+        let all = self.lookup.preferences(checked).await?;
+        checked.is_bounce = all.iter().any(|one| one.bounce && one.event_id == checked.event_id);
+        let purpose = &self.lookup.template.purpose;
+        let opt_out = all.iter().find(|one| !one.bounce && checked.is_denied_by(one, purpose));
+        if let Some(opt_out) = opt_out
+            && (checked.is_bounce || checked.reason == Reason::ConsentEnded)
+        {
+            checked.reason = Reason::OptedOut;
+            checked.event_id.clone_from(&opt_out.event_id);
+            checked.is_bounce = false;
+        }
+        Ok(())
     }
 }
 
 /// Describes a preference with its date and its source.
 pub fn describe(preference: &Preference) -> String {
     let kind = match preference.change() {
+        _ if preference.bounce => "bounce for",
         _ if preference.unconfirmed => "unconfirmed opt-in to",
         _ if preference.signalled => "browser signal for",
         Change::OptIn => "opt-in to",

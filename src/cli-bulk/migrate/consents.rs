@@ -141,9 +141,8 @@ impl ConsentsArgs {
     /// Returns the mapping from the file and the flags.
     fn mapping(&self) -> Result<Mapping, CommandError> {
         let mut mapping = self.export.load_mapping()?;
-        // In a mapping for an import, a row that has no status is an opt-out.
-        let selects_rows =
-            mapping.known_columns.is_some() || mapping.all_rows || !mapping.only_if.is_empty();
+        // A mapping for an import may select the opt-outs by something other than a status.
+        let selects_rows = mapping.all_rows || !mapping.only_if.is_empty();
         mapping.subscribers |= !selects_rows || mapping.consent != ConsentMapping::default();
 
         // The file's common conditions are scopes. Those from --only-if may be about a status.
@@ -157,10 +156,10 @@ impl ConsentsArgs {
         set_conditions(only_if, &self.scope);
 
         // The `columns` of a mapping file may have been detected, so they do not count as named.
-        let named = self.export.mapping.table.column.iter().filter(|(kind, _)| kind != "ignore");
-        consent.identifier_columns.extend(named.map(|(_, name)| name.clone()));
-        consent.identifier_columns.sort_unstable();
-        consent.identifier_columns.dedup();
+        let named = self.export.mapping.table.column.iter();
+        consent.named_columns.extend(named.map(|(_, name)| name.clone()));
+        consent.named_columns.sort_unstable();
+        consent.named_columns.dedup();
 
         consent.time_column = self.time_column.clone().or(consent.time_column.take());
         consent.undated |= self.undated;

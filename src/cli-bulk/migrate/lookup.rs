@@ -20,6 +20,8 @@ pub struct Checked {
     pub reason: Reason,
     /// The deciding event. Empty if a default applied.
     pub event_id: String,
+    /// Whether the deciding event is a bounce. Only a comparison looks this up.
+    pub is_bounce: bool,
     pub revision: u64,
 }
 
@@ -98,6 +100,7 @@ impl Lookup {
                         is_allowed,
                         reason,
                         event_id,
+                        is_bounce: false,
                         revision,
                     }),
                     Err(error) => {

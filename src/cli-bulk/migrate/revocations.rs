@@ -36,7 +36,7 @@ impl RevocationCounts {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         *counts.entry(given_at).or_default() += 1;
         if counts.len() > TIMES_MAX {
-            return Err(refusal("the load would revoke millions of opt-outs".to_owned()));
+            return Err(rejection("the load would revoke millions of opt-outs".to_owned()));
         }
         Ok(())
     }
@@ -48,7 +48,7 @@ impl RevocationCounts {
         if most <= SAME_TIME_MAX {
             return Ok(());
         }
-        Err(refusal(format!(
+        Err(rejection(format!(
             "the load would revoke the opt-outs of {} rows, and {} of those consents have the same \
              time, so the time column may be wrong",
             group_digits(counts.values().sum()),
@@ -57,13 +57,13 @@ impl RevocationCounts {
     }
 }
 
-fn refusal(message: String) -> CommandError {
+fn rejection(message: String) -> CommandError {
     CommandError::data(message)
         .advise("nothing was loaded; --dry-run lists the rows as `resubscribed`")
         .advise("correct --time-column, or pass --allow-revocations if these people did consent")
 }
 
-/// A list of the revoked opt-outs that `refrain import` reads. The first one creates the file.
+/// A list of the revoked opt-outs that `refrain import` reads. The file exists only if it has one.
 pub struct RevokedFile {
     /// The directories to try, in order.
     dirs: Vec<PathBuf>,

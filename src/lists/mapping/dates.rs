@@ -17,6 +17,7 @@ use super::{
 use crate::{
     Question, Rule, Words,
     columns::{has_word, name_words, position, simplified},
+    opt_ins::SCOPES,
 };
 
 /// Maximum number of columns that are considered as the time column.
@@ -114,11 +115,10 @@ impl Resolved {
                 || roles::is_opt_out_time(name)
                 || roles::classify(name).0 == Role::Status
         });
-        let deciding: Vec<&String> = deciding
-            .map(|rule| &rule.column)
-            .chain(choices)
-            .chain(self.user.only_if.keys())
-            .collect();
+        // A filter on the list or brand does not change what kind of file this is.
+        let filters = self.user.only_if.keys().filter(|name| !(has_rule && has_word(name, SCOPES)));
+        let deciding: Vec<&String> =
+            deciding.map(|rule| &rule.column).chain(choices).chain(filters).collect();
         let are_named =
             |words| deciding.iter().all(|name| has_word(name, words) && !has_word(name, "last"));
         let weakest = match self.export {
@@ -206,7 +206,7 @@ pub fn has_times(name: &str, column: &ColumnSurvey) -> bool {
     has_dates && !has_word(name, EXPIRY)
 }
 
-fn specific_topics(name: &str) -> Vec<&'static str> {
+pub fn specific_topics(name: &str) -> Vec<&'static str> {
     let mut topics = scope::topics(&name_words(name));
     topics.retain(|topic| *topic != scope::MARKETING);
     topics

@@ -9,7 +9,7 @@ use super::{
     survey::ColumnSurvey,
     words::{Word, key},
 };
-use crate::columns::{is_phone_name, name_words, simplified};
+use crate::columns::{has_word, is_phone_name, name_words, simplified};
 
 /// The facts about a list that inference uses.
 #[allow(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -146,6 +146,9 @@ impl<'a> Context<'a> {
             // Words such as `cancelled` and `active` also describe orders and accounts, so only an
             // explicit opt-out or subscription makes a column a status.
             _ if says_opt_out && column.has(Word::Subscribed) => Role::Status,
+            Role::Unknown if has_word(name, "status") && column.has(Word::Subscribed) => {
+                Role::Status
+            }
             Role::Annotation if says_opt_out || is_partial => role,
             Role::Annotation => Role::Unrelated,
             _ if says_opt_out && column.has(Word::Activity) => Role::Event,

@@ -94,8 +94,8 @@ pub struct ConsentMapping {
     pub undated: bool,
     pub evidence_columns: Vec<String>,
     pub expiry_columns: Vec<String>,
-    /// The identifier columns that the user has named.
-    pub identifier_columns: Vec<String>,
+    /// The entries of `columns` that the user has chosen for the load.
+    pub named_columns: Vec<String>,
     /// Conditions that a row must meet to be a consent.
     pub only_if: Conditions,
 }
@@ -245,7 +245,7 @@ impl fmt::Display for Mapping {
             write_flag(f, "undated", self.consent.undated)?;
             write_list(f, "evidence_columns", &self.consent.evidence_columns)?;
             write_list(f, "expiry_columns", &self.consent.expiry_columns)?;
-            write_list(f, "identifier_columns", &self.consent.identifier_columns)?;
+            write_list(f, "named_columns", &self.consent.named_columns)?;
             write_conditions(f, "consent.only_if", &self.consent.only_if)?;
         }
         for rule in &self.rules {

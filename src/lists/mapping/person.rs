@@ -6,7 +6,7 @@ use super::{Mapping, Survey, scope, survey::ColumnSurvey, words::Word};
 use crate::{
     Question,
     column_names::{COUNTRY, THIRD_PARTY},
-    columns::{ColumnKind, name_key, name_words, position, simplified},
+    columns::{ColumnKind, is_in, name_key, name_words, position, simplified},
 };
 
 /// The index and kind of each column that has a kind.
@@ -95,7 +95,7 @@ pub fn candidate_columns(
         let words = names.get(*index).map(|name| name_words(name)).unwrap_or_default();
         // A dialer records the agent as its user.
         let is_agent = is_for_calls && matches!(&*words.concat(), "login" | "operator" | "user");
-        is_agent || words.iter().any(|word| THIRD_PARTY.contains(&&**word))
+        is_agent || words.iter().any(|word| is_in(THIRD_PARTY, word))
     };
     let has_numbers = |column: &ColumnSurvey| column.international_numbers > 0;
     let has_alternative = has_identifiers

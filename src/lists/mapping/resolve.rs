@@ -104,7 +104,8 @@ pub fn resolve(
     } else {
         builder.build(export_rules.unwrap_or_default(), &mut notes)?
     };
-    if mapping.subscribers && !mapping.all_rows && set.rules.is_empty() {
+    let has_rules = set.rules.iter().any(|rule| builder.concerns_purposes(rule));
+    if mapping.subscribers && !mapping.all_rows && !has_rules {
         let export = "mapped with `subscribers`".to_owned();
         set.questions.push(Question::Purpose { export, purpose: mapping.purposes.join(", ") });
     }

@@ -1,7 +1,7 @@
 //! Recognizes the columns that are about subscription, consent or suppression by their names.
 
 use super::{markers, scope, words::Word};
-use crate::columns::{name_words, simplified};
+use crate::columns::{is_in, name_words, simplified};
 
 /// The meaning of a column's values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -96,10 +96,6 @@ const COMPOUND_BYTES_MAX: usize = 48;
 
 /// The words of a column name.
 struct Name(Vec<String>);
-
-fn is_in(list: &str, word: &str) -> bool {
-    list.split_whitespace().any(|entry| entry == word)
-}
 
 impl Name {
     fn has(&self, list: &str) -> bool {

@@ -72,9 +72,9 @@ impl RuleBuilder<'_> {
                 remember_answer(rule, column, self.survey.is_complete);
             }
         }
-        let has_user_rules = !set.rules.is_empty();
+        let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
         let candidates = self.candidates(&mut set, export_rules, notes)?;
-        let doubtful = self.add_candidates(&mut set, candidates);
+        let doubtful = self.add_candidates(&mut set, candidates, has_user_rules);
         let has_selection = !self.mapping.only_if.is_empty()
             || set.rules.iter().any(|rule| self.distinguishes_rows(rule));
         // A status such as `verified` is understood, but decides nothing.
@@ -118,8 +118,8 @@ impl RuleBuilder<'_> {
         &self,
         set: &mut RuleSet,
         candidates: Vec<(Rule, Confidence)>,
+        has_user_rules: bool,
     ) -> Vec<Question> {
-        let has_user_rules = !set.rules.is_empty();
         // An answer about a stage or a tag says nothing about the unknown values of a status.
         let has_only_hints = set.rules.iter().all(|rule| {
             let mut values = rule.opted_out.iter();
@@ -240,6 +240,13 @@ impl RuleBuilder<'_> {
         Ok(related)
     }
 
+    /// Returns whether a rule can decide any row. A mapping may have been saved for another purpose.
+    pub fn concerns_purposes(&self, rule: &Rule) -> bool {
+        let mut purposes = self.mapping.purposes.iter();
+        self.columns.iter().any(|column| column.1 == ColumnKind::Purposes)
+            || purposes.any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
+    }
+
     fn column(&self, rule: &Rule) -> &ColumnSurvey {
         &self.survey.columns[position(self.names, &rule.column).unwrap_or_default()]
     }
@@ -268,7 +275,8 @@ impl RuleBuilder<'_> {
     fn distinguishes_rows(&self, rule: &Rule) -> bool {
         let column = self.column(rule);
         let marks_all = rule.other == RowEffect::OptedOut && !column.has(Word::Blank);
-        marks_all || (Matcher::new(rule).can_skip() && !column.is_blank())
+        self.concerns_purposes(rule)
+            && (marks_all || (Matcher::new(rule).can_skip() && !column.is_blank()))
     }
 
     /// Returns a status that mixes the progress of a request with other values.

@@ -5,15 +5,22 @@ use std::collections::{HashMap, HashSet};
 use refrain_base::purpose_tree::is_within;
 
 use super::{
-    Mapping, RowEffect,
+    Mapping, RowEffect, markers,
     rule::{ANY_VALUE, Matcher},
     scope,
     words::{Word, key},
 };
-use crate::{cell::cell, columns::position};
+use crate::{
+    cell::cell,
+    columns::{has_only, has_word, position},
+    opt_ins::SCOPES,
+};
 
 /// Maximum number of purposes whose applicable rules are cached.
 const CACHED_PURPOSES_MAX: usize = 256;
+
+/// Words for a scope that includes every list, as in `All Subscribers`.
+const EVERY: &str = "all any global master";
 
 /// The decision about a row. With neither purposes nor a doubt, the row is not an opt-out.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -81,9 +88,19 @@ impl Selection {
     }
 
     pub fn meets_conditions(&self, fields: &[String]) -> bool {
+        self.conditions
+            .iter()
+            .all(|(column, accepted)| is_accepted(cell(fields, *column), accepted))
+    }
+
+    /// Like [`Self::meets_conditions`], but also accepts a row that is about every list or brand.
+    pub fn may_concern(&self, fields: &[String]) -> bool {
         self.conditions.iter().all(|(column, accepted)| {
-            let key = key(cell(fields, *column));
-            (!key.is_empty() && accepted.contains(&None)) || accepted.contains(&Some(key))
+            let text = cell(fields, *column);
+            is_accepted(text, accepted)
+                || text.is_empty()
+                || (has_word(text, EVERY)
+                    && has_only(text, &[EVERY, SCOPES, "contacts lists subscribers suppression"]))
         })
     }
 
@@ -93,7 +110,8 @@ impl Selection {
     /// which no rule says anything is an opt-out, because it is on the list, unless a deciding
     /// cell is blank.
     pub fn decide(&mut self, fields: &[String], purposes: Vec<String>) -> Verdict {
-        if !self.meets_conditions(fields) {
+        let is_general_opt_out = || self.may_concern(fields) && self.is_marked(fields);
+        if !self.meets_conditions(fields) && !is_general_opt_out() {
             return Verdict::default();
         }
         if self.rules.is_empty() && !self.doubts_unmarked && !self.skips_unmarked {
@@ -177,6 +195,17 @@ impl Selection {
         rules.map(|rule| rule.column)
     }
 
+    /// Returns whether a rule marks a row as an opt-out of any purpose.
+    pub fn is_marked(&self, fields: &[String]) -> bool {
+        self.opt_outs(fields, "*").next().is_some()
+    }
+
+    /// Returns whether no rule would ask about a row.
+    pub fn understands(&self, fields: &[String]) -> bool {
+        let mut rules = self.rules.iter();
+        rules.all(|rule| rule.matcher.effect(cell(fields, rule.column)) != RowEffect::Stop)
+    }
+
     pub fn can_skip(&self) -> bool {
         self.rules.iter().any(|rule| rule.matcher.can_skip())
     }
@@ -200,4 +229,12 @@ impl Selection {
         self.conditions.is_empty()
             && (!can_skip || fields.iter().any(|field| Word::of(field).is_opt_out()))
     }
+}
+
+/// Returns whether a cell, or one tag in it, has an accepted key.
+fn is_accepted(text: &str, accepted: &HashSet<Option<String>>) -> bool {
+    let is_listed = |text: &str| accepted.contains(&Some(key(text)));
+    is_listed(text)
+        || (accepted.contains(&None) && !key(text).is_empty())
+        || markers::tags(text).any(|tag| !tag.is_empty() && is_listed(tag))
 }

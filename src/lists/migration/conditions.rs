@@ -6,12 +6,11 @@
 use super::Export;
 use crate::{
     TableError,
-    columns::{ColumnKind, has_only, has_word, name_words, position},
+    columns::{ColumnKind, has_only, has_word, name_words, position, simplified},
     layout::column_name,
     mapping::{
-        ColumnSurvey,
-        date_kind::CHOICES,
-        dates::EXPIRY,
+        ColumnSurvey, Resolved,
+        dates::specific_topics,
         roles::{self, Role, TIMES},
         scope,
         words::{Word, flag, key},
@@ -24,10 +23,7 @@ use crate::{
 /// The reason code of a consent that another row withdraws. A report lacks that other row.
 pub const WITHDRAWN: &str = "ROW_WITHDRAWN";
 
-/// Words in the names of dates that can be later than the consent.
-const LATER: &str = "activity changed last login modified modstamp seen updated";
-const TRANSFER: &str = "exported imported synced";
-const CONSENT: &str = "consent consented opt opted optin subscribed valid";
+pub const CONSENT: &str = "consent consented opt opted optin subscribed valid";
 const REFUSALS: &str = "decline deny pending refuse reject rejected removed unconfirmed withdraw";
 /// Words in the names of columns that only describe the person.
 const PROFILE: &str = "address agent birth birthday cc changed city code company country \
@@ -47,16 +43,14 @@ pub enum Condition {
     NoOptOut,
     /// Anything other than `no` or an explicit opt-out.
     Evidence,
+    /// Like [`Self::Evidence`], but not blank.
+    Proof,
     /// Anything other than [`WITHDRAWN`].
     NotReported,
 }
 
-pub fn is_expiry(name: &str) -> bool {
-    has_word(name, EXPIRY) && has_only(name, &[EXPIRY, CONSENT, TIMES])
-}
-
 impl Condition {
-    fn by_name(name: &str) -> Option<Self> {
+    pub fn by_name(name: &str) -> Option<Self> {
         Some(match roles::classify(name) {
             _ if name == "refrain_reason" => Self::NotReported,
             (Role::Unrelated, _) if roles::names_opt_out(name) => return None,
@@ -66,6 +60,10 @@ impl Condition {
             (Role::ConsentFlag | Role::Status, true) if !has_word(name, "text") => Self::Yes,
             _ => return None,
         })
+    }
+
+    pub fn is_status(self) -> bool {
+        matches!(self, Self::Yes | Self::NoRefusal)
     }
 
     pub fn is_met(self, text: &str, time: impl FnOnce() -> Span) -> bool {
@@ -81,6 +79,7 @@ impl Condition {
             Self::NoRefusal => !Word::of(text).is_opt_out() && flag(text) != Some(false),
             Self::NoOptOut => Word::of(text) != Word::OptOut,
             Self::Evidence => !is_refusal(text),
+            Self::Proof => !time::is_missing(text) && !is_refusal(text),
             Self::NotReported => text != WITHDRAWN,
         }
     }
@@ -108,19 +107,14 @@ impl Export {
         names.into_iter().any(|name| position(self.header(), name) == Some(index))
     }
 
-    /// Fails if a column's name suggests another time than that of the consent.
-    pub(super) fn check_time_column(&self, name: &str) -> Result<(), TableError> {
-        let is_later = has_word(name, LATER) && !has_word(name, CONSENT)
-            || has_word(name, TRANSFER)
-            || has_word(name, EXPIRY)
-            || Condition::by_name(name) == Some(Condition::NoWithdrawal);
-        if is_later || roles::names_opt_out(name) || self.is_other_purpose(name) {
-            return Err(TableError::Invalid(format!(
-                "`{name}` does not seem to be the time of consent to this purpose, so it could \
-                 revoke valid opt-outs; pass the right column to --time-column, or rename this one"
-            )));
-        }
-        Ok(())
+    /// Returns whether the user has excluded a column. A known format may ignore one that matters
+    /// only to a consent, such as a double opt-in, and a saved mapping repeats that entry.
+    pub(super) fn is_ignored(&self, index: usize) -> bool {
+        let Resolved { columns, export, user, .. } = &self.table.resolved;
+        let mut defaults = export.iter().flat_map(|export| export.mapping.columns.keys());
+        columns.contains(&(index, ColumnKind::Ignored))
+            && (self.is_among(index, &user.consent.named_columns)
+                || !defaults.any(|name| simplified(name) == simplified(&self.header()[index])))
     }
 
     /// Returns whether a column's name or values show that it is a status.
@@ -133,11 +127,13 @@ impl Export {
             || values.iter().any(|value| is_refusal(value.0))
     }
 
-    /// Returns whether a filtered column seems to select one of several lists or brands.
-    pub(super) fn is_scope(&self, index: usize) -> bool {
-        let name = &self.header()[index];
+    /// Returns whether a filter seems to select one of several lists or brands.
+    pub(super) fn is_scope(&self, name: &str, values: &[String]) -> bool {
+        let is_state = |value: &String| matches!(Word::of(value), Word::Active | Word::Subscribed);
         (has_word(name, SCOPES) || roles::classify(name).0 == Role::Channel)
             && !has_word(name, "action event optin state status subscribed")
+            && !roles::is_choice(name)
+            && !values.iter().any(is_state)
             && !self.is_status(name)
     }
 
@@ -146,36 +142,46 @@ impl Export {
         &self,
         dates: &[usize],
     ) -> Result<Vec<(usize, Condition)>, TableError> {
-        let (resolved, user) = (&self.table.resolved, &self.table.resolved.user);
-        let (mut conditions, mut unknown) = (Vec::new(), Vec::new());
+        let resolved = &self.table.resolved;
+        let user = &resolved.user;
+        let time = user.consent.time_column.as_deref().unwrap_or_default();
+        let is_confirmed = has_word(time, CONFIRMATIONS);
+        let (mut conditions, mut unknown, mut foreign) = (Vec::new(), Vec::new(), Vec::new());
         for (index, name) in self.header().iter().enumerate() {
+            let cells = &resolved.survey.columns[index];
             let kind = resolved.columns.iter().find(|one| one.0 == index).map(|one| &one.1);
-            // A known format may ignore a column that matters only to a consent.
-            let is_ignored = kind == Some(&ColumnKind::Ignored);
             let has_role = kind.is_some_and(ColumnKind::is_identifier)
-                || (is_ignored && self.is_among(index, user.columns.keys()))
+                || self.is_ignored(index)
                 || resolved.country_column == Some(index)
                 || dates.contains(&index);
             let is_filter =
                 self.is_among(index, user.only_if.keys().chain(user.consent.only_if.keys()));
+            let is_evidence = self.is_among(index, &user.consent.evidence_columns);
+            // `confirmation_url` has text, unlike `confirmed_at`.
+            let is_proof = has_word(name, CONFIRMATIONS)
+                && !cells.has_any(&[Word::Yes, Word::No, Word::Date, Word::Active]);
+            let has_states = has_word(name, "status") && cells.has(Word::Subscribed);
             let rules = user.rules.iter().filter(|rule| rule.words.is_none());
             let is_padding = *name == column_name(&[], index)
-                && (resolved.survey.columns[index].filled == 0
-                    || (index == 0 && self.table.layout.has_header));
-            let is_known = is_ignored
+                && (cells.filled == 0 || (index == 0 && self.table.layout.has_header));
+            let is_known = kind == Some(&ColumnKind::Ignored)
                 || self.is_among(index, &user.time_column)
+                || (is_confirmed && roles::is_opt_in_time(name) && cells.has_only(&[Word::Date]))
                 || (resolved.export.is_some() && roles::classify(name).0 == Role::Annotation);
-            let is_evidence = self.is_among(index, &user.consent.evidence_columns);
-            // `confirmation_url` is evidence, unlike `confirmed_at`.
-            let is_proof = has_word(name, CONFIRMATIONS)
-                && !has_only(name, &[CONFIRMATIONS, CONSENT, CHOICES, TIMES, "in is"]);
             let condition = match Condition::by_name(name) {
                 Some(Condition::NotReported) => Condition::NotReported,
-                _ if has_role || self.is_other_purpose(name) => continue,
+                _ if has_role => continue,
+                _ if self.is_other_purpose(name) => {
+                    if roles::classify(name).0 == Role::ConsentFlag && !is_filter {
+                        foreign.push(name.clone());
+                    }
+                    continue;
+                }
                 Some(Condition::Yes) if is_filter => Condition::NoRefusal,
-                Some(Condition::Yes) if is_evidence && is_proof => Condition::Evidence,
+                Some(Condition::Yes) if is_evidence && is_proof => Condition::Proof,
                 Some(condition) => condition,
                 None if is_filter => Condition::NoOptOut,
+                None if has_states => Condition::Yes,
                 None if is_evidence => Condition::Evidence,
                 None if self.is_among(index, rules.map(|rule| &rule.column)) => Condition::NoOptOut,
                 None if has_only(name, &[PROFILE, TIMES]) || has_word(name, "ip rating") => {
@@ -188,6 +194,15 @@ impl Export {
                 }
             };
             conditions.push((index, condition));
+        }
+        // If only `newsletter` states a choice, the file is probably not about texts.
+        let is_dated_for_purpose =
+            dates.iter().any(|index| !specific_topics(&self.header()[*index]).is_empty());
+        if !is_dated_for_purpose
+            && user.consent.only_if.is_empty()
+            && conditions.iter().all(|one| !one.1.is_status())
+        {
+            unknown.extend(foreign);
         }
         if unknown.is_empty() {
             return Ok(conditions);

@@ -8,10 +8,20 @@ use crate::{
     mapping::Selection,
 };
 
+/// The export's decision about a person.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    Subscribed,
+    OptedOut,
+    Bounced,
+}
+
 pub struct Decisions {
     pub export: Export,
     /// The user's rules about a status, unless one has matched a row.
     unmatched: Option<Selection>,
+    /// Whether an opt-out has a later opt-in in the export.
+    has_superseded: bool,
     pub opt_outs: u64,
 }
 
@@ -26,7 +36,7 @@ impl Decisions {
         });
         let has_rules = !chosen.rules.is_empty();
         let unmatched = has_rules.then(|| Selection::new(&chosen, export.header()));
-        let decisions = Self { export, unmatched, opt_outs: 0 };
+        let decisions = Self { export, unmatched, has_superseded: false, opt_outs: 0 };
         decisions.check_answered().map(|()| decisions)
     }
 
@@ -60,43 +70,48 @@ impl Decisions {
     pub fn lacks_opt_outs(&self) -> bool {
         let user = &self.export.table.resolved.user;
         !user.subscribers
-            && (self.unmatched.is_some() || (user.rules.is_empty() && self.opt_outs == 0))
+            && (self.unmatched.is_some()
+                || (user.rules.is_empty() && self.opt_outs == 0 && !self.has_superseded))
     }
 }
 
 impl Rows for Decisions {
-    /// Whether the person has opted out.
-    type Statement = bool;
+    type Statement = Status;
 
-    fn next(&mut self) -> Result<Option<Row<bool>>, TableError> {
+    fn next(&mut self) -> Result<Option<Row<Status>>, TableError> {
         let export = &mut self.export;
         let Some(line) = export.advance()? else {
             return Ok(None);
         };
-        let (fields, purpose) = (export.table.cells(), export.purpose());
+        let fields = export.table.cells();
+        let purpose = export.purpose();
         let overlaps =
             |other: &String| other == "*" || is_within(other, purpose) || is_within(purpose, other);
         let mut identifiers = export.identifiers(false);
         let statement = line.and_then(|line| match line {
+            Line::Row(_, row, _) if !row.purposes.iter().any(overlaps) => Ok(None),
+            Line::Row(_, row, remarks) if remarks.contains(&Remark::Bounce) => {
+                identifiers.valid.retain(|one| one.1.r#type == address_type(&row));
+                Ok(Some(Status::Bounced))
+            }
+            Line::Row(..) => Ok(Some(Status::OptedOut)),
             _ if !export.table.reader.selection.meets_conditions(fields) => Ok(None),
             Line::Remark(_, Remark::Held) => {
                 Err(("ROW_STATUS_UNKNOWN", "the row may be an opt-out".to_owned()))
             }
-            Line::Remark(..) => Ok(Some(false)),
-            // The row is an opt-out without a usable identifier.
-            Line::Rejected(_) => Ok(Some(true)),
-            Line::Row(_, row, remarks) => {
-                if remarks.contains(&Remark::Bounce) {
-                    identifiers.valid.retain(|one| one.1.r#type == address_type(&row));
-                }
-                Ok(row.purposes.iter().any(overlaps).then_some(true))
+            Line::Remark(_, remark) => {
+                self.has_superseded |= remark == Remark::Superseded;
+                Ok(Some(Status::Subscribed))
             }
+            // The row is an opt-out without a usable identifier.
+            Line::Rejected(_) => Ok(Some(Status::OptedOut)),
         });
-        if statement == Ok(Some(true)) {
-            self.opt_outs += 1;
-            self.unmatched.take_if(|rules| rules.opt_outs(fields, "*").next().is_some());
-        } else if statement != Ok(Some(false)) {
-            identifiers = Identifiers::default();
+        match statement {
+            Ok(Some(status)) => {
+                self.opt_outs += u64::from(status != Status::Subscribed);
+                self.unmatched.take_if(|rules| rules.is_marked(fields));
+            }
+            Ok(None) | Err(_) => identifiers = Identifiers::default(),
         }
         Ok(Some(export.row(statement, identifiers)))
     }

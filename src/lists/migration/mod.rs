@@ -6,6 +6,7 @@
 
 mod conditions;
 mod consent;
+mod consent_columns;
 mod decisions;
 
 use std::mem;
@@ -16,7 +17,7 @@ use refrain_proto::v1::Identifier;
 
 pub use self::{
     consent::{Consent, Consents},
-    decisions::Decisions,
+    decisions::{Decisions, Status},
 };
 pub use super::time::millis;
 use super::{
@@ -74,7 +75,7 @@ struct Identifiers {
 impl Export {
     /// Opens an export for the mapping's only purpose.
     fn open(input: Input, mut mapping: Mapping) -> Result<Self, TableError> {
-        // A flag's list of values may be incomplete.
+        // --opted-out-if may omit a value, so a value that suggests an opt-out raises a question.
         for rule in &mut mapping.rules {
             rule.ask_about_new |= mem::take(&mut rule.is_answer);
         }
@@ -170,7 +171,8 @@ impl Export {
 
     /// Reads the identifiers of the current row. `links` says whether they will be linked.
     fn identifiers(&self, links: bool) -> Identifiers {
-        let (record, mapping) = (&self.table.record, self.table.mapping());
+        let record = &self.table.record;
+        let mapping = self.table.mapping();
         let mut found = Identifiers::default();
         let country = self.table.resolved.country_column.map(|index| cell(&record.fields, index));
         let countries = Countries::of_list(mapping.region, mapping.is_region_implied);

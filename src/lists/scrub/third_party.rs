@@ -7,7 +7,7 @@
 use super::{row::RowLayout, unchecked::UncheckedColumns};
 use crate::{
     cell::cell,
-    columns::{has_word, is_phone_name, name_words},
+    columns::{has_word, is_in, is_phone_name, name_words},
     fillers::{Filler, address_filler, phone_filler},
     identifiers::resembles_number,
     mapping::Survey,
@@ -149,7 +149,6 @@ fn is_third_party(name: &str, layout: &RowLayout) -> bool {
         return false;
     }
     let words = name_words(name);
-    let is_in = |list: &str, word: &str| list.split(' ').any(|listed| listed == word);
     let is_role = |word: &String| {
         let mut lists = [ROLES, SENDERS, REPLIES].into_iter();
         lists.any(|list| is_in(list, word))

@@ -11,7 +11,7 @@ use super::row::RowLayout;
 use crate::{
     cell::{cell, is_comment},
     column_names::THIRD_PARTY,
-    columns::{ColumnKind, name_words, simplified},
+    columns::{ColumnKind, has_word, name_words, simplified},
     identifiers::detect_type,
     question::shell_word,
 };
@@ -161,7 +161,7 @@ fn masked(path: &str) -> String {
 fn suggested_type(name: &str) -> Option<&'static str> {
     let words = name_words(name);
     // A JSON key can be an address, which must not be printed.
-    if name.contains('@') || words.iter().any(|word| THIRD_PARTY.contains(&&**word)) {
+    if name.contains('@') || has_word(name, THIRD_PARTY) {
         return None;
     }
     let field = simplified(name.rsplit('.').next()?);

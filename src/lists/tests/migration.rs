@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 
 use proptest::sample::{select, subsequence};
 
-use super::*;
-use crate::migration::{Consents, Decisions, Row, Rows};
+use super::{
+    guards::{assert_asks, assert_silent, with_rules},
+    *,
+};
+use crate::migration::{Consents, Decisions, Row, Rows, Status};
 
 const CONSENT: &str =
     "subscribers = true\n[consent]\ntime_column = 'at'\nevidence_columns = ['source']";
@@ -62,6 +65,54 @@ fn common_filter_on_a_status_hides_no_withdrawal() {
 }
 
 #[test]
+fn filter_on_a_subscription_is_not_a_scope() {
+    let text = "email,source,at,subscription\na@example.com,form,2026-03-02,active\n\
+        a@example.com,form,2026-04-02,paused\n";
+    let file = format!("{CONSENT}\nonly_if = {{ subscription = ['active'] }}");
+    assert_eq!(loaded(text, mapping(EMAIL, &file)), "-.");
+}
+
+#[test]
+fn confirmation_is_required_even_if_it_is_evidence() {
+    for (name, confirmed) in [("doi_completed_at", "2026-03-03"), ("confirmation", "Clicked")] {
+        let rows = [&format!("2026-03-02,form,{confirmed}"), "2026-03-02,form,"];
+        let file = CONSENT.replace("'source'", &format!("'source', '{name}'"));
+        assert_eq!(loaded(&list(&format!("at,source,{name}"), &rows), mapping(EMAIL, &file)), "+-");
+    }
+}
+
+#[test]
+fn mapping_of_an_import_keeps_the_conditions_of_a_known_format() {
+    let text =
+        list("Email status,Email permission status,at,source", &["Active,Implied,2026-03-02,form"])
+            .replacen("email", "Email address", 1);
+    let mut saved = open(&text, &options(&[EMAIL])).unwrap().saved_mapping();
+    assert_eq!(saved.columns["Email permission status"], "ignore");
+    saved.consent = mapping(EMAIL, CONSENT).consent;
+    saved.consent.only_if.insert("Email status".to_owned(), vec!["Active".to_owned()]);
+    assert_eq!(loaded(&text, saved.clone()), "-");
+    saved.consent.named_columns.push("Email permission status".to_owned());
+    assert_eq!(loaded(&text, saved), "+");
+}
+
+#[test]
+fn address_in_the_evidence_is_not_linked() {
+    let text = "account,at,source\n1,2026-03-02,desk@example.com\n";
+    let file = format!("columns = {{ account = 'account' }}\n{CONSENT}");
+    let row = rows(Consents::open(input(text), mapping(EMAIL, &file)).unwrap()).remove(0);
+    assert_eq!(row.identifiers.len(), 1);
+}
+
+#[test]
+fn only_a_plain_name_is_detected_as_the_time_of_consent() {
+    for (name, is_detected) in [("Email Opt-In Date", true), ("consent_request_sent_at", false)] {
+        let text = list(&format!("{name},source"), &["2026-03-02,form"]);
+        let file = CONSENT.replace("time_column = 'at'", "");
+        assert_eq!(Consents::open(input(&text), mapping(EMAIL, &file)).is_ok(), is_detected);
+    }
+}
+
+#[test]
 fn withdrawal_is_dated_by_the_time_of_the_opt_out() {
     let text = "email,source,at,Gone\na@example.com,form,2026-01-02,2026-04-02\n\
         a@example.com,form,2026-03-02,\n";
@@ -72,7 +123,7 @@ fn withdrawal_is_dated_by_the_time_of_the_opt_out() {
 #[test]
 fn other_channel_is_used_only_if_it_is_named() {
     let text = list("phone,at,source", &["+12025550100,2026-03-02,form"]);
-    for (named, used, ignored) in [("", 1, &[1][..]), ("identifier_columns = ['phone']", 2, &[])] {
+    for (named, used, ignored) in [("", 1, &[1][..]), ("named_columns = ['phone']", 2, &[])] {
         let mapping = mapping(EMAIL, &format!("{CONSENT}\n{named}"));
         let row = rows(Consents::open(input(&text), mapping).unwrap()).remove(0);
         assert_eq!((row.identifiers.len(), &row.ignored[..]), (used, ignored));
@@ -155,6 +206,74 @@ fn scrub_names_the_status_that_it_does_not_apply() {
     assert!(!notes(list("Do Not Call,Notes", &["yes,", "no,"])).contains("opt-outs"));
 }
 
+#[test]
+fn mapping_saved_for_another_purpose_selects_the_same_rows() {
+    let rows = ["+12025550100,yes,no", "+12025550101,no,yes", "+12025550102,no,no"];
+    let text = list("phone,email_opt_out,sms_opt_out", &rows);
+    let saved = open(&text, &options(&[EMAIL])).unwrap().saved_mapping();
+    assert_eq!(initials(&text, &Mapping { purposes: vec![SMS.to_owned()], ..saved }), "b");
+}
+
+#[test]
+fn filter_keeps_opt_outs_of_several_or_all_lists() {
+    let lists = ["News", "\"Events, News\"", "", "All Subscribers", "Events", "All Blacks"];
+    let rows = lists.map(|name| format!("{name},unsubscribed"));
+    let text = list("list,status", &rows.each_ref().map(String::as_str));
+    assert_eq!(initials(text, &mapping(EMAIL, "only_if = { list = ['News'] }")), "abcd");
+}
+
+#[test]
+fn filter_on_the_list_keeps_the_time_of_a_log() {
+    let text = list(
+        "list,action,timestamp",
+        &["News,unsubscribe,2026-03-02", "News,subscribe,2026-03-03"],
+    );
+    let table = open(text, &mapping(EMAIL, "only_if = { list = ['News'] }")).unwrap();
+    assert_eq!(table.mapping().time_column.as_deref(), Some("timestamp"));
+}
+
+#[test]
+fn choice_about_another_channel_is_no_consent() {
+    let text = list("phone,at,source,newsletter", &["+12025550100,2026-03-02,form,no"]);
+    let error = Consents::open(input(&text), mapping(SMS, CONSENT)).err().unwrap();
+    assert!(error.to_string().contains("could limit a consent: `newsletter`"), "{error}");
+}
+
+#[test]
+fn status_is_recognized_by_its_values() {
+    let text = list("at,PrivacyConsentStatus", &["2026-03-02,OptIn", "2026-03-02,NotSeen"]);
+    let file = CONSENT.replace("source", "PrivacyConsentStatus");
+    assert_eq!(loaded(&text, mapping(EMAIL, &file)), "+-");
+    assert_asks(&text, &options(&[EMAIL]), "", &["PrivacyConsentStatus", "NotSeen"]);
+}
+
+#[test]
+fn refused_permission_of_a_subscriber_raises_a_question() {
+    let member = |name: &str, enabled: bool| {
+        format!(
+            r#"{{"email_address":"{name}@example.com","unique_email_id":"x","status":"subscribed",
+            "marketing_permissions":[{{"text":"Email","enabled":{enabled}}}]}}"#
+        )
+    };
+    let text = format!("[{},{}]", member("a", true), member("b", false));
+    assert_asks(&text, &options(&[EMAIL]), "", &["marketing_permissions.Email.enabled"]);
+}
+
+#[test]
+fn resubscriber_is_subscribed_for_every_command() {
+    let rows = ["f,2023-01-02,2024-01-02,form", "t,2025-01-02,2024-01-02,form"];
+    let text = list("unsubscribed,unsubscribed_at,consented_at,source", &rows);
+    assert_silent(&text, &options(&[EMAIL]), "b");
+    assert_silent(&text, &with_rules(EMAIL, &["unsubscribed=t"]), "b");
+    assert_eq!(loaded(&text, mapping(EMAIL, &CONSENT.replace("'at'", "'consented_at'"))), "+-");
+}
+
+#[test]
+fn consent_without_an_end_is_loaded() {
+    let text = list("at,source,expires_at", &["2026-03-02,form,infinity", "2026-03-02,form,soon"]);
+    assert_eq!(loaded(&text, mapping(EMAIL, CONSENT)), "+-");
+}
+
 const STATUSES: &[(&str, &[&str])] = &[
     ("Status", &["subscribed", "unsubscribed", "cleaned", "Active", "paused", ""]),
     ("Accepts Email Marketing", &["yes", "no", ""]),
@@ -186,23 +305,26 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cases(2048)))]
 
     #[test]
-    fn commands_agree_on_the_opted_out_rows(text in export(), purpose in select(&[EMAIL, SMS][..])) {
+    fn commands_agree_on_the_opted_out_rows(text in export(), purpose in select(&[EMAIL, SMS][..]), is_saved: bool) {
         let table = open(&text, &options(&[purpose])).unwrap();
         let has_status = table.reader.selection.can_skip();
         let (lines, questions) = examine(input(&text), &options(&[purpose]));
         let line = |line: &Line| if let Line::Row(number, ..) = line { Some(*number) } else { None };
         let imported: BTreeSet<u64> = lines.iter().filter_map(line).collect();
 
-        match Decisions::open(input(&text), options(&[purpose])) {
+        // The other commands may also use the mapping that the import has saved.
+        let shared = if is_saved && questions.is_empty() { table.saved_mapping() } else { options(&[purpose]) };
+        match Decisions::open(input(&text), shared.clone()) {
             Ok(decisions) => {
                 let rows = rows(decisions).into_iter();
-                let compared = rows.filter(|row| row.statement == Ok(Some(true)));
+                let compared = rows.filter(|row| matches!(row.statement, Ok(Some(Status::OptedOut | Status::Bounced))));
                 prop_assert_eq!(compared.map(|row| row.line).collect::<BTreeSet<_>>(), imported.clone(), "{}", text);
             }
             Err(_) => prop_assert!(!questions.is_empty(), "{}", text),
         }
         // A load may first ask about a column. Without a status, it takes each row for a consent.
-        if has_status && let Ok(consents) = Consents::open(input(&text), mapping(purpose, CONSENT)) {
+        let consent = mapping(purpose, CONSENT).consent;
+        if has_status && let Ok(consents) = Consents::open(input(&text), Mapping { consent, subscribers: true, ..shared }) {
             for row in rows(consents) {
                 prop_assert!(row.statement.is_err() || !imported.contains(&row.line), "line {}: {}", row.line, text);
             }

@@ -5,7 +5,7 @@ use refrain_domain::Region;
 use crate::{
     Mapping, Question,
     column_names::THIRD_PARTY,
-    columns::{ColumnKind, has_word, is_phone_name, name_words},
+    columns::{ColumnKind, has_word, is_phone_name},
     mapping::{Resolved, Survey, person::Columns, scope, survey::ColumnSurvey},
     phones::{self, Countries},
 };
@@ -74,7 +74,7 @@ impl Resolved {
             let (name, column) = (&names[*index], &survey.columns[*index]);
             let kind = self.identifier_type(name, column)?;
             let is_foreign = has_word(name, SENDERS)
-                || name_words(name).iter().any(|word| THIRD_PARTY.contains(&&**word))
+                || has_word(name, THIRD_PARTY)
                 || (!column.is_varied && column.addresses + column.numbers > 1);
             let is_needed = scope::may_need(kind, &self.mapping.purposes);
             (is_needed && !is_foreign && !asked.contains(name) && !self.has_chosen(kind))

@@ -23,7 +23,7 @@ fn outcome(text: &str, mapping: &Mapping) -> (String, String) {
 }
 
 #[track_caller]
-fn assert_asks(text: &str, mapping: &Mapping, imported: &str, parts: &[&str]) {
+pub fn assert_asks(text: &str, mapping: &Mapping, imported: &str, parts: &[&str]) {
     let (found, questions) = outcome(text, mapping);
     assert_eq!(found, imported, "{text}{questions}");
     for part in parts {
@@ -32,11 +32,11 @@ fn assert_asks(text: &str, mapping: &Mapping, imported: &str, parts: &[&str]) {
 }
 
 #[track_caller]
-fn assert_silent(text: &str, mapping: &Mapping, imported: &str) {
+pub fn assert_silent(text: &str, mapping: &Mapping, imported: &str) {
     assert_eq!(outcome(text, mapping), (imported.to_owned(), String::new()), "{text}");
 }
 
-fn with_rules(purpose: &str, rules: &[&str]) -> Mapping {
+pub fn with_rules(purpose: &str, rules: &[&str]) -> Mapping {
     let mut mapping = options(&[purpose]);
     mapping.set_rules(rules.iter().map(|rule| Rule::opted_out_if(rule).unwrap()).collect());
     mapping

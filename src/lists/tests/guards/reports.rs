@@ -35,9 +35,12 @@ fn opt_out_is_skipped_only_for_a_later_opt_in_to_the_same_list() {
 fn later_time_in_the_same_row_decides() {
     let rows = ["2026-03-02,", "2026-03-02,2026-03-03", "2026-03-02,2026-03-02", "2026-03-02,x"];
     assert_eq!(initials(list("unsubscribed_at,resubscribed_at", &rows), &options(&[EMAIL])), "acd");
-    for header in ["unsubscribed_at,subscribed_at", "unsubscribed_at,sms_resubscribed_at"] {
-        assert_eq!(initials(list(header, &rows[1..2]), &options(&[EMAIL])), "a", "{header}");
+    for name in ["subscribed_at", "sms_resubscribed_at", "resubscribe_invite_sent_at"] {
+        let text = list(&format!("unsubscribed_at,{name}"), &rows[1..2]);
+        assert_eq!(initials(text, &options(&[EMAIL])), "a", "{name}");
     }
+    let text = list("unsubscribed_at,resubscribed_at,status", &["2026-03-02,2026-03-03,pending"]);
+    assert_eq!(initials(text, &options(&[EMAIL])), "a");
 }
 
 fn first_remark(text: &str) -> Option<Remark> {
