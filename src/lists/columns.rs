@@ -153,6 +153,6 @@ pub fn simplified(text: &str) -> String {
         simplified.retain(|c| c.is_ascii_alphanumeric());
         return simplified;
     }
-    let chars = text.nfd().filter(|c| c.is_alphanumeric());
+    let chars = text.nfkd().filter(|c| c.is_alphanumeric());
     chars.flat_map(char::to_lowercase).collect()
 }

@@ -14,7 +14,7 @@ use super::{
     identifiers::may_be_identifier,
     import_row::{Outcome, RowReader},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name, no_identifier_column},
-    mapping::{Resolved, RowEffect, Survey, resolve, words::key},
+    mapping::{Resolved, RowEffect, Survey, dates::specific_topics, resolve, words::key},
     records::{Record, Records},
     source::{Cancellation, Source, has_only_opt_outs},
 };
@@ -236,6 +236,15 @@ impl Table {
         let mut mapping = self.mapping().clone();
         if mapping.is_region_implied {
             mapping.country_column.clone_from(&self.resolved.user.country_column);
+        }
+        // A rule for `email_opt_out` must not apply if the mapping is later used for texts.
+        for rule in mapping.rules.iter_mut().filter(|rule| rule.purpose.is_none()) {
+            if let [topic] = specific_topics(&rule.column)[..]
+                && mapping.purposes == [topic]
+                && self.resolved.columns.iter().all(|column| column.1 != ColumnKind::Purposes)
+            {
+                rule.purpose = Some(topic.to_owned());
+            }
         }
         mapping.saved_for(&self.layout.names)
     }

@@ -11,9 +11,9 @@ use super::{
     cell::cell,
     columns::{ColumnKind, has_only, has_word},
     mapping::{
-        Resolved, Selection,
+        Resolved, RowEffect, Selection,
         dates::specific_topics,
-        roles,
+        roles::{self, SCOPES},
         words::{flag, key},
     },
     records::Records,
@@ -22,10 +22,6 @@ use super::{
 
 /// Maximum number of people whose opt-ins are kept. The opt-outs of all others are imported.
 const PEOPLE_MAX: usize = if cfg!(test) { 1_000 } else { 400_000 };
-
-/// Words in the names of columns that limit the scope of a choice.
-pub const SCOPES: &str = "audience brand category channel group list liste newsletter notice \
-    program publication purpose purposes shop site store subscription tenant topic version";
 
 /// Words in the names of columns that say whether or when a signup was confirmed.
 pub const CONFIRMATIONS: &str = "bestatigt confirm confirmation confirmed doi double verified";
@@ -134,9 +130,10 @@ impl OptIns {
         let is_later =
             |index: &usize| self.opted_out_at(fields).precedes(self.time(fields, *index));
         (self.resubscribed_at.iter().any(is_later)
-            || (self.opt_in_times.iter().any(is_later) && rules.opt_ins(fields).next().is_some()))
+            || (self.opt_in_times.iter().any(is_later)
+                && rules.has_effect(fields, RowEffect::NotOptedOut)))
             && rules.opt_outs(fields, "*").all(|index| Some(index) == self.time_column)
-            && rules.understands(fields)
+            && !rules.has_effect(fields, RowEffect::Stop)
             && self.is_confirmed(fields)
     }
 

@@ -104,6 +104,9 @@ impl CompareArgs {
             let status = if differences > 0 { exit::ALARM } else { exit::DATA };
             return Err(args.failure(&questions).with_status(status));
         }
+        if differences == 0 && !decisions.has_selected {
+            return Err(CommandError::data("no row matches --only-if; check its values"));
+        }
         if differences == 0 && decisions.lacks_opt_outs() {
             let message = "no row matches --opted-out-if or the detected status; check its values";
             return Err(CommandError::data(message).advise(SUBSCRIBERS));

@@ -17,7 +17,6 @@ use super::{
 use crate::{
     Question, Rule, Words,
     columns::{has_word, name_words, position, simplified},
-    opt_ins::SCOPES,
 };
 
 /// Maximum number of columns that are considered as the time column.
@@ -115,10 +114,11 @@ impl Resolved {
                 || roles::is_opt_out_time(name)
                 || roles::classify(name).0 == Role::Status
         });
-        // A filter on the list or brand does not change what kind of file this is.
-        let filters = self.user.only_if.keys().filter(|name| !(has_rule && has_word(name, SCOPES)));
-        let deciding: Vec<&String> =
-            deciding.map(|rule| &rule.column).chain(choices).chain(filters).collect();
+        let deciding: Vec<&String> = deciding
+            .map(|rule| &rule.column)
+            .chain(choices)
+            .chain(self.user.status_filters())
+            .collect();
         let are_named =
             |words| deciding.iter().all(|name| has_word(name, words) && !has_word(name, "last"));
         let weakest = match self.export {

@@ -155,6 +155,12 @@ impl Mapping {
         check_entries(self.rules.len(), "rules")
     }
 
+    /// Returns the columns of the filters that may tell opt-outs from other rows.
+    pub(crate) fn status_filters(&self) -> impl Iterator<Item = &String> {
+        let filters = self.only_if.iter();
+        filters.filter(|(name, values)| !roles::is_scope(name, values)).map(|filter| filter.0)
+    }
+
     /// Returns the columns that have a role in an import.
     pub fn column_names(&self) -> impl Iterator<Item = &String> {
         let names = self.columns.keys().chain(self.only_if.keys());

@@ -106,17 +106,17 @@ pub fn resolve(
     };
     let has_rules = set.rules.iter().any(|rule| builder.concerns_purposes(rule));
     if mapping.subscribers && !mapping.all_rows && !has_rules {
-        let export = "mapped with `subscribers`".to_owned();
+        let export = "see `subscribers` in the mapping".to_owned();
         set.questions.push(Question::Purpose { export, purpose: mapping.purposes.join(", ") });
     }
     mapping.rules = set.rules;
     mapping.only_if.extend(set.conditions);
 
     let selecting = mapping.rules.iter().filter(|rule| rule.words != Some(Words::Marker));
-    let selecting = selecting.chain(&set.withheld).map(|rule| &rule.column);
+    let selecting = selecting.chain(&set.withheld).chain(&set.foreign).map(|rule| &rule.column);
     let selecting = selecting.chain(mapping.only_if.keys());
     let mut taken: HashSet<usize> = selecting.filter_map(|name| position(names, name)).collect();
-    taken.extend(columns.iter().map(|column| column.0).chain(set.unrelated));
+    taken.extend(columns.iter().map(|column| column.0));
     taken.extend(time_column.into_iter().chain(country_column));
     let is_known_list = export.is_some_and(|export| !export.lists_everyone) || has_purposes;
     Ok(Resolved {

@@ -48,6 +48,10 @@ pub const TIMES: &str = "am at data date datetime dato datum dt el em fecha gmt 
     time timestamp ts utc when zeit zeitpunkt zeitstempel дата";
 pub const PARTICLES: &str = "d da de del der di du la of the van";
 
+/// Words in the names of columns that limit the scope of a choice.
+pub const SCOPES: &str = "audience brand category channel group list liste newsletter notice \
+    program publication purpose purposes shop site store subscription tenant topic version";
+
 /// The endings of the name of a time that has no separators, such as `OPTOUTDATE`.
 const TIME_ENDINGS: &str = "date dato datum edat edon etam outat outon time 日 日時 日期 时间";
 
@@ -212,6 +216,18 @@ pub fn may_concern(name: &str, purposes: &[String]) -> bool {
 /// Returns whether a name is about a subscription, a consent or an opt-out.
 pub fn is_choice(name: &str) -> bool {
     matches!(classify(name).0, Role::ConsentFlag | Role::OptOutFlag)
+}
+
+/// Returns whether a filter selects one of several lists or brands, as opposed to a status.
+pub fn is_scope(name: &str, values: &[String]) -> bool {
+    let words = Name(name_words(name));
+    let is_name = |value: &String| {
+        matches!(Word::of(value), Word::Unknown | Word::Yes) && markers::find(value, &[]).is_none()
+    };
+    (words.has(SCOPES) || classify(name).0 == Role::Channel)
+        && !words.has("action event optin state status subscribed")
+        && !is_choice(name)
+        && values.iter().all(is_name)
 }
 
 pub fn is_about_past(name: &str) -> bool {

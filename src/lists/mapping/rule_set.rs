@@ -38,8 +38,8 @@ pub struct RuleSet {
     pub rules: Vec<Rule>,
     /// Inferred rules that are not applied. Their opt-outs only raise a question.
     pub withheld: Vec<Rule>,
-    /// The indexes of the columns that are about other purposes.
-    pub unrelated: Vec<usize>,
+    /// The rules about other purposes.
+    pub foreign: Vec<Rule>,
     /// Conditions that apply until the user decides on the channel of each row.
     pub conditions: Vec<(String, Vec<String>)>,
     pub questions: Vec<Question>,
@@ -75,18 +75,18 @@ impl RuleBuilder<'_> {
         let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
         let candidates = self.candidates(&mut set, export_rules, notes)?;
         let doubtful = self.add_candidates(&mut set, candidates, has_user_rules);
-        let has_selection = !self.mapping.only_if.is_empty()
-            || set.rules.iter().any(|rule| self.distinguishes_rows(rule));
+        let has_filter = self.mapping.status_filters().next().is_some();
+        let has_selection =
+            has_filter || set.rules.iter().any(|rule| self.distinguishes_rows(rule));
         // A status such as `verified` is understood, but decides nothing.
         let decides =
             |rule: &Rule| self.distinguishes_rows(rule) && has_effect(rule, self.column(rule));
-        set.selects_all =
-            !has_user_rules && self.mapping.only_if.is_empty() && !set.rules.iter().any(decides);
+        set.selects_all = !has_user_rules && !has_filter && !set.rules.iter().any(decides);
         if has_user_rules {
             return Ok(set);
         }
         self.find_renamed_columns(&mut set, !has_selection);
-        if !self.mapping.only_if.is_empty() {
+        if has_filter {
             return Ok(set);
         }
         if let Some(rule) = self.progress_rule(&set.rules).filter(|_| self.export.is_none()) {
@@ -102,11 +102,20 @@ impl RuleBuilder<'_> {
             scope::is_marketing(purpose)
                 && !set.rules.iter().any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
         };
-        if let Some(export) = self.export.filter(|export| export.lists_everyone)
+        let mut statuses = set.rules.iter().chain(&set.foreign);
+        // Unlike `Do Not Call` in a list of addresses, a status for email suggests a full export.
+        let status = statuses.find(|rule| {
+            rule.purpose.as_deref() == Some("marketing.email")
+                && skips_rows(rule, self.column(rule))
+        });
+        let export = match self.export {
+            Some(export) => export.lists_everyone.then(|| export.name.clone()),
+            None => status.map(|rule| format!("see `{}`", escaped(&rule.column))),
+        };
+        if let Some(export) = export
             && let Some(purpose) = self.mapping.purposes.iter().find(is_uncovered)
         {
-            set.questions
-                .push(Question::Purpose { export: export.name.clone(), purpose: purpose.clone() });
+            set.questions.push(Question::Purpose { export, purpose: purpose.clone() });
             set.doubts_unmarked = true;
         }
         Ok(set)
@@ -230,12 +239,12 @@ impl RuleBuilder<'_> {
             if may_apply || related.iter().any(|(other, _)| other.column == rule.column) {
                 continue;
             }
-            set.unrelated.extend(position(self.names, &rule.column));
             if Matcher::new(&rule).can_skip() && !self.column(&rule).has_only(&[Word::Unknown]) {
                 let (name, scope) =
                     (escaped(&rule.column), rule.purpose.as_deref().unwrap_or("other purposes"));
                 notes.push(format!("`{name}` is about {scope}, so it has no effect"));
             }
+            set.foreign.push(rule);
         }
         Ok(related)
     }

@@ -6,14 +6,14 @@ use refrain_base::purpose_tree::is_within;
 
 use super::{
     Mapping, RowEffect, markers,
+    roles::SCOPES,
     rule::{ANY_VALUE, Matcher},
     scope,
     words::{Word, key},
 };
 use crate::{
     cell::cell,
-    columns::{has_only, has_word, position},
-    opt_ins::SCOPES,
+    columns::{has_only, has_word, is_placeholder, position},
 };
 
 /// Maximum number of purposes whose applicable rules are cached.
@@ -39,9 +39,12 @@ pub enum Doubt {
     Unmarked,
 }
 
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Selection {
     /// The column and the accepted keys of each condition. `None` accepts any non-blank value.
     conditions: Vec<(usize, HashSet<Option<String>>)>,
+    /// Whether every condition selects a list or a brand.
+    has_only_scopes: bool,
     rules: Vec<BoundRule>,
     /// The indexes of the rules that apply to each purpose.
     applicable: HashMap<String, Vec<usize>>,
@@ -74,6 +77,7 @@ impl Selection {
             conditions: conditions
                 .map(|(name, values)| (index(name), values.iter().map(accepted).collect()))
                 .collect(),
+            has_only_scopes: mapping.status_filters().next().is_none(),
             rules: rules.collect(),
             applicable: HashMap::new(),
             doubts_unmarked: false,
@@ -98,9 +102,17 @@ impl Selection {
         self.conditions.iter().all(|(column, accepted)| {
             let text = cell(fields, *column);
             is_accepted(text, accepted)
-                || text.is_empty()
+                || is_placeholder(text)
+                || text == "\\N"
                 || (has_word(text, EVERY)
-                    && has_only(text, &[EVERY, SCOPES, "contacts lists subscribers suppression"]))
+                    && has_only(
+                        text,
+                        &[
+                            EVERY,
+                            SCOPES,
+                            "contacts emails lists subscribers suppression unsubscribe",
+                        ],
+                    ))
         })
     }
 
@@ -110,7 +122,8 @@ impl Selection {
     /// which no rule says anything is an opt-out, because it is on the list, unless a deciding
     /// cell is blank.
     pub fn decide(&mut self, fields: &[String], purposes: Vec<String>) -> Verdict {
-        let is_general_opt_out = || self.may_concern(fields) && self.is_marked(fields);
+        let is_general_opt_out =
+            || self.may_concern(fields) && (self.has_only_scopes || self.is_marked(fields));
         if !self.meets_conditions(fields) && !is_general_opt_out() {
             return Verdict::default();
         }
@@ -197,13 +210,12 @@ impl Selection {
 
     /// Returns whether a rule marks a row as an opt-out of any purpose.
     pub fn is_marked(&self, fields: &[String]) -> bool {
-        self.opt_outs(fields, "*").next().is_some()
+        self.has_effect(fields, RowEffect::OptedOut)
     }
 
-    /// Returns whether no rule would ask about a row.
-    pub fn understands(&self, fields: &[String]) -> bool {
-        let mut rules = self.rules.iter();
-        rules.all(|rule| rule.matcher.effect(cell(fields, rule.column)) != RowEffect::Stop)
+    /// Returns whether some rule has this effect on a row.
+    pub fn has_effect(&self, fields: &[String], effect: RowEffect) -> bool {
+        self.rules.iter().any(|rule| rule.matcher.effect(cell(fields, rule.column)) == effect)
     }
 
     pub fn can_skip(&self) -> bool {

@@ -3,6 +3,8 @@
 //! A load cannot be undone, and any column could hold a refusal or a brand. The user must therefore
 //! explain each column whose name is not understood.
 
+use refrain_base::purpose_tree::is_within;
+
 use super::Export;
 use crate::{
     TableError,
@@ -15,7 +17,7 @@ use crate::{
         scope,
         words::{Word, flag, key},
     },
-    opt_ins::{CONFIRMATIONS, SCOPES},
+    opt_ins::CONFIRMATIONS,
     quoted_list,
     time::{self, Span},
 };
@@ -127,16 +129,6 @@ impl Export {
             || values.iter().any(|value| is_refusal(value.0))
     }
 
-    /// Returns whether a filter seems to select one of several lists or brands.
-    pub(super) fn is_scope(&self, name: &str, values: &[String]) -> bool {
-        let is_state = |value: &String| matches!(Word::of(value), Word::Active | Word::Subscribed);
-        (has_word(name, SCOPES) || roles::classify(name).0 == Role::Channel)
-            && !has_word(name, "action event optin state status subscribed")
-            && !roles::is_choice(name)
-            && !values.iter().any(is_state)
-            && !self.is_status(name)
-    }
-
     /// Returns the condition of each column that has one, except those in `dates`.
     pub(super) fn conditions(
         &self,
@@ -164,17 +156,23 @@ impl Export {
             let rules = user.rules.iter().filter(|rule| rule.words.is_none());
             let is_padding = *name == column_name(&[], index)
                 && (cells.filled == 0 || (index == 0 && self.table.layout.has_header));
+            // The fields of the objects in a JSON array have columns of their own.
+            let is_array = cells.filled == 0
+                && self.header().iter().any(|other| is_within(other, name) && other != name);
             let is_known = kind == Some(&ColumnKind::Ignored)
                 || self.is_among(index, &user.time_column)
                 || (is_confirmed && roles::is_opt_in_time(name) && cells.has_only(&[Word::Date]))
                 || (resolved.export.is_some() && roles::classify(name).0 == Role::Annotation);
             let condition = match Condition::by_name(name) {
                 Some(Condition::NotReported) => Condition::NotReported,
-                _ if has_role => continue,
+                _ if has_role || is_array => continue,
                 _ if self.is_other_purpose(name) => {
-                    if roles::classify(name).0 == Role::ConsentFlag && !is_filter {
-                        foreign.push(name.clone());
-                    }
+                    let is_status = match roles::classify(name).0 {
+                        // A consent that names no channel is usually about email.
+                        Role::OptOutFlag => !scope::is_sent_to("email", self.purpose()),
+                        role => matches!(role, Role::ConsentFlag | Role::Status),
+                    };
+                    foreign.extend(is_status.then(|| name.clone()));
                     continue;
                 }
                 Some(Condition::Yes) if is_filter => Condition::NoRefusal,
@@ -196,12 +194,13 @@ impl Export {
             conditions.push((index, condition));
         }
         // If only `newsletter` states a choice, the file is probably not about texts.
-        let is_dated_for_purpose =
-            dates.iter().any(|index| !specific_topics(&self.header()[*index]).is_empty());
-        if !is_dated_for_purpose
-            && user.consent.only_if.is_empty()
-            && conditions.iter().all(|one| !one.1.is_status())
-        {
+        let mut own = conditions.iter().map(|one| &one.0).chain(dates);
+        let is_about_purpose = conditions.iter().any(|one| one.1.is_status())
+            || own.any(|index| {
+                self.is_among(*index, user.consent.only_if.keys())
+                    || !specific_topics(&self.header()[*index]).is_empty()
+            });
+        if !is_about_purpose {
             unknown.extend(foreign);
         }
         if unknown.is_empty() {

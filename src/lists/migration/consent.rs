@@ -23,6 +23,7 @@ use crate::{
     mapping::{
         Selection,
         date_kind::CHANGED,
+        roles,
         words::{Word, flag, key},
     },
     time::{self, Span, TimeError},
@@ -68,7 +69,9 @@ impl Consents {
         }
         for (name, values) in mapping.consent.only_if.clone() {
             export.table.layout.position(&name)?;
-            let is_scope = export.is_scope(&name, &values) && !scope.contains_key(&name);
+            let is_scope = roles::is_scope(&name, &values)
+                && !export.is_status(&name)
+                && !scope.contains_key(&name);
             if is_scope { &mut scope } else { &mut status }.insert(name, values);
         }
         let mut consents = Self {

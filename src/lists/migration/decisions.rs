@@ -22,6 +22,8 @@ pub struct Decisions {
     unmatched: Option<Selection>,
     /// Whether an opt-out has a later opt-in in the export.
     has_superseded: bool,
+    /// Whether a row has met the filters.
+    pub has_selected: bool,
     pub opt_outs: u64,
 }
 
@@ -36,7 +38,8 @@ impl Decisions {
         });
         let has_rules = !chosen.rules.is_empty();
         let unmatched = has_rules.then(|| Selection::new(&chosen, export.header()));
-        let decisions = Self { export, unmatched, has_superseded: false, opt_outs: 0 };
+        let decisions =
+            Self { export, unmatched, has_superseded: false, has_selected: false, opt_outs: 0 };
         decisions.check_answered().map(|()| decisions)
     }
 
@@ -88,6 +91,8 @@ impl Rows for Decisions {
         let overlaps =
             |other: &String| other == "*" || is_within(other, purpose) || is_within(purpose, other);
         let mut identifiers = export.identifiers(false);
+        let is_selected = export.table.reader.selection.meets_conditions(fields);
+        self.has_selected |= is_selected;
         let statement = line.and_then(|line| match line {
             Line::Row(_, row, _) if !row.purposes.iter().any(overlaps) => Ok(None),
             Line::Row(_, row, remarks) if remarks.contains(&Remark::Bounce) => {
@@ -95,7 +100,7 @@ impl Rows for Decisions {
                 Ok(Some(Status::Bounced))
             }
             Line::Row(..) => Ok(Some(Status::OptedOut)),
-            _ if !export.table.reader.selection.meets_conditions(fields) => Ok(None),
+            _ if !is_selected => Ok(None),
             Line::Remark(_, Remark::Held) => {
                 Err(("ROW_STATUS_UNKNOWN", "the row may be an opt-out".to_owned()))
             }

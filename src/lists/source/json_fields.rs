@@ -87,10 +87,10 @@ fn search(value: &Value, depth: usize) -> bool {
 /// are named after that, because the order of the objects may vary.
 fn label(object: &Map<String, Value>) -> Option<&str> {
     let text = |key: &str| object.get(key)?.as_str().filter(|label| label.len() <= 32);
-    let kinds = ["channel", "purpose", "type"].into_iter().filter_map(text);
+    let kinds = ["channel", "purpose", "type", "text"].into_iter().filter_map(text);
     // A name such as `Morning Post` is that of a list.
     let is_topic = |name: &str| name_words(name).iter().all(|word| is_topic_word(word));
-    let names = ["name", "key", "id", "text"].into_iter().filter_map(text);
+    let names = ["name", "key", "id"].into_iter().filter_map(text);
     let mut labels = kinds.chain(names.filter(|name| is_topic(name) || is_choice(name)));
     labels.find(|label| !may_be_identifier(label) && (has_topic(label) || is_choice(label)))
 }

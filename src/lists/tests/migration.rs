@@ -233,10 +233,39 @@ fn filter_on_the_list_keeps_the_time_of_a_log() {
 }
 
 #[test]
-fn choice_about_another_channel_is_no_consent() {
-    let text = list("phone,at,source,newsletter", &["+12025550100,2026-03-02,form,no"]);
-    let error = Consents::open(input(&text), mapping(SMS, CONSENT)).err().unwrap();
-    assert!(error.to_string().contains("could limit a consent: `newsletter`"), "{error}");
+fn choice_about_another_channel_selects_no_row() {
+    for (name, value) in
+        [("newsletter", "no"), ("email_status", "subscribed"), ("email_opt_out", "no")]
+    {
+        let text = list(
+            &format!("phone,at,source,{name}"),
+            &[&format!("+12025550100,2026-03-02,form,{value}")],
+        );
+        let error = Consents::open(input(&text), mapping(SMS, CONSENT)).err().unwrap();
+        assert!(error.to_string().contains(&format!("could limit a consent: `{name}`")), "{error}");
+    }
+    let text =
+        list("phone,email_status", &["+12025550100,subscribed", "+12025550101,unsubscribed"]);
+    assert_asks(&text, &options(&[SMS]), "", &["`email_status`", "--all-rows"]);
+}
+
+#[test]
+fn saved_answer_applies_only_to_the_channel_of_its_column() {
+    let text = list("phone,email_opt_out,sms_opt_out", &["+12025550100,true,false"]);
+    let saved = open(&text, &with_rules(EMAIL, &["email_opt_out=true"])).unwrap().saved_mapping();
+    assert_silent(&text, &Mapping { purposes: vec![SMS.to_owned()], ..saved }, "");
+}
+
+#[test]
+fn filter_on_the_list_is_no_status() {
+    let news = mapping(EMAIL, "only_if = { list = ['News'] }");
+    assert_asks(&list("list,is_active", &["News,true", "News,false"]), &news, "", &["is_active"]);
+    let text = list(
+        "list,date",
+        &["News,2026-03-02", "NULL,2026-03-02", "All emails,2026-03-02", "Events,2026-03-02"],
+    );
+    assert_silent(&text, &news, "abc");
+    assert_eq!(open(text, &news).unwrap().mapping().time_column.as_deref(), Some("date"));
 }
 
 #[test]
@@ -252,20 +281,33 @@ fn refused_permission_of_a_subscriber_raises_a_question() {
     let member = |name: &str, enabled: bool| {
         format!(
             r#"{{"email_address":"{name}@example.com","unique_email_id":"x","status":"subscribed",
-            "marketing_permissions":[{{"text":"Email","enabled":{enabled}}}]}}"#
+            "marketing_permissions":[{{"text":"Email","enabled":{enabled}}},
+            {{"text":"Online Advertising","enabled":{enabled}}}]}}"#
         )
     };
     let text = format!("[{},{}]", member("a", true), member("b", false));
     assert_asks(&text, &options(&[EMAIL]), "", &["marketing_permissions.Email.enabled"]);
+    assert_asks(&text, &options(&["advertising"]), "", &["Online Advertising.enabled"]);
 }
 
 #[test]
 fn resubscriber_is_subscribed_for_every_command() {
-    let rows = ["f,2023-01-02,2024-01-02,form", "t,2025-01-02,2024-01-02,form"];
+    let rows = [
+        "f,2023-01-02,2024-01-02,form",
+        "t,2025-01-02,2024-01-02,form",
+        ",2023-01-02,2024-01-02,form",
+    ];
     let text = list("unsubscribed,unsubscribed_at,consented_at,source", &rows);
     assert_silent(&text, &options(&[EMAIL]), "b");
     assert_silent(&text, &with_rules(EMAIL, &["unsubscribed=t"]), "b");
-    assert_eq!(loaded(&text, mapping(EMAIL, &CONSENT.replace("'at'", "'consented_at'"))), "+-");
+    assert_eq!(loaded(&text, mapping(EMAIL, &CONSENT.replace("'at'", "'consented_at'"))), "+-+");
+}
+
+#[test]
+fn filter_matches_full_width_letters() {
+    let text = list("at,source,status", &["2026-03-02,form,ｓｕｂｓｃｒｉｂｅｄ"]);
+    let file = format!("{CONSENT}\nonly_if = {{ status = ['subscribed'] }}");
+    assert_eq!(loaded(&text, mapping(EMAIL, &file)), "+");
 }
 
 #[test]
