@@ -254,8 +254,8 @@ impl Table {
         self.notes_with(&[], &[])
     }
 
-    /// Like [`Self::notes`], with further `roles` and without the `unused` columns.
-    pub(crate) fn notes_with(&self, roles: &[(usize, &str)], unused: &[usize]) -> Vec<String> {
+    /// Like [`Self::notes`], with the roles in `further` and without the `skipped` columns.
+    pub(crate) fn notes_with(&self, further: &[(usize, &str)], skipped: &[usize]) -> Vec<String> {
         let (names, resolved) = (&self.layout.names, &self.resolved);
         let mut notes = self.notes.clone();
         let mut influential = Vec::new();
@@ -287,10 +287,10 @@ impl Table {
             (resolved.country_column, "country"),
         ];
         let others = others.into_iter().chain(conditions).chain(rules);
-        let others = roles.iter().map(|(index, role)| (Some(*index), *role)).chain(others);
+        let others = further.iter().map(|(index, role)| (Some(*index), *role)).chain(others);
         let mut used: Vec<(usize, String)> = Vec::new();
         for (index, content) in read.chain(others.map(|(index, role)| (index, role.to_owned()))) {
-            if let Some(index) = index.filter(|index| !unused.contains(index))
+            if let Some(index) = index.filter(|index| !skipped.contains(index))
                 && used.iter().all(|column| column.0 != index)
             {
                 used.push((index, content));
@@ -301,7 +301,7 @@ impl Table {
         };
         notes.push(format!("reading {}", used.iter().map(describe).collect::<Vec<_>>().join(", ")));
         notes.extend(resolved.notes.iter().cloned());
-        influential.retain(|index| !unused.contains(index));
+        influential.retain(|index| !skipped.contains(index));
         influential.extend(used.iter().map(|column| column.0));
         let is_ignored = |index: &usize| {
             !influential.contains(index) && resolved.survey.columns[*index].filled > 0

@@ -124,8 +124,8 @@ impl OptIns {
         ))
     }
 
-    /// Returns whether a row has a confirmed opt-in that is later than its opt-out time. A date such
-    /// as `consented_at` counts only if a status in the row agrees.
+    /// Returns whether a row has a confirmed opt-in that is later than its opt-out time. A date
+    /// such as `consented_at` counts only if a status in the row agrees.
     pub fn is_resubscribed(&self, fields: &[String], rules: &Selection) -> bool {
         let is_later =
             |index: &usize| self.opted_out_at(fields).precedes(self.time(fields, *index));

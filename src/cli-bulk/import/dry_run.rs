@@ -52,7 +52,7 @@ pub fn read(
     report: &mut RowReport,
 ) -> Result<ImportPreview, TableError> {
     let mut preview =
-        ImportPreview { mapping: table.mapping().to_string(), ..ImportPreview::default() };
+        ImportPreview { mapping: table.saved_mapping().to_string(), ..ImportPreview::default() };
     let mut previous = 0;
     loop {
         let line = match table.next() {

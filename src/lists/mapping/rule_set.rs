@@ -249,7 +249,7 @@ impl RuleBuilder<'_> {
         Ok(related)
     }
 
-    /// Returns whether a rule can decide any row. A mapping may have been saved for another purpose.
+    /// Returns whether a rule can decide a row. The mapping may have been saved for other purposes.
     pub fn concerns_purposes(&self, rule: &Rule) -> bool {
         let mut purposes = self.mapping.purposes.iter();
         self.columns.iter().any(|column| column.1 == ColumnKind::Purposes)

@@ -108,13 +108,14 @@ impl Export {
         Ok(())
     }
 
-    /// Keeps only the identifier columns that a consent certainly covers, because a load links them.
+    /// Keeps only the identifier columns that the consent covers, because a load links them.
     /// Returns those of another channel, in which a switchboard would join colleagues.
     fn select_identifiers(&mut self, evidence: &[usize]) -> Result<Vec<usize>, TableError> {
         let resolved = &self.table.resolved;
         let is_named = |index| self.is_among(index, &resolved.user.consent.named_columns);
-        let (unused, columns): (Vec<_>, Vec<_>) = (self.columns.iter().cloned())
+        let (unused, columns): (Vec<_>, Vec<_>) = (self.columns.iter())
             .filter(|(index, _)| is_named(*index) || !evidence.contains(index))
+            .cloned()
             .partition(|(index, kind)| self.is_other_channel(kind) && !is_named(*index));
         for (index, kind) in columns.iter().filter(|column| !is_named(column.0)) {
             let name = &self.header()[*index];

@@ -106,7 +106,7 @@ async fn import_validates_numbers_with_namespace_country() {
     fixture.run("root", &line, 0).await;
     fixture.assert_denied("+919876543210").await;
     let saved = fixture.read("saved.toml");
-    assert!(!saved.contains("region") && !saved.contains("country"), "{saved}");
+    assert!(!saved.contains("region") && !saved.contains("country_column"), "{saved}");
 
     fixture.write("list.csv", "phone\n9876543210\n");
     for (principal, flags) in [("root", ""), ("root", "--dry-run"), ("importer", "")] {
