@@ -7,7 +7,7 @@ use super::idempotency::{Entry, IdempotencyTable};
 use crate::{
     Revision,
     encoding::{DecodeError, Stored},
-    ids::{Millis, OpaqueKey, RequestId},
+    ids::{EventId, Millis, OpaqueKey, RequestId},
     limits,
     outcome::{CommandOutcome, Recorded, Reply},
     rejection::Rejection,
@@ -24,11 +24,17 @@ pub struct CachedReply {
     outcome: PackedOutcome,
 }
 
-/// A command outcome. The common variant is stored inline, and the others are boxed to keep entries
-/// small.
+/// A command outcome. The common variants are stored inline, and the others are boxed to keep
+/// entries small.
 #[derive(Debug, Clone)]
 enum PackedOutcome {
     Preference(Recorded),
+    /// [`CommandOutcome::Registry`] without a purpose, which is the outcome of a link.
+    Registry {
+        event_id: Option<EventId>,
+        revision: Revision,
+        changed: bool,
+    },
     Other(Box<CommandOutcome>),
 }
 
@@ -41,6 +47,9 @@ impl CachedReply {
     pub fn new(digest: [u8; 16], outcome: &CommandOutcome) -> Self {
         let outcome = match outcome {
             CommandOutcome::Preference(recorded) => PackedOutcome::Preference(*recorded),
+            &CommandOutcome::Registry { event_id, revision, changed, purpose: None } => {
+                PackedOutcome::Registry { event_id, revision, changed }
+            }
             other => PackedOutcome::Other(Box::new(other.clone())),
         };
         Self { digest, outcome }
@@ -49,6 +58,9 @@ impl CachedReply {
     fn outcome(&self) -> CommandOutcome {
         match &self.outcome {
             PackedOutcome::Preference(recorded) => CommandOutcome::Preference(*recorded),
+            &PackedOutcome::Registry { event_id, revision, changed } => {
+                CommandOutcome::Registry { event_id, revision, changed, purpose: None }
+            }
             PackedOutcome::Other(outcome) => (**outcome).clone(),
         }
     }

@@ -70,13 +70,15 @@ impl<K: Ord + Copy, V: Clone> SharedMap<K, V> {
         let (chunk, at) = self.locate(key);
         match (self.chunks.get_mut(chunk), at) {
             (Some(entries), Ok(at)) => Arc::make_mut(entries)[at].1 = value,
+            // Split first, because one more entry would double the chunk's capacity.
+            (Some(entries), Err(_)) if entries.len() == CHUNK_LEN => {
+                let mut upper = Arc::make_mut(entries).split_off(CHUNK_LEN / 2);
+                upper.reserve_exact(CHUNK_LEN - upper.len());
+                self.chunks.insert(chunk + 1, Arc::new(upper));
+                self.insert(key, value);
+            }
             (Some(entries), Err(at)) => {
-                let entries = Arc::make_mut(entries);
-                entries.insert(at, (key, value));
-                if entries.len() > CHUNK_LEN {
-                    let upper = entries.split_off(CHUNK_LEN / 2);
-                    self.chunks.insert(chunk + 1, Arc::new(upper));
-                }
+                Arc::make_mut(entries).insert(at, (key, value));
                 self.len += 1;
             }
             (None, _) => {
@@ -131,6 +133,15 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
+
+    #[test]
+    fn no_chunk_outgrows_its_limit() {
+        let mut map = SharedMap::default();
+        for n in 0..10_000u32 {
+            map.insert(n.wrapping_mul(0x9e37_79b9), ());
+        }
+        assert!(map.chunks.iter().all(|chunk| chunk.capacity() <= CHUNK_LEN));
+    }
 
     proptest! {
         #![proptest_config(crate::tests::properties::cases(256))]

@@ -290,7 +290,10 @@ impl State {
                 self.erasures.restore(&section)?;
                 Arc::make_mut(&mut self.monitor).restore(section, &self.registry)
             }
-            Section::End(end) if end == self.end() => Ok(()),
+            Section::End(end) if end == self.end() => {
+                self.evidence.build_index();
+                Ok(())
+            }
             Section::End(_) => Err(DecodeError::Damaged(
                 "the restored state does not match the row counts or state hash recorded in the \
                  snapshot",

@@ -22,6 +22,17 @@ use crate::{
 /// Size of a subject token in a snapshot, in bytes.
 pub const TOKEN_BYTES: usize = 18;
 
+/// The largest revision that a preference record can store.
+const MAX_REVISION: Revision = (1 << 44) - 1;
+
+/// Returns the first 20 bits of a token, followed by a revision.
+///
+/// Only an erasure searches by token. With 100 million tokens, it skips about 100 other entries.
+fn index_key(token: Token, revision: Revision) -> u64 {
+    let bits = u64::from_be_bytes(token.bytes.first_chunk().copied().unwrap_or_default());
+    bits & !MAX_REVISION | revision
+}
+
 /// The wrapped key for one event's evidence, together with the event's subject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EvidenceKeyEntry {
@@ -35,7 +46,8 @@ pub struct EvidenceKeyEntry {
 #[derive(Debug, Clone, Default)]
 pub struct EvidenceKeys {
     by_revision: SharedMap<Revision, EvidenceKeyEntry>,
-    by_token: SharedMap<(NamespaceId, Token, Revision), ()>,
+    /// The [`index_key`] of each token of each entry.
+    by_token: SharedMap<u64, ()>,
     /// Number of evidence keys wrapped by each wrapping key. Entries are removed when they reach
     /// zero.
     pub by_wrapping_key: BTreeMap<WrappingId, u64>,
@@ -65,18 +77,35 @@ impl EvidenceKeys {
         (self.by_revision, self.by_token) = Default::default();
     }
 
-    /// Inserts the key of a new event. Returns `false` if `revision` is not greater than all stored
-    /// revisions.
-    pub fn push(&mut self, revision: Revision, entry: EvidenceKeyEntry) -> bool {
+    /// Inserts the key of a new event.
+    pub fn push(&mut self, revision: Revision, entry: EvidenceKeyEntry) {
+        for token in &entry.tokens {
+            self.by_token.insert(index_key(*token, revision), ());
+        }
+        self.push_unindexed(revision, entry);
+    }
+
+    /// Inserts a key from a snapshot, after which [`Self::build_index`] is required. Returns
+    /// `false` if `revision` is not greater than all stored revisions.
+    pub fn push_unindexed(&mut self, revision: Revision, entry: EvidenceKeyEntry) -> bool {
         if self.by_revision.last_key() >= Some(revision) {
             return false;
-        }
-        for token in &entry.tokens {
-            self.by_token.insert((entry.namespace, *token, revision), ());
         }
         self.adjust_count(entry.key.under, 1);
         self.by_revision.insert(revision, entry);
         true
+    }
+
+    /// Indexes all keys in ascending order, which is much faster than one at a time.
+    pub fn build_index(&mut self) {
+        let mut keys = Vec::new();
+        for (revision, entry) in self.by_revision.iter() {
+            keys.extend(entry.tokens.iter().map(|token| index_key(*token, revision)));
+        }
+        keys.sort_unstable();
+        for key in keys {
+            self.by_token.insert(key, ());
+        }
     }
 
     pub fn get(&self, revision: Revision) -> Option<&EvidenceKeyEntry> {
@@ -99,11 +128,15 @@ impl EvidenceKeys {
     /// order.
     pub fn revisions_of(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> Vec<Revision> {
         let revisions_of_token = |subject: &SubjectToken| {
-            let key = (namespace, subject.token);
+            let token = subject.token;
+            let has_token = move |entry: &EvidenceKeyEntry| {
+                entry.namespace == namespace && entry.tokens.contains(&token)
+            };
             self.by_token
-                .range((namespace, subject.token, 0))
-                .take_while(move |((namespace, token, _), ())| (*namespace, *token) == key)
-                .map(|((_, _, revision), ())| revision)
+                .range(index_key(token, 0))
+                .take_while(move |(key, ())| *key <= index_key(token, MAX_REVISION))
+                .map(|(key, ())| key & MAX_REVISION)
+                .filter(move |revision| self.get(*revision).is_some_and(has_token))
         };
         let revisions: BTreeSet<Revision> = tokens.iter().flat_map(revisions_of_token).collect();
         revisions.into_iter().collect()
@@ -126,7 +159,7 @@ impl EvidenceKeys {
         if let Some(entry) = self.by_revision.remove(revision) {
             self.adjust_count(entry.key.under, -1);
             for token in &entry.tokens {
-                self.by_token.remove((entry.namespace, *token, revision));
+                self.by_token.remove(index_key(*token, revision));
             }
         }
     }
@@ -214,5 +247,27 @@ impl EvidenceKeys {
         self.stale = self.stale.max(section.stale_evidence_keys);
         self.stray |= section.stray_evidence;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::subjects;
+
+    #[test]
+    fn search_by_token_skips_entries_with_the_same_prefix() {
+        let [first, mut similar] = [subjects(&[1]), subjects(&[1])];
+        similar[0].token.bytes[15] ^= 1;
+        let mut keys = EvidenceKeys::default();
+        let entries = [(0, &first), (0, &similar), (1, &first), (0, &first)];
+        for (revision, (namespace, subject)) in (1..).zip(entries) {
+            let (namespace, tokens) = (NamespaceId(namespace), [subject[0].token].into());
+            keys.push(revision, EvidenceKeyEntry { namespace, tokens, key: WrappedKey::MISSING });
+        }
+        assert_eq!(keys.revisions_of(NamespaceId(0), &first), [1, 4]);
+        keys.remove(1);
+        assert_eq!(keys.revisions_of(NamespaceId(0), &first), [4]);
+        assert_eq!(keys.revisions_of(NamespaceId(0), &similar), [2]);
     }
 }

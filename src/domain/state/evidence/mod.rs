@@ -160,7 +160,7 @@ impl State {
             let valid = rest.is_empty()
                 && self.namespaces.name(entry.namespace).is_some()
                 && row.revision <= self.revision;
-            if !valid || !self.evidence.push(row.revision, entry) {
+            if !valid || !self.evidence.push_unindexed(row.revision, entry) {
                 return Err(DecodeError::Damaged("invalid evidence key"));
             }
         }

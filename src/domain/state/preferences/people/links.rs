@@ -222,18 +222,15 @@ impl State {
     /// Restores links from a snapshot. Missing links are detected later by the state hash.
     pub fn restore_links(&mut self, rows: &[u8]) -> Result<(), DecodeError> {
         let (rows, rest) = rows.as_chunks::<LINK_BYTES>();
-        for row in rows {
-            let (key, link) = Link::from_row(row);
-            let is_valid = self.namespaces.name(key.namespace()).is_some()
+        let links: Vec<_> = rows.iter().map(Link::from_row).collect();
+        let is_known = |(key, link): &(Key, Link)| {
+            self.namespaces.name(key.namespace()).is_some()
                 && self.namespaces.type_of(link.type_number & !ALIAS_FLAG).is_some()
-                && self.records.link(&key).is_none();
-            if !is_valid {
-                return Err(DecodeError::Damaged(
-                    "an identifier link is a duplicate, or has an unknown namespace or identifier \
-                     type",
-                ));
-            }
-            self.records.set_link(key, Some(link));
+        };
+        if !(links.iter().all(is_known) && self.records.insert_links(&links)) {
+            return Err(DecodeError::Damaged(
+                "an identifier link is a duplicate, or has an unknown namespace or identifier type",
+            ));
         }
         if rest.is_empty() {
             Ok(())

@@ -169,6 +169,18 @@ impl<V: Clone> CompactMap<V> {
         }
     }
 
+    /// Inserts entries, in one step if [`Self::extend`] accepts them. Returns `false` if a key was
+    /// already present.
+    pub fn insert_all(&mut self, entries: &[(Key, V)]) -> bool {
+        let last = self.sorted.as_ref().and_then(|sorted| sorted.pages.last()?.last());
+        let keys = last.into_iter().chain(entries).map(|(key, _)| key);
+        if self.changes.is_empty() && keys.is_sorted_by(|one, next| one < next) {
+            self.extend(entries);
+            return true;
+        }
+        entries.iter().all(|(key, value)| self.insert(*key, value.clone()).is_none())
+    }
+
     /// Returns all entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &V)> {
         let mut changes: Vec<_> = self.changes.iter().collect();
@@ -377,6 +389,18 @@ mod tests {
             prop_assert!(table.iter().eq(&map));
             prop_assert!(clones.0.iter().eq(&clones.1), "a clone must not change");
         }
+    }
+
+    #[test]
+    fn insert_all_accepts_any_order_and_detects_duplicates() {
+        let entries = |all: &[u32]| all.iter().map(|n| (spread_key(*n, 2), *n)).collect::<Vec<_>>();
+        let mut table = CompactMap::default();
+        for batch in [&[2, 4][..], &[5, 7], &[6, 1], &[8]] {
+            assert!(table.insert_all(&entries(batch)));
+        }
+        assert!(table.iter().map(|(_, n)| *n).eq([1, 2, 4, 5, 6, 7, 8]));
+        assert!(!table.insert_all(&entries(&[8])));
+        assert!(!CompactMap::default().insert_all(&entries(&[3, 3])));
     }
 
     #[test]

@@ -59,14 +59,20 @@ impl Records {
 
     /// Restores rows from a snapshot. Missing rows are detected later by the state hash.
     pub fn restore_numbers(&mut self, rows: &[u8]) -> Result<(), DecodeError> {
-        let restored = rows.chunks(ROW_BYTES).try_for_each(|row| {
+        let parse = |row: &[u8]| {
             let (key, rest) = row.split_first_chunk()?;
             let (&token, code) = rest.split_first_chunk()?;
             let calling_code = u16::from_be_bytes(code.try_into().ok()?);
-            self.set_number(Key::from_bytes(*key), Number { token, calling_code });
-            Some(())
-        });
-        restored.ok_or(DecodeError::Damaged("a phone number row is truncated"))
+            Some((Key::from_bytes(*key), Number { token, calling_code }))
+        };
+        let numbers: Option<Vec<_>> = rows.chunks(ROW_BYTES).map(parse).collect();
+        if !numbers.is_some_and(|numbers| self.insert_all(&numbers, |shard| &mut shard.numbers)) {
+            return Err(DecodeError::Damaged("a phone number row is truncated or repeated"));
+        }
+        if let Some(sum) = &mut self.sum {
+            rows.chunks(ROW_BYTES).for_each(|row| sum.add_row(RowTag::Number, &[row]));
+        }
+        Ok(())
     }
 }
 

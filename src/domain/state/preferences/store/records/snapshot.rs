@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use refrain_proto::persisted::UsageSection;
 
-use super::{Records, has_extra};
+use super::{CompactMap, Records, Shard, has_extra};
 use crate::encoding::DecodeError;
-use crate::state::preferences::store::link_row::LINK_ROW_BYTES;
+use crate::state::preferences::store::link_row::{LINK_ROW_BYTES, Link};
 use crate::state::preferences::store::record::{
     Key, REPEAT_BYTES, ROW_BYTES, Record, Selector, from_repeat_row, from_row, repeat_row, row,
 };
@@ -77,6 +77,26 @@ impl Records {
         rows.saturating_add(self.extra_count().saturating_mul(REPEAT_BYTES as u64))
             .saturating_add(links.saturating_mul(LINK_ROW_BYTES))
             .saturating_add(self.regions_len().saturating_mul(REGION_ROW_BYTES))
+    }
+
+    /// Inserts rows from a snapshot into one map of their shards. Returns `false` for a duplicate.
+    pub(super) fn insert_all<V: Clone>(
+        &mut self,
+        rows: &[(Key, V)],
+        map: fn(&mut Shard) -> &mut CompactMap<V>,
+    ) -> bool {
+        let runs: Vec<_> =
+            rows.chunk_by(|one, next| self.shard_of(&one.0) == self.shard_of(&next.0)).collect();
+        runs.into_iter().all(|run| map(self.shard_mut(&run[0].0)).insert_all(run))
+    }
+
+    /// Inserts links from a snapshot. Returns `false` for a duplicate.
+    pub fn insert_links(&mut self, links: &[(Key, Link)]) -> bool {
+        for (key, link) in links {
+            self.update_occupancy(key.namespace(), false, true);
+            self.sum.iter_mut().for_each(|sum| sum.add(link.hash(key)));
+        }
+        self.insert_all(links, |shard| &mut shard.links)
     }
 
     /// Appends sorted records. They must come after all existing records in the order of
