@@ -75,6 +75,14 @@ pub async fn preferences(driver: &Driver) -> Result<()> {
 
     rpc!(driver, "PreferenceService/LinkIdentifiers", LinkIdentifiersRequest,
         identifiers: listed());
+    let batch = (0..limits::MAX_BATCH_WRITES).map(|number| {
+        let address = test_support::builders::email(&format!("batch{number}@example.com"));
+        let change =
+            message!(SetPreferencesRequest, identifiers: vec![address], opt_out: max_purposes());
+        message!(BatchWriteItem, change: change)
+    });
+    rpc!(driver, "PreferenceService/BatchWrite", BatchWriteRequest,
+        items: batch.collect::<Vec<_>>());
     let opted_in = fetch!(driver, "PreferenceService/SetOptIn" -> SetOptInResponse, SetOptInRequest,
         identifiers: person(CONSENTING), purposes: max_purposes(), evidence: evidence());
     rpc!(driver, "PreferenceService/SetOptOut", SetOptOutRequest, identifiers: listed(),

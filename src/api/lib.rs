@@ -157,6 +157,18 @@ impl Call {
         Ok(())
     }
 
+    /// Like [`Self::charge_call`], but waits for up to half of the remaining time.
+    async fn throttle_call(&self) -> Result<(), Failure> {
+        if let Some(rate_limiter) = &self.rate_limiter {
+            let now = Instant::now();
+            let ready_at = rate_limiter.call(now + (self.deadline.step() - now) / 2)?;
+            if ready_at > Instant::now() {
+                sleep_until(ready_at).await;
+            }
+        }
+        Ok(())
+    }
+
     /// Counts `count` batch items against the caller's rate limit. Fails if the limit is exceeded.
     fn charge_items(&self, count: usize) -> Result<(), Failure> {
         if let Some(rate_limiter) = &self.rate_limiter {

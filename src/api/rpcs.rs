@@ -183,6 +183,8 @@ rpcs! {
             ?type=identifiers.type&schema_version&min_revision&service");
     LinkIdentifiersRequest: Calls Unary Inline [OptOut] => api(link_identifiers),
         rest(link_identifiers: "POST /v1/{namespace}/identifiers:link *");
+    BatchWriteRequest: Calls Unary Inline [OptOut, OptIn] => api(batch_write),
+        rest(batch_write: "POST /v1/{namespace}/batch-write *" => responses::batch_write);
     ReportSignalRequest: Calls Unary Inline [OptOut] => api(report_signal),
         rest(report: "POST /v1/{namespace}/signals *" => responses::report_signal);
     CreateLinkRequest: Calls Unary Inline [OptOut] => api(create_link),

@@ -72,6 +72,8 @@ pub const MAX_MESSAGE_ITEMS: usize = 100_000;
 pub const MAX_PURPOSES_PER_REQUEST: usize = 64;
 /// Maximum number of items in a batch check. Error: `BATCH_TOO_LARGE`.
 pub const MAX_BATCH_ITEMS: usize = 1_000;
+/// Maximum number of items in a batch write. Error: `BATCH_SIZE_INVALID`.
+pub const MAX_BATCH_WRITES: usize = 100;
 /// Maximum number of checks in flight on one stream. At the limit, the server stops reading until
 /// it has sent a response.
 pub const MAX_STREAM_IN_FLIGHT: usize = 1_024;

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, error::Error as _, fmt, io, time::Duration};
 
 use refrain_base::TLS_REQUIRED;
-use refrain_proto::v1::ItemError;
+use refrain_proto::v1::{BatchWriteError, ItemError};
 use tonic::{Code, Status, TimeoutExpired};
 use tonic_types::StatusExt as _;
 
@@ -223,6 +223,31 @@ impl Error {
         let mut error = Self::local(Code::from_i32(item.code), &item.reason, item.message);
         error.0.temporary = is_temporary(error.0.code);
         error.0.reached = true;
+        error
+    }
+
+    /// Converts the error of one write of a batch.
+    pub(super) fn from_write(item: BatchWriteError) -> Self {
+        let mut error = Self::local(Code::from_i32(item.code), &item.reason, item.message);
+        error.0.temporary = is_temporary(error.0.code);
+        error.0.reached = true;
+        if item.outcome != "not_applied" {
+            error.0.outcome = Outcome::Unknown;
+        }
+        let positions: Vec<_> = item.recorded_identifiers.iter().map(u32::to_string).collect();
+        if item.revision > 0 {
+            error.0.metadata.insert("revision".to_owned(), item.revision.to_string());
+        }
+        for (key, value) in [
+            ("outcome", item.outcome),
+            ("event_id", item.event_id),
+            ("opted_out", item.opted_out.join(",")),
+            ("recorded_identifiers", positions.join(",")),
+        ] {
+            if !value.is_empty() {
+                error.0.metadata.insert(key.to_owned(), value);
+            }
+        }
         error
     }
 

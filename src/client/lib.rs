@@ -21,6 +21,7 @@
 
 mod backup;
 mod batch;
+mod batch_write;
 mod builder;
 mod call;
 mod check;
@@ -60,6 +61,7 @@ use prost_types::Timestamp;
 
 #[doc(hidden)]
 pub use batch::EncodedBatch;
+pub use batch_write::Written;
 pub use builder::ClientBuilder;
 pub use decision::{Allowed, Cause, Denied};
 pub use error::{Error, Outcome, reason};

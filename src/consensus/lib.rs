@@ -26,6 +26,7 @@ mod keys;
 mod limits;
 mod members;
 mod offline;
+mod packer;
 mod peers;
 mod raft;
 mod read_index;
@@ -53,6 +54,7 @@ pub use self::core::{
     connectors::ConnectorError,
     drift::{NodeSettings, drift},
     usage::Usage,
+    write_queue::AckLevel,
 };
 pub use errors::{AdminError, Health, Unavailable, WriteError};
 pub use keys::signing::Signer;
@@ -67,7 +69,6 @@ pub use start::StartError;
 pub use status::{
     CONFIG_REJECTED, ClusterStatus, FORMS_INCOMPLETE, Member, NodeStats, Role, two_clusters,
 };
-pub use writes::AckLevel;
 
 use refrain_proto::peer::peer_server::PeerServer;
 

@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse};
 use openraft::storage::Snapshot;
 use refrain_base::off_thread;
-use refrain_domain::{EncodedProposal, Feature, NodeId, Principal, encode_reply};
+use refrain_domain::{EncodedProposal, Feature, NodeId, Principal, encode_reply, pack, unpack};
 use refrain_proto::{
     peer::{
         AdministerReply, AdministerRequest, DescribeReply, DescribeRequest, Envelope,
@@ -29,6 +29,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataValue};
 use tracing::Instrument as _;
 
 use super::core::Core;
+use super::core::write_queue::AckLevel;
 use super::errors::{Unavailable, WriteError};
 use super::keys::replication;
 use super::members::{self, changes};
@@ -39,7 +40,6 @@ use super::raft::types::{SnapshotMeta, Types, Vote};
 use super::raft::wire::{self, AppendResponse, Wire};
 use super::status;
 use super::tasks::recovery;
-use super::writes::AckLevel;
 use crate::limits::{DESCRIBE_TIMEOUT, MAX_PIPELINED_REQUESTS, SNAPSHOT_STALL_TIMEOUT};
 
 /// The gRPC service that handles requests from other nodes.
@@ -307,13 +307,15 @@ impl Peer for PeerService {
         let span = traces::peer_server_span(request.metadata().as_ref(), "Propose");
         let request = request.into_inner();
         let from = self.check_member(request.envelope).await?;
-        let proposal = EncodedProposal::decode(&request.proposal)
+        let proposals: Vec<_> = unpack(request.proposal)
+            .and_then(|all| all.iter().map(|one| EncodedProposal::decode(one)).collect())
             .map_err(|e| Status::failed_precondition(e.to_string()))?;
         let until = AckLevel::requested(request.return_at_commit);
-        let outcome = match self.0.propose_until(until, &proposal).instrument(span).await {
-            Ok(outcome) => propose_reply::Outcome::Reply(encode_reply(&Ok(outcome))),
+        let outcome = match self.0.propose_until(until, &proposals).instrument(span).await {
+            Ok(replies) => propose_reply::Outcome::Reply(replies),
             Err(WriteError::Rejected(rejection)) => {
-                propose_reply::Outcome::Reply(encode_reply(&Err(rejection)))
+                let replies = vec![encode_reply(&Err(rejection)); proposals.len()];
+                propose_reply::Outcome::Reply(pack(replies))
             }
             Err(WriteError::NotApplied { cause }) => {
                 propose_reply::Outcome::NotApplied(cause.reason().to_owned())

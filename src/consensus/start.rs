@@ -119,6 +119,8 @@ impl Consensus {
         let (leader_notifier, leader_changes) = watch::channel(());
         let mut incarnation = [0; 8];
         entropy.fill(&mut incarnation);
+        let (waiting_writes, writes) =
+            tokio::sync::mpsc::channel(crate::limits::MAX_WAITING_WRITES);
         let core = Arc::new(Core {
             raft,
             replica,
@@ -131,6 +133,7 @@ impl Consensus {
             initial_key_fingerprint,
             log_conflict: watch::Sender::new(None),
             reads,
+            waiting_writes,
             leader_contact: LeaderContact::default(),
             leader_changes,
             clocks: Clocks::default(),
@@ -161,7 +164,7 @@ impl Consensus {
         if core.cluster_id().is_none() && core.parts.log.ends().last.is_some() {
             core.assign_cluster_id().map_err(|e| StartError::Raft(e.to_string()))?;
         }
-        let tasks = tasks::spawn(&core, waiting, leader_notifier);
+        let tasks = tasks::spawn(&core, waiting, writes, leader_notifier);
         Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
     }
 }

@@ -3,13 +3,14 @@
 //!
 //! A write is reported as `NotApplied` only if it definitely had no effect.
 
-use std::time::Duration;
+use std::{slice, time::Duration};
 
+use bytes::Bytes;
 use futures::future::{BoxFuture, join};
 use openraft::errors::{ClientWriteError, RaftError};
 use refrain_domain::{
     Body, CommandOutcome, EncodedProposal, ImportChunk, PreferenceWrite, Proposal, RegisteredGate,
-    Rejection, decode_reply,
+    Rejection, decode_reply, pack,
 };
 use refrain_proto::peer::{ProposeRequest, propose_reply};
 use refrain_telemetry::traces;
@@ -17,26 +18,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::Code;
 use tracing::Instrument as _;
 
-use super::core::Core;
+use super::core::{Core, write_queue::AckLevel};
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
 use super::raft::types::{EncodedCommand, LogId, Peer, term_and_index};
 use crate::limits::{HANDOVER_TIMEOUT, IMPORT_GAP_TIMEOUT, LEADER_RETRY_DELAY, READ_ROUND_TIMEOUT};
-
-/// The point at which a write is acknowledged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AckLevel {
-    /// The write is committed, so the decisions of every node reflect it.
-    Committed,
-    /// The write is committed, and the decisions of every gate reflect it too.
-    Effective,
-}
-
-impl AckLevel {
-    pub fn requested(return_at_commit: bool) -> Self {
-        if return_at_commit { Self::Committed } else { Self::Effective }
-    }
-}
 
 impl Core {
     /// Commits and applies a proposal, and returns its outcome.
@@ -61,7 +47,8 @@ impl Core {
         let mut unknown_cause = None;
         let started_at = Instant::now();
         loop {
-            let error = match timeout_at(deadline, self.try_write(ack_level, &proposal)).await {
+            let attempt = self.try_write(ack_level, &proposal, deadline);
+            let error = match timeout_at(deadline, attempt).await {
                 Ok(Ok(outcome)) => return Ok(outcome),
                 Ok(Err(error)) => error,
                 Err(_) => return Err(WriteError::unknown(Unavailable::Deadline)),
@@ -113,6 +100,7 @@ impl Core {
         &self,
         ack_level: AckLevel,
         proposal: &EncodedProposal,
+        deadline: Instant,
     ) -> Result<CommandOutcome, WriteError> {
         self.ensure_joined().map_err(WriteError::not_applied)?;
         // This node derived the subject tokens with its own token key. If that key is wrong, the
@@ -121,14 +109,26 @@ impl Core {
         // Check the feature level here as well as on the leader. A leader that runs an older
         // version would silently ignore unknown fields.
         self.check_level(proposal.body()).await?;
+        if let Some(outcome) = self.try_packed(ack_level, proposal, deadline).await {
+            return outcome;
+        }
+        decode_outcome(&self.send_to_leader(ack_level, slice::from_ref(proposal)).await?)
+    }
+
+    /// Commits proposals in one log entry, and returns their packed replies.
+    pub(super) async fn send_to_leader(
+        &self,
+        ack_level: AckLevel,
+        proposals: &[EncodedProposal],
+    ) -> Result<Bytes, WriteError> {
         let remote = |leader, peer: &Peer| {
             (leader != self.node_id()).then(|| (leader, peer.peer_address.clone()))
         };
         match self.with_leader(remote) {
             None => Err(WriteError::not_applied(Unavailable::NoQuorum)),
-            Some(None) => self.propose_until(ack_level, proposal).await,
+            Some(None) => self.propose_until(ack_level, proposals).await,
             Some(Some((leader, address))) => {
-                let response = self.forward(ack_level, leader, &address, proposal);
+                let response = self.forward(ack_level, leader, &address, proposals);
                 let response =
                     self.unless_leader_changes(leader, self.handover_grace(), response).await;
                 response.unwrap_or(Err(WriteError::unknown(Unavailable::LeaderLost)))
@@ -148,24 +148,24 @@ impl Core {
 
     /// Commits a proposal and returns its outcome. Runs on the leader.
     pub(super) async fn propose(&self, proposal: &Proposal) -> Result<CommandOutcome, WriteError> {
-        self.propose_until(AckLevel::Effective, &proposal.clone().into()).await
+        decode_outcome(&self.propose_until(AckLevel::Effective, &[proposal.clone().into()]).await?)
     }
 
+    /// Like [`Self::send_to_leader`], but runs on the leader.
     pub(super) async fn propose_until(
         &self,
         ack_level: AckLevel,
-        proposal: &EncodedProposal,
-    ) -> Result<CommandOutcome, WriteError> {
-        let chunk = match proposal.body().preference_write() {
-            Some(PreferenceWrite::Import(chunk)) => Some(chunk),
-            Some(
-                PreferenceWrite::Set(_) | PreferenceWrite::Signal(_) | PreferenceWrite::Append(_),
-            )
-            | None => None,
-        };
-        let (entry, reply) = match chunk {
-            Some(chunk) => Box::pin(self.commit_in_order(chunk, proposal)).await?,
-            None => self.commit(proposal).await?,
+        proposals: &[EncodedProposal],
+    ) -> Result<Bytes, WriteError> {
+        let chunk = proposals.iter().find_map(|one| match one.body().preference_write()? {
+            PreferenceWrite::Import(chunk) => Some(chunk),
+            PreferenceWrite::Set(_) | PreferenceWrite::Signal(_) | PreferenceWrite::Append(_) => {
+                None
+            }
+        });
+        let (entry, replies) = match chunk {
+            Some(chunk) => Box::pin(self.commit_in_order(chunk, proposals)).await?,
+            None => self.commit(proposals).await?,
         };
         // Gates follow any node, so every node must learn of the commit now.
         if self.with_state(|state| state.gates().next().is_some()) {
@@ -174,13 +174,15 @@ impl Core {
         // Wait for the gates even if the command was a duplicate or was rejected. An earlier
         // attempt at the same write may have been applied, and the gates may not have received it
         // yet.
-        if ack_level == AckLevel::Effective && proposal.body().waits_for_gates() {
+        if ack_level == AckLevel::Effective
+            && proposals.iter().any(|one| one.body().waits_for_gates())
+        {
             self.await_gates(term_and_index(&entry)).await;
         }
         if ack_level == AckLevel::Committed && chunk.is_some() {
             self.await_backlogged(term_and_index(&entry)).await;
         }
-        decode_outcome(&reply)
+        Ok(replies)
     }
 
     /// Commits a chunk after the rows that precede it, if they arrive soon. Several chunks of an
@@ -188,8 +190,8 @@ impl Core {
     async fn commit_in_order(
         &self,
         chunk: &ImportChunk,
-        proposal: &EncodedProposal,
-    ) -> Result<(LogId, bytes::Bytes), WriteError> {
+        proposals: &[EncodedProposal],
+    ) -> Result<(LogId, Bytes), WriteError> {
         let (mut applied, mut proposed) = (self.replica.progress(), self.proposed_rows.subscribe());
         let (id, deadline) = (chunk.import_id, Instant::now() + IMPORT_GAP_TIMEOUT);
         let next_row = || self.with_state(|state| state.import_next_row(&chunk.namespace, &id));
@@ -204,36 +206,42 @@ impl Core {
         let end = chunk.first_row.saturating_add(chunk.rows.len() as u64);
         // `join` polls in order, so this chunk normally reaches Raft before the next one.
         let release = async { self.proposed_rows.send_replace(Some((id, end))) };
-        join(self.commit(proposal), release).await.0
+        join(self.commit(proposals), release).await.0
     }
 
-    /// Assigns the command its timestamp and event ID, and commits it. Returns the log ID and the
-    /// state machine's reply. Runs on the leader.
+    /// Assigns each command its timestamp and event ID, and commits them. Returns the log ID and
+    /// the state machine's replies. Runs on the leader.
     pub(super) async fn commit(
         &self,
-        proposal: &EncodedProposal,
-    ) -> Result<(LogId, bytes::Bytes), WriteError> {
+        proposals: &[EncodedProposal],
+    ) -> Result<(LogId, Bytes), WriteError> {
         // A leader that has just started must compare its clock before that becomes log time.
         if !self.clocks.has_median() && self.has_other_voters() {
             Box::pin(self.poll_peers()).await;
         }
-        self.ensure_can_propose(proposal.body()).map_err(WriteError::not_applied)?;
-        self.check_level(proposal.body()).await?;
+        // The commands of a pack were admitted at the cluster's feature level, which only rises.
+        if let Some(first) = proposals.first() {
+            self.ensure_can_propose(first.body()).map_err(WriteError::not_applied)?;
+            self.check_level(first.body()).await?;
+        }
         let started_at = Instant::now();
         let mut now = self.now();
         if self.clocks.is_behind(now) {
             // One slow clock must not make log time appear to be ahead.
             now = self.clocks.median_or(now);
         }
-        let command = proposal.command(now, self.new_event_id(now));
+        let commands = proposals.iter().map(|one| one.command(now, self.new_event_id(now)));
         let written = self
             .raft
-            .client_write(EncodedCommand(command))
+            .client_write(EncodedCommand(pack(commands.collect())))
             .instrument(traces::step("consensus.commit"))
             .await;
         match written {
             Ok(written) => {
-                self.parts.meters.commit.observe(started_at.elapsed());
+                let elapsed = started_at.elapsed();
+                for _ in proposals {
+                    self.parts.meters.commit.observe(elapsed);
+                }
                 Ok((written.log_id, written.data.0))
             }
             // Only `ForwardToLeader` guarantees that the command never entered the log. Match it
@@ -275,14 +283,14 @@ impl Core {
         ack_level: AckLevel,
         leader: u64,
         address: &'a str,
-        proposal: &'a EncodedProposal,
-    ) -> BoxFuture<'a, Result<CommandOutcome, WriteError>> {
+        proposals: &'a [EncodedProposal],
+    ) -> BoxFuture<'a, Result<Bytes, WriteError>> {
         Box::pin(async move {
             let not_sent = |_| WriteError::not_applied(Unavailable::NoQuorum);
             let mut client = self.peers.client(address).map_err(not_sent)?;
             let request = ProposeRequest {
                 envelope: self.peers.envelope(leader),
-                proposal: proposal.bytes(),
+                proposal: pack(proposals.iter().map(EncodedProposal::bytes).collect()),
                 return_at_commit: ack_level == AckLevel::Committed,
             };
             self.peers.count_exchange();
@@ -309,7 +317,7 @@ impl Core {
                 Err(_) => return Err(WriteError::unknown(Unavailable::LeaderLost)),
             };
             match reply.outcome {
-                Some(propose_reply::Outcome::Reply(reply)) => decode_outcome(&reply),
+                Some(propose_reply::Outcome::Reply(replies)) => Ok(replies),
                 Some(propose_reply::Outcome::NotApplied(reason)) => {
                     let cause = Unavailable::from_reason(&reason);
                     Err(WriteError::not_applied(cause.unwrap_or(Unavailable::NoQuorum)))
@@ -324,7 +332,7 @@ impl Core {
     }
 }
 
-fn decode_outcome(reply: &[u8]) -> Result<CommandOutcome, WriteError> {
+pub(super) fn decode_outcome(reply: &[u8]) -> Result<CommandOutcome, WriteError> {
     match decode_reply(reply) {
         Ok(Ok(outcome)) => Ok(outcome),
         Ok(Err(rejection)) => Err(WriteError::Rejected(rejection)),

@@ -1,5 +1,6 @@
 //! Commands: the writes that are proposed to the leader and replicated through the Raft log.
 
+mod pack;
 mod preference;
 mod properties;
 mod proposal;
@@ -29,6 +30,7 @@ use super::usage::ReportUsage;
 
 pub use super::source::{Channel, Signal};
 pub use super::token::TokensByNamespace;
+pub use pack::{pack, unpack};
 pub use preference::SetPreference;
 pub use properties::PreferenceWrite;
 pub use proposal::EncodedProposal;
@@ -59,7 +61,7 @@ pub struct Proposal {
     pub body: Body,
 }
 
-/// An entry in the replicated log: a proposal plus the timestamp and event ID assigned by the
+/// A command in the replicated log: a proposal plus the timestamp and event ID assigned by the
 /// leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Command {
@@ -359,12 +361,11 @@ pub struct RaiseFeatureLevel {
 }
 
 impl Command {
-    /// Encodes the command as a log entry.
     pub fn encode(&self) -> Bytes {
         encoding::encode::<persisted::Command>(self).into()
     }
 
-    /// Decodes a log entry. A node must stop if it encounters an unknown command.
+    /// Decodes one command. See [`Self::decode_entry`] for a log entry.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         Self::decode_shared(Bytes::copy_from_slice(bytes))
     }

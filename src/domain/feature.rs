@@ -161,6 +161,8 @@ features! {
     OneCustomer = 19,
     /// An import can be complete, and a row that returns to such a list is a new opt-out.
     CompleteImports = 19,
+    /// A log entry can contain several commands.
+    PackedEntries = 19,
 }
 
 /// The highest feature level that this build supports.

@@ -60,7 +60,7 @@ pub use command::{
     Command, CompleteImport, ConfigureNamespace, Create, DatePurposes, Decision, EncodedProposal,
     ImportChunk, ImportRow, LinkIdentifiers, PreferenceWrite, Proposal, PutPurpose,
     RaiseFeatureLevel, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal,
-    ResetTime, SetPreference, SetSchemaFloor, Signal, TokensByNamespace, TypeHistory,
+    ResetTime, SetPreference, SetSchemaFloor, Signal, TokensByNamespace, TypeHistory, pack, unpack,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};

@@ -415,6 +415,7 @@ impl Node {
         }
         if drained_in_time {
             self.consensus.flush_reports().await;
+            self.consensus.snapshot_before_shutdown(until).await;
         }
         self.consensus.shutdown().await;
         stop_peers.cancel();

@@ -7,6 +7,7 @@
 
 mod anomalies;
 mod audit;
+mod batch_write;
 mod brands;
 mod cli;
 mod client;

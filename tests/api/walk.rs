@@ -55,7 +55,10 @@ const CALLS: [(&[Permission], &[&str]); 21] = [
         ],
     ),
     (&[Permission::OptIn], &["PreferenceService/SetOptIn"]),
-    (&[Permission::OptOut, Permission::OptIn], &["PreferenceService/SetPreferences"]),
+    (
+        &[Permission::OptOut, Permission::OptIn],
+        &["PreferenceService/SetPreferences", "PreferenceService/BatchWrite"],
+    ),
     (
         &[Permission::Import],
         &[

@@ -44,11 +44,14 @@ async fn lagging_follower_catches_up_from_snapshot() {
     loop {
         let next = subjects.len()..subjects.len() + 50;
         subjects.extend(next.map(|n| format!("b{n}@example.com")));
-        futures::future::join_all(subjects[subjects.len() - 50..].iter().map(|subject| {
-            let mut client = client.clone();
-            async move { opt_out_through(&mut client, subject).await }
-        }))
-        .await;
+        // Concurrent writes share a log entry, and a purge needs many entries.
+        for few in subjects[subjects.len() - 50..].chunks(3) {
+            futures::future::join_all(few.iter().map(|subject| {
+                let mut client = client.clone();
+                async move { opt_out_through(&mut client, subject).await }
+            }))
+            .await;
+        }
         let status = cluster.nodes[leader].status().await.unwrap();
         let id = &cluster.nodes[leader].id;
         let own = status.members.iter().find(|member| member.node_id == *id);

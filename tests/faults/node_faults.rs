@@ -201,7 +201,10 @@ impl Nemesis {
             let before = longest.replace(member.log_bytes);
             member.log_bytes < before
         };
-        self.burst_until("the log to be purged", shrank, 0).await;
+        // Concurrent writes share entries, so one purge may not be enough.
+        for _ in 0..2 {
+            self.burst_until("the log to be purged", shrank, 0).await;
+        }
         self.harness.restart(lagging).await;
         self.harness.wait_until_serving().await;
         let by_snapshot = self.harness.installed() - installed;

@@ -29,7 +29,7 @@ pub struct Client {
     random: StdRng,
     channels: Vec<Option<Channel>>,
     /// Earlier writes, some of which are sent again much later.
-    past_writes: Vec<(String, Change, String, Vec<String>)>,
+    past_writes: Vec<calls::Write>,
 }
 
 impl Client {
@@ -117,7 +117,8 @@ impl Client {
         let node = self.random.random_range(0..self.nodes);
         let deadline = Duration::from_millis(self.random.random_range(200..1_500));
         match self.random.random_range(0..100) {
-            0..40 => self.change().await,
+            0..36 => self.change().await,
+            36..40 => self.batch_write(node, deadline).await,
             40..44 => self.resend_opt_in().await,
             44..48 => self.delayed_opt_in().await,
             48..80 => self.check(node, deadline).await,
@@ -151,6 +152,28 @@ impl Client {
         let id = self.fresh_id();
         self.past_writes.push((id.clone(), change, subject.clone(), purposes.clone()));
         self.set_with_retries(&id, change, &subject, &purposes).await;
+    }
+
+    /// Changes consecutive subjects in one call, and then retries the items that failed.
+    async fn batch_write(&mut self, node: Node, deadline: Duration) {
+        let first = self.random.random_range(0..SUBJECTS);
+        let writes: Vec<calls::Write> = (first..first + 3)
+            .map(|number| {
+                let (change, purposes) = requests::change(&mut self.random);
+                (self.fresh_id(), change, subject(number % SUBJECTS), purposes)
+            })
+            .collect();
+        self.past_writes.extend(writes.clone());
+        let operations = writes
+            .iter()
+            .map(|(id, change, subject, purposes)| requests::set(id, *change, subject, purposes));
+        let rpc = calls::batch_write(self.channel(node), deadline, &writes);
+        let outcomes = Box::pin(self.record_call(node, deadline, operations.collect(), rpc)).await;
+        for ((id, change, subject, purposes), outcome) in writes.iter().zip(outcomes) {
+            if outcome.revision().is_none() {
+                self.set_with_retries(id, *change, subject, purposes).await;
+            }
+        }
     }
 
     /// Resends an earlier opt-in request. The cluster must not apply the request again, no matter

@@ -2,7 +2,7 @@ import asyncio
 import hashlib
 import socket
 from typing import Any
-from uuid import UUID
+from uuid import UUID, uuid4
 
 import pytest
 from google.rpc.error_details_pb2 import ErrorInfo
@@ -15,6 +15,7 @@ from support import TIMEOUT, new_client, random_person
 from refrain import AsyncClient, Client, Denied, Error, Identifier, Processing, account, email
 from refrain._nodes import Nodes
 from refrain.v1.decision_pb2 import BatchCheckResponse, CheckResponse
+from refrain.v1.preference_pb2 import BatchWriteItem
 
 
 def test_opt_out_denies_and_opt_in_allows(client: Client) -> None:
@@ -25,6 +26,23 @@ def test_opt_out_denies_and_opt_in_allows(client: Client) -> None:
     assert not denied and denied.reason == "OPTED_OUT"
     client.opt_in(ada, "marketing", evidence="a form")
     assert client.check(ada, "marketing.email")
+
+
+def test_batch_write_returns_the_result_of_each_item(client: Client) -> None:
+    ada, bob, eve = (f"{uuid4()}@example.com" for _ in range(3))
+    items = [
+        BatchWriteItem(change={"identifiers": [{"type": "email", "value": address}], "opt_out": purposes})
+        for address, purposes in [(ada, ["sale"]), (bob, ["nothing"]), (eve, ["sale", "nothing"]), (ada, ["sale"])]
+    ]
+    recorded, *errors = client.batch_write(items)
+    assert not isinstance(recorded, Error)
+    assert recorded.changed and recorded.request_id == items[0].request_id
+    assert [(error.reason, error.outcome) for error in errors if isinstance(error, Error)] == [
+        ("PURPOSE_UNKNOWN", "not_applied"),
+        ("PURPOSE_UNKNOWN", "opt_outs_taken"),
+        ("BATCH_DUPLICATE", "not_applied"),
+    ]
+    assert [bool(client.check(email(address), "sale")) for address in (ada, bob, eve)] == [False, True, False]
 
 
 def test_async_client_handles_changed_address_and_erasure(node: Node) -> None:

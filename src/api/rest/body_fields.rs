@@ -4,9 +4,11 @@ use prost_reflect::{FieldDescriptor, Kind};
 
 /// The messages used in request bodies. Each entry contains the message name, the `OpenAPI` schema
 /// name and the required fields. `*` means that all fields are required.
-pub(super) const BODIES: [(&str, &str, &str); 31] = [
+pub(super) const BODIES: [(&str, &str, &str); 33] = [
     ("AnomalySettings", "AnomalySettings", "*"),
     ("BatchCheckRequest", "Batch", "items"),
+    ("BatchWriteItem", "BatchWriteItem", ""),
+    ("BatchWriteRequest", "BatchWrite", "items"),
     ("CheckRequest", "Question", "identifiers purpose"),
     ("ConfigureAnomaliesRequest", "NewAnomalySettings", "settings"),
     ("CreateLinkRequest", "LinkWish", "identifiers purposes"),
@@ -47,7 +49,7 @@ pub(super) fn json_name(field: &FieldDescriptor) -> Option<&str> {
             | "UnlinkWithOptions",
             "namespace",
         )
-        | ("ConfigureAnomaliesRequest", "request_id") => Some(field.name()),
+        | ("BatchWriteItem" | "ConfigureAnomaliesRequest", "request_id") => Some(field.name()),
         (_, "namespace" | "request_id" | "if_last_revision")
         | (
             "Purpose",

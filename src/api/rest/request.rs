@@ -142,6 +142,12 @@ fn request_field(spec: &RouteSpec, message: &MessageDescriptor, parameter: &str)
 }
 
 fn read_headers(headers: &HeaderMap, builder: &mut MessageBuilder) -> Result<(), Failure> {
+    let has_header = |name: &str| headers.contains_key(name);
+    if builder.message.name() == "BatchWriteRequest"
+        && (has_header("idempotency-key") || has_header("if-match"))
+    {
+        return Err(Input::BatchHeaderInvalid.into());
+    }
     for (field, name) in HEADERS {
         if is_header_field(&builder.message, field)
             && let Some(text) = parse_header(field, single_header(headers, name)?)?

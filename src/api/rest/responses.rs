@@ -76,12 +76,12 @@ fn with_http_errors(mut body: Value, items: &str) -> Json<Value> {
             let reason = error["reason"].as_str().unwrap_or_default();
             let code = i32::deserialize(&error["code"]).unwrap_or_default();
             let status = http_status(code.into(), reason);
-            *error = json!({
-                "status": status.as_u16(),
-                "reason": error["reason"],
-                "detail": error["message"],
-                "decision": error["decision"],
-            });
+            if let Some(fields) = error.as_object_mut() {
+                fields.remove("code");
+                fields.insert("status".to_owned(), status.as_u16().into());
+                let detail = fields.remove("message").unwrap_or_default();
+                fields.insert("detail".to_owned(), detail);
+            }
         }
     }
     Json(body)
@@ -92,14 +92,32 @@ pub async fn set_preferences(
     call: Call,
     request: v1::SetPreferencesRequest,
 ) -> Result<Json<Value>, Failure> {
-    let mut response = api.set_preferences(call, request).await?;
+    Ok(Json(change_response(api.set_preferences(call, request).await?)))
+}
+
+fn change_response(mut response: v1::SetPreferencesResponse) -> Value {
     let receipt = response.receipt.take();
     let mut body = json::value(&response, JsonStyle::Rest);
     // The write has been committed, so report success even if the receipt cannot be serialized.
     if let Some(receipt) = receipt.and_then(|receipt| receipt_json(&receipt).ok()) {
         body["receipt"] = receipt;
     }
-    Ok(Json(body))
+    body
+}
+
+pub async fn batch_write(
+    api: Api,
+    call: Call,
+    request: v1::BatchWriteRequest,
+) -> Result<Json<Value>, Failure> {
+    let results = api.batch_write(call, request).await?.results.into_iter();
+    let results = results.map(|one| match one.result {
+        Some(v1::batch_write_result::Result::Change(change)) => {
+            json!({ "change": change_response(change) })
+        }
+        _ => json::value(&one, JsonStyle::Rest),
+    });
+    Ok(with_http_errors(json!({ "results": results.collect::<Vec<_>>() }), "results"))
 }
 
 /// Records a browser privacy signal. Browsers do not retry, so if the signal cannot be committed,

@@ -14,6 +14,17 @@ failures! {
             ("the batch is empty; send 1 to {} items", limits::MAX_BATCH_ITEMS);
         BatchTooLarge "BATCH_TOO_LARGE"
             ("the batch has too many items; send 1 to {} items", limits::MAX_BATCH_ITEMS);
+        BatchSizeInvalid "BATCH_SIZE_INVALID"
+            ("a batch must have 1 to {} writes", limits::MAX_BATCH_WRITES);
+        BatchItemInvalid "BATCH_ITEM_INVALID"
+            ("an item must have either `change` or `link`, and leave `request_id` and `namespace` \
+              empty inside it");
+        BatchDuplicate "BATCH_DUPLICATE"
+            ("an earlier item of the batch has one of these identifiers; send this item in a later \
+              batch");
+        BatchHeaderInvalid "BATCH_HEADER_INVALID"
+            ("`Idempotency-Key` and `If-Match` do not apply to a batch; give each item a \
+              `request_id` instead");
         CorrelationIdInvalid "CORRELATION_ID_INVALID"
             ("`correlation_id` must be at most {} bytes", limits::MAX_CORRELATION_ID_BYTES);
         CheckRequired "CHECK_REQUIRED" ("`check` is required");

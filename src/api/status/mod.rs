@@ -13,7 +13,7 @@ use refrain_auth::{AuthenticationError, PermissionDenied, RateLimitExceeded};
 use refrain_authority::{AccessError, AdminError, Unavailable, WriteError};
 use refrain_domain::{PurposeName, Recorded, Rejection};
 use refrain_feed::FeedError;
-use refrain_proto::v1::{Decision, ItemError};
+use refrain_proto::v1::{BatchWriteError, Decision, ItemError};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
@@ -80,14 +80,18 @@ pub struct OptOutsTaken {
     revision: u64,
     purposes: Vec<String>,
     /// The positions of the identifiers that were recorded, or none if all of them were.
-    identifiers: Vec<String>,
+    identifiers: Vec<u32>,
 }
 
-fn scope(positions: &[String]) -> String {
+fn join(positions: &[u32], separator: &str) -> String {
+    positions.iter().map(u32::to_string).collect::<Vec<_>>().join(separator)
+}
+
+fn scope(positions: &[u32]) -> String {
     if positions.is_empty() {
         return String::new();
     }
-    let positions = positions.join(", ");
+    let positions = join(positions, ", ");
     format!(
         ", and only for the identifiers at these positions, counted from 1: {positions}; correct \
          the others if necessary, and send them in another request"
@@ -109,7 +113,7 @@ impl OptOutsTaken {
     ) -> Failure {
         let listed = positions.iter().filter(|_| positions.len() < total);
         Failure::OptOutsTaken(Box::new(Self {
-            identifiers: listed.map(usize::to_string).collect(),
+            identifiers: listed.filter_map(|position| u32::try_from(*position).ok()).collect(),
             failure,
             event_id: recorded.event_id.to_string(),
             revision: recorded.revision,
@@ -129,7 +133,7 @@ impl Failure {
                 ("revision", partial.revision.to_string()),
             ]);
             if !partial.identifiers.is_empty() {
-                details.push(("recorded_identifiers", partial.identifiers.join(",")));
+                details.push(("recorded_identifiers", join(&partial.identifiers, ",")));
             }
             return details;
         }
@@ -252,5 +256,25 @@ impl From<Failure> for ItemError {
             message: failure.to_string(),
             decision: Decision::Deny.into(),
         }
+    }
+}
+
+impl From<Failure> for BatchWriteError {
+    fn from(failure: Failure) -> Self {
+        let row = StatusRow::of(&failure);
+        let mut error = Self {
+            code: row.code.into(),
+            reason: row.reason.to_owned(),
+            message: failure.to_string(),
+            outcome: row.outcome.as_str().to_owned(),
+            ..Self::default()
+        };
+        if let Failure::OptOutsTaken(partial) = failure {
+            error.event_id = partial.event_id;
+            error.revision = partial.revision;
+            error.opted_out = partial.purposes;
+            error.recorded_identifiers = partial.identifiers;
+        }
+        error
     }
 }

@@ -19,9 +19,13 @@ fn rejections() -> Vec<Rejection> {
     all
 }
 
-const INPUTS: [Input; 53] = [
+const INPUTS: [Input; 57] = [
     Input::BatchEmpty,
     Input::BatchTooLarge,
+    Input::BatchSizeInvalid,
+    Input::BatchItemInvalid,
+    Input::BatchDuplicate,
+    Input::BatchHeaderInvalid,
     Input::CorrelationIdInvalid,
     Input::CheckRequired,
     Input::PageSizeInvalid,

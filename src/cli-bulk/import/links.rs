@@ -11,15 +11,16 @@ use refrain_cli_shared::{
     CommandError, CommandFuture, CommandResult, PhoneCountry, Session, TableArgs, exit,
     list_failure, open_list, pluralize,
 };
-use refrain_client::Error;
+use refrain_client::Written;
 use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
-use refrain_proto::v1::{LinkIdentifiersRequest, identifier::Form};
+use refrain_proto::v1::{BatchWriteItem, LinkIdentifiersRequest, identifier::Form};
 use serde_json::json;
 
 use super::rows::{Read, spawn_reader};
-use crate::mapping::read_file;
-
-const CONCURRENCY: usize = 16;
+use crate::{
+    batch_writer::{BatchWriter, CONCURRENT_ROWS},
+    mapping::read_file,
+};
 
 #[derive(Debug, Args)]
 #[command(mut_group("TableArgs", |group| group.requires("file").conflicts_with("SubjectArgs")))]
@@ -78,12 +79,13 @@ impl LinkFileArgs {
                 }
             })
         });
-        let mut results = lines.map(|line| link(line, self.dry_run, session)).buffered(CONCURRENCY);
+        let writer = BatchWriter::new(session.client.clone());
+        let mut results =
+            lines.map(|line| link(line, self.dry_run, &writer, session)).buffered(CONCURRENT_ROWS);
         let (mut linked, mut single, mut problems, mut previous) = (0, 0, 0, None);
         while let Some(result) = results.next().await {
-            let (line, is_linked, messages) = result.map_err(|error| {
-                CommandError::from(error).advise("it is safe to send the whole file again")
-            })?;
+            let (line, is_linked, messages) =
+                result.map_err(|error| error.advise("it is safe to send the whole file again"))?;
             // The reader repeats a line for each value that it sets aside.
             match (is_linked, messages.is_empty()) {
                 _ if previous.replace(line) == Some(line) => {}
@@ -143,8 +145,9 @@ fn refuse_recipients(resolved: &Mapping, chosen: &Mapping) -> Result<(), Command
 async fn link(
     line: Line,
     dry_run: bool,
+    writer: &BatchWriter,
     session: &Session,
-) -> Result<(u64, Option<bool>, Vec<String>), Error> {
+) -> Result<(u64, Option<bool>, Vec<String>), CommandError> {
     let (number, mut identifiers, remarks) = match line {
         Line::Row(number, row, remarks) => (number, row.identifiers, remarks),
         Line::Remark(number, remark) => (number, Vec::new(), vec![remark]),
@@ -184,10 +187,10 @@ async fn link(
         if dry_run {
             return Ok((number, Some(true), problems));
         }
-        let request = LinkIdentifiersRequest { identifiers, ..Default::default() };
-        match session.client.link_identifiers(request).await {
-            Ok(response) => {
-                if response.joined_accounts {
+        let request = Some(LinkIdentifiersRequest { identifiers, ..Default::default() });
+        match writer.write(BatchWriteItem { link: request, ..Default::default() }).await? {
+            Ok(written) => {
+                if matches!(written, Written::Link(response) if response.joined_accounts) {
                     session.output.note(format_args!(
                         "warning: line {number} joined two accounts; to separate them, run \
                          `refrain identifiers unlink --together` with one person's identifiers"
@@ -198,7 +201,7 @@ async fn link(
             Err(error) if error.code() == tonic::Code::InvalidArgument => {
                 problems.push(format!("{} ({})", error.message(), error.reason()));
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok((number, is_linked, problems))

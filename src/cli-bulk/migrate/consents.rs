@@ -15,7 +15,7 @@ use super::{
     loader::Loader,
     revocations::{RevocationCounts, RevokedFile},
 };
-use crate::{import::undo::namespace_flag, mapping::set_conditions};
+use crate::{batch_writer::BatchWriter, import::undo::namespace_flag, mapping::set_conditions};
 
 /// Record the consents in a file as opt-ins, each with its original date and evidence
 ///
@@ -102,6 +102,7 @@ impl ConsentsArgs {
         let mut findings = Findings::create(report, header, !self.dry_run, output.format)?;
         let loader = Arc::new(Loader {
             lookup: job.lookup.clone(),
+            writer: BatchWriter::new(session.client.clone()),
             valid_for_days: self.valid_for,
             consent_text: self.consent_text.clone(),
             is_dry_run: self.dry_run,

@@ -4,12 +4,14 @@ use std::{io, sync::Arc};
 
 use refrain_base::clock::DAY_MS;
 use refrain_cli_shared::{CommandError, JOINED_ACCOUNTS};
-use refrain_client::Error;
+use refrain_client::{Error, Written};
 use refrain_lists::{
     migration::{Consent, millis},
     partition::is_row_error,
 };
-use refrain_proto::v1::{Change, Evidence, Identifier, Preference, SetOptInRequest, Signal};
+use refrain_proto::v1::{
+    BatchWriteItem, Change, Evidence, Identifier, Preference, SetPreferencesRequest, Signal,
+};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -18,10 +20,11 @@ use super::{
     lookup::{Checked, Lookup},
     revocations::{RevocationCounts, RevokedFile},
 };
-use crate::rate_limit::within_rate_limit;
+use crate::batch_writer::BatchWriter;
 
 pub struct Loader {
     pub lookup: Lookup,
+    pub writer: BatchWriter,
     pub valid_for_days: Option<u32>,
     pub consent_text: String,
     pub is_dry_run: bool,
@@ -77,7 +80,7 @@ impl Loader {
             let written = spawn_blocking(move || loader.revoked.record(&revoked));
             written.await.map_err(io::Error::from)??;
         }
-        Ok(self.send(consent, row, recorded).await?)
+        self.send(consent, row, recorded).await
     }
 
     fn days(&self, consent: &Consent) -> Option<u32> {
@@ -128,10 +131,10 @@ impl Loader {
         consent: Consent,
         row: Vec<Checked>,
         recorded: Finding,
-    ) -> Result<Finding, Error> {
-        let request = SetOptInRequest {
+    ) -> Result<Finding, CommandError> {
+        let request = SetPreferencesRequest {
             identifiers: row.into_iter().map(|one| one.identifier).collect(),
-            purposes: vec![self.lookup.template.purpose.clone()],
+            opt_in: vec![self.lookup.template.purpose.clone()],
             signal: Signal::Operator.into(),
             service: self.lookup.template.service.clone(),
             schema_version: self.lookup.template.schema_version,
@@ -139,13 +142,14 @@ impl Loader {
             evidence: Some(Evidence { statement: consent.evidence.clone(), ..Evidence::default() }),
             valid_for_days: self.days(&consent).unwrap_or_default(),
             consent_text: self.consent_text.clone(),
-            ..SetOptInRequest::default()
+            ..SetPreferencesRequest::default()
         };
-        match within_rate_limit(|| self.lookup.client.opt_in(request.clone())).await {
-            Ok(response) if response.joined_accounts => {
+        let item = BatchWriteItem { change: Some(request), ..BatchWriteItem::default() };
+        match self.writer.write(item).await? {
+            Ok(Written::Change(response)) if response.joined_accounts => {
                 Ok(recorded.with_cause("JOINED_ACCOUNTS", JOINED_ACCOUNTS))
             }
-            Ok(response) if response.changed => Ok(recorded),
+            Ok(Written::Change(response)) if response.changed => Ok(recorded),
             Ok(_) => Ok(Outcome::Unchanged.into()),
             Err(error) => match error.reason() {
                 reason @ "OPTED_OUT_SINCE" => {
@@ -157,7 +161,7 @@ impl Loader {
                 reason if is_row_error(reason) => {
                     Ok(Outcome::Rejected.because(reason, error.message()))
                 }
-                _ => Err(error),
+                _ => Err(error.into()),
             },
         }
     }

@@ -1,6 +1,6 @@
 //! Reads the cluster's decisions and preferences for each identifier of a row.
 
-use std::{mem, slice};
+use std::{mem, slice, sync::Arc};
 
 use refrain_base::purpose_tree::is_within;
 use refrain_client::{Client, Error};
@@ -8,6 +8,7 @@ use refrain_lists::{migration::Row, partition::is_row_error};
 use refrain_proto::v1::{
     Change, CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason,
 };
+use tokio::sync::Semaphore;
 
 use super::findings::{Finding, Outcome};
 use crate::rate_limit::within_rate_limit;
@@ -56,6 +57,7 @@ impl Checked {
 pub struct Lookup {
     pub client: Client,
     pub template: CheckRequest,
+    pub reads: Arc<Semaphore>,
 }
 
 impl Lookup {
@@ -124,6 +126,7 @@ impl Lookup {
             schema_version: self.template.schema_version,
             ..GetPreferencesRequest::default()
         };
+        let _permit = self.reads.acquire().await;
         let response = within_rate_limit(|| self.client.preferences(request.clone()));
         Ok(response.await?.preferences)
     }

@@ -8,7 +8,7 @@ mod lookup;
 mod report;
 mod revocations;
 
-use std::{cell::Cell, future::ready, io, path::PathBuf, pin::pin, time::Duration};
+use std::{cell::Cell, future::ready, io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -22,19 +22,26 @@ use refrain_lists::{
     migration::{Row, Rows},
 };
 use refrain_proto::v1::CheckRequest;
-use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    task::spawn_blocking,
+    time::sleep,
+};
 
 use self::{
     findings::{Finding, Findings, Outcome},
     lookup::{Checked, Lookup},
 };
-use crate::mapping::{MappingArgs, RowArgs};
+use crate::{
+    batch_writer::CONCURRENT_ROWS,
+    mapping::{MappingArgs, RowArgs},
+};
 
 /// Maximum time to wait for the requests in flight after a signal.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum number of rows whose requests are in flight.
-const CONCURRENCY: usize = 128;
+/// Maximum number of concurrent reads of a person's preferences.
+const MAX_READS: usize = 128;
 
 /// The number of rows or identifiers at which a batch is full.
 const BATCH_SIZE: usize = 400;
@@ -111,7 +118,8 @@ impl ExportArgs {
             region: region.to_owned(),
             ..CheckRequest::default()
         };
-        let lookup = Lookup { client: session.client.clone(), template };
+        let reads = Arc::new(Semaphore::new(MAX_READS));
+        let lookup = Lookup { client: session.client.clone(), template, reads };
         Ok((input, Job { args: self, lookup, bar }))
     }
 }
@@ -166,7 +174,7 @@ impl Job<'_> {
         });
         let interrupted = || CommandError::other("interrupted");
         let all = async {
-            let (mut results, mut failure) = (pin!(results.try_buffered(CONCURRENCY)), None);
+            let (mut results, mut failure) = (pin!(results.try_buffered(CONCURRENT_ROWS)), None);
             while let Some(result) = results.next().await {
                 match (result, &mut findings) {
                     (Ok((line, cells, ignored, finding)), Some(findings)) => {

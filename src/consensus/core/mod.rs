@@ -12,6 +12,7 @@ pub mod read_queue;
 pub mod report_file;
 pub mod site_audits;
 pub mod usage;
+pub mod write_queue;
 
 use std::io;
 use std::sync::{Arc, Mutex, atomic::AtomicBool};
@@ -113,6 +114,7 @@ pub struct Core {
     /// already applied. The node must then stop.
     pub(super) log_conflict: watch::Sender<Option<&'static str>>,
     pub(super) reads: ReadQueue,
+    pub(super) waiting_writes: tokio::sync::mpsc::Sender<write_queue::WaitingWrite>,
     /// Canceled at shutdown, to end the streams that peers keep open.
     pub(super) stopped: CancellationToken,
     /// Updated only while the state lock is held.

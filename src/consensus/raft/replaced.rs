@@ -62,13 +62,16 @@ impl ReplacedStore {
     pub fn remove_erased(&self, erased: &ErasedSubjects) -> io::Result<()> {
         let dropped = self.entries.edit(|stored| {
             let mut entry = from_stored(stored.clone())?;
-            let Some(command) = commands(vec![stored.clone()])?.pop() else {
+            let all = commands(vec![stored.clone()])?;
+            if all.is_empty() {
                 return Ok(Some(stored));
-            };
-            let Some(command) = command.without_erased(erased) else {
+            }
+            let kept: Vec<_> =
+                all.into_iter().filter_map(|one| one.without_erased(erased)).collect();
+            if kept.is_empty() {
                 return Ok(None);
-            };
-            entry.payload = EntryPayload::Normal(EncodedCommand(command.encode()));
+            }
+            entry.payload = EntryPayload::Normal(EncodedCommand(Command::encode_entry(&kept)));
             to_stored(entry).map(Some)
         })?;
         let subtract = |count: u64| Some(count.saturating_sub(dropped));
@@ -90,7 +93,7 @@ pub fn commands(entries: Vec<LogEntry>) -> io::Result<Vec<Command>> {
     let mut commands = Vec::new();
     for entry in entries {
         if let EntryPayload::Normal(EncodedCommand(bytes)) = from_stored(entry)?.payload {
-            commands.push(Command::decode(&bytes).map_err(invalid)?);
+            commands.extend(Command::decode_entry(bytes).map_err(invalid)?);
         }
     }
     Ok(commands)
@@ -114,12 +117,12 @@ mod tests {
             ReplacedStore::open(Arc::new(files.clone()), Arc::new(journal.unwrap())).unwrap()
         };
         let mut driven = StateHarness::new();
-        let commands = [1, 2].map(|person| {
+        let commands = [1, 2, 1, 3].map(|person| {
             let set = driven.preference(Change::OptOut, &[person], &["sale"]);
             driven.command(Body::SetPreference(set))
         });
-        let entries = (1..).zip(&commands).map(|(index, command)| {
-            let payload = EntryPayload::Normal(EncodedCommand(command.encode()));
+        let entries = (1..).zip([&commands[..1], &commands[1..]]).map(|(index, commands)| {
+            let payload = EntryPayload::Normal(EncodedCommand(Command::encode_entry(commands)));
             to_stored(Entry { log_id: log_id(1, index), payload }).unwrap()
         });
         let store = open();
@@ -127,6 +130,7 @@ mod tests {
         driven.erase(&[1]).unwrap();
         store.remove_erased(&driven.state.erased_subjects()).unwrap();
         files.crash();
-        assert_eq!((store.count(), open().commands().unwrap()), (1, commands[1..].to_vec()));
+        let kept = vec![commands[1].clone(), commands[3].clone()];
+        assert_eq!((store.count(), open().commands().unwrap()), (1, kept));
     }
 }

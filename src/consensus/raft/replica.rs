@@ -35,6 +35,8 @@ pub struct Replica {
     progress: watch::Sender<Progress>,
     committed: watch::Sender<Revision>,
     applied_bytes: AtomicU64,
+    /// The value of `applied_bytes` that the latest snapshot includes.
+    snapshot_mark: AtomicU64,
     /// Commit index at startup.
     startup_commit_index: u64,
     stale_index: AtomicU64,
@@ -59,6 +61,7 @@ impl Replica {
             progress: watch::Sender::new(progress),
             committed: watch::Sender::new(progress.revision),
             applied_bytes: AtomicU64::new(0),
+            snapshot_mark: AtomicU64::new(0),
             startup_commit_index,
         }
     }
@@ -95,23 +98,23 @@ impl Replica {
         self.progress.subscribe()
     }
 
-    /// Applies the command at log `index` and returns the reply.
+    /// Applies the commands of the log entry at `index`, and returns their replies.
     ///
     /// The caller must not change the state in any other way until this returns.
-    pub async fn apply(&self, index: u64, command: Bytes) -> io::Result<Reply> {
-        self.applied_bytes.fetch_add(command.len() as u64, Ordering::Relaxed);
-        let command = Command::decode_shared(command).map_err(|e| decode_error(index, &e))?;
+    pub async fn apply(&self, index: u64, entry: Bytes) -> io::Result<Vec<Reply>> {
+        self.applied_bytes.fetch_add(entry.len() as u64, Ordering::Relaxed);
+        let commands = Command::decode_entry(entry).map_err(|e| decode_error(index, &e))?;
         let mut copy = {
             let mut state = self.state.write().map_err(|_| poisoned_error())?;
-            if !state.is_slow_to_apply(&command.body) {
-                return self.update(&mut state, index, |state| state.apply_at(index, &command));
+            if !commands.iter().any(|command| state.is_slow_to_apply(&command.body)) {
+                return self.update(&mut state, index, |state| state.apply_at(index, &commands));
             }
             Box::new(state.clone())
         };
         // Work on a copy, because holding the lock would block the runtime thread at its next read.
-        let applying = off_thread(move || (copy.apply_at(index, &command), copy));
+        let applying = off_thread(move || (copy.apply_at(index, &commands), copy));
         let (outcome, mut copy) = applying.await?;
-        let reply = {
+        let replies = {
             let mut state = self.state.write().map_err(|_| poisoned_error())?;
             self.update(&mut state, index, |state| {
                 std::mem::swap(state, &mut copy);
@@ -119,16 +122,16 @@ impl Replica {
             })?
         };
         off_thread(move || drop(copy)).await?;
-        Ok(reply)
+        Ok(replies)
     }
 
-    /// Calls `apply` with the write-locked state, publishes the outcome and returns the reply.
+    /// Calls `apply` with the write-locked state, publishes the outcome and returns the replies.
     fn update(
         &self,
         state: &mut State,
         index: u64,
-        apply: impl FnOnce(&mut State) -> (Applied, Option<GateDelta>),
-    ) -> io::Result<Reply> {
+        apply: impl FnOnce(&mut State) -> (Vec<Applied>, Option<GateDelta>),
+    ) -> io::Result<Vec<Reply>> {
         let stale_before = state.stale_evidence_keys();
         let (applied, delta) = apply(state);
         self.change_log().record(delta);
@@ -136,7 +139,7 @@ impl Replica {
             self.stale_index.store(index, Ordering::Release);
         }
         let mut leaf = Vec::with_capacity(256);
-        for (event, evidence) in &applied.events {
+        for (event, evidence) in applied.iter().flat_map(|one| &one.events) {
             // Append under the state lock, so that any reader that sees the new revision also finds
             // its events in the journal.
             let evidence = evidence.as_ref().map(|sealed| &sealed.bytes[..]);
@@ -168,7 +171,7 @@ impl Replica {
             }
         }
         self.publish_progress(index, state.revision());
-        Ok(applied.reply)
+        Ok(applied.into_iter().map(|one| one.reply).collect())
     }
 
     /// Subscribes to the latest applied revision.
@@ -190,6 +193,15 @@ impl Replica {
     /// Returns the total size of the commands applied since startup, in bytes.
     pub fn applied_bytes(&self) -> u64 {
         self.applied_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the part of [`Self::applied_bytes`] that a restart would not replay.
+    pub fn snapshot_mark(&self) -> u64 {
+        self.snapshot_mark.load(Ordering::Relaxed)
+    }
+
+    pub fn set_snapshot_mark(&self, applied_bytes: u64) {
+        self.snapshot_mark.fetch_max(applied_bytes, Ordering::Relaxed);
     }
 
     /// Advances the applied index past an entry that contains no command.
@@ -221,6 +233,7 @@ impl Replica {
     ) -> io::Result<State> {
         let mut current = self.state.write().map_err(|_| poisoned_error())?;
         self.journal.install(frontier)?;
+        self.set_snapshot_mark(self.applied_bytes());
         if state.stale_evidence_keys() > 0 {
             self.stale_index.store(index, Ordering::Release);
         }

@@ -10,7 +10,7 @@ use openraft::{
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot},
 };
 use refrain_base::off_thread;
-use refrain_domain::{State, encode_reply};
+use refrain_domain::{State, encode_reply, pack};
 use refrain_storage::space::is_disk_full;
 use tokio::{
     sync::{OwnedRwLockReadGuard, RwLock},
@@ -82,9 +82,11 @@ impl RaftStateMachine<Types> for StateMachine {
             let index = entry.log_id.index;
             let reply = match entry.payload {
                 EntryPayload::Normal(command) => {
-                    let reply = self.replica.apply(index, command.0).await?;
+                    let replies = self.replica.apply(index, command.0).await?;
                     // Only the leader has a caller to reply to.
-                    responder.as_ref().map_or_else(Bytes::new, |_| encode_reply(&reply))
+                    responder.as_ref().map_or_else(Bytes::new, |_| {
+                        pack(replies.iter().map(encode_reply).collect())
+                    })
                 }
                 EntryPayload::Blank => {
                     if let Some((node_id, _)) = self.unverified.take_if(|(_, last)| index > *last)
@@ -128,6 +130,7 @@ impl RaftStateMachine<Types> for StateMachine {
         let (state, frontier) = self.replica.freeze();
         Builder {
             guard: Some(self.building.clone().read_owned().await),
+            applied_bytes: self.replica.applied_bytes(),
             content: Some(SnapshotContent { meta: self.meta(), frontier, state }),
             replica: self.replica.clone(),
             snapshots: self.snapshots.clone(),
@@ -168,6 +171,8 @@ impl RaftStateMachine<Types> for StateMachine {
 /// Writes a single snapshot while the state machine continues to apply entries.
 pub struct Builder {
     content: Option<SnapshotContent>,
+    /// See [`Replica::snapshot_mark`].
+    applied_bytes: u64,
     guard: Option<OwnedRwLockReadGuard<()>>,
     replica: Arc<Replica>,
     snapshots: Arc<Snapshots>,
@@ -198,6 +203,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
             Ok(snapshot) => {
                 let (bytes, took_ms) = (self.snapshots.bytes(), started.elapsed().as_millis());
                 tracing::info!(bytes, took_ms, "made a snapshot");
+                self.replica.set_snapshot_mark(self.applied_bytes);
                 Ok(Snapshot { meta, snapshot })
             }
             Err(error) if is_disk_full(&error) => {

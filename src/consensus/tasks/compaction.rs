@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use refrain_base::off_thread;
-use refrain_domain::NodeId;
+use refrain_domain::{NodeId, State};
 use refrain_proto::peer::FetchJournalRequest;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::timer::ticks;
 use crate::{
     core::Core,
     limits::{
-        BACKFILL_TIMEOUT, LOG_HOLD_BYTES, SNAPSHOT_COOLDOWN_FACTOR, SNAPSHOT_MIN_LOG_BYTES,
-        STATUS_POLL_INTERVAL, TASK_INTERVAL,
+        BACKFILL_TIMEOUT, LOG_HOLD_BYTES, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_COOLDOWN_FACTOR,
+        SNAPSHOT_MIN_LOG_BYTES, STATUS_POLL_INTERVAL, TASK_INTERVAL,
     },
     peers::bulk::BulkLink,
     raft::snapshot_space::SnapshotOperation,
@@ -65,6 +65,32 @@ pub async fn compact(core: Arc<Core>) {
             if core.raft.trigger().snapshot().await.is_err() {
                 return;
             }
+        }
+    }
+}
+
+impl Core {
+    /// Takes a snapshot before a shutdown, so that the next start has little log to replay. Does
+    /// nothing if the log is short, or if the snapshot is unlikely to be complete by `deadline`.
+    pub async fn snapshot_before_shutdown(&self, deadline: Instant) {
+        let bytes = self.with_state(State::snapshot_bytes);
+        let expected = Duration::from_millis(bytes * 1_000 / SNAPSHOT_BYTES_PER_SECOND);
+        if Instant::now() + expected > deadline {
+            return;
+        }
+        let log_bytes = self.replica.applied_bytes();
+        let is_short = || log_bytes < self.replica.snapshot_mark() + SNAPSHOT_MIN_LOG_BYTES;
+        let taken = async {
+            // Raft ignores the trigger while an earlier snapshot is in progress.
+            while !is_short()
+                && self.snapshots.space().admit(SnapshotOperation::Build, bytes)
+                && self.raft.trigger().snapshot().await.is_ok()
+            {
+                sleep(STATUS_POLL_INTERVAL).await;
+            }
+        };
+        if timeout_at(deadline, taken).await.is_err() {
+            tracing::info!("stopping before the snapshot is complete");
         }
     }
 }

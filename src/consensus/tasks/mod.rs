@@ -1,5 +1,5 @@
 //! Background tasks that run for the lifetime of a node. `spawn` also starts the tasks in `gates`,
-//! `keys`, `reads`, `reports` and `spool`.
+//! `keys`, `packer`, `reads`, `reports` and `spool`.
 
 mod backfill;
 mod compaction;
@@ -28,8 +28,8 @@ use tokio::{
 
 use crate::keys::{erasure, maintenance, signing};
 use crate::{
-    core::{Core, read_queue::WaitingRead},
-    gates, reads,
+    core::{Core, read_queue::WaitingRead, write_queue::WaitingWrite},
+    gates, packer, reads,
     reports::flush,
     spool,
 };
@@ -38,11 +38,13 @@ use crate::{
 pub fn spawn(
     core: &Arc<Core>,
     reads: mpsc::Receiver<WaitingRead>,
+    writes: mpsc::Receiver<WaitingWrite>,
     leader_changed: watch::Sender<()>,
 ) -> JoinSet<()> {
     JoinSet::from_iter([
         leader_changes::publish(core.clone(), leader_changed).boxed(),
         reads::serve(core.clone(), reads).boxed(),
+        packer::run(core.clone(), writes).boxed(),
         health::watch(core.clone()).boxed(),
         cut_off::watch(core.clone()).boxed(),
         recovery::recover(core.clone()).boxed(),

@@ -113,7 +113,7 @@ pub async fn readmit(core: &Core, node: u64) -> Result<Position, Unavailable> {
     // Raising the feature level to its current value is a no-op that every version understands.
     let level = core.with_state(State::feature_level).max(1);
     let noop = Proposal::internal(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }));
-    let committed = core.commit(&noop.into()).await;
+    let committed = core.commit(&[noop.into()]).await;
     committed.map(|(entry, _)| term_and_index(&entry)).map_err(|error| match error {
         WriteError::NotApplied { cause } => cause,
         WriteError::Unknown { .. } | WriteError::Rejected(_) => Unavailable::LeaderLost,

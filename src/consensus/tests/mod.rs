@@ -8,6 +8,7 @@ mod erasure;
 mod leadership;
 mod membership_events;
 mod network;
+mod packing;
 mod pipe;
 mod proposals;
 mod quorum;

@@ -137,12 +137,11 @@ async fn slow_leader(
 
 /// Commits enough entries for a purge, and builds a snapshot.
 async fn outgrow_log(leader: &Node) {
-    let writes = (0..=2 * RETAINED_LOG_ENTRIES).map(|_| leader.write(1));
-    let mut writes = futures::stream::iter(writes).buffer_unordered(64);
-    while let Some(written) = writes.next().await {
-        written.unwrap();
-    }
     let core = &leader.consensus;
+    // Concurrent writes would share entries.
+    for _ in 0..=2 * RETAINED_LOG_ENTRIES {
+        leader.write(1).await.unwrap();
+    }
     let index = core.replica.progress().borrow().index;
     // Raft ignores the request while it builds an earlier snapshot.
     let built = async {

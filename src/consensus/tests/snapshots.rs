@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use refrain_domain::{AddNamespace, Body, Namespace};
 use refrain_storage::{log::MemoryLog, memory::MemoryFiles};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Node, TIMEOUT, default_deadline};
 use super::proposals::{proposal, request_id};
+use crate::limits::SNAPSHOT_MIN_LOG_BYTES;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_survives_restart_from_snapshot() {
@@ -45,4 +47,22 @@ async fn state_survives_restart_from_snapshot() {
     assert!(report.snapshot_bytes > 0, "no snapshot was built");
     assert_eq!(report.journal_events, report.revision);
     assert_eq!(report.revision, 601);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn snapshot_before_shutdown_leaves_a_short_log() {
+    let node = Node::start(7).await;
+    node.consensus.init(default_deadline()).await.unwrap();
+    node.ready().await;
+    let replica = &node.consensus.replica;
+    node.consensus.snapshot_before_shutdown(default_deadline()).await;
+    assert_eq!(node.consensus.snapshots.position(), 0, "a short log needs no snapshot");
+    while replica.applied_bytes() - replica.snapshot_mark() < SNAPSHOT_MIN_LOG_BYTES {
+        for outcome in join_all((0..=u8::MAX).map(|subject| node.write(subject))).await {
+            outcome.unwrap();
+        }
+    }
+    node.consensus.snapshot_before_shutdown(default_deadline()).await;
+    assert!(replica.applied_bytes() - replica.snapshot_mark() < SNAPSHOT_MIN_LOG_BYTES);
+    assert!(node.consensus.snapshots.position() > 0);
 }

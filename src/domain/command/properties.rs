@@ -56,6 +56,12 @@ impl Body {
         self.properties().waits_for_gates
     }
 
+    /// Returns whether the command may be packed into a log entry with others. These commands are
+    /// about one person, and change no rule that another command depends on.
+    pub fn can_share_entry(&self) -> bool {
+        matches!(self, Self::SetPreference(_) | Self::ReportSignal(_) | Self::LinkIdentifiers(_))
+    }
+
     #[inline]
     fn properties(&self) -> Properties<'_> {
         let plain = Properties {

@@ -1,5 +1,7 @@
 //! Encoding and size validation of proposals.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use prost::{
     Message as _,
@@ -59,9 +61,10 @@ fn validate_proposal(body: &Body, encoded: &[u8]) -> Result<(), Rejection> {
 }
 
 /// A proposal with its encoding, which is shared by validation, forwarding and the log entry.
+#[derive(Clone)]
 pub struct EncodedProposal {
-    /// Boxed, because every future on the write path would otherwise contain a copy.
-    proposal: Box<Proposal>,
+    /// Shared, because every future on the write path would otherwise contain a copy.
+    proposal: Arc<Proposal>,
     encoded: Bytes,
 }
 
@@ -76,7 +79,7 @@ impl EncodedProposal {
     pub fn new(proposal: Proposal, settings_digest: Option<u64>) -> Self {
         let stored = persisted::Proposal { settings_digest, ..proposal.store() };
         let encoded = stored.encode_to_vec().into();
-        let proposal = Box::new(proposal);
+        let proposal = Arc::new(proposal);
         Self { proposal, encoded }
     }
 
@@ -100,13 +103,18 @@ impl EncodedProposal {
         self.encoded.clone()
     }
 
+    /// Returns an upper bound on the size of [`Self::command`].
+    pub fn command_bytes(&self) -> usize {
+        self.encoded.len() + 32
+    }
+
     /// Returns the encoded [`Command`].
     pub fn command(&self, received_at: Millis, event_id: EventId) -> Bytes {
         let principal = self.proposal.principal.as_str();
         // The principal is the proposal's first field. The one-byte key of its body follows. The
         // digest comes last, and has the same field number in both messages.
         let body = 1 + length_delimiter_len(principal.len()) + principal.len() + 1;
-        let mut command = Vec::with_capacity(self.encoded.len() + 32);
+        let mut command = Vec::with_capacity(self.command_bytes());
         let mut fields = Writer(&mut command);
         fields.number(1, received_at.0);
         fields.bytes(2, event_id.0);

@@ -21,7 +21,10 @@ pub const ROUTES: [(&[Permission], &[&str]); 12] = [
             "GET /admin/v1/schema-floors",
         ],
     ),
-    (&[Permission::OptOut, Permission::OptIn], &["PATCH /v1/{namespace}/preferences"]),
+    (
+        &[Permission::OptOut, Permission::OptIn],
+        &["PATCH /v1/{namespace}/preferences", "POST /v1/{namespace}/batch-write"],
+    ),
     (
         &[Permission::OptOut],
         &[

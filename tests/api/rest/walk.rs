@@ -94,6 +94,10 @@ fn body_for(method: &str, path: &str, permission: Permission) -> Value {
         ("POST", "batch-check") => {
             json!({ "items": [{ "identifiers": person, "purpose": "sale" }] })
         }
+        ("POST", "batch-write") => {
+            let change = json!({ "identifiers": person, "preferences": { "sale": preference } });
+            json!({ "items": [{ "change": change }] })
+        }
         ("POST", "verify") => json!({ "stamp": forged(), "purpose": "sale" }),
         ("PATCH", "preferences") => {
             json!({ "identifiers": person, "preferences": { "sale": preference } })

@@ -251,6 +251,10 @@ impl PreferenceService for Api {
         .await
     }
 
+    async fn batch_write(&self, _: Request<BatchWriteRequest>) -> Reply<BatchWriteResponse> {
+        Err(Status::unimplemented("the fake stands for an older node"))
+    }
+
     async fn import_entries(
         &self,
         _: Request<ImportEntriesRequest>,

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
-use futures::future::join_all;
 use refrain::node::auth::Permission;
 use refrain_formats::site_audit::{SiteAudit, Verdict};
 use serde_json::{Value, json};
@@ -249,9 +248,10 @@ impl Generator<'_> {
         let mut snapshots = BTreeSet::new();
         let (mut longest, mut purged) = (0, false);
         while snapshots.len() < SNAPSHOTS || !purged {
-            let many =
-                (0..50).map(|_| self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &out));
-            join_all(many).await;
+            // Concurrent writes would share a log entry.
+            for _ in 0..50 {
+                self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &out).await;
+            }
             // The directory does not exist until the first snapshot.
             let made = fs::read_dir(self.node.data.join("snapshots"));
             for one in made.into_iter().flatten() {

@@ -152,7 +152,7 @@ fn principals() -> Principals {
 }
 
 /// The gRPC methods to fuzz.
-const GRPC_METHODS: [&str; 53] = [
+const GRPC_METHODS: [&str; 54] = [
     "DecisionService/Check",
     "DecisionService/BatchCheck",
     "DecisionService/CheckStream",
@@ -206,6 +206,7 @@ const GRPC_METHODS: [&str; 53] = [
     "MonitorService/ListProcessing",
     "AuditService/GetStatistics",
     "PreferenceService/ErasePerson",
+    "PreferenceService/BatchWrite",
 ];
 
 /// Fuzzes the gRPC API.

@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clients::Clients;
-use futures::future::join_all;
 use refrain::node::domain::FEATURE_LEVEL;
 use refrain::proto::v1::{
     Member, StatusResponse, preference_service_client::PreferenceServiceClient,
@@ -177,11 +176,10 @@ async fn purge(cluster: &Cluster) {
     let began = Instant::now();
     while purged != [true; 3] {
         assert!(began.elapsed() < TEST_TIMEOUT, "the logs were never purged: {longest:?}");
-        let many = (0..100).map(|_| {
-            let mut client = client.clone();
-            async move { client.set_opt_out(retryable_opt_out("again@example.com")).await }
-        });
-        join_all(many).await;
+        // Concurrent writes would share a log entry.
+        for _ in 0..100 {
+            let _ = client.clone().set_opt_out(retryable_opt_out("again@example.com")).await;
+        }
         let status = eventually("the node reports its status", || cluster.nodes[0].status()).await;
         for (index, member) in status.members.iter().enumerate() {
             // An unreachable member's log size is unknown.

@@ -123,7 +123,12 @@ fn snapshot_over_uncommitted_entries_raises_no_alarm() {
             let [new, _] = others(old);
             opt_out(old, "committed").await;
             partition(old, others(old));
-            let waiting = (0..200).map(|n| spawn_opt_out(old, format!("stale{n}")));
+            let mut waiting = Vec::new();
+            for n in 0..200 {
+                waiting.push(spawn_opt_out(old, format!("stale{n}")));
+                // Writes that arrive together would share an entry.
+                sleep(Duration::from_millis(2)).await;
+            }
             for result in futures::future::join_all(waiting).await {
                 assert!(result.unwrap().is_err());
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use refrain_proto::v1::{
     self as proto, BatchCheckRequest, CheckRequest, Decision, GetPreferencesRequest, Identifier,
-    SetOptInRequest, SetOptOutRequest, batch_check_item,
+    SetOptInRequest, SetOptOutRequest, batch_check_item, batch_write_result,
     decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
@@ -84,6 +84,46 @@ pub async fn set(
         }
     };
     Ok(Outcome::Done { revision, event_id, changed })
+}
+
+/// A request ID, with the change that it makes to a subject's purposes.
+pub type Write = (String, Change, String, Vec<String>);
+
+/// Sends a batch write and returns one outcome per item.
+pub async fn batch_write(
+    channel: Channel,
+    deadline: Duration,
+    writes: &[Write],
+) -> Result<Vec<Outcome>, Status> {
+    let items = writes.iter().map(|(request_id, change, subject, purposes)| {
+        let mut request = proto::SetPreferencesRequest {
+            identifiers: identifiers(std::slice::from_ref(subject)),
+            ..proto::SetPreferencesRequest::default()
+        };
+        match change {
+            Change::OptOut => request.opt_out.clone_from(purposes),
+            Change::OptIn => {
+                request.opt_in.clone_from(purposes);
+                request.evidence = Some(evidence(&format!("{subject} said yes")));
+            }
+        }
+        proto::BatchWriteItem { request_id: request_id.clone(), change: Some(request), link: None }
+    });
+    let request = proto::BatchWriteRequest { namespace: String::new(), items: items.collect() };
+    let mut client = PreferenceServiceClient::new(channel);
+    let results = client.batch_write(with_deadline(request, deadline)).await?.into_inner().results;
+    let outcomes = results.into_iter().map(|item| match item.result {
+        Some(batch_write_result::Result::Change(response)) => Outcome::Done {
+            revision: response.revision,
+            event_id: response.event_id,
+            changed: response.changed,
+        },
+        Some(batch_write_result::Result::Error(error)) if error.outcome == "not_applied" => {
+            Outcome::Failed
+        }
+        _ => Outcome::Unknown,
+    });
+    Ok(outcomes.collect())
 }
 
 pub fn subjects_check(subjects: &[String], purpose: &str) -> CheckRequest {

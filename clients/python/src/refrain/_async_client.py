@@ -8,9 +8,10 @@ from . import _frames
 from ._awaited import must_be_awaited
 from ._background import open_async, run_async, run_to_completion
 from ._base import BaseClient
-from ._changes import EraseOptions, OptInOptions, OptOutOptions, PreferencesOptions, names
+from ._changes import EraseOptions, OptInOptions, OptOutOptions, PreferencesOptions, Written, names
 from ._checks import CheckOptions, check_request
 from ._decision import Decision, Decisions
+from ._error import Error
 from ._frames import Frame, Scrubbed
 from ._guard import session_check
 from ._identifier import Identifier, Person
@@ -20,6 +21,7 @@ from ._reports import Processing, report_processing
 from ._watch import AsyncWatch, Inbox
 from .v1.monitor_pb2 import ReportProcessingResponse
 from .v1.preference_pb2 import (
+    BatchWriteItem,
     CreateLinkResponse,
     CreatePageLinkResponse,
     ErasePersonResponse,
@@ -91,6 +93,16 @@ class AsyncClient(BaseClient):
     ) -> LinkIdentifiersResponse:
         """Links 2 to 16 identifiers of one person, so that they share their opt-outs. Raises `Error` on failure."""
         with run_to_completion(self._session.changes.link_identifiers(identifiers, request_id)) as future:
+            return await asyncio.shield(asyncio.wrap_future(future))
+
+    async def batch_write(self, items: Iterable[BatchWriteItem]) -> list[Written | Error]:
+        """Records up to 100 independent changes and links. Raises `Error` if the whole call fails.
+
+        Returns each item's response or `Error`, in order. An item fails with BATCH_DUPLICATE if an earlier one has one
+        of its identifiers; send it in a later batch. Each item without a `request_id` gets one, so that you can safely
+        send the same item again after a `temporary` error. Use a new item for each new choice.
+        """
+        with run_to_completion(self._session.changes.batch_write(list(items))) as future:
             return await asyncio.shield(asyncio.wrap_future(future))
 
     async def erase_person(self, person: Person, **options: Unpack[EraseOptions]) -> ErasePersonResponse:

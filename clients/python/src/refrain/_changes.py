@@ -8,10 +8,14 @@ from datetime import datetime
 from typing import Any, TypedDict
 from uuid import UUID
 
-from ._error import Error
+from ._error import Error, from_item
 from ._identifier import Person, messages, original_positions
 from ._nodes import Nodes
 from .v1.preference_pb2 import (
+    BatchWriteItem,
+    BatchWriteRequest,
+    BatchWriteResponse,
+    BatchWriteResult,
     ErasePersonRequest,
     ErasePersonResponse,
     Evidence,
@@ -25,8 +29,11 @@ from .v1.preference_pb2 import (
     SetOptInResponse,
     SetOptOutRequest,
     SetOptOutResponse,
+    SetPreferencesResponse,
 )
 from .v1.types_pb2 import SIGNAL_GPC, Signal
+
+Written = SetPreferencesResponse | LinkIdentifiersResponse
 
 
 class OptOutOptions(TypedDict, total=False):
@@ -138,6 +145,51 @@ class Changes:
             identifiers=messages(person),
         )
         return (await self._nodes.call("PreferenceService/LinkIdentifiers", request, LinkIdentifiersResponse))[0]
+
+    async def batch_write(self, items: Sequence[BatchWriteItem]) -> list[Written | Error]:
+        for item in items:
+            item.request_id = item.request_id or self.new_request_id()
+        request = BatchWriteRequest(namespace=self._nodes.settings.namespace, items=items)
+        for item in request.items:
+            if item.HasField("change"):
+                item.change.service = item.change.service or self._nodes.settings.service
+                item.change.schema_version = item.change.schema_version or self._nodes.settings.schema_version
+        method, is_retry = "PreferenceService/BatchWrite", False
+        try:
+            response, _ = await self._nodes.call(method, request, BatchWriteResponse, idempotent=False)
+        except Error as first:
+            if not (first.temporary and first.outcome == "unknown"):
+                raise
+            # After such an attempt, no item is certain to have had no effect.
+            is_retry = True
+            try:
+                response, _ = await self._nodes.call(method, request, BatchWriteResponse)
+            except Error as last:
+                last.outcome = "unknown"
+                raise
+        if len(response.results) != len(request.items):
+            raise Error("ANSWER_INVALID", "an item has no result", "INTERNAL", "unknown")
+        return [
+            self._written(result, item.request_id, is_retry=is_retry)
+            for result, item in zip(response.results, request.items, strict=True)
+        ]
+
+    def _written(self, result: BatchWriteResult, request_id: str, *, is_retry: bool) -> Written | Error:
+        if result.HasField("change"):
+            self._newest_ms = max(self._newest_ms, result.change.received_at.ToMilliseconds())
+            return result.change
+        if result.HasField("link"):
+            return result.link
+        error = from_item(result.error)
+        error.outcome = result.error.outcome or "unknown"
+        if is_retry and error.outcome == "not_applied":
+            error.outcome = "unknown"
+        error.request_id = request_id
+        error.recorded_identifiers = list(result.error.recorded_identifiers) or None
+        if result.error.opted_out:
+            error.metadata["opted_out"] = ",".join(result.error.opted_out)
+            error.metadata.update(event_id=result.error.event_id, revision=str(result.error.revision))
+        return error
 
     async def erase_person(self, person: Person, options: EraseOptions) -> ErasePersonResponse:
         request = ErasePersonRequest(namespace=self._nodes.settings.namespace, identifiers=messages(person), **options)

@@ -6,9 +6,10 @@ from typing import Self, Unpack
 from . import _frames
 from ._background import run, run_to_completion
 from ._base import BaseClient
-from ._changes import EraseOptions, OptInOptions, OptOutOptions, PreferencesOptions, names
+from ._changes import EraseOptions, OptInOptions, OptOutOptions, PreferencesOptions, Written, names
 from ._checks import CheckOptions, check_request
 from ._decision import Decision, Decisions
+from ._error import Error
 from ._frames import Frame, Scrubbed
 from ._guard import session_check
 from ._identifier import Identifier, Person
@@ -18,6 +19,7 @@ from ._reports import Processing, report_processing
 from ._watch import Watch
 from .v1.monitor_pb2 import ReportProcessingResponse
 from .v1.preference_pb2 import (
+    BatchWriteItem,
     CreateLinkResponse,
     CreatePageLinkResponse,
     ErasePersonResponse,
@@ -83,6 +85,16 @@ class Client(BaseClient):
     def link_identifiers(self, identifiers: Sequence[Identifier], *, request_id: str = "") -> LinkIdentifiersResponse:
         """Links 2 to 16 identifiers of one person, so that they share their opt-outs. Raises `Error` on failure."""
         with run_to_completion(self._session.changes.link_identifiers(identifiers, request_id)) as future:
+            return future.result()
+
+    def batch_write(self, items: Iterable[BatchWriteItem]) -> list[Written | Error]:
+        """Records up to 100 independent changes and links. Raises `Error` if the whole call fails.
+
+        Returns each item's response or `Error`, in order. An item fails with BATCH_DUPLICATE if an earlier one has one
+        of its identifiers; send it in a later batch. Each item without a `request_id` gets one, so that you can safely
+        send the same item again after a `temporary` error. Use a new item for each new choice.
+        """
+        with run_to_completion(self._session.changes.batch_write(list(items))) as future:
             return future.result()
 
     def erase_person(self, person: Person, **options: Unpack[EraseOptions]) -> ErasePersonResponse:

@@ -9,6 +9,7 @@ from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
 from h2.exceptions import H2Error
 
 from .v1.decision_pb2 import ItemError
+from .v1.preference_pb2 import BatchWriteError
 
 # grpclib raises `AssertionError` for a truncated message.
 TRANSPORT_ERRORS = (GRPCError, StreamTerminatedError, ProtocolError, H2Error, OSError, DecodeError, AssertionError)
@@ -66,7 +67,7 @@ def _explain(message: str) -> str:
     )
 
 
-def from_item(item: ItemError) -> Error:
+def from_item(item: ItemError | BatchWriteError) -> Error:
     code = next((status.name for status in Status if status.value == item.code), "UNKNOWN")
     return Error(item.reason, _explain(item.message), code)
 

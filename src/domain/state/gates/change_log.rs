@@ -27,7 +27,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The recent changes, tracked locally by each node. The log is empty while no gate is registered.
 #[derive(Default)]
 pub struct ChangeLog {
-    /// One entry per applied command, oldest first and without gaps.
+    /// One entry per applied log entry, oldest first and without gaps.
     entries: VecDeque<ChangeLogEntry>,
     size: usize,
     /// Raft log index of the last command that may have changed the configuration that checks
@@ -62,32 +62,34 @@ pub struct GateDelta {
 }
 
 impl State {
-    /// Applies the command at Raft log index `index`. If any gate is registered, also returns the
-    /// changes for [`ChangeLog::record`].
-    pub fn apply_at(&mut self, index: u64, command: &Command) -> (Applied, Option<GateDelta>) {
+    /// Applies the commands of the log entry at `index`. If any gate is registered, also returns
+    /// the changes for [`ChangeLog::record`].
+    pub fn apply_at(
+        &mut self,
+        index: u64,
+        commands: &[Command],
+    ) -> (Vec<Applied>, Option<GateDelta>) {
         let version = self.namespaces.version();
         self.records.touched = self.has_gates().then(Vec::new);
-        let applied = self.apply(command);
+        let applied: Vec<Applied> = commands.iter().map(|command| self.apply(command)).collect();
         let mut touched = self.records.touched.take().unwrap_or_default();
         let removed = std::mem::take(&mut self.records.removed);
-        if !self.has_gates() {
+        let (true, Some(last)) = (self.has_gates(), commands.last()) else {
             return (applied, None);
-        }
-        let changes_rules = applied.events.iter().any(|(event, _)| may_change_rules(event.kind));
+        };
+        let mut kinds = applied.iter().flat_map(|one| &one.events).map(|(event, _)| event.kind);
+        let changes_rules = kinds.clone().any(may_change_rules);
         touched.sort_unstable();
         touched.dedup();
         let delta = GateDelta {
             entry: ChangeLogEntry {
                 index,
-                command: command.event_id,
+                command: last.event_id,
                 revision: self.revision,
                 touched: touched.into(),
                 removed: removed.into(),
             },
-            resets_time: applied
-                .events
-                .last()
-                .is_some_and(|(event, _)| event.kind == EventKind::TimeReset),
+            resets_time: kinds.any(|kind| kind == EventKind::TimeReset),
             changes_rules: changes_rules || version != self.namespaces.version(),
         };
         (applied, Some(delta))
@@ -134,7 +136,7 @@ fn may_change_rules(kind: EventKind) -> bool {
 }
 
 impl ChangeLog {
-    /// Records the result of [`State::apply_at`]. Must be called for every command, in order.
+    /// Records the result of [`State::apply_at`]. Must be called for every log entry, in order.
     pub fn record(&mut self, delta: Option<GateDelta>) {
         let Some(delta) = delta else {
             *self = Self::default();

@@ -125,7 +125,7 @@ impl Follower {
     fn follow(&mut self, driven: &mut StateHarness) {
         for command in driven.log.replace(Vec::new()).unwrap() {
             self.index += 1;
-            let (_, delta) = self.state.apply_at(self.index, &command);
+            let (_, delta) = self.state.apply_at(self.index, std::slice::from_ref(&command));
             self.change_log.record(delta);
         }
         let (state, position) = (&self.state, self.gate.position().unwrap());

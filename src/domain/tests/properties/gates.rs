@@ -28,9 +28,9 @@ fn apply(
     index: u64,
     command: &crate::Command,
 ) -> crate::outcome::Reply {
-    let (applied, delta) = state.apply_at(index, command);
+    let (mut applied, delta) = state.apply_at(index, std::slice::from_ref(command));
     change_log.record(delta);
-    applied.reply
+    applied.remove(0).reply
 }
 
 pub fn register(driven: &mut StateHarness, change_log: &mut ChangeLog) -> State {

@@ -3,13 +3,13 @@
 use refrain::proto::v1::import_opt_outs_request::Part;
 use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
-    BatchCheckRequest, CreateLinkRequest, CreatePageLinkRequest, Decision, EraseEvidenceRequest,
-    ErasePersonRequest, Event, EventKind, GetImportRequest, GetPreferencesRequest,
-    GetTokensRequest, Identifier, ImportEntriesRequest, ImportEntry, ImportHeader,
-    ImportOptOutsRequest, ImportRows, LinkIdentifiersRequest, ListEventsRequest,
+    BatchCheckRequest, BatchWriteItem, BatchWriteRequest, CreateLinkRequest, CreatePageLinkRequest,
+    Decision, EraseEvidenceRequest, ErasePersonRequest, Event, EventKind, GetImportRequest,
+    GetPreferencesRequest, GetTokensRequest, Identifier, ImportEntriesRequest, ImportEntry,
+    ImportHeader, ImportOptOutsRequest, ImportRows, LinkIdentifiersRequest, ListEventsRequest,
     ListImportsRequest, ListStampKeysRequest, ReadEvidenceRequest, Reason, ReportSignalRequest,
     SetOptInRequest, SetOptOutRequest, SetPreferencesRequest, Signal, VerifyStampRequest,
-    WatchRequest, batch_check_item, check_stream_response,
+    WatchRequest, batch_check_item, batch_write_result, check_stream_response,
     decision_service_client::DecisionServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient, stamp_service_client::StampServiceClient,
     watch_service_client::WatchServiceClient,
@@ -147,8 +147,12 @@ pub async fn linked_identifiers(fixture: &Fixture) {
         identifiers: [email_identifiers("lea@example.com"), vec![account.clone()]].concat(),
         ..LinkIdentifiersRequest::default()
     };
-    let linked = near.link_identifiers(link).await.unwrap();
+    let linked = near.link_identifiers(link.clone()).await.unwrap();
     assert!(linked.get_ref().changed);
+    let items = vec![BatchWriteItem { link: Some(link), ..BatchWriteItem::default() }];
+    let again = near.batch_write(BatchWriteRequest { namespace: String::new(), items }).await;
+    let result = again.unwrap().into_inner().results.remove(0).result;
+    assert!(matches!(result, Some(batch_write_result::Result::Link(link)) if !link.changed));
     trio.opt_out(fixture.far, "lea@example.com", "marketing").await;
     let mut request = check_request("", "marketing.email");
     request.identifiers = vec![account];

@@ -180,6 +180,11 @@ pub async fn linked_identifiers(fixture: &Fixture) {
     assert_eq!(linked["changed"], true);
     let again = fixture.unchanged(fixture.request(far, ADA, link, &both)).await.ok();
     assert_eq!(again["changed"], false);
+    let batch = json!({ "items": [{ "link": both }] });
+    let batch_write = ("POST", "/v1/default/batch-write");
+    fixture.assert_forbidden(near, STRANGER, batch_write, &batch).await;
+    let batch = fixture.request(far, ADA, batch_write, &batch).await.ok();
+    assert_eq!(batch["results"][0]["link"]["changed"], false);
     let out = patch(lea, &json!({ "marketing": "out" }));
     fixture.request(far, MAILER, PREFERENCES, &out).await.ok();
     let query = json!({ "identifiers": [account], "purpose": "marketing.email" });

@@ -232,6 +232,60 @@ class LinkIdentifiersRequest(_message.Message):
     identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
 
+class BatchWriteRequest(_message.Message):
+    __slots__ = ("namespace", "items")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    items: _containers.RepeatedCompositeFieldContainer[BatchWriteItem]
+    def __init__(self, namespace: _Optional[str] = ..., items: _Optional[_Iterable[_Union[BatchWriteItem, _Mapping]]] = ...) -> None: ...
+
+class BatchWriteItem(_message.Message):
+    __slots__ = ("request_id", "change", "link")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_FIELD_NUMBER: _ClassVar[int]
+    LINK_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    change: SetPreferencesRequest
+    link: LinkIdentifiersRequest
+    def __init__(self, request_id: _Optional[str] = ..., change: _Optional[_Union[SetPreferencesRequest, _Mapping]] = ..., link: _Optional[_Union[LinkIdentifiersRequest, _Mapping]] = ...) -> None: ...
+
+class BatchWriteResponse(_message.Message):
+    __slots__ = ("results",)
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[BatchWriteResult]
+    def __init__(self, results: _Optional[_Iterable[_Union[BatchWriteResult, _Mapping]]] = ...) -> None: ...
+
+class BatchWriteResult(_message.Message):
+    __slots__ = ("change", "link", "error")
+    CHANGE_FIELD_NUMBER: _ClassVar[int]
+    LINK_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    change: SetPreferencesResponse
+    link: LinkIdentifiersResponse
+    error: BatchWriteError
+    def __init__(self, change: _Optional[_Union[SetPreferencesResponse, _Mapping]] = ..., link: _Optional[_Union[LinkIdentifiersResponse, _Mapping]] = ..., error: _Optional[_Union[BatchWriteError, _Mapping]] = ...) -> None: ...
+
+class BatchWriteError(_message.Message):
+    __slots__ = ("code", "reason", "message", "outcome", "opted_out", "recorded_identifiers", "event_id", "revision")
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    OPTED_OUT_FIELD_NUMBER: _ClassVar[int]
+    RECORDED_IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    code: int
+    reason: str
+    message: str
+    outcome: str
+    opted_out: _containers.RepeatedScalarFieldContainer[str]
+    recorded_identifiers: _containers.RepeatedScalarFieldContainer[int]
+    event_id: str
+    revision: int
+    def __init__(self, code: _Optional[int] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., outcome: _Optional[str] = ..., opted_out: _Optional[_Iterable[str]] = ..., recorded_identifiers: _Optional[_Iterable[int]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+
 class LinkIdentifiersResponse(_message.Message):
     __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts", "warnings", "remaining_opt_outs")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]

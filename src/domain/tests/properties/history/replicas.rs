@@ -27,7 +27,7 @@ fn replicas_agree(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
         let _ = cluster.apply(step);
         for command in cluster.harness.log.take().unwrap() {
             index += 1;
-            change_log.record(follower.apply_at(index, &command).1);
+            change_log.record(follower.apply_at(index, std::slice::from_ref(&command)).1);
         }
         for (gate, subscription) in early_gates.iter_mut().zip(&subscriptions) {
             let changes =

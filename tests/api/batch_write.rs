@@ -1,0 +1,170 @@
+//! `BatchWrite` over gRPC, REST and the Rust client.
+
+use refrain::{
+    client::{Client, Outcome, Written},
+    node::auth::Permission,
+    proto::v1::{
+        BatchWriteItem, BatchWriteRequest, Decision, Identifier, LinkIdentifiersRequest, Reason,
+        SetPreferencesRequest, batch_write_result::Result as ItemResult,
+    },
+};
+use serde_json::json;
+use test_support::{
+    TEST_TIMEOUT,
+    builders::{email, evidence, request_id, value, with_token},
+    http::{JSON, send},
+};
+use tonic::Code;
+
+use super::{
+    principals::{entry, grant, with_principals},
+    rest::lookups::email as in_json,
+    support::{Node, assert_rejected},
+};
+
+fn change(address: &str, opt_out: &[&str], opt_in: &[&str]) -> BatchWriteItem {
+    let change = SetPreferencesRequest {
+        identifiers: vec![email(address)],
+        opt_out: opt_out.iter().map(ToString::to_string).collect(),
+        opt_in: opt_in.iter().map(ToString::to_string).collect(),
+        evidence: (!opt_in.is_empty()).then(|| evidence("form")),
+        ..SetPreferencesRequest::default()
+    };
+    BatchWriteItem { request_id: request_id(), change: Some(change), link: None }
+}
+
+fn link(identifiers: Vec<Identifier>) -> BatchWriteItem {
+    let link = LinkIdentifiersRequest { identifiers, ..LinkIdentifiersRequest::default() };
+    BatchWriteItem { request_id: request_id(), change: None, link: Some(link) }
+}
+
+fn batch(items: Vec<BatchWriteItem>) -> BatchWriteRequest {
+    BatchWriteRequest { namespace: String::new(), items }
+}
+
+/// Returns the event ID of each item, or its reason and outcome.
+async fn write(node: &Node, request: impl tonic::IntoRequest<BatchWriteRequest>) -> Vec<String> {
+    let results = node.preferences().batch_write(request).await.unwrap().into_inner().results;
+    let describe = |result| match result {
+        ItemResult::Change(response) => response.event_id,
+        ItemResult::Link(response) => response.event_id,
+        ItemResult::Error(error) => format!("{} {}", error.reason, error.outcome),
+    };
+    results.into_iter().map(|one| describe(one.result.unwrap())).collect()
+}
+
+#[tokio::test]
+async fn items_are_independent_and_applied_once() {
+    let node = Node::start().await;
+    let request = batch(vec![
+        change("ada@example.com", &["sale"], &[]),
+        change("bob@example.com", &["nothing"], &[]),
+        change("eve@example.com", &[], &["sale"]),
+        link(vec![email("joe@example.com"), value("account", "7")]),
+        change("kim@example.com", &["sale"], &["nothing"]),
+        change("ADA@example.com", &[], &["sale"]),
+        BatchWriteItem::default(),
+    ]);
+    let results = write(&node, request.clone()).await;
+    assert_eq!(results[1], "PURPOSE_UNKNOWN not_applied");
+    assert_eq!(
+        results[4..],
+        [
+            "PURPOSE_UNKNOWN opt_outs_taken",
+            "BATCH_DUPLICATE not_applied",
+            "BATCH_ITEM_INVALID not_applied"
+        ]
+    );
+    for (address, decision, event_id) in [
+        ("ada@example.com", Decision::Deny, &results[0]),
+        ("eve@example.com", Decision::Allow, &results[2]),
+    ] {
+        let response = node.check(address, "sale").await;
+        assert_eq!((response.decision(), &response.event_id), (decision, event_id));
+    }
+    assert_eq!(node.check("kim@example.com", "sale").await.reason(), Reason::OptedOut);
+
+    node.opt_out("eve@example.com", "sale").await;
+    assert_eq!(write(&node, request).await[..4], results[..4]);
+    assert_eq!(node.check("eve@example.com", "sale").await.reason(), Reason::OptedOut);
+}
+
+#[tokio::test]
+async fn each_item_needs_its_own_permission() {
+    let grants = vec![grant(&[Permission::OptOut], None, Some(&["sale"]))];
+    let node = with_principals([("shop".to_owned(), grants)]).await;
+    let request = batch(vec![
+        change("ada@example.com", &["marketing"], &[]),
+        change("bob@example.com", &[], &["sale"]),
+        change("eve@example.com", &["sale"], &[]),
+    ]);
+    let results = write(&node, with_token("shop", request)).await;
+    assert_eq!(results[..2], ["PERMISSION_DENIED not_applied"; 2]);
+    assert!(!results[2].contains(' '), "{results:?}");
+}
+
+#[tokio::test]
+async fn each_item_counts_as_a_call() {
+    let node = Node::start_with(|config| {
+        let mut shop = entry("shop", vec![grant(&[Permission::OptOut], None, None)]);
+        shop.allowance.calls_per_second = Some(1);
+        config.principals.add(shop).unwrap();
+    })
+    .await;
+    let items = (0..100).map(|n| change(&format!("p{n}@example.com"), &["sale"], &[]));
+    let request = with_token("shop", batch(items.collect()));
+    let results = write(&node, request).await;
+    assert!(!results[0].contains(' '), "{results:?}");
+    assert_eq!(results[99], "PRINCIPAL_LIMIT not_applied");
+}
+
+#[tokio::test]
+async fn batch_size_is_bounded() {
+    let node = Node::start().await;
+    let items = |count| (0..count).map(|n| change(&format!("p{n}@example.com"), &["sale"], &[]));
+    for count in [0, 101] {
+        let response = node.preferences().batch_write(batch(items(count).collect())).await;
+        assert_rejected(response, Code::InvalidArgument, "BATCH_SIZE_INVALID");
+    }
+    let results = write(&node, batch(items(100).collect())).await;
+    assert_eq!(node.check("p99@example.com", "sale").await.event_id, results[99]);
+}
+
+#[tokio::test]
+async fn rest_reports_each_item() {
+    let node = Node::start().await;
+    let item = |address: &str, purpose: &str| {
+        let change =
+            json!({ "identifiers": [in_json(address)], "preferences": { purpose: "out" } });
+        json!({ "request_id": request_id(), "change": change })
+    };
+    let items = [item("ada@example.com", "sale"), item("bob@example.com", "nothing")];
+    let body = json!({ "items": items }).to_string();
+    let keyed = [JSON, ("idempotency-key", "order-7")];
+    let rejected = send(&node, "POST", "/v1/default/batch-write", &keyed, body.clone()).await;
+    assert_eq!(rejected.status, 400);
+    let response = send(&node, "POST", "/v1/default/batch-write", &[JSON], body).await.ok();
+    assert_eq!(response["results"][0]["change"]["request_id"], items[0]["request_id"]);
+    let error = &response["results"][1]["error"];
+    assert_eq!((&error["status"], &error["outcome"]), (&json!(404), &json!("not_applied")));
+    assert_eq!(node.check("ada@example.com", "sale").await.reason(), Reason::OptedOut);
+}
+
+#[tokio::test]
+async fn client_returns_the_result_of_each_item() {
+    let node = Node::start().await;
+    let endpoint = format!("http://{}", node.running.client_address);
+    let client = Client::builder().endpoint(endpoint).deadline(TEST_TIMEOUT).build().unwrap();
+    let items = vec![
+        link(vec![email("joe@example.com"), value("account", "7")]),
+        change("bob@example.com", &["nothing"], &[]),
+        change("kim@example.com", &["sale", "nothing"], &[]),
+    ];
+    let results = client.batch_write(items).await.unwrap();
+    let [Ok(Written::Link(linked)), Err(rejected), Err(partial)] = &results[..] else {
+        panic!("{results:?}");
+    };
+    assert!(linked.changed);
+    assert_eq!((rejected.outcome(), rejected.opted_out()), (Outcome::NotApplied, vec![]));
+    assert_eq!((partial.outcome(), partial.opted_out()), (Outcome::Unknown, vec!["sale"]));
+}
