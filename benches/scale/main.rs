@@ -6,7 +6,11 @@
 //! reaches that size and then takes measurements. The default sizes are 100,000, 1 million and 10
 //! million, which need about five minutes, 4 GB of memory and 10 GB of disk space. `--binary`
 //! selects another build for the nodes and the CLI.
+//!
+//! With `--customers NODES`, it instead moves that many ordinary customers into a new cluster of
+//! `NODES` nodes. `--no-consents` then leaves out the consents and their evidence.
 
+mod customers;
 mod plot;
 
 use std::fs::{self, File};
@@ -54,20 +58,31 @@ fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
     let (mut sizes, mut plot) = (Vec::new(), None);
     let mut binary = test_support::binary().to_owned();
+    let (mut nodes, mut has_consents) = (None, true);
     while let Some(argument) = arguments.next() {
         if argument == "--plot" {
             plot = Some(arguments.next().context("--plot requires a file name")?);
+        } else if argument == "--customers" {
+            nodes = Some(arguments.next().context("--customers requires a node count")?.parse()?);
+        } else if argument == "--no-consents" {
+            has_consents = false;
         } else if argument == "--binary" {
             binary = fs::canonicalize(arguments.next().context("--binary requires a path")?)?;
         } else {
             sizes.push(argument.parse().with_context(|| format!("`{argument}` is not a number"))?);
         }
     }
-    if sizes.is_empty() {
+    if sizes.is_empty() && nodes.is_some() {
+        sizes = vec![1_000_000];
+    } else if sizes.is_empty() {
         sizes = vec![100_000, 1_000_000, 10_000_000];
     }
     sizes.sort_unstable();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    if let Some(nodes) = nodes {
+        let options = customers::Options { nodes, has_consents };
+        return runtime.block_on(customers::run(&binary, &options, &sizes));
+    }
     let results = runtime.block_on(grow(&binary, &sizes))?;
     if let Some(file) = plot {
         fs::write(file, plot::draw(&results))?;
@@ -116,7 +131,7 @@ async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Res
     );
     fs::remove_file(list)?;
 
-    let imported = max_memory(cluster)?;
+    let imported = max_memory(cluster, "VmRSS:")?;
     until_quiet(cluster).await;
     let elections = term(cluster).await? - first_term;
     let mut start = 0.0;
@@ -127,7 +142,7 @@ async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Res
         node.until_ready().await;
         start = started.elapsed().as_secs_f64().max(start);
     }
-    let memory = [imported, max_memory(cluster)?];
+    let memory = [imported, max_memory(cluster, "VmRSS:")?];
     let scrub = scrub_rate(cluster, people)?;
 
     let at_rest = p99(&finish(start_bench(cluster, "5s")?)?)?;
@@ -182,16 +197,21 @@ fn write_list(dir: &Path, from: u64, to: u64) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// Spawns the CLI with all nodes as endpoints.
+/// Spawns the CLI for [`PURPOSE`].
 fn refrain(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Child> {
+    if args[0] == "evidence" {
+        return spawn(cluster, args);
+    }
+    spawn(cluster, &[args, &["--purpose", PURPOSE]].concat())
+}
+
+/// Spawns the CLI with all nodes as endpoints.
+fn spawn(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Child> {
     let nodes = cluster.nodes.iter().map(|node| &*node.client);
     let nodes: Vec<&str> = nodes.collect();
     let mut command = Command::new(&cluster.nodes[0].program);
     command.args(args).args(["-o", "json", "--endpoint"]);
     command.arg(nodes.join(",")).stdin(Stdio::null());
-    if args[0] != "evidence" {
-        command.args(["--purpose", PURPOSE]);
-    }
     Ok(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
 }
 
@@ -254,19 +274,19 @@ async fn until_quiet(cluster: &Cluster) {
     }
 }
 
-fn max_memory(cluster: &Cluster) -> anyhow::Result<f64> {
-    let nodes = cluster.nodes.iter().map(memory_of);
+fn max_memory(cluster: &Cluster, field: &str) -> anyhow::Result<f64> {
+    let nodes = cluster.nodes.iter().map(|node| memory_of(node, field));
     let nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
     Ok(nodes.into_iter().fold(0.0, f64::max))
 }
 
-/// Returns the node's resident memory in MiB.
-fn memory_of(node: &Node) -> anyhow::Result<f64> {
+/// Returns a field of the node's process status, such as `VmRSS:`, in MiB.
+fn memory_of(node: &Node, field: &str) -> anyhow::Result<f64> {
     let pid = node.pid().context("the node has exited")?;
     let status = fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero()))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = line.and_then(|line| line.split_whitespace().next());
-    Ok(kib.context("VmRSS is missing from the process status")?.parse::<f64>()? / 1024.0)
+    Ok(kib.context("the process status lacks the memory use")?.parse::<f64>()? / 1024.0)
 }
 
 #[allow(clippy::cast_precision_loss, reason = "the value is only displayed")]
