@@ -248,5 +248,7 @@ fn is_accepted(text: &str, accepted: &HashSet<Option<String>>) -> bool {
     let is_listed = |text: &str| accepted.contains(&Some(key(text)));
     is_listed(text)
         || (accepted.contains(&None) && !key(text).is_empty())
-        || markers::tags(text).any(|tag| !tag.is_empty() && is_listed(tag))
+        || markers::tags(text)
+            .flat_map(|tag| tag.split(" / "))
+            .any(|tag| !tag.is_empty() && is_listed(tag))
 }

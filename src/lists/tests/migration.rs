@@ -216,10 +216,18 @@ fn mapping_saved_for_another_purpose_selects_the_same_rows() {
 
 #[test]
 fn filter_keeps_opt_outs_of_several_or_all_lists() {
-    let lists = ["News", "\"Events, News\"", "", "All Subscribers", "Events", "All Blacks"];
+    let lists = [
+        "News",
+        "\"Events, News\"",
+        "",
+        "All Subscribers",
+        "Events",
+        "All Blacks",
+        "Events / News",
+    ];
     let rows = lists.map(|name| format!("{name},unsubscribed"));
     let text = list("list,status", &rows.each_ref().map(String::as_str));
-    assert_eq!(initials(text, &mapping(EMAIL, "only_if = { list = ['News'] }")), "abcd");
+    assert_eq!(initials(text, &mapping(EMAIL, "only_if = { list = ['News'] }")), "abcdg");
 }
 
 #[test]
