@@ -1,7 +1,5 @@
 //! Combines the writes of concurrent rows into batches.
 
-use std::sync::Arc;
-
 use futures::{StreamExt as _, stream};
 use refrain_base::limits::MAX_BATCH_WRITES;
 use refrain_cli_shared::CommandError;
@@ -26,17 +24,15 @@ pub const CONCURRENT_ROWS: usize = (MAX_BATCHES + 2) * MAX_BATCH_WRITES;
 
 type Waiting = (BatchWriteItem, oneshot::Sender<Result<Written, Error>>);
 
-#[derive(Clone)]
 pub struct BatchWriter(mpsc::Sender<Waiting>);
 
 impl BatchWriter {
-    /// Starts a task that runs until the last clone is dropped.
+    /// Starts a task that runs until the writer is dropped.
     pub fn new(client: Client) -> Self {
         let (sender, mut receiver) = mpsc::channel(CONCURRENT_ROWS);
-        let client = Arc::new(client);
         let batches = stream::poll_fn(move |context| receiver.poll_recv(context))
             .ready_chunks(MAX_BATCH_WRITES)
-            .for_each_concurrent(MAX_BATCHES, move |batch| send(Arc::clone(&client), batch));
+            .for_each_concurrent(MAX_BATCHES, move |batch| send(client.clone(), batch));
         tokio::spawn(batches);
         Self(sender)
     }
@@ -65,7 +61,7 @@ impl BatchWriter {
     }
 }
 
-async fn send(client: Arc<Client>, batch: Vec<Waiting>) {
+async fn send(client: Client, batch: Vec<Waiting>) {
     let (items, senders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
     let results = match client.batch_write(items.clone()).await {
         Ok(results) => results,
