@@ -25,7 +25,7 @@ const TXN: &str = "/etcdserverpb.KV/Txn";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 static BATCHES: LazyLock<Arc<[Bytes]>> = LazyLock::new(|| {
-    let lookup = |person| RequestOp { range: Some(key(person)) };
+    let lookup = |person| RequestOp { range: Some(key(person)), put: None };
     batches(|people| Txn { success: people.into_iter().map(lookup).collect() })
 });
 
@@ -61,6 +61,8 @@ struct Txn {
 struct RequestOp {
     #[prost(message, optional, tag = "1")]
     range: Option<RangeRequest>,
+    #[prost(message, optional, tag = "2")]
+    put: Option<PutRequest>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -137,7 +139,7 @@ impl Etcd {
         etcd.leader_first().await?;
         let leader = &etcd.nodes.connections[0][0];
         let opted_out = (0..PEOPLE).filter(|person| is_opted_out(*person));
-        let puts = opted_out.map(|one| leader.call::<RangeResponse>(PUT, put(&one.to_string())));
+        let puts = opted_out.map(|one| leader.call::<RangeResponse>(PUT, frame(&put(one.to_string()))));
         futures::future::try_join_all(puts).await?;
         Ok(Some(etcd))
     }
@@ -167,8 +169,8 @@ impl Etcd {
 }
 
 /// Builds a put request with a value about as large as a Refrain opt-out record.
-fn put(key: &str) -> Bytes {
-    frame(&PutRequest { key: key.as_bytes().to_vec(), value: vec![b'x'; 150] })
+fn put(key: String) -> PutRequest {
+    PutRequest { key: key.into_bytes(), value: vec![b'x'; 150] }
 }
 
 impl System for Etcd {
@@ -184,7 +186,14 @@ impl System for Etcd {
                 match workload {
                     Workload::OptOut => {
                         let _: RangeResponse =
-                            connection.call(PUT, put(&format!("new{number}"))).await?;
+                            connection.call(PUT, frame(&put(format!("new{number}")))).await?;
+                    }
+                    Workload::BatchOptOut => {
+                        let puts = (0..BATCH).map(|item| put(format!("new{number}-{item}")));
+                        let puts = puts.map(|put| RequestOp { range: None, put: Some(put) });
+                        let txn = frame(&Txn { success: puts.collect() });
+                        let batch: TxnResponse = connection.call(TXN, txn).await?;
+                        ensure!(batch.responses.len() == BATCH);
                     }
                     Workload::Batch => {
                         let txn = BATCHES[usize::try_from(number % PEOPLE)?].clone();
@@ -205,7 +214,7 @@ impl System for Etcd {
                 Ok(())
             }
         };
-        let results_per_call = if workload == Workload::Batch { BATCH } else { 1 };
+        let results_per_call = if matches!(workload, Workload::Batch | Workload::BatchOptOut) { BATCH } else { 1 };
         let supported = !matches!(workload, Workload::Stream | Workload::Sync);
         supported.then(|| Load::new(callers, results_per_call, call))
     }

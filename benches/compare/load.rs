@@ -10,7 +10,7 @@ use futures::future::try_join_all;
 
 use super::{System, procfs};
 
-/// Number of checks per batch.
+/// Number of checks or opt-outs per batch.
 pub const BATCH: usize = 100;
 
 type CallFuture = Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send>>;

@@ -92,7 +92,7 @@ fn free_ports(count: usize) -> io::Result<Vec<u16>> {
 }
 
 /// Workloads to run, each with its number of concurrent callers.
-const WORKLOADS: [(Workload, usize); 12] = [
+const WORKLOADS: [(Workload, usize); 13] = [
     (Workload::Check, 1),
     (Workload::Check, 64),
     (Workload::Check, 256),
@@ -104,6 +104,7 @@ const WORKLOADS: [(Workload, usize); 12] = [
     (Workload::OptOut, 1),
     (Workload::OptOut, 64),
     (Workload::OptOut, 256),
+    (Workload::BatchOptOut, 4),
     (Workload::Sync, 1),
 ];
 
@@ -121,6 +122,8 @@ pub enum Workload {
     Stream,
     /// A single durable write. Each call opts out a new person.
     OptOut,
+    /// [`load::BATCH`] opt-outs of new people in one call.
+    BatchOptOut,
     /// Like `OptOut`, with evidence. Only Refrain runs it.
     OptIn,
     /// A 200-byte file append followed by `fdatasync`, with no server involved.
@@ -137,6 +140,7 @@ impl Workload {
             Self::CheckBesideBatches => "check beside batches",
             Self::Stream => "streamed checks",
             Self::OptOut => "opt-out",
+            Self::BatchOptOut => "batch of 100 opt-outs",
             Self::OptIn => "opt-in",
             Self::Sync => "append and fdatasync",
         };

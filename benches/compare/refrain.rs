@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::{StreamExt as _, stream};
-use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
+use refrain::proto::v1::{BatchWriteRequest, preference_service_client::PreferenceServiceClient};
 use test_support::{
     Cluster, LaunchOptions, Node, binary, channel, check, get_page, opt_out_through,
 };
+use tonic::Code;
 
 use super::caller::NodePool;
 use super::load::Load;
@@ -21,6 +22,7 @@ pub struct Refrain {
     name: String,
     cluster: Cluster,
     nodes: NodePool,
+    has_batch_write: bool,
 }
 
 impl Refrain {
@@ -86,8 +88,10 @@ impl Refrain {
         };
         let opted_out = stream::iter((0..PEOPLE).filter(|person| is_opted_out(*person)));
         opted_out.for_each_concurrent(64, opt_out).await;
+        let empty_batch = client.clone().batch_write(BatchWriteRequest::default()).await;
         Ok(Self {
             name,
+            has_batch_write: !empty_batch.is_err_and(|error| error.code() == Code::Unimplemented),
             nodes: NodePool::connect_lazy(cluster.nodes.iter().map(|node| &*node.client))?,
             cluster,
         })
@@ -144,7 +148,9 @@ impl System for Refrain {
     }
 
     fn load(&self, workload: Workload, callers: usize) -> Option<Load> {
-        (workload != Workload::Sync).then(|| requests::load(&self.nodes, true, workload, callers))
+        let is_supported = workload != Workload::Sync
+            && (workload != Workload::BatchOptOut || self.has_batch_write);
+        is_supported.then(|| requests::load(&self.nodes, true, workload, callers))
     }
 
     fn processes(&self) -> Vec<u32> {

@@ -6,7 +6,9 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use prost::Message;
 use refrain::proto::v1::{
-    BatchCheckRequest, CheckRequest, Decision, SetOptInRequest, SetOptInResponse, SetOptOutResponse,
+    BatchCheckRequest, BatchWriteItem, BatchWriteRequest, BatchWriteResponse, CheckRequest,
+    Decision, SetOptInRequest, SetOptInResponse, SetOptOutResponse, SetPreferencesRequest,
+    batch_write_result::Result as ItemResult,
 };
 use test_support::{
     builders::{check_request, opt_in, request_id, stream_request},
@@ -20,6 +22,7 @@ use super::{PEOPLE, Workload, is_opted_out, people};
 const CHECK: &str = "/refrain.v1.DecisionService/Check";
 const BATCH_CHECK: &str = "/refrain.v1.DecisionService/BatchCheck";
 const CHECK_STREAM: &str = "/refrain.v1.DecisionService/CheckStream";
+const BATCH_WRITE: &str = "/refrain.v1.PreferenceService/BatchWrite";
 const SET_OPT_IN: &str = "/refrain.v1.PreferenceService/SetOptIn";
 const SET_OPT_OUT: &str = "/refrain.v1.PreferenceService/SetOptOut";
 
@@ -70,6 +73,16 @@ pub fn check(person: u64) -> CheckRequest {
     check_request(&address(person), "analytics")
 }
 
+fn opt_out_item(address: &str) -> BatchWriteItem {
+    let single = retryable_opt_out(address);
+    let change = SetPreferencesRequest {
+        identifiers: single.identifiers,
+        opt_out: single.purposes,
+        ..SetPreferencesRequest::default()
+    };
+    BatchWriteItem { request_id: single.request_id, change: Some(change), link: None }
+}
+
 /// Builds the load for `workload`. Pass `false` for `has_opt_outs` when the target is the echo
 /// server, which allows every check.
 pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: usize) -> Load {
@@ -90,6 +103,18 @@ pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: u
                     let request = frame(&retryable_opt_out(&format!("new{number}@example.com")));
                     let response: SetOptOutResponse = connection.call(SET_OPT_OUT, request).await?;
                     ensure!(response.changed && !response.event_id.is_empty());
+                }
+                Workload::BatchOptOut => {
+                    let item = |item| opt_out_item(&format!("new{number}-{item}@example.com"));
+                    let items = (0..BATCH).map(item).collect();
+                    let request = frame(&BatchWriteRequest { namespace: String::new(), items });
+                    let batch: BatchWriteResponse = connection.call(BATCH_WRITE, request).await?;
+                    ensure!(batch.results.len() == BATCH);
+                    for item in batch.results {
+                        let is_new =
+                            matches!(&item.result, Some(ItemResult::Change(one)) if one.changed);
+                        ensure!(is_new, "an opt-out failed: {item:?}");
+                    }
                 }
                 Workload::OptIn => {
                     let request = frame(&SetOptInRequest {
@@ -125,7 +150,7 @@ pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: u
         }
     };
     let results = match workload {
-        Workload::Batch => BATCH,
+        Workload::Batch | Workload::BatchOptOut => BATCH,
         Workload::Stream => CHECKS_PER_STREAM,
         _ => 1,
     };

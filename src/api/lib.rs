@@ -115,6 +115,7 @@ struct Shared {
     /// Limits audit exports. The middleware cannot attribute the console's exports to a principal.
     exports: Pool,
     batches: Offloads,
+    batch_writes: Semaphore,
     /// Ensures that only one batch of processing reports is evaluated at a time.
     report_evaluation: Arc<Semaphore>,
     census: calls::statistics::CensusCache,
@@ -202,6 +203,7 @@ impl Api {
             gate_snapshots: SnapshotReads::default(),
             exports: Pool::new(limits::MAX_CONCURRENT_EXPORTS),
             batches: Offloads::default(),
+            batch_writes: Semaphore::new(limits::MAX_CONCURRENT_BATCH_WRITES),
             report_evaluation: Arc::new(Semaphore::new(1)),
             census: calls::statistics::CensusCache::default(),
             alias_scan: calls::aliases::AliasScan::default(),

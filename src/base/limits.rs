@@ -74,6 +74,9 @@ pub const MAX_PURPOSES_PER_REQUEST: usize = 64;
 pub const MAX_BATCH_ITEMS: usize = 1_000;
 /// Maximum number of items in a batch write. Error: `BATCH_SIZE_INVALID`.
 pub const MAX_BATCH_WRITES: usize = 100;
+/// Maximum number of items of batch writes that a node processes at a time, so that checks keep
+/// their latency. The others wait until their deadline. Error: `OVERLOADED`.
+pub const MAX_CONCURRENT_BATCH_WRITES: usize = 4 * MAX_BATCH_WRITES;
 /// Maximum number of checks in flight on one stream. At the limit, the server stops reading until
 /// it has sent a response.
 pub const MAX_STREAM_IN_FLIGHT: usize = 1_024;

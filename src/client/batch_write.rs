@@ -86,15 +86,17 @@ impl Client {
     pub async fn write_item(&self, item: v1::BatchWriteItem) -> Result<Written, Error> {
         let v1::BatchWriteItem { request_id, change, link } = item;
         match (change, link) {
-            (Some(change), None) => {
+            (Some(change), None) if change.request_id.is_empty() => {
                 let request = v1::SetPreferencesRequest { request_id, ..change };
                 self.set_preferences(request).await.map(Written::Change)
             }
-            (None, Some(link)) => {
+            (None, Some(link)) if link.request_id.is_empty() => {
                 let request = v1::LinkIdentifiersRequest { request_id, ..link };
                 self.link_identifiers(request).await.map(Written::Link)
             }
-            _ => Err(Error::invalid_setting("an item needs either `change` or `link`")),
+            _ => Err(Error::invalid_setting(
+                "an item needs either `change` or `link`, and only the item has a `request_id`",
+            )),
         }
     }
 }

@@ -6,11 +6,13 @@ use std::{collections::HashSet, slice};
 
 use futures::future::join_all;
 use refrain_auth::Permission;
+use refrain_authority::Unavailable;
 use refrain_domain::{IdentifierType, Token};
 use refrain_proto::v1::{
     BatchWriteItem, BatchWriteRequest, BatchWriteResponse, BatchWriteResult,
     batch_write_result::Result as ItemResult,
 };
+use tokio::time::timeout_at;
 
 use crate::{
     Api, Call,
@@ -47,6 +49,10 @@ impl Api {
                 if index > 0 {
                     call.throttle_call().await?;
                 }
+                let slot = timeout_at(call.deadline.step(), self.0.batch_writes.acquire());
+                let Ok(Ok(_slot)) = slot.await else {
+                    return Err(Unavailable::Overloaded.into());
+                };
                 self.write_item(call, namespace, item).await
             }
         });
