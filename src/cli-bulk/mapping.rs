@@ -10,6 +10,7 @@ use clap::Args;
 use refrain_base::{atomic_file, limits::MAX_MAPPING_BYTES};
 use refrain_cli_shared::{CommandError, TableArgs};
 use refrain_cli_support::target::{is_pipe, is_same_file};
+use refrain_domain::escaped;
 use refrain_lists::{Conditions, DateOrder, Mapping, Rule, parse_condition};
 
 /// The mapping file, and the flags that locate the identifiers.
@@ -36,19 +37,6 @@ impl MappingArgs {
     pub fn load(&self) -> Result<Mapping, CommandError> {
         let from_file = self.mapping.as_deref().map(read_file).transpose()?;
         Ok(self.table.apply(from_file.unwrap_or_default()))
-    }
-
-    /// Like [`Self::load`], for a command that has exactly one purpose.
-    pub fn load_for(&self, purpose: Option<&str>) -> Result<Mapping, CommandError> {
-        let mut mapping = self.load()?;
-        if let Some(purpose) = purpose {
-            mapping.purposes = vec![purpose.to_owned()];
-        }
-        if mapping.purposes.len() != 1 {
-            let message = "the mapping does not have exactly one purpose";
-            return Err(CommandError::usage(message).advise("pass --purpose"));
-        }
-        Ok(mapping)
     }
 
     /// Rejects an output file that would overwrite the list or a mapping.
@@ -146,6 +134,26 @@ impl OptOutArgs {
         mapping.bounces |= self.bounces;
         mapping.time_column = self.time_column.clone().or(mapping.time_column.take());
     }
+}
+
+pub fn require_one_purpose(mapping: Mapping) -> Result<Mapping, CommandError> {
+    if mapping.purposes.len() != 1 {
+        let message = "the mapping does not have exactly one purpose";
+        return Err(CommandError::usage(message).advise("pass --purpose"));
+    }
+    Ok(mapping)
+}
+
+/// Replaces the purposes of a mapping that selects rows.
+pub fn set_purposes(mapping: &mut Mapping, purposes: Vec<String>) -> Result<(), CommandError> {
+    if let Some(name) = mapping.foreign_filter(&purposes) {
+        let (name, purposes) = (escaped(name), purposes.join(", "));
+        let message =
+            format!("the mapping selects rows by `{name}`, which is not about {purposes}");
+        return Err(CommandError::usage(message).advise("save another mapping for this purpose"));
+    }
+    mapping.purposes = purposes;
+    Ok(())
 }
 
 /// Replaces the conditions on the columns that `flags` name.

@@ -254,6 +254,11 @@ impl Table {
         self.notes_with(&[], &[])
     }
 
+    /// Returns the notes about the values of filters that no row has, as after a list is renamed.
+    pub fn unmatched_filters(&self) -> &[String] {
+        &self.resolved.unmatched
+    }
+
     /// Like [`Self::notes`], with the roles in `further` and without the `skipped` columns.
     pub(crate) fn notes_with(&self, further: &[(usize, &str)], skipped: &[usize]) -> Vec<String> {
         let (names, resolved) = (&self.layout.names, &self.resolved);
@@ -300,7 +305,7 @@ impl Table {
             format!("{content} from `{}`", escaped(&column_name(names, *index)))
         };
         notes.push(format!("reading {}", used.iter().map(describe).collect::<Vec<_>>().join(", ")));
-        notes.extend(resolved.notes.iter().cloned());
+        notes.extend(resolved.unmatched.iter().chain(&resolved.notes).cloned());
         influential.retain(|index| !skipped.contains(index));
         influential.extend(used.iter().map(|column| column.0));
         let is_ignored = |index: &usize| {

@@ -17,7 +17,10 @@ use super::{
         is_commented_out, may_be_identifier, parse_cell, push_unique,
     },
     layout::Layout,
-    mapping::{Doubt, Resolved, Selection, Verdict, Watch, scope::is_sent_to},
+    mapping::{
+        Doubt, Resolved, Selection, Verdict, Watch,
+        scope::{is_sent_to, may_need},
+    },
     now,
     opt_ins::OptIns,
     phones::{self, Countries, UNKNOWN_COUNTRY},
@@ -204,10 +207,17 @@ impl RowReader {
         if purposes.len() > MAX_PURPOSES_PER_REQUEST {
             return Outcome::Rejected(("TOO_MANY_PURPOSES", "the line has more than 64 purposes"));
         }
-        let verdict = verdict.filter(|_| !is_shifted).unwrap_or_default();
+        let mut verdict = verdict.filter(|_| !is_shifted).unwrap_or_default();
         if !is_misaligned && let Some(Doubt::UnknownValue(rule)) = verdict.doubt {
             let value = cell(fields, self.selection.column(rule));
-            self.unknown_values.entry(rule).or_default().add(value);
+            // A contact with only a phone number has no email status.
+            let mut kinds = identifiers.iter().chain(&unlinked).map(|one| one.r#type.as_str());
+            let is_unused = |kind| matches!(kind, "email" | "phone") && !may_need(kind, &purposes);
+            if value.is_empty() && remarks.is_empty() && kinds.all(is_unused) {
+                verdict.doubt = None;
+            } else {
+                self.unknown_values.entry(rule).or_default().add(value);
+            }
         }
         let purposes = match (verdict.purposes.is_empty(), is_misaligned) {
             (_, true) if self.selection.accepts_misaligned(fields) => purposes,

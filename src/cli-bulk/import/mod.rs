@@ -20,7 +20,8 @@ use std::{
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_cli_shared::{
-    CommandError, CommandFuture, CommandResult, Session, group_digits, list_failure, open_list,
+    CommandError, CommandFuture, CommandResult, Format, Session, group_digits, list_failure,
+    open_list, warn,
 };
 use refrain_client::{Import, ImportStep, TaggedResult};
 use refrain_domain::Region;
@@ -37,7 +38,7 @@ use self::{
     summary::ImportTotals,
     undo::UndoArgs,
 };
-use crate::mapping::{MappingArgs, OptOutArgs, RowArgs};
+use crate::mapping::{MappingArgs, OptOutArgs, RowArgs, set_purposes};
 
 const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file. An import never \
     records an opt-in. If a row has an unsubscribe time and the person opted in after that time, \
@@ -173,6 +174,9 @@ impl ImportArgs {
         let table = Table::open(input, &mapping).map_err(|error| self.list_failure(&error))?;
         for note in table.notes() {
             output.note(note);
+        }
+        if output.format == Format::Json {
+            table.unmatched_filters().iter().for_each(|message| warn(output.format, message));
         }
         let saved = table.saved_mapping();
         bar.reset_eta();
@@ -317,7 +321,7 @@ impl ImportArgs {
     fn mapping(&self) -> Result<Mapping, CommandError> {
         let mut mapping = self.mapping.load()?;
         if !self.purpose.is_empty() {
-            mapping.purposes.clone_from(&self.purpose);
+            set_purposes(&mut mapping, self.purpose.clone())?;
         }
         self.rows.apply(&mut mapping);
         self.opt_outs.apply(&mut mapping);

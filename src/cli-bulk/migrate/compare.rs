@@ -229,7 +229,7 @@ pub fn describe(preference: &Preference) -> String {
         _ => "opt-out of",
     };
     let source = match &*preference.list {
-        _ if preference.inherited => ", from a linked identifier or the parent namespace",
+        "" if preference.inherited => ", from a linked identifier or the parent namespace",
         "" => "",
         list => &format!(", from the list {list}"),
     };

@@ -34,7 +34,7 @@ use self::{
 };
 use crate::{
     batch_writer::CONCURRENT_ROWS,
-    mapping::{MappingArgs, RowArgs},
+    mapping::{MappingArgs, RowArgs, require_one_purpose, set_purposes},
 };
 
 /// Maximum time to wait for the requests in flight after a signal.
@@ -94,7 +94,11 @@ impl ExportArgs {
     /// Returns the mapping from the file and the flags, except for the flags that select rows.
     fn load_mapping(&self) -> Result<Mapping, CommandError> {
         self.mapping.check_outputs(&self.file, self.report.as_deref().as_slice())?;
-        self.mapping.load_for(self.purpose.as_deref())
+        let mut mapping = self.mapping.load()?;
+        if let Some(purpose) = &self.purpose {
+            set_purposes(&mut mapping, vec![purpose.clone()])?;
+        }
+        require_one_purpose(mapping)
     }
 
     /// Opens the export, and completes `mapping` with the namespace's phone country.

@@ -27,7 +27,11 @@ use refrain_lists::{
 use refrain_proto::v1::CheckRequest;
 
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
-use super::{import::report::RowReport, mapping::MappingArgs, rate_limit::RATE_LIMIT_TIMEOUT};
+use super::{
+    import::report::RowReport,
+    mapping::{MappingArgs, require_one_purpose},
+    rate_limit::RATE_LIMIT_TIMEOUT,
+};
 
 /// Maximum number of concurrent batch checks.
 const MAX_IN_FLIGHT: usize = 4;
@@ -112,7 +116,11 @@ impl ScrubArgs {
         // Output files are created only next to a regular file.
         let metadata = bar.length().map(|_| self.file.metadata()).transpose();
         let mode = metadata.map_err(&read_failure)?.map(|metadata| metadata.mode());
-        let mut mapping = self.mapping.load_for(self.purpose.as_deref())?;
+        let mut mapping = self.mapping.load()?;
+        if let Some(purpose) = &self.purpose {
+            mapping.purposes = vec![purpose.clone()];
+        }
+        let mut mapping = require_one_purpose(mapping)?;
         self.purpose = mapping.purposes.first().cloned();
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;

@@ -12,12 +12,14 @@ use super::{
     roles::{self, Role},
     rule::{ANY_VALUE, Matcher},
     scope,
+    selection::{accepted_keys, is_in_scope},
     survey::ColumnSurvey,
     words::{Word, key},
 };
 use crate::{
     Cause, Question, TableError, ValueCount,
     columns::{ColumnKind, has_word, name_words, position},
+    quoted_list,
 };
 
 /// Maximum number of a column's values that an inferred rule lists for the reader.
@@ -172,7 +174,12 @@ impl RuleBuilder<'_> {
                 continue;
             }
             // Next to the status of one channel, a status with an unknown name may be another's.
-            if has_channel && rule.words == Some(Words::Status) && !is_named(&rule) {
+            // Next to that of texts, an unsubscribe that names no channel may be about email.
+            let may_be_foreign = rule.words == Some(Words::Status) && !is_named(&rule)
+                || rule.purpose.as_deref() == Some(scope::MARKETING)
+                    && self.has_type("email")
+                    && !scope::may_need("email", &self.mapping.purposes);
+            if has_channel && may_be_foreign {
                 set.rules.push(only_subscriptions(&rule, column));
                 set.withheld.push(rule);
                 continue;
@@ -304,6 +311,19 @@ impl RuleBuilder<'_> {
                     .any(|other| other.column != rule.column && self.distinguishes_rows(other))
         };
         rules.iter().find(has_progress)
+    }
+
+    /// Names the lists or brands that a filter excludes, because one may include the others.
+    pub fn skipped_scopes(&self, name: &str, values: &[String]) -> Option<String> {
+        let column = &self.survey.columns[position(self.names, name).unwrap_or_default()];
+        let accepted = accepted_keys(values);
+        let others = column.values().into_iter().filter(|one| !is_in_scope(one.0, &accepted));
+        let others = others.filter_map(|one| ValueCount::printable(one.0, one.1, RowEffect::Stop));
+        let mut others: Vec<_> = others.take(LISTED_VALUES_MAX).map(|one| one.value).collect();
+        others.sort_unstable();
+        (roles::is_scope(name, values) && !others.is_empty()).then(|| {
+            format!("skipping the rows with {} in `{}`", quoted_list(&others), escaped(name))
+        })
     }
 
     /// Returns a warning for each of `values` that the column lacks, which suggests a typo.

@@ -20,7 +20,7 @@ use crate::{
 const CACHED_PURPOSES_MAX: usize = 256;
 
 /// Words for a scope that includes every list, as in `All Subscribers`.
-const EVERY: &str = "all any global master";
+const EVERY: &str = "all any both everything global master wide";
 
 /// The decision about a row. With neither purposes nor a doubt, the row is not an opt-out.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -66,7 +66,6 @@ impl Selection {
     /// Prepares a resolved mapping, all of whose columns are in `names`.
     pub fn new(mapping: &Mapping, names: &[String]) -> Self {
         let index = |name: &str| position(names, name).unwrap_or(usize::MAX);
-        let accepted = |value: &String| (value != ANY_VALUE).then(|| key(value));
         let conditions = mapping.only_if.iter();
         let rules = mapping.rules.iter().map(|rule| BoundRule {
             column: index(&rule.column),
@@ -75,7 +74,7 @@ impl Selection {
         });
         Self {
             conditions: conditions
-                .map(|(name, values)| (index(name), values.iter().map(accepted).collect()))
+                .map(|(name, values)| (index(name), accepted_keys(values)))
                 .collect(),
             has_only_scopes: mapping.status_filters().next().is_none(),
             rules: rules.collect(),
@@ -99,21 +98,9 @@ impl Selection {
 
     /// Like [`Self::meets_conditions`], but also accepts a row that is about every list or brand.
     pub fn may_concern(&self, fields: &[String]) -> bool {
-        self.conditions.iter().all(|(column, accepted)| {
-            let text = cell(fields, *column);
-            is_accepted(text, accepted)
-                || is_placeholder(text)
-                || text == "\\N"
-                || (has_word(text, EVERY)
-                    && has_only(
-                        text,
-                        &[
-                            EVERY,
-                            SCOPES,
-                            "contacts emails lists subscribers suppression unsubscribe",
-                        ],
-                    ))
-        })
+        self.conditions
+            .iter()
+            .all(|(column, accepted)| is_in_scope(cell(fields, *column), accepted))
     }
 
     /// Decides for which of `purposes` a row is an opt-out.
@@ -241,6 +228,22 @@ impl Selection {
         self.conditions.is_empty()
             && (!can_skip || fields.iter().any(|field| Word::of(field).is_opt_out()))
     }
+}
+
+pub fn accepted_keys(values: &[String]) -> HashSet<Option<String>> {
+    values.iter().map(|value| (value != ANY_VALUE).then(|| key(value))).collect()
+}
+
+/// Returns whether a cell is blank or general, or may name an accepted list among others.
+pub fn is_in_scope(text: &str, accepted: &HashSet<Option<String>>) -> bool {
+    let things = "account brands communications contacts emails from lists mailing marketing \
+        subscribers suppression unsubscribe unsubscribed";
+    let mut parts = text.split(['&', '+']).flat_map(|part| part.split(" and "));
+    is_accepted(text, accepted)
+        || parts.any(|part| is_accepted(part, accepted))
+        || is_placeholder(text)
+        || text == "\\N"
+        || (has_word(text, EVERY) && has_only(text, &[EVERY, SCOPES, things]))
 }
 
 /// Returns whether a cell, or one tag in it, has an accepted key.

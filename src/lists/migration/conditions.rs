@@ -193,13 +193,25 @@ impl Export {
             };
             conditions.push((index, condition));
         }
-        // If only `newsletter` states a choice, the file is probably not about texts.
         let mut own = conditions.iter().map(|one| &one.0).chain(dates);
-        let is_about_purpose = conditions.iter().any(|one| one.1.is_status())
-            || own.any(|index| {
-                self.is_among(*index, user.consent.only_if.keys())
-                    || !specific_topics(&self.header()[*index]).is_empty()
-            });
+        let names_purpose = own.any(|index| {
+            self.is_among(*index, user.consent.only_if.keys())
+                || !specific_topics(&self.header()[*index]).is_empty()
+        });
+        let is_email = |column: &(usize, ColumnKind)| column.1.identifier_type() == Some("email");
+        if let Some(export) = resolved.export.filter(|_| resolved.columns.iter().any(is_email))
+            && scope::needs_phone(self.purpose())
+            && !names_purpose
+        {
+            return Err(TableError::Invalid(format!(
+                "nothing was loaded, because the format ({}) has consents to email; if a column \
+                 has those to {}, pass --only-if 'NAME=VALUE'",
+                export.name,
+                self.purpose()
+            )));
+        }
+        // If only `newsletter` states a choice, the file is probably not about texts.
+        let is_about_purpose = names_purpose || conditions.iter().any(|one| one.1.is_status());
         if !is_about_purpose {
             unknown.extend(foreign);
         }
@@ -212,6 +224,7 @@ impl Export {
              if it says to which list or brand, pass --scope 'NAME=VALUE'\n  \
              if it has the date on which a consent ends, pass --expiry-column NAME\n  \
              if it describes how they consented, pass --evidence-column NAME\n  \
+             if it identifies the person, pass --column 'TYPE=NAME'\n  \
              if it is unrelated, pass --column 'ignore=NAME' or leave it out of the export",
             quoted_list(&unknown)
         )))

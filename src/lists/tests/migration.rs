@@ -224,10 +224,18 @@ fn filter_keeps_opt_outs_of_several_or_all_lists() {
         "Events",
         "All Blacks",
         "Events / News",
+        "Events & News",
+        "Events and News",
+        "All marketing emails",
+        "Unsubscribed from all",
+        "Both brands",
     ];
     let rows = lists.map(|name| format!("{name},unsubscribed"));
     let text = list("list,status", &rows.each_ref().map(String::as_str));
-    assert_eq!(initials(text, &mapping(EMAIL, "only_if = { list = ['News'] }")), "abcdg");
+    let news = mapping(EMAIL, "only_if = { list = ['News'] }");
+    assert_eq!(initials(&text, &news), "abcdghijkl");
+    let notes = open(&text, &news).unwrap().notes().join("\n");
+    assert!(notes.contains("skipping the rows with `All Blacks`, `Events` in `list`"), "{notes}");
 }
 
 #[test]
@@ -380,4 +388,35 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn export_of_email_subscribers_loads_no_consent_to_texts() {
+    let text = "Email Address,Phone Number,MEMBER_RATING,OPTIN_TIME,OPTIN_IP,CONFIRM_TIME,CONFIRM_IP,\
+        LAST_CHANGED,LEID,EUID\n\
+        a@example.com,+12025550100,2,2024-03-05 14:22:01,192.0.2.1,2024-03-05 14:25:01,192.0.2.1,,1,b\n";
+    let file = "subscribers = true\n[consent]\nevidence_columns = ['OPTIN_IP']";
+    assert_eq!(loaded(text, mapping(EMAIL, file)), "+");
+    let error = Consents::open(input(text), mapping(SMS, file)).err().unwrap();
+    assert!(error.to_string().contains("has consents to email"), "{error}");
+}
+
+#[test]
+fn plain_status_beside_a_subscription_to_texts_raises_a_question() {
+    let rows = [
+        "+12025550100,unsubscribed,subscribed",
+        "+12025550101,subscribed,unsubscribed",
+        "+12025550102,cleaned,subscribed",
+    ];
+    let text = list("phone,status,sms_status", &rows);
+    assert_asks(&text, &options(&[SMS]), "b", &["`status`", "ignore=status"]);
+    assert_silent(&text, &options(&[EMAIL]), "ac");
+}
+
+#[test]
+fn blank_status_of_a_channel_without_an_address_raises_no_question() {
+    let text = "email,phone,email_status\na@example.com,,unsubscribed\nb@example.com,,subscribed\n\
+        ,+12025550100,\n";
+    assert_silent(text, &options(&[EMAIL]), "a");
+    assert_asks(&format!("{text}c@example.com,,\n"), &options(&[EMAIL]), "a", &["email_status"]);
 }

@@ -134,6 +134,26 @@ fn ambiguous_row_is_held_back_until_a_flag_resolves_it() {
 }
 
 #[test]
+fn saved_filter_is_rejected_for_another_channel() {
+    let node = Fake::start();
+    let csv = Csv::new("email,email_status,sms_status\na@example.com,unsubscribed,subscribed\n");
+    let saved = csv.dir.path().join("mapping.toml").display().to_string();
+    let flags = "--purpose marketing.email --only-if email_status=unsubscribed --dry-run";
+    assert_eq!(status(&csv.import(&node, &format!("{flags} --save-mapping {saved}"))), 0);
+    let output = csv.import(&node, &format!("--purpose marketing.sms --mapping {saved}"));
+    assert_eq!(status(&output), 64);
+    assert_contains(&stderr(&output), &["`email_status`, which is not about marketing.sms"]);
+}
+
+#[test]
+fn filter_that_matches_no_row_is_a_json_warning() {
+    let node = Fake::start();
+    let csv = Csv::new("email,list,status\na@example.com,Weekly,unsubscribed\n");
+    let output = csv.import(&node, "--purpose marketing.email --only-if list=News -o json");
+    assert_contains(&stderr(&output), &["warning", "no row has the value `News`"]);
+}
+
+#[test]
 fn undo_without_principals_explains_the_steps() {
     let node = Fake::start();
     let csv = Csv::new(csv_with_rows(1));
