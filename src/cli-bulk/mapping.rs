@@ -144,13 +144,18 @@ pub fn require_one_purpose(mapping: Mapping) -> Result<Mapping, CommandError> {
     Ok(mapping)
 }
 
-/// Replaces the purposes of a mapping that selects rows.
+/// Replaces the purposes of a mapping, unless it was saved with a filter. One on `email_status`
+/// would hide the opt-outs of texts.
 pub fn set_purposes(mapping: &mut Mapping, purposes: Vec<String>) -> Result<(), CommandError> {
-    if let Some(name) = mapping.foreign_filter(&purposes) {
-        let (name, purposes) = (escaped(name), purposes.join(", "));
-        let message =
-            format!("the mapping selects rows by `{name}`, which is not about {purposes}");
-        return Err(CommandError::usage(message).advise("save another mapping for this purpose"));
+    let mut filters = mapping.only_if.keys().chain(mapping.consent.only_if.keys());
+    if let Some(name) = filters.next()
+        && mapping.known_columns.is_some()
+        && !purposes.iter().all(|purpose| mapping.purposes.contains(purpose))
+    {
+        let (name, saved) = (escaped(name), mapping.purposes.join(", "));
+        let message = format!("the mapping's filter on `{name}` was saved for {}", escaped(&saved));
+        return Err(CommandError::usage(message)
+            .advise("save another mapping, or change its `purposes` if the filter also applies"));
     }
     mapping.purposes = purposes;
     Ok(())

@@ -254,9 +254,9 @@ impl Table {
         self.notes_with(&[], &[])
     }
 
-    /// Returns the notes about the values of filters that no row has, as after a list is renamed.
-    pub fn unmatched_filters(&self) -> &[String] {
-        &self.resolved.unmatched
+    /// Returns the notes that may show a mistake in a filter, as after a list is renamed.
+    pub fn filter_notes(&self) -> &[String] {
+        &self.resolved.filter_notes
     }
 
     /// Like [`Self::notes`], with the roles in `further` and without the `skipped` columns.
@@ -305,7 +305,7 @@ impl Table {
             format!("{content} from `{}`", escaped(&column_name(names, *index)))
         };
         notes.push(format!("reading {}", used.iter().map(describe).collect::<Vec<_>>().join(", ")));
-        notes.extend(resolved.unmatched.iter().chain(&resolved.notes).cloned());
+        notes.extend(resolved.filter_notes.iter().chain(&resolved.notes).cloned());
         influential.retain(|index| !skipped.contains(index));
         influential.extend(used.iter().map(|column| column.0));
         let is_ignored = |index: &usize| {

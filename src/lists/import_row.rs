@@ -19,6 +19,7 @@ use super::{
     layout::Layout,
     mapping::{
         Doubt, Resolved, Selection, Verdict, Watch,
+        dates::specific_topics,
         scope::{is_sent_to, may_need},
     },
     now,
@@ -209,11 +210,13 @@ impl RowReader {
         }
         let mut verdict = verdict.filter(|_| !is_shifted).unwrap_or_default();
         if !is_misaligned && let Some(Doubt::UnknownValue(rule)) = verdict.doubt {
-            let value = cell(fields, self.selection.column(rule));
+            let column = self.selection.column(rule);
+            let value = cell(fields, column);
             // A contact with only a phone number has no email status.
             let mut kinds = identifiers.iter().chain(&unlinked).map(|one| one.r#type.as_str());
             let is_unused = |kind| matches!(kind, "email" | "phone") && !may_need(kind, &purposes);
-            if value.is_empty() && remarks.is_empty() && kinds.all(is_unused) {
+            let names_channel = || !specific_topics(&self.header[column]).is_empty();
+            if value.is_empty() && remarks.is_empty() && kinds.all(is_unused) && names_channel() {
                 verdict.doubt = None;
             } else {
                 self.unknown_values.entry(rule).or_default().add(value);

@@ -176,7 +176,7 @@ impl ImportArgs {
             output.note(note);
         }
         if output.format == Format::Json {
-            table.unmatched_filters().iter().for_each(|message| warn(output.format, message));
+            table.filter_notes().iter().for_each(|message| warn(output.format, message));
         }
         let saved = table.saved_mapping();
         bar.reset_eta();

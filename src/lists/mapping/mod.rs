@@ -196,17 +196,6 @@ impl Mapping {
         Self { region, known_columns: Some(names.to_vec()), ..self }
     }
 
-    /// Returns a saved filter, such as `email_status`, that is not about the new `purposes`.
-    pub fn foreign_filter(&self, purposes: &[String]) -> Option<&String> {
-        let mut filters = self.only_if.keys().chain(self.consent.only_if.keys());
-        filters.find(|name| {
-            self.known_columns.is_some()
-                && roles::may_concern(name, &self.purposes)
-                && !roles::may_concern(name, purposes)
-                && !dates::specific_topics(name).is_empty()
-        })
-    }
-
     /// Sets the kind of a column, replacing any earlier entry for it.
     pub fn set_column(&mut self, name: &str, kind: &str) {
         let key = name_key(name);

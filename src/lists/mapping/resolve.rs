@@ -32,8 +32,8 @@ pub struct Resolved {
     pub survey: Survey,
     /// Messages for the user about columns and values that had no effect.
     pub notes: Vec<String>,
-    /// Warnings about the values of filters that no row has.
-    pub unmatched: Vec<String>,
+    /// Messages about the values of filters that no row has, and about the other lists.
+    pub filter_notes: Vec<String>,
     /// The questions about the rules. The rules select only rows that do not depend on the answers.
     pub questions: Vec<Question>,
     /// Whether a row that no cell marks as an opt-out must wait for the answers.
@@ -98,10 +98,10 @@ pub fn resolve(
     let mut notes = mistyped_columns(names, &columns, &survey);
     let builder =
         RuleBuilder { names, survey: &survey, columns: &columns, mapping: &mapping, export };
-    let mut unmatched = Vec::new();
+    let mut filter_notes = Vec::new();
     for (column, values) in &user.only_if {
-        unmatched.extend(builder.absent_values(column, values));
-        notes.extend(builder.skipped_scopes(column, values));
+        filter_notes.extend(builder.absent_values(column, values));
+        filter_notes.extend(builder.other_scopes(column, values));
     }
     let mut set = if mapping.all_rows {
         RuleSet::default()
@@ -133,7 +133,7 @@ pub fn resolve(
         export,
         survey,
         notes,
-        unmatched,
+        filter_notes,
         questions: set.questions,
         doubts_unmarked: set.doubts_unmarked,
         selects_all: set.selects_all && !is_known_list && !user.subscribers,

@@ -12,7 +12,7 @@ use super::{
     roles::{self, Role},
     rule::{ANY_VALUE, Matcher},
     scope,
-    selection::{accepted_keys, is_in_scope},
+    selection::{accepted_keys, is_accepted, is_in_scope},
     survey::ColumnSurvey,
     words::{Word, key},
 };
@@ -313,17 +313,25 @@ impl RuleBuilder<'_> {
         rules.iter().find(has_progress)
     }
 
-    /// Names the lists or brands that a filter excludes, because one may include the others.
-    pub fn skipped_scopes(&self, name: &str, values: &[String]) -> Option<String> {
+    /// Names the lists or brands that a filter does not select, because their meaning is a guess.
+    pub fn other_scopes(&self, name: &str, values: &[String]) -> Vec<String> {
         let column = &self.survey.columns[position(self.names, name).unwrap_or_default()];
         let accepted = accepted_keys(values);
-        let others = column.values().into_iter().filter(|one| !is_in_scope(one.0, &accepted));
-        let others = others.filter_map(|one| ValueCount::printable(one.0, one.1, RowEffect::Stop));
-        let mut others: Vec<_> = others.take(LISTED_VALUES_MAX).map(|one| one.value).collect();
-        others.sort_unstable();
-        (roles::is_scope(name, values) && !others.is_empty()).then(|| {
-            format!("skipping the rows with {} in `{}`", quoted_list(&others), escaped(name))
-        })
+        let mut others = column.values();
+        others.retain(|one| roles::is_scope(name, values) && !is_accepted(one.0, &accepted));
+        let (read, skipped) = others.into_iter().partition(|one| is_in_scope(one.0, &accepted));
+        let note = |(action, values): (&str, Vec<(&str, u64)>)| {
+            let shown =
+                values.iter().filter_map(|one| ValueCount::printable(one.0, 0, RowEffect::Stop));
+            let shown: Vec<_> = shown.take(LISTED_VALUES_MAX).map(|one| one.value).collect();
+            let more =
+                if shown.len() < values.len() || column.is_truncated { " and more" } else { "" };
+            (!shown.is_empty()).then(|| {
+                format!("{action} with {}{more} in `{}`", quoted_list(&shown), escaped(name))
+            })
+        };
+        let both = [("also reading the opt-outs", read), ("skipping the rows", skipped)];
+        both.into_iter().filter_map(note).collect()
     }
 
     /// Returns a warning for each of `values` that the column lacks, which suggests a typo.

@@ -6,7 +6,6 @@ use refrain_base::purpose_tree::is_within;
 
 use super::{
     Mapping, RowEffect, markers,
-    roles::SCOPES,
     rule::{ANY_VALUE, Matcher},
     scope,
     words::{Word, key},
@@ -20,7 +19,10 @@ use crate::{
 const CACHED_PURPOSES_MAX: usize = 256;
 
 /// Words for a scope that includes every list, as in `All Subscribers`.
-const EVERY: &str = "all any both everything global master wide";
+const EVERY: &str = "all both everything";
+
+/// Words that do so only on their own, unlike in `Global News`.
+const GENERAL: &str = "account any global list master suppression wide";
 
 /// The decision about a row. With neither purposes nor a doubt, the row is not an opt-out.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -236,18 +238,19 @@ pub fn accepted_keys(values: &[String]) -> HashSet<Option<String>> {
 
 /// Returns whether a cell is blank or general, or may name an accepted list among others.
 pub fn is_in_scope(text: &str, accepted: &HashSet<Option<String>>) -> bool {
-    let things = "account brands communications contacts emails from lists mailing marketing \
-        subscribers suppression unsubscribe unsubscribed";
-    let mut parts = text.split(['&', '+']).flat_map(|part| part.split(" and "));
+    let lowercase = text.to_lowercase();
+    let mut parts = lowercase.split(['&', '+']).flat_map(|part| part.split(" and "));
     is_accepted(text, accepted)
         || parts.any(|part| is_accepted(part, accepted))
         || is_placeholder(text)
         || text == "\\N"
-        || (has_word(text, EVERY) && has_only(text, &[EVERY, SCOPES, things]))
+        || has_word(text, EVERY)
+        || has_only(text, &[GENERAL])
+        || markers::find(text, &[]).is_some()
 }
 
 /// Returns whether a cell, or one tag in it, has an accepted key.
-fn is_accepted(text: &str, accepted: &HashSet<Option<String>>) -> bool {
+pub fn is_accepted(text: &str, accepted: &HashSet<Option<String>>) -> bool {
     let is_listed = |text: &str| accepted.contains(&Some(key(text)));
     is_listed(text)
         || (accepted.contains(&None) && !key(text).is_empty())

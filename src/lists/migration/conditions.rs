@@ -204,8 +204,8 @@ impl Export {
             && !names_purpose
         {
             return Err(TableError::Invalid(format!(
-                "nothing was loaded, because the format ({}) has consents to email; if a column \
-                 has those to {}, pass --only-if 'NAME=VALUE'",
+                "nothing was loaded, because this format ({}) records consent to email; if a \
+                 column records consent to {}, pass --only-if 'NAME=VALUE'",
                 export.name,
                 self.purpose()
             )));

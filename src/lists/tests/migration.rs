@@ -222,20 +222,23 @@ fn filter_keeps_opt_outs_of_several_or_all_lists() {
         "",
         "All Subscribers",
         "Events",
-        "All Blacks",
+        "Global News",
         "Events / News",
         "Events & News",
-        "Events and News",
+        "Events And News",
         "All marketing emails",
         "Unsubscribed from all",
         "Both brands",
+        "Do Not Email",
+        "Master Suppression List",
     ];
     let rows = lists.map(|name| format!("{name},unsubscribed"));
     let text = list("list,status", &rows.each_ref().map(String::as_str));
     let news = mapping(EMAIL, "only_if = { list = ['News'] }");
-    assert_eq!(initials(&text, &news), "abcdghijkl");
+    assert_eq!(initials(&text, &news), "abcdghijklmn");
     let notes = open(&text, &news).unwrap().notes().join("\n");
-    assert!(notes.contains("skipping the rows with `All Blacks`, `Events` in `list`"), "{notes}");
+    assert!(notes.contains("skipping the rows with `Events`, `Global News` in `list`"), "{notes}");
+    assert!(notes.contains("also reading the opt-outs with `All Subscribers`"), "{notes}");
 }
 
 #[test]
@@ -398,7 +401,7 @@ fn export_of_email_subscribers_loads_no_consent_to_texts() {
     let file = "subscribers = true\n[consent]\nevidence_columns = ['OPTIN_IP']";
     assert_eq!(loaded(text, mapping(EMAIL, file)), "+");
     let error = Consents::open(input(text), mapping(SMS, file)).err().unwrap();
-    assert!(error.to_string().contains("has consents to email"), "{error}");
+    assert!(error.to_string().contains("records consent to email"), "{error}");
 }
 
 #[test]

@@ -142,7 +142,7 @@ fn saved_filter_is_rejected_for_another_channel() {
     assert_eq!(status(&csv.import(&node, &format!("{flags} --save-mapping {saved}"))), 0);
     let output = csv.import(&node, &format!("--purpose marketing.sms --mapping {saved}"));
     assert_eq!(status(&output), 64);
-    assert_contains(&stderr(&output), &["`email_status`, which is not about marketing.sms"]);
+    assert_contains(&stderr(&output), &["`email_status` was saved for marketing.email"]);
 }
 
 #[test]
