@@ -36,7 +36,7 @@ impl Api {
         let first = self.read_with_deadline(call, deadline, required, |state, at| {
             Ok(match step(state, at, &mut Pacer::start())? {
                 Some(result) => ControlFlow::Break(result),
-                None => ControlFlow::Continue((Box::new(state.clone()), at)),
+                None => ControlFlow::Continue((Box::new(state.clone_for_reads()), at)),
             })
         });
         let (state, at) = match first.await? {

@@ -30,6 +30,7 @@ mod registry;
 mod requests;
 mod restored;
 mod rewind;
+mod sharded_map;
 mod shared_map;
 mod shares;
 mod snapshot;
@@ -181,6 +182,14 @@ impl State {
         self.evidence.unload();
         (self.requests, self.opaque_keys, self.anomalies) = Default::default();
         complete
+    }
+
+    /// Returns a clone for queries about people. It omits the tables that every write changes and
+    /// that only writes read, so that those are not copied while it exists.
+    #[must_use]
+    pub fn clone_for_reads(&self) -> Self {
+        let (requests, opaque_keys, anomalies) = Default::default();
+        Self { requests, opaque_keys, anomalies, ..self.clone() }
     }
 
     pub fn is_unloaded(&self) -> bool {

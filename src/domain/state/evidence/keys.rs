@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use refrain_proto::persisted::{self, Rotation, UsageSection};
 
+use super::entry::EvidenceKeyEntry;
 use crate::{
     encoding::{DecodeError, Stored},
     evidence::{WrappedKey, WrappingId},
@@ -13,7 +14,7 @@ use crate::{
     state::{
         push_bounded,
         registry::NamespaceId,
-        shared_map::SharedMap,
+        sharded_map::ShardedMap,
         snapshot::{append, unhashed_sections},
     },
     token::{SubjectToken, Token},
@@ -33,21 +34,15 @@ fn index_key(token: Token, revision: Revision) -> u64 {
     bits & !MAX_REVISION | revision
 }
 
-/// The wrapped key for one event's evidence, together with the event's subject.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EvidenceKeyEntry {
-    pub namespace: NamespaceId,
-    pub tokens: Box<[Token]>,
-    pub key: WrappedKey,
-}
-
 /// The table of evidence keys. It is excluded from the state hash, because rewrapping a key changes
 /// the table without producing an event.
 #[derive(Debug, Clone, Default)]
 pub struct EvidenceKeys {
-    by_revision: SharedMap<Revision, EvidenceKeyEntry>,
+    by_revision: ShardedMap<EvidenceKeyEntry, 16>,
     /// The [`index_key`] of each token of each entry.
-    by_token: SharedMap<u64, ()>,
+    by_token: ShardedMap<(), 56>,
+    /// The IDs to which entries refer. An unused one is replaced by the next new ID.
+    wrapping_ids: Vec<WrappingId>,
     /// Number of evidence keys wrapped by each wrapping key. Entries are removed when they reach
     /// zero.
     pub by_wrapping_key: BTreeMap<WrappingId, u64>,
@@ -78,20 +73,26 @@ impl EvidenceKeys {
     }
 
     /// Inserts the key of a new event.
-    pub fn push(&mut self, revision: Revision, entry: EvidenceKeyEntry) {
-        for token in &entry.tokens {
+    pub fn push(&mut self, revision: Revision, subject: (NamespaceId, &[Token]), key: WrappedKey) {
+        for token in subject.1 {
             self.by_token.insert(index_key(*token, revision), ());
         }
-        self.push_unindexed(revision, entry);
+        self.push_unindexed(revision, subject, key);
     }
 
     /// Inserts a key from a snapshot, after which [`Self::build_index`] is required. Returns
     /// `false` if `revision` is not greater than all stored revisions.
-    pub fn push_unindexed(&mut self, revision: Revision, entry: EvidenceKeyEntry) -> bool {
+    pub fn push_unindexed(
+        &mut self,
+        revision: Revision,
+        (namespace, tokens): (NamespaceId, &[Token]),
+        WrappedKey { under, nonce, wrapped }: WrappedKey,
+    ) -> bool {
         if self.by_revision.last_key() >= Some(revision) {
             return false;
         }
-        self.adjust_count(entry.key.under, 1);
+        let under = self.acquire(under);
+        let entry = EvidenceKeyEntry { namespace, tokens: tokens.into(), under, nonce, wrapped };
         self.by_revision.insert(revision, entry);
         true
     }
@@ -99,7 +100,7 @@ impl EvidenceKeys {
     /// Indexes all keys in ascending order, which is much faster than one at a time.
     pub fn build_index(&mut self) {
         let mut keys = Vec::new();
-        for (revision, entry) in self.by_revision.iter() {
+        for (revision, entry) in self.by_revision.range(0) {
             keys.extend(entry.tokens.iter().map(|token| index_key(*token, revision)));
         }
         keys.sort_unstable();
@@ -112,16 +113,22 @@ impl EvidenceKeys {
         self.by_revision.get(revision)
     }
 
+    pub fn key(&self, revision: Revision) -> Option<WrappedKey> {
+        Some(self.key_of(self.get(revision)?))
+    }
+
+    fn key_of(&self, entry: &EvidenceKeyEntry) -> WrappedKey {
+        let under = self.wrapping_ids[entry.under as usize];
+        WrappedKey { under, nonce: entry.nonce, wrapped: entry.wrapped }
+    }
+
     /// Iterates over the keys, starting at `revision`.
-    pub fn iter_from(
-        &self,
-        revision: Revision,
-    ) -> impl Iterator<Item = (Revision, &EvidenceKeyEntry)> {
-        self.by_revision.range(revision)
+    pub fn iter_from(&self, revision: Revision) -> impl Iterator<Item = (Revision, WrappedKey)> {
+        self.by_revision.range(revision).map(|(revision, entry)| (revision, self.key_of(entry)))
     }
 
     pub fn key_count(&self) -> u64 {
-        self.by_revision.len() as u64
+        self.by_wrapping_key.values().sum()
     }
 
     /// Returns the revisions of the subject's events that still have an evidence key, in ascending
@@ -146,33 +153,45 @@ impl EvidenceKeys {
         self.by_wrapping_key.get(&id).copied().unwrap_or(0)
     }
 
-    /// Adjusts the number of evidence keys that are wrapped by `id`.
-    fn adjust_count(&mut self, id: WrappingId, delta: i64) {
-        let count = self.by_wrapping_key.entry(id).or_default();
-        *count = count.saturating_add_signed(delta);
-        if *count == 0 {
-            self.by_wrapping_key.remove(&id);
+    /// Counts one more key that is wrapped by `id`, and returns the index of that ID.
+    fn acquire(&mut self, id: WrappingId) -> u32 {
+        *self.by_wrapping_key.entry(id).or_default() += 1;
+        let ids = &mut self.wrapping_ids;
+        let is_unused = |known: &WrappingId| !self.by_wrapping_key.contains_key(known);
+        let found = ids.iter().position(|known| *known == id);
+        let index = found.or_else(|| ids.iter().position(is_unused)).unwrap_or(ids.len());
+        match ids.get_mut(index) {
+            Some(slot) => *slot = id,
+            None => ids.push(id),
+        }
+        u32::try_from(index).unwrap_or(u32::MAX)
+    }
+
+    /// Counts one key less that is wrapped by `id`.
+    fn release(&mut self, id: WrappingId) {
+        match self.by_wrapping_key.get_mut(&id) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(self.by_wrapping_key.remove(&id)),
         }
     }
 
     pub fn remove(&mut self, revision: Revision) {
         if let Some(entry) = self.by_revision.remove(revision) {
-            self.adjust_count(entry.key.under, -1);
-            for token in &entry.tokens {
+            self.release(self.key_of(&entry).under);
+            for token in entry.tokens.iter() {
                 self.by_token.remove(index_key(*token, revision));
             }
         }
     }
 
     pub fn replace(&mut self, revision: Revision, from: WrappingId, key: WrappedKey) {
-        // Check first with a read-only lookup, because `get_mut` would trigger a copy-on-write if
-        // the data is shared with a clone.
-        if self.get(revision).is_some_and(|entry| entry.key.under == from)
-            && let Some(entry) = self.by_revision.get_mut(revision)
-        {
-            entry.key = key;
-            self.adjust_count(from, -1);
-            self.adjust_count(key.under, 1);
+        if self.key(revision).is_none_or(|old| old.under != from) {
+            return;
+        }
+        self.release(from);
+        let under = self.acquire(key.under);
+        if let Some(entry) = self.by_revision.get_mut(revision) {
+            (entry.under, entry.nonce, entry.wrapped) = (under, key.nonce, key.wrapped);
         }
     }
 
@@ -202,9 +221,9 @@ impl EvidenceKeys {
     }
 
     pub fn sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
-        let keys = self.by_revision.iter().map(|(revision, entry)| persisted::KeptKey {
+        let keys = self.by_revision.range(0).map(|(revision, entry)| persisted::KeptKey {
             revision,
-            key: Some(entry.key.store()),
+            key: Some(self.key_of(entry).store()),
             namespace: u32::from(entry.namespace.0),
             tokens: entry.tokens.iter().flat_map(|token| token.to_bytes()).collect(),
         });
@@ -262,12 +281,28 @@ mod tests {
         let mut keys = EvidenceKeys::default();
         let entries = [(0, &first), (0, &similar), (1, &first), (0, &first)];
         for (revision, (namespace, subject)) in (1..).zip(entries) {
-            let (namespace, tokens) = (NamespaceId(namespace), [subject[0].token].into());
-            keys.push(revision, EvidenceKeyEntry { namespace, tokens, key: WrappedKey::MISSING });
+            keys.push(revision, (NamespaceId(namespace), &[subject[0].token]), WrappedKey::MISSING);
         }
         assert_eq!(keys.revisions_of(NamespaceId(0), &first), [1, 4]);
         keys.remove(1);
         assert_eq!(keys.revisions_of(NamespaceId(0), &first), [4]);
         assert_eq!(keys.revisions_of(NamespaceId(0), &similar), [2]);
+    }
+
+    #[test]
+    fn rotations_keep_each_key_and_reuse_unused_wrapping_ids() {
+        let key =
+            |id| WrappedKey { under: WrappingId([id; 16]), nonce: [id; 24], wrapped: [id; 48] };
+        let mut keys = EvidenceKeys::default();
+        for (revision, id) in [(1, 0), (2, 1), (70_000, 1)] {
+            keys.push(revision, (NamespaceId(0), &[]), key(id));
+        }
+        for id in 1..100 {
+            keys.replace(2, key(id).under, key(id + 1));
+            let expected = [(1, key(0)), (2, key(id + 1)), (70_000, key(id))];
+            assert!(keys.iter_from(0).eq(expected));
+            keys.replace(70_000, key(id).under, key(id + 1));
+        }
+        assert_eq!((keys.key_count(), keys.wrapping_ids.len()), (3, 3));
     }
 }

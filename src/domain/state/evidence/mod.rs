@@ -2,11 +2,13 @@
 //! the journal. Evidence can therefore be erased by destroying its key, without modifying the
 //! journal.
 
+mod entry;
 mod keys;
 
 use std::collections::BTreeMap;
 
-use keys::{EvidenceKeyEntry, TOKEN_BYTES};
+use entry::EvidenceKeyEntry;
+use keys::TOKEN_BYTES;
 use refrain_proto::persisted::UsageSection;
 
 use super::State;
@@ -56,7 +58,7 @@ impl State {
 
     /// Iterates over the evidence keys, starting at revision `from`.
     pub fn evidence_keys(&self, from: Revision) -> impl Iterator<Item = (Revision, WrappedKey)> {
-        self.evidence.iter_from(from).map(|(revision, entry)| (revision, entry.key))
+        self.evidence.iter_from(from)
     }
 
     /// Replaces the key of an event's evidence during a restore. Erased evidence stays erased.
@@ -74,7 +76,7 @@ impl State {
     /// Returns the key of an event's evidence, or `None` if the event has no evidence or the
     /// evidence was erased.
     pub fn evidence_key(&self, revision: Revision) -> Option<WrappedKey> {
-        self.evidence.get(revision).map(|entry| entry.key)
+        self.evidence.key(revision)
     }
 
     /// Returns a page of the evidence keys that are wrapped by `id`, starting at revision `from`.
@@ -89,9 +91,9 @@ impl State {
         if self.evidence.count_wrapped_by(id) == 0 {
             return (found, None);
         }
-        for ((revision, entry), count) in self.evidence.iter_from(from).zip(1..) {
-            if entry.key.under == id {
-                found.push((revision, entry.key));
+        for ((revision, key), count) in self.evidence.iter_from(from).zip(1..) {
+            if key.under == id {
+                found.push((revision, key));
             }
             if found.len() == limits::REWRAPPED_KEYS || count == limits::KEY_SCAN_BATCH {
                 return (found, Some(revision + 1));
@@ -126,9 +128,8 @@ impl State {
     }
 
     pub fn insert_evidence_key(&mut self, event: &Event, namespace: NamespaceId, key: WrappedKey) {
-        let tokens = event.tokens.iter().map(|token| token.subject.token).collect();
-        let entry = EvidenceKeyEntry { namespace, tokens, key };
-        self.evidence.push(event.revision, entry);
+        let tokens: Vec<_> = event.tokens.iter().map(|one| one.subject.token).collect();
+        self.evidence.push(event.revision, (namespace, &tokens), key);
     }
 
     /// Records that a request's evidence was not stored, because the request was redundant or was
@@ -151,16 +152,13 @@ impl State {
     pub fn restore_evidence(&mut self, section: &UsageSection) -> Result<(), DecodeError> {
         for row in &section.evidence_keys {
             let (tokens, rest) = row.tokens.as_chunks::<TOKEN_BYTES>();
-            let tokens = tokens.iter().map(|token| Token::from_bytes(*token));
-            let entry = EvidenceKeyEntry {
-                namespace: NamespaceId::stored(row.namespace)?,
-                tokens: tokens.collect(),
-                key: Stored::load(&row.key)?,
-            };
+            let tokens: Vec<_> = tokens.iter().map(|token| Token::from_bytes(*token)).collect();
+            let namespace = NamespaceId::stored(row.namespace)?;
+            let key = Stored::load(&row.key)?;
             let valid = rest.is_empty()
-                && self.namespaces.name(entry.namespace).is_some()
+                && self.namespaces.name(namespace).is_some()
                 && row.revision <= self.revision;
-            if !valid || !self.evidence.push_unindexed(row.revision, entry) {
+            if !valid || !self.evidence.push_unindexed(row.revision, (namespace, &tokens), key) {
                 return Err(DecodeError::Damaged("invalid evidence key"));
             }
         }
@@ -255,7 +253,7 @@ impl Apply<'_> {
         let evidence = &mut self.state.evidence;
         let remaining: u64 = rotate.retired.iter().map(|id| evidence.count_wrapped_by(*id)).sum();
         let abandoned = rotate.abandoned.iter().filter(|revision| {
-            evidence.get(**revision).is_some_and(|entry| rotate.retired.contains(&entry.key.under))
+            evidence.key(**revision).is_some_and(|key| rotate.retired.contains(&key.under))
         });
         if abandoned.count() as u64 == remaining {
             for id in &rotate.retired {
