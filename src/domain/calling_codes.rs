@@ -24,12 +24,14 @@ const CODES: &str = "\
 
 /// Returns the calling code of a country.
 pub fn of_country(country: Region) -> Option<u16> {
-    CODES.split(' ').find_map(|entry| entry.strip_prefix(country.as_str())?.parse().ok())
+    CODES
+        .split_ascii_whitespace()
+        .find_map(|entry| entry.strip_prefix(country.as_str())?.parse().ok())
 }
 
 /// Returns the calling code of a number in E.164 format.
 pub fn of_number(number: &str) -> Option<u16> {
     let digits = number.strip_prefix('+')?;
-    let mut codes = CODES.split(' ').map(|entry| &entry[2..]);
+    let mut codes = CODES.split_ascii_whitespace().map(|entry| &entry[2..]);
     codes.find(|code| digits.starts_with(code))?.parse().ok()
 }

@@ -106,6 +106,9 @@ impl Replica {
         let commands = Command::decode_entry(entry).map_err(|e| decode_error(index, &e))?;
         let mut copy = {
             let mut state = self.state.write().map_err(|_| poisoned_error())?;
+            if commands.len() > 1 {
+                state.prefetch(&commands);
+            }
             if !commands.iter().any(|command| state.is_slow_to_apply(&command.body)) {
                 return self.update(&mut state, index, |state| state.apply_at(index, &commands));
             }

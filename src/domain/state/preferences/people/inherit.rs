@@ -160,13 +160,12 @@ impl Apply<'_> {
         {
             self.record_pointers(*id, tokens)?;
         }
-        let graph = graph.unwrap_or_else(|| Graph::of(self.state, subject));
-        let changes = self.state.derive(&graph, None);
-        self.record_derived(
-            changes,
-            Some(Derivation::Inherited),
-            subject.service.map(|name| (id, name)),
-        )?;
+        if graph.is_some() || self.state.may_reach_opt_out(id, subject.tokens) {
+            let graph = graph.unwrap_or_else(|| Graph::of(self.state, subject));
+            let changes = self.state.derive(&graph, None);
+            let service = subject.service.map(|name| (id, name));
+            self.record_derived(changes, Some(Derivation::Inherited), service)?;
+        }
         for (id, tokens) in all {
             self.record_pointers(id, tokens)?;
         }

@@ -120,6 +120,7 @@ impl State {
             tokens.iter().filter_map(|one| self.namespaces.identifier(partition, one)).collect();
         if tokens.len() <= limits::MAX_LINKED_TOKENS && !self.may_have_links(partition, &tokens)
             || self.is_in_one_ring(partition, &all)
+            || self.few_linked(partition, &tokens).is_some()
         {
             return vec![all];
         }

@@ -9,6 +9,7 @@ pub mod inherit;
 pub mod limit;
 pub mod links;
 pub mod marks;
+mod nearby;
 pub mod old_copies;
 pub mod person;
 pub mod pointers;

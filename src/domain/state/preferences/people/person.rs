@@ -236,7 +236,9 @@ impl Apply<'_> {
         subject: &Subject<'_>,
         makes_room: bool,
     ) -> Result<Option<Graph>, Rejection> {
-        if self.state.may_inherit(subject.partition, subject.tokens) {
+        if self.state.may_inherit(subject.partition, subject.tokens)
+            && self.state.may_reach_opt_out(subject.partition, subject.tokens)
+        {
             let graph = Graph::of(self.state, subject);
             self.keep_orphans(&graph)?;
             if graph.namespaces.len() == 1

@@ -22,6 +22,9 @@ impl State {
         at: Millis,
     ) -> Result<Vec<RemainingOptOut>, Rejection> {
         let id = self.namespaces.id(namespace)?;
+        if !self.may_reach_opt_out(id, tokens) {
+            return Ok(Vec::new());
+        }
         let at = self.evaluation_time(at);
         let is_linked = |one: &SubjectToken| {
             one.role == TokenRole::Primary && tokens.iter().all(|named| named.token != one.token)
