@@ -2,12 +2,12 @@
 //!
 //! Each item runs the handler of its own call. They run concurrently, so they share log entries.
 
-use std::{collections::HashSet, slice};
+use std::collections::HashSet;
 
 use futures::future::join_all;
 use refrain_auth::Permission;
 use refrain_authority::Unavailable;
-use refrain_domain::{IdentifierType, Token};
+use refrain_domain::IdentifierType;
 use refrain_proto::v1::{
     BatchWriteItem, BatchWriteRequest, BatchWriteResponse, BatchWriteResult,
     batch_write_result::Result as ItemResult,
@@ -16,7 +16,7 @@ use tokio::time::timeout_at;
 
 use crate::{
     Api, Call,
-    convert::{self, Converter},
+    convert::{self, Converted, Converter},
     limits,
     status::{Failure, Input},
 };
@@ -34,17 +34,16 @@ impl Api {
         call.caller.authorize_namespace(&[Permission::OptOut, Permission::OptIn], &namespace)?;
         // An error of the whole call makes clients and load balancers try another node.
         self.authority().ensure_not_cut_off()?;
-        let converter = self.write_converter(&namespace, call.deadline.step()).await?;
-        let mut named = HashSet::new();
-        let writes = request.items.into_iter().enumerate().map(|(index, item)| {
-            let tokens = tokens(&converter, &item);
-            let is_duplicate = tokens.iter().any(|token| named.contains(token));
-            named.extend(tokens);
+        let settings = self.write_converter(&namespace, call.deadline.step()).await?.settings;
+        // Normalizing and hashing a full batch would occupy the runtime for several milliseconds.
+        let api = self.clone();
+        let converted = async move { convert_all(&api.converter(settings), request.items) };
+        let offload = self.0.batches.of(call.caller.principal().as_str());
+        let items = offload.run(converted).await.map_err(|_| Failure::Panicked)?;
+        let writes = items.into_iter().enumerate().map(|(index, item)| {
             let (call, namespace) = (call.clone(), namespace.as_str());
             async move {
-                if is_duplicate {
-                    return Err(Input::BatchDuplicate.into());
-                }
+                let (item, converted) = item?;
                 // The call itself has paid for the first item.
                 if index > 0 {
                     call.throttle_call().await?;
@@ -53,7 +52,7 @@ impl Api {
                 let Ok(Ok(_slot)) = slot.await else {
                     return Err(Unavailable::Overloaded.into());
                 };
-                self.write_item(call, namespace, item).await
+                self.write_item(call, namespace, item, &converted).await
             }
         });
         let results = join_all(writes).await;
@@ -74,6 +73,7 @@ impl Api {
         call: Call,
         namespace: &str,
         mut item: BatchWriteItem,
+        converted: &Converted,
     ) -> Result<ItemResult, Failure> {
         let (own_namespace, request_id) = match (&mut item.change, &mut item.link) {
             (Some(change), None) => (&mut change.namespace, &mut change.request_id),
@@ -86,21 +86,31 @@ impl Api {
         namespace.clone_into(own_namespace);
         *request_id = item.request_id;
         if let Some(change) = item.change {
-            return self.set_preferences(call, change).await.map(ItemResult::Change);
+            let written = self.set_converted_preferences(call, change, Some(converted));
+            return written.await.map(ItemResult::Change);
         }
-        self.link_identifiers(call, item.link.unwrap_or_default()).await.map(ItemResult::Link)
+        let link = item.link.unwrap_or_default();
+        self.link_converted_identifiers(call, link, Some(converted)).await.map(ItemResult::Link)
     }
 }
 
-/// Returns the tokens that an item may write to. Its handler reports the invalid identifiers.
-fn tokens(converter: &Converter<'_>, item: &BatchWriteItem) -> Vec<Token> {
-    let changed = item.change.iter().flat_map(|change| &change.identifiers);
-    changed
-        .chain(item.link.iter().flat_map(|link| &link.identifiers))
-        .take(limits::MAX_IDENTIFIERS)
-        .filter_map(|identifier| converter.write_tokens(slice::from_ref(identifier)).ok())
-        .flatten()
-        .filter(|subject| subject.identifier_type != IdentifierType::PLACEHOLDER)
-        .map(|subject| subject.token)
-        .collect()
+/// Derives the tokens of each item, and rejects those that share one with an earlier item. The
+/// handler of an item reports its invalid identifiers.
+fn convert_all(
+    converter: &Converter<'_>,
+    items: Vec<BatchWriteItem>,
+) -> Vec<Result<(BatchWriteItem, Converted), Input>> {
+    let mut named = HashSet::new();
+    let convert = |item: BatchWriteItem| {
+        let (converted, mut stored) = converter.convert(match (&item.change, &item.link) {
+            (Some(change), _) => &change.identifiers,
+            (None, Some(link)) => &link.identifiers,
+            (None, None) => &[],
+        });
+        stored.retain(|subject| subject.identifier_type != IdentifierType::PLACEHOLDER);
+        let is_duplicate = stored.iter().any(|subject| named.contains(&subject.token));
+        named.extend(stored.iter().map(|subject| subject.token));
+        if is_duplicate { Err(Input::BatchDuplicate) } else { Ok((item, converted)) }
+    };
+    items.into_iter().map(convert).collect()
 }

@@ -2,14 +2,14 @@
 
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::{
-    Access, Body, CommandOutcome, IdentifierRef, IdentifierType, LinkIdentifiers, Namespace,
-    Placeholder, PurposeName, Rejection, ServiceName, SubjectToken,
+    Access, Body, CommandOutcome, Feature, IdentifierRef, IdentifierType, LinkIdentifiers,
+    Namespace, Placeholder, PurposeName, Rejection, ServiceName, SubjectToken,
 };
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 
 use crate::{
     Api, Call,
-    convert::{self, RawIdentifiers, RawSubject},
+    convert::{self, Converted, RawIdentifiers, RawSubject},
     status::Failure,
 };
 
@@ -21,10 +21,20 @@ impl Api {
         call: Call,
         request: LinkIdentifiersRequest,
     ) -> Result<LinkIdentifiersResponse, Failure> {
+        self.link_converted_identifiers(call, request, None).await
+    }
+
+    pub(super) async fn link_converted_identifiers(
+        &self,
+        call: Call,
+        request: LinkIdentifiersRequest,
+        converted: Option<&Converted>,
+    ) -> Result<LinkIdentifiersResponse, Failure> {
         let identifiers = &RawIdentifiers(request.identifiers);
         let namespace = &convert::namespace(&request.namespace)?;
         let request_id = self.request_id(&request.request_id)?;
-        let subject = RawSubject { namespace, identifiers, permissions: &[Permission::OptOut] };
+        let permissions = &[Permission::OptOut];
+        let subject = RawSubject { namespace, identifiers, permissions, converted };
         let (call, deadline) = (&call, call.deadline.step());
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let mut tokens = converter.write_tokens(identifiers)?;
@@ -58,7 +68,9 @@ impl Api {
             Ok((written.await?, link, warnings))
         });
         let (outcome, link, warnings) = written.await?;
-        self.verify_link(call, &link).await?;
+        if !self.authority().supports(Feature::Inheritance) {
+            self.verify_link(call, &link).await?;
+        }
         let (event_id, revision, joined_accounts) = match outcome {
             CommandOutcome::Registry { event_id, revision, .. } => (event_id, revision, false),
             CommandOutcome::Done { revision } => (None, revision, false),
@@ -94,8 +106,8 @@ impl Api {
         .await
     }
 
-    /// Fails if a committed link is incomplete. The state machine links the identifiers that fit
-    /// within the limit, and skips the others.
+    /// Fails if a committed link is incomplete. Below feature level 17, the state machine links
+    /// the identifiers that fit within the limit, and skips the others.
     async fn verify_link(&self, call: &Call, link: &LinkIdentifiers) -> Result<(), Failure> {
         let requirement = Requirement::over(Permission::OptOut, Some(&link.namespace));
         let verified = self.read(call, requirement, |state, _| {

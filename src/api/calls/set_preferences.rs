@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::{
     Api, Call,
-    convert::{self, Converter, RawIdentifiers, RawSubject, responses},
+    convert::{self, Converted, Converter, RawIdentifiers, RawSubject, responses},
     limits,
     status::{Failure, Input, OptOutsTaken},
 };
@@ -85,18 +85,27 @@ impl Api {
 
     /// Records a combination of opt-outs and opt-ins for a subject. Even if the call returns an
     /// error, any valid opt-outs in the request are still recorded.
-    ///
+    pub fn set_preferences(
+        &self,
+        call: Call,
+        request: SetPreferencesRequest,
+    ) -> impl Future<Output = Result<SetPreferencesResponse, Failure>> + Send {
+        self.set_converted_preferences(call, request, None)
+    }
+
     /// Branches that a plain opt-out does not take are boxed, to keep the future small.
-    pub async fn set_preferences(
+    pub(super) async fn set_converted_preferences(
         &self,
         call: Call,
         mut request: SetPreferencesRequest,
+        converted: Option<&Converted>,
     ) -> Result<SetPreferencesResponse, Failure> {
         let identifiers = RawIdentifiers(mem::take(&mut request.identifiers));
         let subject = RawSubject {
             namespace: &convert::namespace(&request.namespace)?,
             identifiers: &identifiers,
             permissions: &[Permission::OptOut, Permission::OptIn],
+            converted,
         };
         let deadline = call.deadline.step();
         let written = self.with_converter(&call, subject, deadline, |converter| {

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::limits;
 
-pub use self::subjects::{Converter, RawIdentifiers, RawSubject, writable_tokens};
+pub use self::subjects::{Converted, Converter, RawIdentifiers, RawSubject, writable_tokens};
 
 /// Parses a namespace name. An empty name means `default`.
 pub fn namespace(name: &str) -> Result<Namespace, Rejection> {

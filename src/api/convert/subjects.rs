@@ -130,6 +130,15 @@ fn convert_valid<'a>(
 pub struct Converter<'a> {
     api: &'a Api,
     pub settings: TokenSettings,
+    /// The tokens of the write's subject, if they were derived in advance.
+    subject: Option<Vec<SubjectToken>>,
+}
+
+/// The subject of one write in a batch, whose tokens were derived in advance.
+pub struct Converted {
+    settings: TokenSettings,
+    /// `None` if an identifier is invalid.
+    tokens: Option<Vec<SubjectToken>>,
 }
 
 impl Converter<'_> {
@@ -178,9 +187,24 @@ impl Converter<'_> {
         Ok(tokens)
     }
 
+    /// Derives the tokens of a write in advance. Also returns those that it may store, even if
+    /// some identifiers are invalid.
+    pub fn convert(&self, identifiers: &[Identifier]) -> (Converted, Vec<SubjectToken>) {
+        let tokens = self.lasting_tokens(identifiers).ok();
+        let stored = match &tokens {
+            Some(tokens) => writable_tokens(tokens.clone(), self.settings.has_roles),
+            None => self.valid_tokens(identifiers).unwrap_or_default().0,
+        };
+        (Converted { settings: self.settings.clone(), tokens }, stored)
+    }
+
+    fn subject_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
+        self.subject.clone().map_or_else(|| self.lasting_tokens(identifiers), Ok)
+    }
+
     /// Returns the tokens under which a change is stored.
     pub fn write_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        Ok(writable_tokens(self.lasting_tokens(identifiers)?, self.settings.has_roles))
+        Ok(writable_tokens(self.subject_tokens(identifiers)?, self.settings.has_roles))
     }
 
     /// Like [`Self::write_tokens`], but skips invalid and excess identifiers. Also
@@ -207,7 +231,7 @@ impl Converter<'_> {
         identifiers: &[Identifier],
         affects_opt_outs: bool,
     ) -> Result<Vec<SubjectToken>, Rejection> {
-        let mut tokens = self.lasting_tokens(identifiers)?;
+        let mut tokens = self.subject_tokens(identifiers)?;
         if !self.settings.has_roles {
             return Ok(writable_tokens(tokens, false));
         }
@@ -285,6 +309,7 @@ pub struct RawSubject<'a> {
     pub identifiers: &'a RawIdentifiers,
     /// The caller needs one of these permissions in the namespace.
     pub permissions: &'static [Permission],
+    pub converted: Option<&'a Converted>,
 }
 
 impl Api {
@@ -300,7 +325,7 @@ impl Api {
     }
 
     pub fn converter(&self, settings: TokenSettings) -> Converter<'_> {
-        Converter { api: self, settings }
+        Converter { api: self, settings, subject: None }
     }
 
     /// Returns a converter with this node's settings, which may be stale.
@@ -363,7 +388,12 @@ impl Api {
     {
         let namespace = subject.namespace;
         call.caller.authorize_namespace(subject.permissions, namespace)?;
-        let mut converter = self.write_converter(namespace, deadline).await?;
+        let mut converter = match subject.converted.filter(|one| one.settings.is_verified) {
+            Some(Converted { settings, tokens }) => {
+                Converter { api: self, settings: settings.clone(), subject: tokens.clone() }
+            }
+            None => self.write_converter(namespace, deadline).await?,
+        };
         loop {
             let digest = converter.settings.digest();
             let rejection = match write(converter).await {
