@@ -60,11 +60,16 @@ impl Envelope {
     /// Reads and verifies a file, and returns its body, or `None` if the file does not exist.
     pub fn load(&self, files: &dyn Files, name: &str) -> Result<Option<Vec<u8>>, OpenError> {
         let read = files.read(Path::new(name));
-        let Some(bytes) = read.map_err(|error| OpenError::io(name, error))? else {
+        let Some(mut bytes) = read.map_err(|error| OpenError::io(name, error))? else {
             return Ok(None);
         };
-        match self.unwrap(&bytes) {
-            Ok(body) => Ok(Some(body.to_vec())),
+        match self.unwrap(&bytes).map(<[u8]>::len) {
+            // The file can be large, so the body is not copied.
+            Ok(length) => {
+                bytes.drain(..self.kind.len() + size_of_val(&self.format));
+                bytes.truncate(length);
+                Ok(Some(bytes))
+            }
             Err(EnvelopeError::Format(found)) if found > self.format => {
                 Err(OpenError::new(name, Cause::NewerFormat(found)))
             }

@@ -4,7 +4,7 @@
 //! it is damaged or belongs to another journal. Change its format number whenever the encoding or a
 //! counting rule changes.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
 
 use refrain_domain::{
     Change, Channel, EventId, ListName, Millis, Namespace, Principal, PurposeName, RequestId,
@@ -12,7 +12,10 @@ use refrain_domain::{
 };
 use refrain_proof::merkle::Hash;
 use refrain_storage::envelope::Envelope;
-use serde::{Deserialize, Serialize};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{SeqAccess, Visitor},
+};
 use uuid::Uuid;
 
 use super::index::{
@@ -22,6 +25,8 @@ use super::index::{
 
 pub const FILE: &str = "statistics";
 pub const ENVELOPE: Envelope = Envelope { kind: b"RFST", format: 2 };
+
+const MAX_VARINT_BYTES: usize = 10;
 
 /// A namespace and its purposes.
 type StoredScope = (String, Vec<String>);
@@ -33,16 +38,44 @@ type Sum = (u64, u64);
 type Import = (Option<String>, Option<u128>, String);
 
 #[derive(Serialize, Deserialize)]
-struct StoredIndex {
+struct StoredIndex<'a> {
     revision: u64,
     leaf_hash: Hash,
     first_day: u64,
     days: Vec<(u64, StoredDay)>,
     overrides: Vec<StoredOverride>,
     id_ranges: Vec<(u64, u64)>,
-    mentions: Vec<u64>,
+    #[serde(deserialize_with = "deserialize_mentions")]
+    mentions: Cow<'a, [u64]>,
     skipped: Vec<u64>,
     time_resets: BTreeMap<u64, u64>,
+}
+
+/// Reads millions of mentions into one allocation. The allocator would retain the copies of a
+/// growing vector.
+fn deserialize_mentions<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<Cow<'static, [u64]>, D::Error> {
+    struct Mentions;
+
+    impl<'de> Visitor<'de> for Mentions {
+        type Value = Vec<u64>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a list of mentions")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut entries: A) -> Result<Vec<u64>, A::Error> {
+            // The hint is absent if the input is too short for the length.
+            let mut all = Vec::with_capacity(entries.size_hint().unwrap_or(0));
+            while let Some(entry) = entries.next_element()? {
+                all.push(entry);
+            }
+            Ok(all)
+        }
+    }
+
+    input.deserialize_seq(Mentions).map(Cow::Owned)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -138,21 +171,22 @@ impl Index {
             ends_at: entry.ends_at.0,
             checks_allowed: entry.checks_allowed,
         });
-        postcard::to_stdvec(&StoredIndex {
+        let stored = StoredIndex {
             revision: self.revision,
             leaf_hash,
             first_day: self.first_day,
             days: self.days.iter().map(|(number, day)| (*number, store_day(day))).collect(),
             overrides: overrides.collect(),
             id_ranges: self.id_ranges.0.iter().map(|(first, last)| (first.0, last.0)).collect(),
-            mentions: self.mentions.0.clone(),
+            mentions: Cow::Borrowed(&self.mentions.0),
             skipped: self.skipped.iter().copied().collect(),
             time_resets: self.time_resets.clone(),
-        })
+        };
+        postcard::to_extend(&stored, Vec::with_capacity(self.mentions.0.len() * MAX_VARINT_BYTES))
     }
 
     pub fn decode(bytes: &[u8]) -> Option<(Self, Hash)> {
-        let stored: StoredIndex = postcard::from_bytes(bytes).ok()?;
+        let stored: StoredIndex<'_> = postcard::from_bytes(bytes).ok()?;
         let mut index = Self::default();
         (index.revision, index.first_day) = (stored.revision, stored.first_day);
         for (number, day) in stored.days {
@@ -171,7 +205,8 @@ impl Index {
         }
         let ranges = stored.id_ranges.into_iter();
         index.id_ranges.0 = ranges.map(|(first, last)| (Millis(first), Millis(last))).collect();
-        (index.mentions.0, index.skipped) = (stored.mentions, stored.skipped.into_iter().collect());
+        index.mentions.0 = stored.mentions.into_owned();
+        index.skipped = stored.skipped.into_iter().collect();
         index.time_resets = stored.time_resets;
         Some((index, stored.leaf_hash))
     }
