@@ -5,10 +5,11 @@
 //! "Testing and Verifying Concurrent Objects", JPDC 1993). It memoizes the set of linearized calls
 //! together with the resulting state (Lowe, "Testing for Linearizability", CCPE 2017).
 //!
-//! Two more pruning rules limit the cost of indeterminate writes, whose outcome is unknown. First,
+//! Three more pruning rules limit the cost of indeterminate writes, whose outcome is unknown. First,
 //! identical writes are tried only in the order in which they began. Second, after reaching a dead
 //! end, the search skips any configuration that differs from it only by having linearized
-//! additional indeterminate writes.
+//! additional indeterminate writes. Third, no write removes a record, so none is tried while a
+//! remaining read shows that its record is absent.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -239,12 +240,22 @@ impl<'a> Search<'a> {
                     )
             };
             // Identical indeterminate writes are interchangeable, so try only the earliest.
-            if action.ended.is_some() || !found.iter().any(same) {
+            let is_premature = || changes.keys().any(|key| self.is_absent_later(done, key));
+            if action.ended.is_some() || !(found.iter().any(same) || is_premature()) {
                 found.push(at);
             }
         }
         found.sort_by_key(|at| self.actions[*at].ended.is_none());
         found
+    }
+
+    /// Returns whether a read that is not linearized yet found no record for `key`.
+    fn is_absent_later(&self, done: &CallSet, key: &Key) -> bool {
+        let mut left = self.actions.iter().enumerate().filter(|(at, _)| !has(done, *at));
+        left.any(|(_, Action { operation, .. })| {
+            matches!(&operation.outcome, Outcome::Preferences { records, .. }
+                if !records.contains_key(key) && subjects(&operation.call).contains(&key.subject()))
+        })
     }
 
     /// Returns the earliest end tick among the successful calls that are not yet linearized.
