@@ -139,7 +139,8 @@ impl Etcd {
         etcd.leader_first().await?;
         let leader = &etcd.nodes.connections[0][0];
         let opted_out = (0..PEOPLE).filter(|person| is_opted_out(*person));
-        let puts = opted_out.map(|one| leader.call::<RangeResponse>(PUT, frame(&put(one.to_string()))));
+        let puts =
+            opted_out.map(|one| leader.call::<RangeResponse>(PUT, frame(&put(one.to_string()))));
         futures::future::try_join_all(puts).await?;
         Ok(Some(etcd))
     }
@@ -214,7 +215,8 @@ impl System for Etcd {
                 Ok(())
             }
         };
-        let results_per_call = if matches!(workload, Workload::Batch | Workload::BatchOptOut) { BATCH } else { 1 };
+        let results_per_call =
+            if matches!(workload, Workload::Batch | Workload::BatchOptOut) { BATCH } else { 1 };
         let supported = !matches!(workload, Workload::Stream | Workload::Sync);
         supported.then(|| Load::new(callers, results_per_call, call))
     }

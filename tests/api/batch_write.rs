@@ -131,6 +131,32 @@ async fn batch_size_is_bounded() {
 }
 
 #[tokio::test]
+async fn batches_beyond_the_concurrency_limit_wait() {
+    let node = Node::start().await;
+    let batches = (0..6).map(|number| {
+        let items = (0..100).map(|n| change(&format!("p{number}-{n}@example.com"), &["sale"], &[]));
+        let mut request = tonic::Request::new(batch(items.collect()));
+        request.set_timeout(TEST_TIMEOUT);
+        write(&node, request)
+    });
+    let results = futures::future::join_all(batches).await.concat();
+    assert!(results.iter().all(|result| !result.contains(' ')), "{results:?}");
+    assert_eq!(node.check("p5-99@example.com", "sale").await.event_id, results[599]);
+}
+
+#[tokio::test]
+async fn valid_identifier_of_a_rejected_item_counts_as_named() {
+    let node = Node::start().await;
+    let mut partial = change("ada@example.com", &["sale"], &[]);
+    partial.change.as_mut().unwrap().identifiers.push(email("invalid"));
+    let request = batch(vec![partial, change("ada@example.com", &[], &["sale"])]);
+    assert_eq!(
+        write(&node, request).await,
+        ["IDENTIFIER_INVALID opt_outs_taken", "BATCH_DUPLICATE not_applied"]
+    );
+}
+
+#[tokio::test]
 async fn rest_reports_each_item() {
     let node = Node::start().await;
     let item = |address: &str, purpose: &str| {
@@ -167,4 +193,8 @@ async fn client_returns_the_result_of_each_item() {
     assert!(linked.changed);
     assert_eq!((rejected.outcome(), rejected.opted_out()), (Outcome::NotApplied, vec![]));
     assert_eq!((partial.outcome(), partial.opted_out()), (Outcome::Unknown, vec!["sale"]));
+
+    let mut nested = change("ada@example.com", &["sale"], &[]);
+    nested.change.as_mut().unwrap().request_id = request_id();
+    assert_eq!(client.write_item(nested).await.unwrap_err().outcome(), Outcome::NotApplied);
 }

@@ -33,7 +33,7 @@ const SNAPSHOTS: usize = 2;
 
 /// Namespace and name of each person to query. The list covers people with stated preferences,
 /// people from imported lists, and one unknown person.
-const PEOPLE: [(&str, &str); 20] = [
+const PEOPLE: [(&str, &str); 22] = [
     ("default", "bea"),
     ("default", "eve"),
     ("default", "ida"),
@@ -52,6 +52,8 @@ const PEOPLE: [(&str, &str); 20] = [
     ("default", "olga"),
     ("default", "uma"),
     ("default", "zoe"),
+    ("default", "kim"),
+    ("default", "liv"),
     ("brand", "lena"),
     ("brand", "noor"),
 ];
@@ -84,6 +86,7 @@ pub async fn generate(dir: &Path) -> Expected {
     generator.populate_registry().await;
     let first = generator.record_preferences().await;
     generator.import_rows("marketing.email", "default");
+    generator.import_complete("kim@example.com");
     generator.fill_log().await;
     generator.erase_row().await;
     generator.add_approvals_and_overrides().await;
@@ -228,6 +231,13 @@ impl Generator<'_> {
         self.run_import(&list, &["--purpose", purpose, "--namespace", namespace]);
     }
 
+    /// Imports a complete export of a list with one address.
+    fn import_complete(&self, address: &str) {
+        let list = self.node.data.with_file_name("complete.csv");
+        fs::write(&list, format!("email\n{address}\n")).unwrap();
+        self.run_import(&list, &["--purpose", "marketing.email", "--list", "esp", "--complete"]);
+    }
+
     fn run_import(&self, list: &Path, args: &[&str]) {
         let import = Command::new(binary())
             .arg("import")
@@ -349,10 +359,35 @@ impl Generator<'_> {
         self.add_consents().await;
         self.add_bounce_and_marks().await;
         self.import_and_undo().await;
+        self.import_complete("liv@example.com");
+        self.write_batch().await;
         // Write enough events after the snapshot to fill a journal bundle (256 events). On restart,
         // the node then has to rebuild that bundle, including its evidence.
         self.import_rows("sale", "shop");
         link
+    }
+
+    /// Adds a log entry with several commands, one of which is rejected.
+    async fn write_batch(&self) {
+        let change = |address, preferences| json!({ "change": preferences_body(&email_identifiers(address), &preferences) });
+        let link = json!({ "link": { "identifiers": [
+            { "type": "email", "value": "pia@example.com" },
+            { "type": "account", "value": "3" },
+        ] } });
+        let mut items = [
+            change("kim@example.com", json!({ "sale": "out" })),
+            change("tom@example.com", json!({ "no.such": "out" })),
+            change("liv@example.com", json!({ "profiling": "in" })),
+            link,
+        ];
+        for item in &mut items {
+            item["request_id"] = json!(request_id());
+        }
+        let body = json!({ "items": items });
+        let response = self.call_as(ADA, ("POST", "/v1/default/batch-write"), &body).await;
+        let results = response["results"].as_array().unwrap().iter();
+        let failed: Vec<_> = results.map(|result| result["error"].is_object()).collect();
+        assert_eq!(failed, [false, true, false, false], "{response}");
     }
 
     /// Adds a bounce, a pending resubscription, a placeholder and a shared number.
