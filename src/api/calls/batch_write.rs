@@ -102,15 +102,15 @@ fn convert_all(
 ) -> Vec<Result<(BatchWriteItem, Converted), Input>> {
     let mut named = HashSet::new();
     let convert = |item: BatchWriteItem| {
-        let (converted, mut stored) = converter.convert(match (&item.change, &item.link) {
+        let (subject, mut stored) = converter.convert(match (&item.change, &item.link) {
             (Some(change), _) => &change.identifiers,
             (None, Some(link)) => &link.identifiers,
             (None, None) => &[],
         });
-        stored.retain(|subject| subject.identifier_type != IdentifierType::PLACEHOLDER);
-        let is_duplicate = stored.iter().any(|subject| named.contains(&subject.token));
-        named.extend(stored.iter().map(|subject| subject.token));
-        if is_duplicate { Err(Input::BatchDuplicate) } else { Ok((item, converted)) }
+        stored.retain(|one| one.identifier_type != IdentifierType::PLACEHOLDER);
+        let is_duplicate = stored.iter().any(|one| named.contains(&one.token));
+        named.extend(stored.iter().map(|one| one.token));
+        if is_duplicate { Err(Input::BatchDuplicate) } else { Ok((item, subject)) }
     };
     items.into_iter().map(convert).collect()
 }

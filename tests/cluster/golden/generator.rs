@@ -367,7 +367,7 @@ impl Generator<'_> {
         link
     }
 
-    /// Adds a log entry with several commands, one of which is rejected.
+    /// Sends a batch, so that a log entry has several commands. One item is rejected.
     async fn write_batch(&self) {
         let change = |address, preferences| json!({ "change": preferences_body(&email_identifiers(address), &preferences) });
         let link = json!({ "link": { "identifiers": [
