@@ -228,11 +228,15 @@ pub fn describe(preference: &Preference) -> String {
         Change::OptIn => "opt-in to",
         _ => "opt-out of",
     };
-    let source = match &*preference.list {
-        "" if preference.inherited => ", from a linked identifier or the parent namespace",
-        "" => "",
-        list => &format!(", from the list {list}"),
+    let list = match &*preference.list {
+        "" => String::new(),
+        list => format!(", from the list {list}"),
+    };
+    let link = if preference.inherited {
+        ", from a linked identifier or the parent namespace"
+    } else {
+        ""
     };
     let at = rfc3339(preference.stated_at.or(preference.received_at).as_ref());
-    format!("{kind} {} at {at}{source}", preference.purpose)
+    format!("{kind} {} at {at}{list}{link}", preference.purpose)
 }
