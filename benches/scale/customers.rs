@@ -15,6 +15,9 @@ use test_support::Cluster;
 
 use super::{as_float, finish, max_memory, p99, spawn};
 
+/// The latency that 99% of checks should stay within during a load.
+const CHECK_LIMIT_US: u64 = 50_000;
+
 pub struct Options {
     pub nodes: usize,
     pub has_consents: bool,
@@ -22,23 +25,23 @@ pub struct Options {
 
 pub async fn run(binary: &Path, options: &Options, sizes: &[u64]) -> anyhow::Result<()> {
     println!(
-        "| customers | nodes | links, s | opt-outs, s | consents, s | worst check p99, ms | \
-         bytes each: at the peak, after a restart | stop, s | startup, s |"
+        "| customers | nodes | links, s | opt-outs, s | consents, s | checks over 50 ms, % | \
+         worst check p99, ms | bytes each: at the peak, after a restart | stop, s | startup, s |"
     );
-    println!("| --- | --- | --- | --- | --- | --- | --- | --- | --- |");
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |");
     for &customers in sizes {
         let mut cluster = Cluster::start_as(binary, options.nodes, &[]).await;
         write_files(cluster.dir.path(), customers)?;
         let empty = max_memory(&cluster, "VmRSS:")?;
         let is_done = AtomicBool::new(false);
-        let (seconds, p99) = thread::scope(|scope| {
-            let checks = scope.spawn(|| worst_p99(&cluster, &is_done));
+        let (seconds, checks) = thread::scope(|scope| {
+            let checks = scope.spawn(|| send_checks(&cluster, &is_done));
             let seconds = load(&cluster, options, customers);
             is_done.store(true, Ordering::Relaxed);
             (seconds, checks.join())
         });
         let [links, opt_outs, consents] = seconds?;
-        let p99 = p99.ok().context("the checks panicked")??;
+        let Checks { late_percent, worst_p99 } = checks.ok().context("the checks panicked")??;
         let peak = max_memory(&cluster, "VmHWM:")?;
 
         let (mut stop, mut startup) = (0.0_f64, 0.0_f64);
@@ -56,8 +59,8 @@ pub async fn run(binary: &Path, options: &Options, sizes: &[u64]) -> anyhow::Res
         let [peak, restarted] = [peak, max_memory(&cluster, "VmRSS:")?]
             .map(|mib| (mib - empty) * 1024.0 * 1024.0 / as_float(customers));
         println!(
-            "| {customers} | {} | {links:.1} | {opt_outs:.1} | {consents:.1} | {p99:.1} | \
-             {peak:.0}, {restarted:.0} | {stop:.1} | {startup:.1} |",
+            "| {customers} | {} | {links:.1} | {opt_outs:.1} | {consents:.1} | \
+             {late_percent:.2} | {worst_p99:.1} | {peak:.0}, {restarted:.0} | {stop:.1} | {startup:.1} |",
             options.nodes
         );
     }
@@ -113,12 +116,30 @@ fn load(cluster: &Cluster, options: &Options, customers: u64) -> anyhow::Result<
     Ok([links, opt_outs, step(migrate, "consents.csv", ("recorded", recorded))?])
 }
 
-/// Sends checks until `is_done`, and returns the highest 99th percentile of any five seconds.
-fn worst_p99(cluster: &Cluster, is_done: &AtomicBool) -> anyhow::Result<f64> {
+struct Checks {
+    /// The share of checks that failed or exceeded [`CHECK_LIMIT_US`].
+    late_percent: f64,
+    /// The highest 99th percentile of any five seconds, in milliseconds.
+    worst_p99: f64,
+}
+
+/// Sends 200 checks per second until `is_done`.
+fn send_checks(cluster: &Cluster, is_done: &AtomicBool) -> anyhow::Result<Checks> {
     let args = ["bench", "--purpose", "sale", "--rate", "200", "--duration", "5s"];
-    let mut worst = 0.0_f64;
+    let (mut in_time, mut late, mut worst_p99) = (0, 0, 0.0_f64);
     while !is_done.load(Ordering::Relaxed) {
-        worst = worst.max(p99(&finish(spawn(cluster, &args)?)?)?);
+        let report = finish(spawn(cluster, &args)?)?;
+        worst_p99 = worst_p99.max(p99(&report)?);
+        let checks = &report["calls"][0];
+        late += checks["failed"].as_u64().context("the report has no `failed`")?;
+        for bucket in checks["latencies"].as_array().context("the report has no `latencies`")? {
+            let calls = bucket["calls"].as_u64().context("a bucket has no `calls`")?;
+            if bucket["up_to_us"].as_u64().is_some_and(|limit| limit <= CHECK_LIMIT_US) {
+                in_time += calls;
+            } else {
+                late += calls;
+            }
+        }
     }
-    Ok(worst)
+    Ok(Checks { late_percent: 100.0 * as_float(late) / as_float(in_time + late), worst_p99 })
 }
