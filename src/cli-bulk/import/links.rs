@@ -16,7 +16,10 @@ use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
 use refrain_proto::v1::{BatchWriteItem, LinkIdentifiersRequest, identifier::Form};
 use serde_json::json;
 
-use super::rows::{Read, spawn_reader};
+use super::{
+    joins::AccountJoins,
+    rows::{Read, spawn_reader},
+};
 use crate::{
     batch_writer::{BatchWriter, CONCURRENT_ROWS},
     mapping::read_file,
@@ -37,7 +40,8 @@ pub struct LinkFileArgs {
     #[arg(long, value_name = "FILE", requires = "file", conflicts_with = "SubjectArgs")]
     mapping: Option<PathBuf>,
 
-    /// Show the columns and the unusable rows of the file, and link nothing
+    /// Show the columns, the unusable rows and the accounts that share an identifier in the file,
+    /// and link nothing
     #[arg(long, requires = "file", conflicts_with = "SubjectArgs")]
     dry_run: bool,
 
@@ -79,6 +83,18 @@ impl LinkFileArgs {
                 }
             })
         });
+        let mut joins = AccountJoins::default();
+        let lines = lines.inspect(|line| {
+            if self.dry_run
+                && let Line::Row(number, row, _) = line
+                && let Some(earlier) = joins.add(*number, &row.identifiers)
+            {
+                output.note(format_args!(
+                    "warning: line {number} shares an identifier with line {earlier}, and may join \
+                     two accounts; remove the identifier, or run `refrain identifiers mark`"
+                ));
+            }
+        });
         let writer = BatchWriter::new(session.client.clone());
         let mut results =
             lines.map(|line| link(line, self.dry_run, &writer, session)).buffered(CONCURRENT_ROWS);
@@ -99,6 +115,9 @@ impl LinkFileArgs {
             }
         }
         drop(results);
+        if joins.is_full() {
+            output.note("the file is too large to find all accounts that share an identifier");
+        }
         let text = format!(
             "{} {}; {single} with nothing to link; {problems} with problems",
             if self.dry_run { "would link" } else { "linked" },

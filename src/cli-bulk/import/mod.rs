@@ -2,6 +2,7 @@
 
 mod complete;
 mod dry_run;
+mod joins;
 pub mod links;
 mod plan;
 pub mod report;

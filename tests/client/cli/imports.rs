@@ -412,6 +412,19 @@ fn example_suppression_list_imports_completely() {
 }
 
 #[test]
+fn dry_run_of_links_warns_of_accounts_that_share_an_address() {
+    let node = Fake::start();
+    let list = Csv::new(
+        "email,account\nada@example.com,4711\nada@example.com,4711\nADA@example.com,4712\n",
+    );
+    let path = list.dir.path().join("list.csv");
+    let flags = "--column account=account --region US --dry-run";
+    let notes = stderr(&run(&node, &format!("identifiers link --file {} {flags}", path.display())));
+    assert!(notes.contains("line 4 shares an identifier with line 2"), "{notes}");
+    assert!(!notes.contains("line 3"), "{notes}");
+}
+
+#[test]
 fn older_node_receives_the_links_of_a_file_one_at_a_time() {
     let node = Fake::start();
     let list = Csv::new("email,account\nada@example.com,4711\nbob@example.com,4712\n");
