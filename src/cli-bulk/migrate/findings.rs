@@ -137,6 +137,10 @@ impl Findings {
         Ok(())
     }
 
+    pub fn report(&mut self) -> Option<&mut Report> {
+        self.report.as_mut()
+    }
+
     /// Saves the report of a load that `failure` has stopped, and returns the failure.
     pub async fn abandon(&mut self, failure: CommandError) -> CommandError {
         let failure = failure.advise(format!("stopped after {}", pluralize(self.rows, "row")));

@@ -170,8 +170,8 @@ impl Job<'_> {
             };
             async move {
                 let finding = match request {
-                    Ok(request) => request.await?,
-                    Err(finding) => finding,
+                    Ok(request) => request.await,
+                    Err(finding) => Ok(finding),
                 };
                 Ok((row.line, row.cells, row.ignored, finding))
             }
@@ -181,15 +181,21 @@ impl Job<'_> {
             let (mut results, mut failure) = (pin!(results.try_buffered(CONCURRENT_ROWS)), None);
             while let Some(result) = results.next().await {
                 match (result, &mut findings) {
-                    (Ok((line, cells, ignored, finding)), Some(findings)) => {
+                    (Ok((line, cells, ignored, Ok(finding))), Some(findings)) => {
                         findings.add(line, cells, &ignored, finding, &self.bar).await?;
                     }
-                    (Ok(_), None) => {}
+                    (Ok((.., Ok(_))), None) => {}
+                    (Ok((line, cells, _, Err(error))), findings) => {
+                        if let Some(report) = findings.as_mut().and_then(|all| all.report()) {
+                            report.add_unconfirmed(line, cells).await?;
+                        }
+                        failure.get_or_insert(error);
+                    }
                     (Err(error), _) => {
-                        is_stopping.set(true);
                         failure.get_or_insert(error);
                     }
                 }
+                is_stopping.set(is_stopping.get() || failure.is_some());
             }
             if is_stopping.get() {
                 return Err(failure.unwrap_or_else(interrupted));

@@ -64,6 +64,20 @@ impl Report {
         self.target.is_pipe
     }
 
+    /// Adds a row whose request failed. If the request was applied, the next run finds the row
+    /// unchanged, so its report needs this line.
+    pub async fn add_unconfirmed(
+        &mut self,
+        line: u64,
+        cells: Vec<String>,
+    ) -> Result<(), CommandError> {
+        if self.journal.is_none() {
+            return Ok(());
+        }
+        let detail = "a run stopped at this row, and may have loaded it";
+        self.add(cells, [&line.to_string(), "unconfirmed", "OUTCOME_UNKNOWN", detail], true).await
+    }
+
     /// Adds a row with the cells of [`ADDED_COLUMNS`]. `is_change` says whether it changed the
     /// cluster.
     pub async fn add(
