@@ -234,6 +234,9 @@ impl Error {
         if item.outcome != "not_applied" {
             error.0.outcome = Outcome::Unknown;
         }
+        if item.retry_after_ms > 0 {
+            error.0.retry_after = Some(Duration::from_millis(item.retry_after_ms.into()));
+        }
         let positions: Vec<_> = item.recorded_identifiers.iter().map(u32::to_string).collect();
         if item.revision > 0 {
             error.0.metadata.insert("revision".to_owned(), item.revision.to_string());

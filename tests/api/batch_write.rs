@@ -113,9 +113,14 @@ async fn each_item_counts_as_a_call() {
     .await;
     let items = (0..100).map(|n| change(&format!("p{n}@example.com"), &["sale"], &[]));
     let request = with_token("shop", batch(items.collect()));
-    let results = write(&node, request).await;
-    assert!(!results[0].contains(' '), "{results:?}");
-    assert_eq!(results[99], "PRINCIPAL_LIMIT not_applied");
+    let results = node.preferences().batch_write(request).await.unwrap().into_inner().results;
+    let (Some(ItemResult::Change(_)), Some(ItemResult::Error(last))) =
+        (&results[0].result, &results[99].result)
+    else {
+        panic!("{results:?}");
+    };
+    assert_eq!([&last.reason, &last.outcome], ["PRINCIPAL_LIMIT", "not_applied"]);
+    assert!(last.retry_after_ms > 0);
 }
 
 #[tokio::test]
@@ -157,6 +162,64 @@ async fn valid_identifier_of_a_rejected_item_counts_as_named() {
 }
 
 #[tokio::test]
+async fn opt_out_of_a_duplicate_is_recorded_last() {
+    let node = Node::start().await;
+    let request = batch(vec![
+        change("ada@example.com", &[], &["sale"]),
+        change("ada@example.com", &["sale"], &[]),
+    ]);
+    assert_eq!(write(&node, request).await[1], "BATCH_DUPLICATE opt_outs_taken");
+    assert_eq!(node.check("ada@example.com", "sale").await.reason(), Reason::OptedOut);
+}
+
+#[tokio::test]
+async fn opt_out_outranks_an_opt_in_for_a_linked_identifier() {
+    let node = Node::start().await;
+    let addresses = |n| [format!("old{n}@example.com"), format!("new{n}@example.com")];
+    let links = (0..20).map(|n| link(addresses(n).iter().map(|one| email(one)).collect()));
+    write(&node, batch(links.collect())).await;
+    let items = (0..20).map(addresses).flat_map(|[old, new]| {
+        [change(&old, &[], &["sale"]), change(&new, &["sale"], &[])]
+            .map(|item| BatchWriteItem { request_id: String::new(), ..item })
+    });
+    write(&node, batch(items.collect())).await;
+    for [old, _] in (0..20).map(addresses) {
+        assert_eq!(node.check(&old, "sale").await.decision(), Decision::Deny, "{old}");
+    }
+}
+
+#[tokio::test]
+async fn unknown_namespace_fails_the_whole_call() {
+    let node = Node::start().await;
+    let items = vec![change("ada@example.com", &["sale"], &[])];
+    let request = BatchWriteRequest { namespace: "nowhere".to_owned(), items };
+    let response = node.preferences().batch_write(request).await;
+    assert_rejected(response, Code::NotFound, "NAMESPACE_UNKNOWN");
+}
+
+#[tokio::test]
+async fn rest_names_a_malformed_item_and_accepts_an_empty_identifier() {
+    let node = Node::start().await;
+    let post = async |second: serde_json::Value| {
+        let items = [in_json("ada@example.com"), second].map(
+            |one| json!({ "change": { "identifiers": [one], "preferences": { "sale": "out" } } }),
+        );
+        let body = json!({ "items": items }).to_string();
+        send(&node, "POST", "/v1/default/batch-write", &[JSON], body).await
+    };
+    for malformed in
+        [json!({ "type": "account", "value": 7 }), json!({ "type": "email", "sha256": "z" })]
+    {
+        let response = post(malformed).await;
+        assert_eq!(response.status, 400);
+        assert!(response.json()["detail"].as_str().unwrap().contains("item 2: "));
+    }
+    let response = post(json!({ "type": "email", "value": null })).await.ok();
+    assert_eq!(response["results"][1]["error"]["reason"], "IDENTIFIER_INVALID");
+    assert_eq!(node.check("ada@example.com", "sale").await.reason(), Reason::OptedOut);
+}
+
+#[tokio::test]
 async fn rest_reports_each_item() {
     let node = Node::start().await;
     let item = |address: &str, purpose: &str| {
@@ -193,6 +256,8 @@ async fn client_returns_the_result_of_each_item() {
     assert!(linked.changed);
     assert_eq!((rejected.outcome(), rejected.opted_out()), (Outcome::NotApplied, vec![]));
     assert_eq!((partial.outcome(), partial.opted_out()), (Outcome::Unknown, vec!["sale"]));
+
+    assert!(client.batch_write(Vec::new()).await.unwrap().is_empty());
 
     let mut nested = change("ada@example.com", &["sale"], &[]);
     nested.change.as_mut().unwrap().request_id = request_id();

@@ -12,7 +12,7 @@ from harness import Node, wait_until
 from stand_in import MockNode
 from support import TIMEOUT, new_client, random_person
 
-from refrain import AsyncClient, Client, Denied, Error, Identifier, Processing, account, email
+from refrain import AsyncClient, Client, Denied, Error, Identifier, Processing, account, email, identifier_messages
 from refrain._nodes import Nodes
 from refrain.v1.decision_pb2 import BatchCheckResponse, CheckResponse
 from refrain.v1.preference_pb2 import BatchWriteItem
@@ -40,9 +40,23 @@ def test_batch_write_returns_the_result_of_each_item(client: Client) -> None:
     assert [(error.reason, error.outcome) for error in errors if isinstance(error, Error)] == [
         ("PURPOSE_UNKNOWN", "not_applied"),
         ("PURPOSE_UNKNOWN", "opt_outs_taken"),
-        ("BATCH_DUPLICATE", "not_applied"),
+        ("BATCH_DUPLICATE", "opt_outs_taken"),
     ]
     assert [bool(client.check(email(address), "sale")) for address in (ada, bob, eve)] == [False, True, False]
+
+
+def test_duplicate_opt_in_succeeds_in_the_next_batch(client: Client) -> None:
+    ada = random_person()
+    identifiers = identifier_messages(ada)
+    items = [
+        BatchWriteItem(change={"identifiers": identifiers, "opt_out": ["sale"]}),
+        BatchWriteItem(change={"identifiers": identifiers, "opt_in": ["sale"], "evidence": {"statement": "form"}}),
+    ]
+    for _ in range(3):
+        results = client.batch_write(items)
+        items = [item for item, result in zip(items, results, strict=True) if isinstance(result, Error)]
+    assert not items
+    assert client.check(ada, "sale")
 
 
 def test_async_client_handles_changed_address_and_erasure(node: Node) -> None:

@@ -1,13 +1,14 @@
 //! `BatchWrite`: independent preference changes and links in one call.
 //!
 //! Each item runs the handler of its own call. They run concurrently, so they share log entries.
+//! Opt-ins run first, so that none can outrank an opt-out of the same batch through a link.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, mem};
 
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use refrain_auth::Permission;
 use refrain_authority::Unavailable;
-use refrain_domain::IdentifierType;
+use refrain_domain::{IdentifierType, Namespace};
 use refrain_proto::v1::{
     BatchWriteItem, BatchWriteRequest, BatchWriteResponse, BatchWriteResult,
     batch_write_result::Result as ItemResult,
@@ -16,10 +17,24 @@ use tokio::time::timeout_at;
 
 use crate::{
     Api, Call,
-    convert::{self, Converted, Converter},
+    convert::{self, Converted, Converter, RawIdentifiers, RawSubject},
     limits,
     status::{Failure, Input},
 };
+
+struct Item {
+    index: usize,
+    write: BatchWriteItem,
+    converted: Converted,
+    /// Whether an earlier item has one of its identifiers.
+    is_duplicate: bool,
+}
+
+impl Item {
+    fn opts_in(&self) -> bool {
+        self.write.change.as_ref().is_some_and(|change| !change.opt_in.is_empty())
+    }
+}
 
 impl Api {
     pub async fn batch_write(
@@ -40,29 +55,23 @@ impl Api {
         let converted = async move { convert_all(&api.converter(settings), request.items) };
         let offload = self.0.batches.of(call.caller.principal().as_str());
         let items = offload.run(converted).await.map_err(|_| Failure::Panicked)?;
-        let writes = items.into_iter().enumerate().map(|(index, item)| {
-            let (call, namespace) = (call.clone(), namespace.as_str());
-            async move {
-                let (item, converted) = item?;
-                // The call itself has paid for the first item.
-                if index > 0 {
-                    call.throttle_call().await?;
-                }
-                let slot = timeout_at(call.deadline.step(), self.0.batch_writes.acquire());
-                let Ok(Ok(_slot)) = slot.await else {
-                    return Err(Unavailable::Overloaded.into());
-                };
-                self.write_item(call, namespace, item, &converted).await
-            }
-        });
-        let results = join_all(writes).await;
-        let is_unavailable = |one: &Result<_, _>| matches!(one, Err(Failure::Unavailable(_)));
-        if let Some(Err(failure)) = results.first()
-            && results.iter().all(is_unavailable)
+        let (opt_ins, others): (Vec<_>, Vec<_>) =
+            items.into_iter().partition(|item| item.opts_in() && !item.is_duplicate);
+        let mut results = Vec::new();
+        for items in [opt_ins, others] {
+            let writes = items.into_iter().map(|item| {
+                let index = item.index;
+                self.write_item(call.clone(), &namespace, item).map(move |result| (index, result))
+            });
+            results.extend(join_all(writes).await);
+        }
+        results.sort_by_key(|(index, _)| *index);
+        if let Some((_, Err(failure))) = results.first()
+            && results.iter().all(|(_, result)| result.as_ref().is_err_and(concerns_whole_call))
         {
             return Err(failure.clone());
         }
-        let results = results.into_iter().map(|one| BatchWriteResult {
+        let results = results.into_iter().map(|(_, one)| BatchWriteResult {
             result: Some(one.unwrap_or_else(|failure| ItemResult::Error(failure.into()))),
         });
         Ok(BatchWriteResponse { results: results.collect() })
@@ -71,38 +80,69 @@ impl Api {
     async fn write_item(
         &self,
         call: Call,
-        namespace: &str,
-        mut item: BatchWriteItem,
-        converted: &Converted,
+        namespace: &Namespace,
+        item: Item,
     ) -> Result<ItemResult, Failure> {
-        let (own_namespace, request_id) = match (&mut item.change, &mut item.link) {
-            (Some(change), None) => (&mut change.namespace, &mut change.request_id),
-            (None, Some(link)) => (&mut link.namespace, &mut link.request_id),
-            _ => return Err(Input::BatchItemInvalid.into()),
+        let Item { index, write, converted, is_duplicate } = item;
+        let write = complete(write, namespace.as_str())?;
+        // The call itself has paid for the first item.
+        if index > 0 {
+            call.throttle_call().await?;
+        }
+        let slot = timeout_at(call.deadline.step(), self.0.batch_writes.acquire());
+        let Ok(Ok(_slot)) = slot.await else {
+            return Err(Unavailable::Overloaded.into());
         };
-        if !request_id.is_empty() || !(own_namespace.is_empty() || own_namespace == namespace) {
-            return Err(Input::BatchItemInvalid.into());
+        let converted = Some(&converted);
+        match write.change {
+            Some(mut change) if is_duplicate && !change.opt_out.is_empty() => {
+                let identifiers = &RawIdentifiers(mem::take(&mut change.identifiers));
+                let permissions = &[Permission::OptOut, Permission::OptIn];
+                let subject = RawSubject { namespace, identifiers, permissions, converted };
+                let failure = Input::BatchDuplicate.into();
+                Err(Box::pin(self.salvage_opt_outs(&call, &change, subject, failure)).await)
+            }
+            _ if is_duplicate => Err(Input::BatchDuplicate.into()),
+            Some(change) => self
+                .set_converted_preferences(call, change, converted)
+                .await
+                .map(ItemResult::Change),
+            None => {
+                let link = write.link.unwrap_or_default();
+                self.link_converted_identifiers(call, link, converted).await.map(ItemResult::Link)
+            }
         }
-        namespace.clone_into(own_namespace);
-        *request_id = item.request_id;
-        if let Some(change) = item.change {
-            let written = self.set_converted_preferences(call, change, Some(converted));
-            return written.await.map(ItemResult::Change);
-        }
-        let link = item.link.unwrap_or_default();
-        self.link_converted_identifiers(call, link, Some(converted)).await.map(ItemResult::Link)
     }
 }
 
-/// Derives the tokens of each item, and rejects those that share one with an earlier item. The
+fn concerns_whole_call(failure: &Failure) -> bool {
+    match failure {
+        Failure::Rejected(rejection) => rejection.reason() == "NAMESPACE_UNKNOWN",
+        _ => matches!(failure, Failure::Unavailable(_)),
+    }
+}
+
+/// Copies the namespace and the request ID into the item's change or link.
+fn complete(mut item: BatchWriteItem, namespace: &str) -> Result<BatchWriteItem, Input> {
+    let (own_namespace, request_id) = match (&mut item.change, &mut item.link) {
+        (Some(change), None) => (&mut change.namespace, &mut change.request_id),
+        (None, Some(link)) => (&mut link.namespace, &mut link.request_id),
+        _ => return Err(Input::BatchItemInvalid),
+    };
+    if !request_id.is_empty() || !(own_namespace.is_empty() || own_namespace == namespace) {
+        return Err(Input::BatchItemInvalid);
+    }
+    namespace.clone_into(own_namespace);
+    *request_id = mem::take(&mut item.request_id);
+    Ok(item)
+}
+
+/// Derives the tokens of each item, and finds those that share one with an earlier item. The
 /// handler of an item reports its invalid identifiers.
-fn convert_all(
-    converter: &Converter<'_>,
-    items: Vec<BatchWriteItem>,
-) -> Vec<Result<(BatchWriteItem, Converted), Input>> {
+fn convert_all(converter: &Converter<'_>, items: Vec<BatchWriteItem>) -> Vec<Item> {
     let mut named = HashSet::new();
-    let convert = |item: BatchWriteItem| {
-        let (subject, mut stored) = converter.convert(match (&item.change, &item.link) {
+    let convert = |(index, write): (usize, BatchWriteItem)| {
+        let (converted, mut stored) = converter.convert(match (&write.change, &write.link) {
             (Some(change), _) => &change.identifiers,
             (None, Some(link)) => &link.identifiers,
             (None, None) => &[],
@@ -110,7 +150,7 @@ fn convert_all(
         stored.retain(|one| one.identifier_type != IdentifierType::PLACEHOLDER);
         let is_duplicate = stored.iter().any(|one| named.contains(&one.token));
         named.extend(stored.iter().map(|one| one.token));
-        if is_duplicate { Err(Input::BatchDuplicate) } else { Ok((item, subject)) }
+        Item { index, write, converted, is_duplicate }
     };
-    items.into_iter().map(convert).collect()
+    items.into_iter().enumerate().map(convert).collect()
 }

@@ -69,8 +69,15 @@ impl MessageBuilder {
                 seed.deserialize(&mut json).map(|_| ())
             }
         };
-        let result = result.and_then(|()| json.end());
-        result.map_err(|error| Transport::MessageInvalid { why: parse_error::describe(&error) })
+        let error = result.and_then(|()| json.end()).err().map(|one| parse_error::describe(&one));
+        let why = match self.buffer.batch_item {
+            Some(item) => {
+                let why = self.buffer.rejection.as_ref().map(ToString::to_string).or(error);
+                why.map(|why| format!("item {item}: {why}; no item was applied"))
+            }
+            None => error,
+        };
+        why.map_or(Ok(()), |why| Err(Transport::MessageInvalid { why }))
     }
 
     pub(super) fn into_message<Q: Rpc + Name>(self) -> Result<Q, Failure> {

@@ -39,6 +39,8 @@ pub(super) struct MessageBuffer {
     /// The first validation error found in syntactically valid JSON. It is stored separately so
     /// that the caller receives its specific error reason instead of a generic parse error.
     pub(super) rejection: Option<Rejection>,
+    /// The position, counted from 1, of the item of a batch write that is being read or is invalid.
+    pub(super) batch_item: Option<usize>,
 }
 
 impl MessageBuffer {
@@ -109,7 +111,9 @@ impl<'de> Visitor<'de> for MessageSeed<'_> {
         if let Some((name, _)) = known().find(|(name, field)| is_missing(name, field)) {
             return Err(A::Error::custom(format!("missing field `{name}`")));
         }
-        if message.name() == "Identifier" && oneof_count != 1 {
+        // The handler of a batch write rejects an empty identifier, and fails only its item.
+        let may_be_empty = oneof_count == 0 && buffer.batch_item.is_some();
+        if message.name() == "Identifier" && oneof_count != 1 && !may_be_empty {
             buffer.reject_identifier("exactly one of `value`, `sha256` and `token` must be set");
         }
         if let Some(namespace) = buffer.namespace.clone()
@@ -273,9 +277,13 @@ impl<'de> Visitor<'de> for FieldSeed<'_> {
         if !self.is_list() {
             return Err(A::Error::invalid_type(Unexpected::Seq, &self));
         }
+        let is_batch_write = self.field.full_name() == "refrain.v1.BatchWriteRequest.items";
         let mut count = 0;
         loop {
             let (start, was_valid) = (self.buffer.encoded.len(), self.buffer.rejection.is_none());
+            if is_batch_write && was_valid {
+                self.buffer.batch_item = Some(count + 1);
+            }
             let item =
                 FieldSeed { field: self.field, single_value: true, buffer: &mut *self.buffer };
             if items.next_element_seed(item)?.is_none() {
@@ -285,6 +293,9 @@ impl<'de> Visitor<'de> for FieldSeed<'_> {
                 self.buffer.locate_rejection(count, start);
             }
             count += 1;
+        }
+        if is_batch_write && self.buffer.rejection.is_none() {
+            self.buffer.batch_item = None;
         }
         // Reject an optional list that is present but empty. Protobuf would encode it in the same
         // way as an omitted list, and omitting the list has a different meaning.

@@ -21,7 +21,8 @@ failures! {
               empty inside it");
         BatchDuplicate "BATCH_DUPLICATE"
             ("an earlier item of the batch has one of these identifiers; send this item in a later \
-              batch");
+              batch, with a new request ID")
+            InvalidArgument "send the item in a later batch, with a new request ID";
         BatchHeaderInvalid "BATCH_HEADER_INVALID"
             ("`Idempotency-Key` and `If-Match` do not apply to a batch; give each item a \
               `request_id` instead");

@@ -267,6 +267,9 @@ impl From<Failure> for BatchWriteError {
             reason: row.reason.to_owned(),
             message: failure.to_string(),
             outcome: row.outcome.as_str().to_owned(),
+            retry_after_ms: failure
+                .retry_after()
+                .map_or(0, |wait| u32::try_from(wait.as_millis()).unwrap_or(u32::MAX)),
             ..Self::default()
         };
         if let Failure::OptOutsTaken(partial) = failure {

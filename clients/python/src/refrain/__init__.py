@@ -8,6 +8,7 @@ from ._error import Error
 from ._frames import Scrubbed
 from ._guard import AsyncChecker, Checker, PermitSource, requires
 from ._identifier import Identifier, Person, account, device, email, phone
+from ._identifier import messages as identifier_messages
 from ._permit import Permit
 from ._reports import Processing
 from ._watch import AsyncWatch, Watch
@@ -35,6 +36,7 @@ __all__ = [
     "cookie_denies",
     "device",
     "email",
+    "identifier_messages",
     "phone",
     "requires",
 ]

@@ -147,6 +147,9 @@ class Changes:
         return (await self._nodes.call("PreferenceService/LinkIdentifiers", request, LinkIdentifiersResponse))[0]
 
     async def batch_write(self, items: Sequence[BatchWriteItem]) -> list[Written | Error]:
+        if not items:
+            return []
+        had_ids = [bool(item.request_id) for item in items]
         for item in items:
             item.request_id = item.request_id or self.new_request_id()
         request = BatchWriteRequest(namespace=self._nodes.settings.namespace, items=items)
@@ -169,10 +172,13 @@ class Changes:
                 raise
         if len(response.results) != len(request.items):
             raise Error("ANSWER_INVALID", "an item has no result", "INTERNAL", "unknown")
-        return [
-            self._written(result, item.request_id, is_retry=is_retry)
-            for result, item in zip(response.results, request.items, strict=True)
-        ]
+        results = []
+        for result, item, had_id in zip(response.results, items, had_ids, strict=True):
+            results.append(self._written(result, item.request_id, is_retry=is_retry))
+            if result.error.reason == "BATCH_DUPLICATE" and not had_id:
+                # With this ID, an opt-in would be older than an opt-out of the batch.
+                item.request_id = ""
+        return results
 
     def _written(self, result: BatchWriteResult, request_id: str, *, is_retry: bool) -> Written | Error:
         if result.HasField("change"):
@@ -185,6 +191,7 @@ class Changes:
         if is_retry and error.outcome == "not_applied":
             error.outcome = "unknown"
         error.request_id = request_id
+        error.retry_after = result.error.retry_after_ms / 1000
         error.recorded_identifiers = list(result.error.recorded_identifiers) or None
         if result.error.opted_out:
             error.metadata["opted_out"] = ",".join(result.error.opted_out)

@@ -267,7 +267,7 @@ class BatchWriteResult(_message.Message):
     def __init__(self, change: _Optional[_Union[SetPreferencesResponse, _Mapping]] = ..., link: _Optional[_Union[LinkIdentifiersResponse, _Mapping]] = ..., error: _Optional[_Union[BatchWriteError, _Mapping]] = ...) -> None: ...
 
 class BatchWriteError(_message.Message):
-    __slots__ = ("code", "reason", "message", "outcome", "opted_out", "recorded_identifiers", "event_id", "revision")
+    __slots__ = ("code", "reason", "message", "outcome", "opted_out", "recorded_identifiers", "event_id", "revision", "retry_after_ms")
     CODE_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
@@ -276,6 +276,7 @@ class BatchWriteError(_message.Message):
     RECORDED_IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    RETRY_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     code: int
     reason: str
     message: str
@@ -284,7 +285,8 @@ class BatchWriteError(_message.Message):
     recorded_identifiers: _containers.RepeatedScalarFieldContainer[int]
     event_id: str
     revision: int
-    def __init__(self, code: _Optional[int] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., outcome: _Optional[str] = ..., opted_out: _Optional[_Iterable[str]] = ..., recorded_identifiers: _Optional[_Iterable[int]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+    retry_after_ms: int
+    def __init__(self, code: _Optional[int] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., outcome: _Optional[str] = ..., opted_out: _Optional[_Iterable[str]] = ..., recorded_identifiers: _Optional[_Iterable[int]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., retry_after_ms: _Optional[int] = ...) -> None: ...
 
 class LinkIdentifiersResponse(_message.Message):
     __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts", "warnings", "remaining_opt_outs")
