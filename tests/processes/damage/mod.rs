@@ -40,7 +40,7 @@ const ARGS: [&str; 8] = [
     "--election-timeout-max-ms",
     "120",
 ];
-/// Minimum number of writes, enough to produce several entry bundles and a snapshot.
+/// Minimum number of writes, enough to produce several entry bundles, a snapshot and a purge.
 const CHANGES: usize = 1_600;
 /// Number of corrupted data directories that are tested concurrently.
 const CONCURRENCY: usize = 4;
@@ -215,7 +215,8 @@ async fn populate(data: &Path, key: &Path) -> Acknowledged {
         signed.then_some(())
     })
     .await;
-    let traffic = Traffic::start(&node, 0);
+    // Concurrent writes would share log entries, and the log would be too short to be purged.
+    let traffic = Traffic::with_clients(&node, 0, 1);
     eventually("enough writes are acknowledged", || {
         let snapshot = data.join("snapshots").exists();
         let ring = data.join("log.ring").exists();

@@ -90,9 +90,13 @@ pub struct Traffic {
 impl Traffic {
     /// Starts clients that write to `node` until a request fails.
     pub fn start(node: &Node, run: usize) -> Self {
+        Self::with_clients(node, run, CLIENTS)
+    }
+
+    pub fn with_clients(node: &Node, run: usize, concurrency: usize) -> Self {
         let count = Arc::new(AtomicUsize::new(0));
         let mut clients = JoinSet::new();
-        for client in 0..CLIENTS {
+        for client in 0..concurrency {
             let channel = channel(&node.client).unwrap();
             let name = format!("{run}-{client}");
             clients.spawn(write(channel, name, Arc::clone(&count)));
