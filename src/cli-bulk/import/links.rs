@@ -83,15 +83,16 @@ impl LinkFileArgs {
                 }
             })
         });
-        let mut joins = AccountJoins::default();
+        let (mut joins, mut joined) = (AccountJoins::default(), 0);
         let lines = lines.inspect(|line| {
             if self.dry_run
                 && let Line::Row(number, row, _) = line
                 && let Some(earlier) = joins.add(*number, &row.identifiers)
             {
+                joined += 1;
                 output.note(format_args!(
-                    "warning: line {number} shares an identifier with line {earlier}, and may join \
-                     two accounts; remove the identifier, or run `refrain identifiers mark`"
+                    "warning: line {number} may join another account with that of line {earlier}; \
+                     remove an address or number that different people share"
                 ));
             }
         });
@@ -118,12 +119,18 @@ impl LinkFileArgs {
         if joins.is_full() {
             output.note("the file is too large to find all accounts that share an identifier");
         }
-        let text = format!(
+        let mut text = format!(
             "{} {}; {single} with nothing to link; {problems} with problems",
             if self.dry_run { "would link" } else { "linked" },
             pluralize(linked, "row"),
         );
-        let counts = json!({ "linked": linked, "nothing_to_link": single, "problems": problems, "dry_run": self.dry_run });
+        let mut counts = json!({ "linked": linked, "nothing_to_link": single, "problems": problems, "dry_run": self.dry_run });
+        if self.dry_run {
+            counts["joined_accounts"] = joined.into();
+        }
+        if joined > 0 {
+            text = format!("{text}; {joined} may join two accounts");
+        }
         output.show(text, counts)?;
         if linked == 0 && single > 0 {
             output.note("a link needs two identifiers; map other columns with --column");

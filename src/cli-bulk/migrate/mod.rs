@@ -186,7 +186,9 @@ impl Job<'_> {
                     }
                     (Ok((.., Ok(_))), None) => {}
                     (Ok((line, cells, _, Err(error))), findings) => {
-                        if let Some(report) = findings.as_mut().and_then(|all| all.report()) {
+                        if error.is_outcome_unknown()
+                            && let Some(report) = findings.as_mut().and_then(|all| all.report())
+                        {
                             report.add_unconfirmed(line, cells).await?;
                         }
                         failure.get_or_insert(error);

@@ -64,17 +64,14 @@ impl Report {
         self.target.is_pipe
     }
 
-    /// Adds a row whose request failed. If the request was applied, the next run finds the row
-    /// unchanged, so its report needs this line.
+    /// Adds a row whose request has an unknown outcome. If it was applied, the next run finds the
+    /// row unchanged, so its report needs this line.
     pub async fn add_unconfirmed(
         &mut self,
         line: u64,
         cells: Vec<String>,
     ) -> Result<(), CommandError> {
-        if self.journal.is_none() {
-            return Ok(());
-        }
-        let detail = "a run stopped at this row, and may have loaded it";
+        let detail = "the request failed, and may have been applied";
         self.add(cells, [&line.to_string(), "unconfirmed", "OUTCOME_UNKNOWN", detail], true).await
     }
 

@@ -2,6 +2,7 @@
 
 use std::{io::Write as _, path::PathBuf, process::Stdio};
 
+use refrain::proto::v1::Purpose;
 use test_support::{assert_contains, root};
 use tonic::Code;
 
@@ -412,16 +413,35 @@ fn example_suppression_list_imports_completely() {
 }
 
 #[test]
-fn dry_run_of_links_warns_of_accounts_that_share_an_address() {
+fn dry_run_of_links_warns_of_accounts_that_share_an_identifier() {
     let node = Fake::start();
     let list = Csv::new(
-        "email,account\nada@example.com,4711\nada@example.com,4711\nADA@example.com,4712\n",
+        "email,phone,account\nada@example.com,2025550143,\nADA@example.com,,4711\n\
+         ada@example.com,,4711\nbob@example.com,2025550143,4712\neve@example.com,,4713\n",
     );
     let path = list.dir.path().join("list.csv");
     let flags = "--column account=account --region US --dry-run";
-    let notes = stderr(&run(&node, &format!("identifiers link --file {} {flags}", path.display())));
-    assert!(notes.contains("line 4 shares an identifier with line 2"), "{notes}");
-    assert!(!notes.contains("line 3"), "{notes}");
+    let line = format!("identifiers link --file {} {flags}", path.display());
+    let notes = stderr(&run(&node, &line));
+    assert_contains(&notes, &["line 5 may join another account with that of line 3"]);
+    assert_eq!(json(&run(&node, &format!("{line} -o json")).stdout)["joined_accounts"], 1);
+}
+
+#[test]
+fn consent_with_an_unknown_outcome_is_reported() {
+    let node = Fake::start();
+    let sale = Purpose { name: "sale".to_owned(), ..Purpose::default() };
+    node.model().purposes.insert(sale.name.clone(), sale);
+    let list = Csv::new("email,at,source\nada@example.com,2025-01-01,form\n");
+    let [path, report] = ["list.csv", "report.csv"].map(|name| list.dir.path().join(name));
+    // The list of purposes and the check succeed.
+    let lost = || Fault::ApplyThenFail(error_status(Code::Internal, "INTERNAL", "unknown"));
+    node.fail([Fault::None, Fault::None, lost(), lost()]);
+    let flags = "--purpose sale --time-column at --evidence-column source --region US";
+    let files = format!("{} --report {}", path.display(), report.display());
+    let output = run(&node, &format!("migrate consents {files} {flags} --allow-revocations"));
+    let report = std::fs::read_to_string(report).unwrap();
+    assert!(report.contains("2,unconfirmed"), "{report}{}", stderr(&output));
 }
 
 #[test]
