@@ -23,9 +23,8 @@ impl Client {
     /// Records up to 100 independent changes and links, and returns the result of each, in order.
     ///
     /// A rejected item affects no other. An item fails with `BATCH_DUPLICATE` if an earlier one has
-    /// one of its identifiers; send it in the next batch, with a new request ID. The client's
-    /// retries are idempotent, as for [`Client::opt_out`]. To retry after an error yourself, set
-    /// each item's `request_id`.
+    /// one of its identifiers; send it in the next batch. The client's retries are idempotent, as
+    /// for [`Client::opt_out`]. To retry after an error yourself, set each item's `request_id`.
     pub async fn batch_write(
         &self,
         mut items: Vec<v1::BatchWriteItem>,

@@ -239,10 +239,11 @@ rejections! {
             "the caller's clock and the leader's differ by more than a minute; correct the clocks \
              before resetting the cluster's time",
         OPTED_OUT_SINCE OptedOutSince
-            "the person opted out after this request was created; read the preferences again and \
-             send the person's current choice with a new request ID. If the new request is also \
-             rejected, the client's clock is behind the cluster's clock: set `if_last_revision` \
-             or omit the request ID. If that fails too, run `refrain doctor`",
+            "the person opted out after this request was created, or after its `expressed_at`; \
+             read the preferences again and send the person's current choice with a new request \
+             ID. If the new request is also rejected, the client's clock is behind the cluster's \
+             clock: set `if_last_revision` or omit the request ID. If that fails too, run \
+             `refrain doctor`",
         EXPRESSED_AT_REQUIRED ExpressedAtRequired
             "`expressed_at` is required to determine whether this opt-in is newer than the \
              person's opt-out; set the field to the time when the person consented. The server \

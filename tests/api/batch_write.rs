@@ -173,6 +173,19 @@ async fn opt_out_of_a_duplicate_is_recorded_last() {
 }
 
 #[tokio::test]
+async fn invalid_item_records_its_opt_out_unless_it_is_for_another_namespace() {
+    let node = Node::start().await;
+    let mut items = ["ada@example.com", "bob@example.com"].map(|one| change(one, &["sale"], &[]));
+    items[0].change.as_mut().unwrap().request_id = request_id();
+    items[1].change.as_mut().unwrap().namespace = "other".to_owned();
+    assert_eq!(
+        write(&node, batch(items.into())).await,
+        ["BATCH_ITEM_INVALID opt_outs_taken", "BATCH_ITEM_INVALID not_applied"]
+    );
+    assert_eq!(node.check("ada@example.com", "sale").await.reason(), Reason::OptedOut);
+}
+
+#[tokio::test]
 async fn opt_out_outranks_an_opt_in_for_a_linked_identifier() {
     let node = Node::start().await;
     let addresses = |n| [format!("old{n}@example.com"), format!("new{n}@example.com")];

@@ -1,7 +1,7 @@
 //! `BatchWrite`: independent preference changes and links in one call.
 //!
 //! Each item runs the handler of its own call. They run concurrently, so they share log entries.
-//! Opt-ins run first, so that none can outrank an opt-out of the same batch through a link.
+//! Items that opt in run first, so that an item that only opts out wins even through a link.
 
 use std::{collections::HashSet, mem};
 
@@ -13,7 +13,7 @@ use refrain_proto::v1::{
     BatchWriteItem, BatchWriteRequest, BatchWriteResponse, BatchWriteResult,
     batch_write_result::Result as ItemResult,
 };
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use crate::{
     Api, Call,
@@ -58,7 +58,13 @@ impl Api {
         let (opt_ins, others): (Vec<_>, Vec<_>) =
             items.into_iter().partition(|item| item.opts_in() && !item.is_duplicate);
         let mut results = Vec::new();
-        for items in [opt_ins, others] {
+        let mut first_call = call.clone();
+        if !others.is_empty() {
+            // Slow opt-ins must leave time for the opt-outs.
+            let now = Instant::now();
+            first_call.deadline.requested = Some(now + (call.deadline.step() - now) / 2);
+        }
+        for (items, call) in [(opt_ins, first_call), (others, call)] {
             let writes = items.into_iter().map(|item| {
                 let index = item.index;
                 self.write_item(call.clone(), &namespace, item).map(move |result| (index, result))
@@ -83,8 +89,16 @@ impl Api {
         namespace: &Namespace,
         item: Item,
     ) -> Result<ItemResult, Failure> {
-        let Item { index, write, converted, is_duplicate } = item;
-        let write = complete(write, namespace.as_str())?;
+        let Item { index, mut write, converted, is_duplicate } = item;
+        let has_opt_outs = write.change.as_ref().is_some_and(|change| {
+            !change.opt_out.is_empty() && ["", namespace.as_str()].contains(&&*change.namespace)
+        });
+        let rejection = complete(&mut write, namespace.as_str())
+            .err()
+            .or(is_duplicate.then_some(Input::BatchDuplicate));
+        if !has_opt_outs && let Some(rejection) = rejection {
+            return Err(rejection.into());
+        }
         // The call itself has paid for the first item.
         if index > 0 {
             call.throttle_call().await?;
@@ -94,20 +108,19 @@ impl Api {
             return Err(Unavailable::Overloaded.into());
         };
         let converted = Some(&converted);
-        match write.change {
-            Some(mut change) if is_duplicate && !change.opt_out.is_empty() => {
+        match (write.change, rejection) {
+            (Some(mut change), Some(rejection)) => {
                 let identifiers = &RawIdentifiers(mem::take(&mut change.identifiers));
                 let permissions = &[Permission::OptOut, Permission::OptIn];
                 let subject = RawSubject { namespace, identifiers, permissions, converted };
-                let failure = Input::BatchDuplicate.into();
-                Err(Box::pin(self.salvage_opt_outs(&call, &change, subject, failure)).await)
+                Err(Box::pin(self.salvage_opt_outs(&call, &change, subject, rejection.into()))
+                    .await)
             }
-            _ if is_duplicate => Err(Input::BatchDuplicate.into()),
-            Some(change) => self
-                .set_converted_preferences(call, change, converted)
-                .await
-                .map(ItemResult::Change),
-            None => {
+            (Some(change), None) => {
+                let written = self.set_converted_preferences(call, change, converted);
+                written.await.map(ItemResult::Change)
+            }
+            (None, _) => {
                 let link = write.link.unwrap_or_default();
                 self.link_converted_identifiers(call, link, converted).await.map(ItemResult::Link)
             }
@@ -123,7 +136,7 @@ fn concerns_whole_call(failure: &Failure) -> bool {
 }
 
 /// Copies the namespace and the request ID into the item's change or link.
-fn complete(mut item: BatchWriteItem, namespace: &str) -> Result<BatchWriteItem, Input> {
+fn complete(item: &mut BatchWriteItem, namespace: &str) -> Result<(), Input> {
     let (own_namespace, request_id) = match (&mut item.change, &mut item.link) {
         (Some(change), None) => (&mut change.namespace, &mut change.request_id),
         (None, Some(link)) => (&mut link.namespace, &mut link.request_id),
@@ -134,7 +147,7 @@ fn complete(mut item: BatchWriteItem, namespace: &str) -> Result<BatchWriteItem,
     }
     namespace.clone_into(own_namespace);
     *request_id = mem::take(&mut item.request_id);
-    Ok(item)
+    Ok(())
 }
 
 /// Derives the tokens of each item, and finds those that share one with an earlier item. The

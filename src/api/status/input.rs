@@ -21,8 +21,9 @@ failures! {
               empty inside it");
         BatchDuplicate "BATCH_DUPLICATE"
             ("an earlier item of the batch has one of these identifiers; send this item in a later \
-              batch, with a new request ID")
-            InvalidArgument "send the item in a later batch, with a new request ID";
+              batch, and with a new request ID only if it opts in to a purpose of an earlier \
+              item's opt-out")
+            InvalidArgument "send the item in a later batch";
         BatchHeaderInvalid "BATCH_HEADER_INVALID"
             ("`Idempotency-Key` and `If-Match` do not apply to a batch; give each item a \
               `request_id` instead");

@@ -149,7 +149,6 @@ class Changes:
     async def batch_write(self, items: Sequence[BatchWriteItem]) -> list[Written | Error]:
         if not items:
             return []
-        had_ids = [bool(item.request_id) for item in items]
         for item in items:
             item.request_id = item.request_id or self.new_request_id()
         request = BatchWriteRequest(namespace=self._nodes.settings.namespace, items=items)
@@ -172,13 +171,10 @@ class Changes:
                 raise
         if len(response.results) != len(request.items):
             raise Error("ANSWER_INVALID", "an item has no result", "INTERNAL", "unknown")
-        results = []
-        for result, item, had_id in zip(response.results, items, had_ids, strict=True):
-            results.append(self._written(result, item.request_id, is_retry=is_retry))
-            if result.error.reason == "BATCH_DUPLICATE" and not had_id:
-                # With this ID, an opt-in would be older than an opt-out of the batch.
-                item.request_id = ""
-        return results
+        return [
+            self._written(result, item.request_id, is_retry=is_retry)
+            for result, item in zip(response.results, request.items, strict=True)
+        ]
 
     def _written(self, result: BatchWriteResult, request_id: str, *, is_retry: bool) -> Written | Error:
         if result.HasField("change"):
