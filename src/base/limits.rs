@@ -120,8 +120,8 @@ pub const MAX_EVIDENCE_USER_AGENT_BYTES: usize = 1_024;
 /// Maximum size of encrypted evidence, in bytes. This covers the evidence fields listed above, plus
 /// framing, the wrapped data key, nonces and authentication tags.
 pub const MAX_SEALED_EVIDENCE_BYTES: usize = 5_632;
-/// Maximum number of stored evidence keys, each of which takes about 250 bytes of memory. At the
-/// limit, opt-ins fail with `EVIDENCE_FULL`; opt-outs are unaffected.
+/// Maximum number of stored evidence keys. At the limit, opt-ins fail with `EVIDENCE_FULL`;
+/// opt-outs are unaffected.
 pub const MAX_EVIDENCE_KEYS: u64 = 1 << 40;
 /// Maximum number of stored evidence keys below feature level 18.
 pub const MAX_LEGACY_EVIDENCE_KEYS: u64 = 1 << 24;
