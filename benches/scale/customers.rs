@@ -93,27 +93,30 @@ fn write_files(dir: &Path, customers: u64) -> anyhow::Result<()> {
 
 /// Returns the duration of each step, in seconds.
 fn load(cluster: &Cluster, options: &Options, customers: u64) -> anyhow::Result<[f64; 3]> {
-    let step = |command: &str, file: &str, (count, expected): (&str, u64)| {
+    let step = |command: &str, file: &str, (counts, expected): (&[&str], u64)| {
         let path = cluster.dir.path().join(file).display().to_string();
         let mut args: Vec<&str> = command.split(' ').collect();
         args.extend([&path, "--column", "account=id"]);
         let started = Instant::now();
         let summary = finish(spawn(cluster, &args)?)?;
         let seconds = started.elapsed().as_secs_f64();
-        ensure!(summary[count] == expected, "rows of {file} are missing: {summary}");
+        let rows: u64 = counts.iter().filter_map(|count| summary[count].as_u64()).sum();
+        ensure!(rows == expected, "rows of {file} are missing: {summary}");
         fs::remove_file(path)?;
         Ok(seconds)
     };
-    let links = step("identifiers link --file", "links.csv", ("linked", customers))?;
+    // About one number in a million ends like a placeholder, and is not linked.
+    let counts = ["linked", "nothing_to_link"];
+    let links = step("identifiers link --file", "links.csv", (&counts, customers))?;
     let import = "import --purpose marketing.email --time-column unsubscribed_at";
-    let opt_outs = step(import, "opt-outs.csv", ("changed", customers / 5))?;
+    let opt_outs = step(import, "opt-outs.csv", (&["changed"], customers / 5))?;
     if !options.has_consents {
         return Ok([links, opt_outs, 0.0]);
     }
     let migrate = "migrate consents --purpose marketing.email --time-column consented_at \
         --evidence-column source";
     let recorded = customers / 5 * 3 + (customers % 5).min(3);
-    Ok([links, opt_outs, step(migrate, "consents.csv", ("recorded", recorded))?])
+    Ok([links, opt_outs, step(migrate, "consents.csv", (&["recorded"], recorded))?])
 }
 
 struct Checks {

@@ -146,8 +146,8 @@ spec:
               cpu: 500m
               memory: 512Mi
             limits:
-              # The state is held in memory: about 100 bytes per subject and purpose. Usage can
-              # briefly double during a snapshot under heavy write load.
+              # The state is held in memory; see "Sizing" in docs/reference/performance.md. Usage
+              # can briefly double during a snapshot under heavy write load.
               memory: 2Gi
           volumeMounts:
             - name: data
