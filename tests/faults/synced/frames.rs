@@ -16,13 +16,14 @@ pub const APPEND: u8 = 1;
 /// The `RaftKind` of a vote request.
 pub const VOTE: u8 = 2;
 
-/// A request that received a response.
+/// A request, and its response if there was one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exchange {
     /// Trace index at which the request was fully received.
     pub arrived: usize,
-    /// Trace index at which the process began to send the response.
-    pub sent: usize,
+    /// Trace index at which the process began to send the response. `None` if the sender canceled
+    /// the request first, as a leader does when it steps down.
+    pub sent: Option<usize>,
     /// The response body.
     message: Vec<u8>,
 }
@@ -77,10 +78,10 @@ pub fn exchanges(calls: &[Syscall], wanted: impl Fn(&[u8]) -> bool) -> Vec<Excha
     }
     let all = found.into_iter().chain(sockets.into_values());
     let streams = all.flat_map(|socket| socket.streams.into_values());
-    let answered = streams.filter(|stream| wanted(&stream.request));
-    answered
+    streams
+        .filter(|stream| wanted(&stream.request))
         .filter_map(|stream| {
-            Some(Exchange { arrived: stream.arrived?, sent: stream.sent?, message: stream.message })
+            Some(Exchange { arrived: stream.arrived?, sent: stream.sent, message: stream.message })
         })
         .collect()
 }
@@ -198,8 +199,8 @@ mod tests {
             let found = exchanges(&calls, |request| request == body);
             found.iter().map(|exchange| (exchange.arrived, exchange.sent)).collect::<Vec<_>>()
         };
-        assert_eq!(of(b"one"), [(0, 3)]);
-        assert_eq!(of(b"three"), [(1, 2)]);
+        assert_eq!(of(b"one"), [(0, Some(3))]);
+        assert_eq!(of(b"three"), [(1, Some(2))]);
         assert_eq!(of(b"two"), []);
     }
 }

@@ -92,16 +92,15 @@ fn assert_synced(calls: &[Syscall], exchanges: &[Exchange], label: &str) {
     let Some(arrived) = exchanges.iter().map(|exchange| exchange.arrived).min() else {
         return;
     };
-    for exchange in exchanges {
-        let synced = calls[arrived..exchange.sent].iter().any(|call| match call {
+    for sent in exchanges.iter().filter_map(|exchange| exchange.sent) {
+        let synced = calls[arrived..sent].iter().any(|call| match call {
             Syscall::Synced { began } => *began > arrived,
             _ => false,
         });
         assert!(
             synced,
-            "I9 is violated: {label} was acknowledged (call {} of the trace) without an fsync \
-             after the request arrived (call {arrived})",
-            exchange.sent
+            "I9 is violated: {label} was acknowledged (call {sent} of the trace) without an fsync \
+             after the request arrived (call {arrived})"
         );
     }
 }
@@ -128,7 +127,8 @@ async fn single_node_syncs_before_acknowledging() {
     let calls = trace.end();
     for id in request_ids {
         let found = exchanges(&calls, |message| contains(message, &id));
-        assert_eq!(found.len(), 1, "expected exactly one request and response per write");
+        let is_answered = matches!(found[..], [Exchange { sent: Some(_), .. }]);
+        assert!(is_answered, "expected exactly one request and response per write");
         assert_synced(&calls, &found, "a change");
     }
 }
@@ -194,7 +194,7 @@ async fn follower_syncs_before_acknowledging_and_voting() {
             frames::is_raft_message(message, frames::APPEND) && contains(message, id.as_bytes())
         });
         // The leader may send an entry more than once.
-        found += of_change.len();
+        found += of_change.iter().filter(|exchange| exchange.sent.is_some()).count();
         assert_synced(&calls, &of_change, "an append");
     }
     assert!(found >= CHANGES, "only {found} appends were traced");
