@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use protox::{prost::Message as _, prost_reflect::prost_types::FileDescriptorSet};
 
 /// The public API. Its descriptors are also used for server reflection.
-const PUBLIC_PREFIXES: [&str; 15] = [
+const PUBLIC_PREFIXES: [&str; 16] = [
     "refrain/v1/types.proto",
     "refrain/v1/leaf.proto",
     "refrain/v1/journal.proto",
     "refrain/v1/monitor.proto",
     "refrain/v1/audit.proto",
     "refrain/v1/decision.proto",
+    "refrain/v1/explanation.proto",
     "refrain/v1/preference.proto",
     "refrain/v1/watch.proto",
     "refrain/v1/registry.proto",

@@ -197,6 +197,8 @@ rpcs! {
         rest(show: "GET /v1/{namespace}/subjects/{token=identifiers.token}/preferences\
             ?type=identifiers.type&schema_version&min_revision&service&linked&region"
             => responses::get_preferences);
+    ExplainRequest: Calls Unary Offloaded [Check] => api(explain),
+        rest(explain: "POST /v1/{namespace}/explain *");
     GetTokensRequest: Calls Unary Inline [Check] => api(get_tokens),
         rest(tokens: "POST /v1/{namespace}/tokens *");
     ListPurposesRequest: Calls Unary Offloaded [Check]

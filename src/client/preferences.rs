@@ -85,6 +85,19 @@ impl Client {
         Ok(response)
     }
 
+    /// Evaluates a check and explains its decision. To decide whether to process data, use
+    /// [`Self::check`], which fails closed.
+    pub async fn explain(
+        &self,
+        mut request: v1::ExplainRequest,
+    ) -> Result<v1::ExplainResponse, Error> {
+        self.set_namespace(&mut request.namespace);
+        self.set_service(&mut request.service, &mut request.schema_version);
+        let response = self.call(SideEffect::Read, request).await?;
+        self.warn_once(response.check.as_ref().map_or(&[], |check| &check.warnings));
+        Ok(response)
+    }
+
     /// Returns one page of a subject's history, newest first.
     pub async fn list_events(
         &self,

@@ -95,7 +95,7 @@ pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    Capacity, ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, JournalScan, Mistakes,
+    Audience, Explainer, Visibility, Capacity, ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, JournalScan, Mistakes,
     OptOutOrigin, PartialReplica, PeopleCounts, PreferenceEffect, Preferences, Reason,
     ReplacedBaselines, RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference,
     Verdict, linkable_identifiers,

@@ -4,7 +4,7 @@ use prost_reflect::{FieldDescriptor, Kind};
 
 /// The messages used in request bodies. Each entry contains the message name, the `OpenAPI` schema
 /// name and the required fields. `*` means that all fields are required.
-pub(super) const BODIES: [(&str, &str, &str); 33] = [
+pub(super) const BODIES: [(&str, &str, &str); 34] = [
     ("AnomalySettings", "AnomalySettings", "*"),
     ("BatchCheckRequest", "Batch", "items"),
     ("BatchWriteItem", "BatchWriteItem", ""),
@@ -16,6 +16,7 @@ pub(super) const BODIES: [(&str, &str, &str); 33] = [
     ("EraseEvidenceRequest", "ToErase", "identifiers"),
     ("ErasePersonRequest", "PersonToErase", "identifiers"),
     ("Evidence", "Evidence", "statement"),
+    ("ExplainRequest", "CheckToExplain", "identifiers purpose"),
     ("GetPreferencesRequest", "WhosePreferences", "identifiers"),
     ("GetTokensRequest", "Identifiers", "identifiers"),
     ("Identifier", "Identifier", "type"),

@@ -68,7 +68,7 @@ pub use node_keys::{JournalKey, StampKey};
 #[cfg(test)]
 pub(crate) use preferences::IGNORE_ROW_PLANS;
 pub use preferences::{
-    CheckPlan, DecisionQuery, Erased, ErasedSubjects, ErasureScope, OptOutOrigin, PeopleCounts,
+    Audience, Explainer, Visibility, CheckPlan, DecisionQuery, Erased, ErasedSubjects, ErasureScope, OptOutOrigin, PeopleCounts,
     PreferenceEffect, Preferences, Reason, RemovalProgress, StoredPreference, Verdict,
     linkable_identifiers,
 };

@@ -1,5 +1,6 @@
 //! Display labels and value formatting shared by the CLI and the console.
 
+mod explanation;
 mod registry;
 mod values;
 
@@ -8,11 +9,12 @@ use refrain_proto::v1::{
     PurposeRule, Reason, Signal, ViolationKind,
 };
 
+pub use explanation::{ExplainedCheck, identifier_noun};
 pub use registry::{
     change_effect, describe_default, describe_identifier, describe_pending, purpose_annotations,
     remaining_opt_outs, settings, unseen_services,
 };
-pub use values::{day, days, delay, group_digits, pluralize, rfc3339, size, utc_minute};
+pub use values::{date_only, day, days, delay, group_digits, pluralize, rfc3339, size, utc_minute};
 
 /// Strips the prefix from a protobuf enum value, so that `REASON_OPTED_OUT` becomes `OPTED_OUT`.
 pub fn short_enum_name<'a>(name: &'a str, prefix: &str) -> &'a str {

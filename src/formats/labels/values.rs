@@ -36,6 +36,14 @@ pub fn day(time: &Timestamp) -> String {
     time.split('T').next().unwrap_or_default().to_owned()
 }
 
+/// Returns the date that a list gave without a time. An import reads such a date as the last second
+/// at which that day lasts anywhere, which is 11:59:59 UTC on the next day.
+pub fn date_only(time: &Timestamp) -> Option<String> {
+    const DAY: i64 = 24 * 60 * 60;
+    let is_date = time.nanos == 0 && (time.seconds + 1).rem_euclid(DAY) == DAY / 2;
+    is_date.then(|| day(&Timestamp { seconds: time.seconds - DAY, nanos: 0 }))
+}
+
 /// Formats a delay in the largest unit that fits: `Immediate`, `45 minutes`, `2.5 days`.
 pub fn delay(ms: u64) -> String {
     match ms {

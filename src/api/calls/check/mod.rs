@@ -1,6 +1,7 @@
 //! `Check` and `BatchCheck`: decide whether a subject's data may be used for a purpose.
 
 mod batch;
+mod explain;
 mod request;
 mod respond;
 
@@ -32,6 +33,7 @@ use crate::{
 
 pub use self::{
     batch::{Decided, RawChecks},
+    explain::Explained,
     respond::without_prefix,
 };
 

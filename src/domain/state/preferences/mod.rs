@@ -23,6 +23,7 @@ pub use read::census::PeopleCounts;
 pub use read::check::{CheckPlan, OptOutOrigin};
 pub use read::decide::{DecisionQuery, Reason, Verdict};
 pub use read::effect::PreferenceEffect;
+pub use read::explain::{Audience, Explainer, Visibility};
 pub use read::merge::MergedSubject;
 pub use read::query::{Preferences, StoredPreference};
 pub use store::record::{Key, Record};

@@ -84,7 +84,7 @@ pub struct DecisionQuery<'a> {
 
 /// The result for one identifier.
 #[derive(Clone, Copy)]
-enum Finding<'a> {
+pub(super) enum Finding<'a> {
     Denied(Denial<'a>),
     Unconfirmed(&'a Record),
     DefaultDeny,
@@ -105,7 +105,7 @@ impl Finding<'_> {
         }
     }
 
-    fn strictness(self) -> u8 {
+    pub(super) fn strictness(self) -> u8 {
         match self {
             Self::Denied(_) => 5,
             Self::Unconfirmed(_) => 4,
@@ -118,15 +118,16 @@ impl Finding<'_> {
 }
 
 /// One check of one purpose.
-struct Evaluation<'a> {
-    state: &'a State,
-    query: &'a DecisionQuery<'a>,
-    namespace: NamespaceId,
-    id: PurposeId,
-    purpose: &'a Purpose,
-    at: Millis,
+#[derive(Clone, Copy)]
+pub(super) struct Evaluation<'a> {
+    pub state: &'a State,
+    pub query: &'a DecisionQuery<'a>,
+    pub namespace: NamespaceId,
+    pub id: PurposeId,
+    pub purpose: &'a Purpose,
+    pub at: Millis,
     /// Whether any override may apply.
-    has_overrides: bool,
+    pub has_overrides: bool,
 }
 
 impl State {
@@ -149,22 +150,32 @@ impl State {
         &self,
         query: &DecisionQuery<'_>,
         subject: &MergedSubject<'_>,
-        (id, purpose): (PurposeId, &Purpose),
+        purpose: (PurposeId, &Purpose),
         overrides: bool,
     ) -> Verdict {
+        self.evaluation(query, subject.namespace, purpose, overrides).evaluate(subject)
+    }
+
+    #[inline]
+    pub(super) fn evaluation<'a>(
+        &'a self,
+        query: &'a DecisionQuery<'a>,
+        namespace: NamespaceId,
+        (id, purpose): (PurposeId, &'a Purpose),
+        overrides: bool,
+    ) -> Evaluation<'a> {
         // A local clock that is far behind the log time cannot tell whether an override has
         // expired.
         let clock_is_current = !self.is_ahead_of(query.at);
-        let evaluation = Evaluation {
+        Evaluation {
             state: self,
             query,
-            namespace: subject.namespace,
+            namespace,
             id,
             purpose,
             at: self.evaluation_time(query.at),
             has_overrides: overrides && clock_is_current && !self.overrides.is_empty(),
-        };
-        evaluation.evaluate(subject)
+        }
     }
 
     /// Returns whether an override may suspend an opt-out that is within the override's scope.
@@ -180,11 +191,21 @@ impl State {
 }
 
 impl Evaluation<'_> {
-    /// Evaluates each identifier, and does so again if an address has the last word.
-    fn evaluate(&self, subject: &MergedSubject<'_>) -> Verdict {
+    pub fn evaluate(&self, subject: &MergedSubject<'_>) -> Verdict {
         if self.purpose.essential {
             return self.verdict(Decision::Allow, Reason::Essential, None);
         }
+        self.resolve(subject, |_, finding, holds_until| self.conclude(finding, holds_until))
+    }
+
+    /// Evaluates each identifier, and does so again if an address has the last word. Passes the
+    /// subject that decided to `conclude`, with the result of [`Self::strictest`].
+    #[inline]
+    pub fn resolve<T>(
+        &self,
+        subject: &MergedSubject<'_>,
+        conclude: impl FnOnce(&MergedSubject<'_>, Finding<'_>, Option<Millis>) -> T,
+    ) -> T {
         let (finding, holds_until) = self.strictest(subject);
         if !subject.others.is_empty()
             && !matches!(finding, Finding::OptedIn(_) | Finding::DefaultAllow)
@@ -192,9 +213,20 @@ impl Evaluation<'_> {
             && let (found, _) = self.strictest(&extended)
             && found.strictness() <= finding.strictness()
         {
-            return self.conclude(found, holds_until);
+            return conclude(&extended, found, holds_until);
         }
-        self.conclude(finding, holds_until)
+        conclude(subject, finding, holds_until)
+    }
+
+    /// Returns the finding for each identifier.
+    pub fn findings<'r, 't>(
+        &'r self,
+        subject: &'r MergedSubject<'t>,
+    ) -> impl Iterator<Item = (&'t [SubjectToken], Finding<'r>)> {
+        subject.identifiers().map(|(tokens, merged)| {
+            let view = self.state.identifier_view(self.namespace, tokens, merged, self.at);
+            (*tokens, self.evaluate_identifier(tokens, view))
+        })
     }
 
     /// Returns the most restrictive finding, and the first expiry of any consent.
@@ -315,18 +347,20 @@ impl Evaluation<'_> {
     /// region. If the region in the check differs from the person's recorded region, the stricter
     /// default applies.
     fn denies_by_default(&self, tokens: &[SubjectToken]) -> bool {
-        let records = &self.state.records;
         let purpose = self.purpose;
         if purpose.regions.is_empty() {
             return purpose.default_deny;
         }
-        let mut full_tokens = tokens.iter().filter(|subject| !subject.role.only_denies());
-        let recorded = full_tokens
-            .find_map(|subject| records.region(&Key::new(self.namespace, subject.token)));
-        match (self.query.region, recorded) {
+        match (self.query.region, self.recorded_region(tokens)) {
             (Some(one), Some(other)) => purpose.denies(Some(one)) || purpose.denies(Some(other)),
             (one, other) => purpose.denies(one.or(other)),
         }
+    }
+
+    pub fn recorded_region(&self, tokens: &[SubjectToken]) -> Option<Region> {
+        let records = &self.state.records;
+        let mut full_tokens = tokens.iter().filter(|subject| !subject.role.only_denies());
+        full_tokens.find_map(|subject| records.region(&Key::new(self.namespace, subject.token)))
     }
 
     /// Converts the most restrictive finding to a verdict.

@@ -10,7 +10,7 @@ use crate::{IdentifierType, Millis, SubjectToken, TokenRole, registry::PurposeId
 
 pub(super) struct EarlierConsent {
     /// The opt-in that allows the purpose.
-    opt_in: Record,
+    pub opt_in: Record,
     /// The address's opt-outs, without those that may be another person's.
     revoked: Vec<Record>,
     pub consents: Vec<Consent>,

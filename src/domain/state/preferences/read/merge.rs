@@ -206,8 +206,8 @@ impl MergedRecords {
         self
     }
 
-    /// Returns the records as if the identifier had given these opt-ins.
-    pub(super) fn extended<'a>(mut self, opt_ins: impl Iterator<Item = &'a Record>) -> Self {
+    /// Returns the records as if the identifier had made these statements.
+    pub(super) fn extended<'a>(mut self, statements: impl Iterator<Item = &'a Record>) -> Self {
         // An opt-out moves aside as it does in storage, so that precedence sees both records.
         for record in &mut self.own {
             if record.selector() == Selector::stated(record.purpose()) && record.opts_out() {
@@ -216,7 +216,7 @@ impl MergedRecords {
         }
         let own = std::mem::take(&mut self.own);
         keep_newest(&mut self.own, own.iter());
-        keep_newest(&mut self.own, opt_ins);
+        keep_newest(&mut self.own, statements);
         self
     }
 

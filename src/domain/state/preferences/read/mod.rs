@@ -6,6 +6,7 @@ pub mod decide;
 pub mod earlier_address;
 pub mod effect;
 pub mod event_decisions;
+pub mod explain;
 pub mod last_word;
 pub mod merge;
 pub mod precedence;

@@ -514,6 +514,11 @@ impl Record {
         matches!(self.kind, Kind::InheritedPart | Kind::ReleasedPart | Kind::KeptPart)
     }
 
+    /// Returns whether the record came from another identifier or namespace.
+    pub fn is_copy(&self) -> bool {
+        self.kind.is_linked() || matches!(self.layer(), Layer::Inherited | Layer::Kept)
+    }
+
     pub fn awaits_confirmation(&self) -> bool {
         matches!(self.kind, RecordKind::Unconfirmed | RecordKind::Pending)
     }

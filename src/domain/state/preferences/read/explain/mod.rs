@@ -1,0 +1,275 @@
+//! Explains decisions. The findings come from [`super::decide`], so an explanation cannot disagree
+//! with its check.
+
+mod remedy;
+mod statements;
+
+use std::cmp::Reverse;
+
+use refrain_proto::v1::{DecisionRule as Rule, Explanation, Statement};
+
+use self::statements::Statements;
+use super::decide::{DecisionQuery, Evaluation, Finding, Verdict};
+use super::last_word::Checked;
+use super::merge::MergedSubject;
+use crate::state::{State, preferences::Record};
+use crate::{Namespace, PurposeName, Region, Rejection, SubjectToken};
+
+/// Maximum length of each list of statements in an explanation.
+const MAX_LISTED: usize = 2;
+
+/// The details that a caller may see about a purpose in a namespace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Visibility {
+    Nothing,
+    Preferences,
+    /// Also links and history.
+    History,
+}
+
+/// The caller to whom a decision is explained.
+#[derive(Clone, Copy)]
+pub struct Audience<'a> {
+    /// The index in the request of each identifier among the query's tokens.
+    pub positions: &'a [u32],
+    pub visibility: &'a dyn Fn(&Namespace, &PurposeName) -> Visibility,
+}
+
+/// Explains the decisions about one subject.
+pub struct Explainer<'a> {
+    state: &'a State,
+    query: DecisionQuery<'a>,
+    audience: Audience<'a>,
+    subject: MergedSubject<'a>,
+    statements: Statements<'a>,
+}
+
+impl State {
+    /// Prepares explanations for the subject of a query, whose purpose is ignored.
+    pub fn explainer<'a>(
+        &'a self,
+        query: DecisionQuery<'a>,
+        audience: Audience<'a>,
+    ) -> Result<Explainer<'a>, Rejection> {
+        let DecisionQuery { namespace, tokens, schema_version, min_revision, .. } = query;
+        let id = self.validate_query(namespace, tokens, schema_version, min_revision)?;
+        self.check_parent_tokens(id, tokens)?;
+        Ok(Explainer {
+            state: self,
+            query,
+            audience,
+            subject: self.merge_subject(id, tokens),
+            statements: Statements::new(self, id, tokens, audience),
+        })
+    }
+}
+
+impl Explainer<'_> {
+    /// Returns the result of [`State::decide`] with its explanation, which has no sentences yet.
+    pub fn explain(&self, purpose: &PurposeName) -> Result<(Verdict, Explanation), Rejection> {
+        let query = DecisionQuery { purpose, ..self.query };
+        let verdict = self.state.decide(&query)?;
+        let resolved = self.state.purpose(purpose)?;
+        let evaluation = self.state.evaluation(&query, self.subject.namespace, resolved, true);
+        if evaluation.purpose.essential {
+            let explanation = Explanation { rule: Rule::Essential.into(), ..Default::default() };
+            return Ok((verdict, explanation));
+        }
+        let mut explanation = evaluation.resolve(&self.subject, |evaluated, finding, _| {
+            self.describe(&evaluation, evaluated, finding)
+        });
+        explanation.remedy = self.remedy(&evaluation, &verdict);
+        Ok((verdict, explanation))
+    }
+
+    /// Returns the index in the request of one of the subject's identifiers.
+    fn position(&self, tokens: &[SubjectToken]) -> Option<u32> {
+        let index = self.subject.identifiers().position(|(own, _)| *own == tokens)?;
+        self.audience.positions.get(index).copied()
+    }
+
+    /// Describes the finding that decided. `evaluated` is the subject, after an address has had the
+    /// last word.
+    fn describe(
+        &self,
+        evaluation: &Evaluation<'_>,
+        evaluated: &MergedSubject<'_>,
+        decided: Finding<'_>,
+    ) -> Explanation {
+        let mut findings: Vec<_> = evaluation.findings(evaluated).collect();
+        // An inherited opt-out has the date of its source, which explains more.
+        findings.sort_by_key(|(_, one)| {
+            let recency = one.record().map(Record::stated_at);
+            let is_copy = one.record().is_some_and(Record::is_copy);
+            (!one.is_like(decided), Reverse(recency), is_copy)
+        });
+        let Some(&(tokens, finding)) = findings.first() else {
+            return Explanation::default();
+        };
+        let statement = |tokens, record| {
+            self.statements.describe(evaluation, self.position(tokens), record)
+        };
+        let mut explanation = Explanation {
+            identifier: self.position(tokens),
+            statement: finding.record().and_then(|record| statement(tokens, record)),
+            ..Default::default()
+        };
+        let rule = self.rule(evaluation, tokens, finding, &mut explanation);
+        explanation.set_rule(rule);
+        if finding.denies() {
+            let others = findings.iter().filter(|(_, one)| one.denies() && !one.is_like(finding));
+            explanation.other_denials =
+                newest(others.filter_map(|(tokens, one)| statement(tokens, one.record()?)));
+            explanation.outranked =
+                newest(self.statements.opt_ins(evaluation, finding, explanation.identifier));
+        } else {
+            self.credit_address(evaluation, finding, &mut explanation);
+            explanation.outranked = newest(self.opt_outs(evaluation, finding));
+        }
+        explanation
+    }
+
+    /// Returns the rule behind an identifier's finding, and sets the region for a regional default.
+    fn rule(
+        &self,
+        evaluation: &Evaluation<'_>,
+        tokens: &[SubjectToken],
+        finding: Finding<'_>,
+        explanation: &mut Explanation,
+    ) -> Rule {
+        let registry = &*self.state.registry;
+        match finding {
+            Finding::Denied(denial) if denial.record.opts_in() => {
+                let has_expired = denial.record.valid_until().is_some_and(|end| end <= evaluation.at);
+                if has_expired { Rule::ConsentExpired } else { Rule::ConsentTextChanged }
+            }
+            Finding::Denied(denial) if denial.purpose != evaluation.id => Rule::DescendantOptOut,
+            Finding::Denied(denial) => {
+                let covers = registry.path(evaluation.id).any(|id| id == denial.record.purpose());
+                let is_hidden = explanation.statement.is_none();
+                if covers || is_hidden { Rule::OptOut } else { Rule::RelatedOptOut }
+            }
+            Finding::Unconfirmed(_) => Rule::Unconfirmed,
+            Finding::Overridden(_) => Rule::Override,
+            Finding::OptedIn(_) => Rule::Consent,
+            Finding::DefaultDeny | Finding::DefaultAllow => {
+                let purpose = evaluation.purpose;
+                let denies = finding.denies();
+                let regions = self.query.region.into_iter().chain(evaluation.recorded_region(tokens));
+                let region = regions.filter(|one| *one != Region::STRICTEST).find(|one| {
+                    !purpose.regions.is_empty() && purpose.denies(Some(*one)) == denies
+                });
+                let visibility = (self.audience.visibility)(self.query.namespace, &purpose.name);
+                if region == self.query.region || visibility == Visibility::History {
+                    explanation.region = region.map(|one| one.to_string()).unwrap_or_default();
+                }
+                match (region, denies) {
+                    (Some(_), true) => Rule::RegionalDeny,
+                    (Some(_), false) => Rule::RegionalAllow,
+                    (None, true) if purpose.default_deny => Rule::DefaultDeny,
+                    (None, true) => Rule::UnknownRegion,
+                    (None, false) => Rule::DefaultAllow,
+                }
+            }
+        }
+    }
+
+    /// Attributes an ALLOW to the address, if an identifier is denied on its own.
+    fn credit_address(
+        &self,
+        evaluation: &Evaluation<'_>,
+        finding: Finding<'_>,
+        explanation: &mut Explanation,
+    ) {
+        if matches!(finding, Finding::Overridden(_))
+            || !evaluation.findings(&self.subject).any(|(_, one)| one.denies())
+        {
+            return;
+        }
+        explanation.set_rule(Rule::AddressDecides);
+        explanation.region.clear();
+        let (state, id) = (self.state, self.subject.namespace);
+        let deciding = state.registry.deciding_type(evaluation.id);
+        let addresses = self.subject.identifiers().filter(|(tokens, _)| {
+            tokens.iter().any(|one| Some(&one.identifier_type) == deciding)
+        });
+        for (tokens, merged) in addresses {
+            let view = state.identifier_view(id, tokens, merged, evaluation.at);
+            let identifier = self.position(tokens);
+            let earlier = state.earlier_consent(id, &Checked { tokens, view }, evaluation.id);
+            let record = match &earlier {
+                Some(earlier) => Some(&earlier.opt_in),
+                None => view.deciding_record(&state.registry, evaluation.id),
+            };
+            // A placeholder's opt-out does not count, so another address decided.
+            if record.is_some_and(|record| !record.opts_in()) {
+                continue;
+            }
+            explanation.identifier = identifier;
+            explanation.statement =
+                record.and_then(|record| self.statements.describe(evaluation, identifier, record));
+            if earlier.is_some() && explanation.statement.is_some() {
+                explanation.set_rule(Rule::EarlierAddress);
+            }
+            return;
+        }
+    }
+
+    /// Returns the subject's opt-outs that would deny the purpose if nothing outranked them.
+    fn opt_outs(&self, evaluation: &Evaluation<'_>, finding: Finding<'_>) -> Vec<Statement> {
+        let (state, id) = (self.state, evaluation.id);
+        let registry = &*state.registry;
+        let is_relevant = |record: &&Record| {
+            let mut denying = registry.also_denied_by(id).iter().chain([&id]);
+            let is_suspended_part = matches!(finding, Finding::Overridden(_))
+                && registry.is_descendant(record.purpose(), id);
+            record.opts_out()
+                && (is_suspended_part
+                    || denying.any(|one| registry.path(*one).any(|step| step == record.purpose())))
+        };
+        let mut found = Vec::new();
+        for (tokens, merged) in self.subject.identifiers() {
+            let view = state.identifier_view(self.subject.namespace, tokens, merged, evaluation.at);
+            let all = view.own.iter().chain(view.inherited.iter()).chain(view.listed.iter());
+            found.extend(all.filter(is_relevant).filter_map(|record| {
+                self.statements.describe(evaluation, self.position(tokens), record)
+            }));
+        }
+        found
+    }
+}
+
+/// Returns the newest statements, without copies of each other.
+fn newest(statements: impl IntoIterator<Item = Statement>) -> Vec<Statement> {
+    let time = |one: &Statement| one.stated_at.map(|at| (at.seconds, at.nanos));
+    let mut all: Vec<_> = statements.into_iter().collect();
+    all.sort_by_key(|one| (Reverse(time(one)), one.purpose.clone(), one.inherited));
+    all.dedup_by(|next, one| time(next) == time(one) && next.purpose == one.purpose);
+    all.truncate(MAX_LISTED);
+    all
+}
+
+impl<'a> Finding<'a> {
+    fn record(self) -> Option<&'a Record> {
+        match self {
+            Self::Denied(denial) => Some(denial.record),
+            Self::Unconfirmed(record) | Self::OptedIn(record) => Some(record),
+            Self::DefaultDeny | Self::Overridden(_) | Self::DefaultAllow => None,
+        }
+    }
+
+    fn denies(self) -> bool {
+        match self {
+            Self::Denied(_) | Self::Unconfirmed(_) | Self::DefaultDeny => true,
+            Self::Overridden(_) | Self::OptedIn(_) | Self::DefaultAllow => false,
+        }
+    }
+
+    /// Returns whether both findings are of one kind, and come from one statement or its copies.
+    fn is_like(self, other: Self) -> bool {
+        let statement = |finding: Self| {
+            finding.record().map(|one| (one.purpose(), one.stated_at(), one.opts_in()))
+        };
+        self.strictness() == other.strictness() && statement(self) == statement(other)
+    }
+}

@@ -1,0 +1,109 @@
+//! Finds a change that reverses a decision, by evaluating the subject as if it had been made.
+
+use refrain_proto::v1::{Change, Remedy};
+use uuid::Uuid;
+
+use super::Explainer;
+use crate::state::preferences::read::{
+    decide::{Evaluation, Reason, Verdict},
+    merge::{MergedRecords, MergedSubject},
+};
+use crate::state::preferences::store::record::{Companions, Record, RecordKind};
+use crate::{Decision, EventId, Millis, SubjectToken, limits, registry::PurposeId};
+
+/// Some of a subject's identifiers.
+type Identifiers<'t> = [&'t [SubjectToken]];
+
+impl Explainer<'_> {
+    pub(super) fn remedy(&self, evaluation: &Evaluation<'_>, verdict: &Verdict) -> Option<Remedy> {
+        if verdict.reason == Reason::Overridden {
+            return Some(Remedy { end_overrides: true, ..Default::default() });
+        }
+        if verdict.decision == Decision::Deny {
+            return self.opt_in(evaluation);
+        }
+        self.opt_out(evaluation).or_else(|| {
+            let remedy = self.opt_out(&Evaluation { has_overrides: false, ..*evaluation })?;
+            Some(Remedy { end_overrides: true, ..remedy })
+        })
+    }
+
+    /// Finds an identifier whose opt-out would deny the purpose.
+    fn opt_out(&self, evaluation: &Evaluation<'_>) -> Option<Remedy> {
+        let purposes = [evaluation.id];
+        let denies = |tokens: &&[SubjectToken]| {
+            let verdict = self.assume(evaluation, &[tokens], &purposes, RecordKind::OptOut);
+            verdict.decision == Decision::Deny
+        };
+        let tokens = self.subject.identifiers().map(|(tokens, _)| *tokens).find(denies)?;
+        Some(self.change(Change::OptOut, &[tokens], &purposes))
+    }
+
+    /// Finds the consents that would allow the purpose: of one identifier if that is enough, and
+    /// otherwise of all that are denied.
+    fn opt_in(&self, evaluation: &Evaluation<'_>) -> Option<Remedy> {
+        let denied = evaluation.findings(&self.subject).filter(|(_, one)| one.denies());
+        let denied: Vec<_> = denied.map(|(tokens, _)| tokens).collect();
+        let registry = &*self.state.registry;
+        denied.chunks(1).chain([&denied[..]]).find_map(|consenting| {
+            let mut purposes = Vec::new();
+            loop {
+                let verdict = self.assume(evaluation, consenting, &purposes, RecordKind::OptIn);
+                if verdict.decision == Decision::Allow {
+                    return Some(self.change(Change::OptIn, consenting, &purposes));
+                }
+                let part = verdict.refused_part.and_then(|name| registry.id(&name));
+                let next = part.unwrap_or(evaluation.id);
+                if purposes.contains(&next) || purposes.len() == limits::MAX_PURPOSES_PER_REQUEST {
+                    return None;
+                }
+                purposes.push(next);
+            }
+        })
+    }
+
+    /// Evaluates the subject as if the `changed` identifiers had just stated a preference.
+    fn assume(
+        &self,
+        evaluation: &Evaluation<'_>,
+        changed: &Identifiers<'_>,
+        purposes: &[PurposeId],
+        kind: RecordKind,
+    ) -> Verdict {
+        let (state, namespace) = (self.state, self.subject.namespace);
+        let record = |purpose: &PurposeId| {
+            let at = Millis(evaluation.at.0 + 1);
+            let mut new = Record::new(*purpose, kind, EventId(Uuid::nil()), state.revision + 1, at);
+            new.set_companions(Companions::NONE);
+            new
+        };
+        let records: Vec<Record> = purposes.iter().map(record).collect();
+        let mut all = self.subject.identifiers().map(|(tokens, merged)| {
+            let view = state.identifier_view(namespace, tokens, merged, evaluation.at);
+            let added = if changed.contains(tokens) { &records[..] } else { &[] };
+            (*tokens, MergedRecords::of(view).extended(added.iter()))
+        });
+        let first = all.next();
+        evaluation.evaluate(&MergedSubject {
+            namespace,
+            first,
+            others: all.collect(),
+            is_one_check: true,
+        })
+    }
+
+    fn change(&self, change: Change, of: &Identifiers<'_>, purposes: &[PurposeId]) -> Remedy {
+        let purposes = || purposes.iter().filter_map(|id| self.state.registry.purpose(*id));
+        let mut consent_texts: Vec<_> = purposes().map(|one| one.consent_text.clone()).collect();
+        consent_texts.retain(|text| change == Change::OptIn && !text.is_empty());
+        consent_texts.sort_unstable();
+        consent_texts.dedup();
+        Remedy {
+            change: change.into(),
+            purposes: purposes().map(|one| one.name.to_string()).collect(),
+            identifiers: of.iter().filter_map(|tokens| self.position(tokens)).collect(),
+            consent_texts,
+            end_overrides: false,
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Traces records to the statements that they come from, as far as the caller may see them.
+
+use refrain_proto::v1::{Statement, StatementKind};
+
+use super::{Audience, Visibility};
+use crate::state::preferences::people::{
+    graph::Graph,
+    sources::{Inheritance, Source},
+};
+use crate::state::preferences::read::decide::{Evaluation, Finding};
+use crate::state::preferences::store::record::{Key, Layer, Record};
+use crate::state::{State, registry::NamespaceId};
+use crate::{SubjectToken, TokenRole, registry::PurposeId, response::timestamp};
+
+/// A record, its location, and the member of the graph that has it.
+#[derive(Clone, Copy)]
+struct Held {
+    key: Key,
+    record: Record,
+    member: usize,
+}
+
+/// A token in the request.
+struct Named {
+    member: usize,
+    position: Option<u32>,
+    is_partial: bool,
+}
+
+/// The records of a subject and of its linked identifiers, in the whole family of namespaces.
+pub(super) struct Statements<'a> {
+    state: &'a State,
+    namespace: NamespaceId,
+    audience: Audience<'a>,
+    graph: Graph,
+    inheritances: Vec<Inheritance>,
+    named: Vec<Named>,
+    held: Vec<Held>,
+}
+
+impl<'a> Statements<'a> {
+    pub fn new(
+        state: &'a State,
+        namespace: NamespaceId,
+        tokens: &[SubjectToken],
+        audience: Audience<'a>,
+    ) -> Self {
+        let graph = Graph::new(state, namespace, tokens, &[]).with_devices(state);
+        let positions = SubjectToken::identifiers(tokens)
+            .enumerate()
+            .flat_map(|(index, all)| all.iter().map(move |_| audience.positions.get(index)));
+        let mut named = Vec::new();
+        let mut held = Vec::new();
+        for ((subject, position), &member) in tokens.iter().zip(positions).zip(&graph.named) {
+            let is_partial = subject.role == TokenRole::Ambiguous;
+            named.push(Named { member, position: position.copied(), is_partial });
+            let key = Key::new(namespace, subject.token);
+            let pending = state.records.get(&key).pending();
+            held.extend(pending.map(|record| Held { key, record: *record, member }));
+        }
+        for member in graph.linked_to(state, Some(namespace), &graph.named) {
+            let records = graph.members[member].records(state).into_iter();
+            held.extend(records.map(|(key, record)| Held { key, record, member }));
+        }
+        let inheritances = graph.inheritances(state);
+        Self { state, namespace, audience, graph, inheritances, named, held }
+    }
+
+    /// Describes a record that applies to the identifier at `position`. Returns `None` if the
+    /// caller may not see it.
+    pub fn describe(
+        &self,
+        evaluation: &Evaluation<'_>,
+        position: Option<u32>,
+        record: &Record,
+    ) -> Option<Statement> {
+        let identity = |one: &Record| (one.event_id(), one.purpose(), one.opts_in());
+        let found = self.held.iter().filter(|one| identity(&one.record) == identity(record));
+        let held = found.min_by_key(|one| self.distance(one, position))?;
+        self.statement(evaluation, held, position)
+    }
+
+    /// Returns the person's opt-ins that could be expected to prevent a denial, starting with those
+    /// of the identifier at `position`.
+    pub fn opt_ins(
+        &self,
+        evaluation: &Evaluation<'_>,
+        denial: Finding<'_>,
+        position: Option<u32>,
+    ) -> Vec<Statement> {
+        let purpose = if let Finding::Denied(found) = denial { found.purpose } else { evaluation.id };
+        let is_relevant = |Held { record, .. }: &&Held| {
+            (record.opts_in() || record.awaits_confirmation())
+                && self.state.registry.path(purpose).any(|step| step == record.purpose())
+                && denial.record().is_none_or(|one| one.event_id() != record.event_id())
+        };
+        let mut found: Vec<_> = self.held.iter().filter(is_relevant).collect();
+        found.sort_by_key(|one| self.distance(one, position));
+        found.into_iter().filter_map(|one| self.statement(evaluation, one, position)).collect()
+    }
+
+    /// Returns the best token through which the request names a member.
+    fn named(&self, member: usize) -> Option<&Named> {
+        let all = self.named.iter().filter(|one| one.member == member);
+        all.min_by_key(|one| one.is_partial)
+    }
+
+    /// Ranks a record by how directly it belongs to the identifier at `position`.
+    fn distance(&self, held: &Held, position: Option<u32>) -> impl Ord + use<> {
+        let named = self.named(held.member);
+        (
+            named.is_none_or(|one| one.position != position),
+            named.is_none_or(|one| one.is_partial),
+            self.owner(held) != self.namespace,
+        )
+    }
+
+    fn owner(&self, held: &Held) -> NamespaceId {
+        self.state.namespaces.owner(held.key.namespace())
+    }
+
+    fn visibility(&self, namespace: NamespaceId, purpose: PurposeId) -> Visibility {
+        match (self.state.namespaces.name(namespace), self.state.registry.name(purpose)) {
+            (Some(namespace), Some(purpose)) => (self.audience.visibility)(namespace, &purpose),
+            _ => Visibility::Nothing,
+        }
+    }
+
+    /// Returns the statement from which an opt-out was inherited.
+    fn source(&self, copy: &Held) -> Option<Held> {
+        let person = self.inheritances.iter().find(|one| {
+            one.namespace == self.owner(copy)
+                && one.heirs.iter().any(|heir| heir.token == copy.key.token())
+        })?;
+        let copy = Source::new(self.state, copy.key, copy.record);
+        let sources = person.sources.iter().filter(|one| one.topic == copy.topic);
+        let Source { key, record, .. } = *sources
+            .min_by_key(|one| (one.time().0.abs_diff(copy.time().0), one.record.revision()))?;
+        let mut members = self.graph.members.iter();
+        let member = members.position(|one| one.keys().any(|own| own.token() == key.token()))?;
+        Some(Held { key, record, member })
+    }
+
+    fn statement(
+        &self,
+        evaluation: &Evaluation<'_>,
+        held: &Held,
+        position: Option<u32>,
+    ) -> Option<Statement> {
+        let (state, record) = (self.state, &held.record);
+        let visibility = self.visibility(self.namespace, record.purpose());
+        if visibility == Visibility::Nothing {
+            return None;
+        }
+        let is_opt_in = record.opts_in() || record.awaits_confirmation();
+        let holder = self.named(held.member).and_then(|one| one.position);
+        let list = |of: &Held| {
+            let list = state.namespaces.list_info(of.key.namespace());
+            list.map(|list| list.name.to_string()).unwrap_or_default()
+        };
+        let is_local = self.owner(held) == self.namespace;
+        let repeated_at = Some(record.repeated_at()).filter(|at| *at > record.stated_at());
+        let mut statement = Statement {
+            kind: self.kind(evaluation, held, visibility).into(),
+            purpose: state.registry.name(record.purpose())?.to_string(),
+            stated_at: Some(timestamp(record.stated_at())),
+            repeated_at: repeated_at.map(timestamp),
+            valid_until: record.valid_until().map(timestamp),
+            identifier: if is_opt_in { holder } else { position },
+            inherited: !is_opt_in && (record.is_copy() || !is_local),
+            list: if is_local { list(held) } else { String::new() },
+            ..Default::default()
+        };
+
+        let source = if record.layer() == Layer::Inherited { self.source(held) } else { None };
+        let origin = source.as_ref().unwrap_or(held);
+        let named = self.named(origin.member).filter(|one| one.position == statement.identifier);
+        let needed = if named.is_some() { Visibility::Preferences } else { Visibility::History };
+        let visibility = visibility.min(self.visibility(self.owner(origin), origin.record.purpose()));
+        if visibility < needed {
+            // An opt-out affects the decision wherever it came from. Another opt-in is private.
+            return (!is_opt_in).then_some(statement);
+        }
+        statement.list = list(origin);
+        statement.partial_match = named.is_some_and(|one| one.is_partial);
+        if named.is_none() {
+            statement.linked_type =
+                self.graph.members[origin.member].subject.identifier_type.to_string();
+        }
+        if self.owner(origin) != self.namespace {
+            statement.namespace = state.namespaces.name(self.owner(origin))?.to_string();
+        }
+        if visibility == Visibility::History && !origin.record.is_copy() {
+            statement.revision = origin.record.revision();
+        }
+        Some(statement)
+    }
+
+    fn kind(&self, evaluation: &Evaluation<'_>, held: &Held, visibility: Visibility) -> StatementKind {
+        let (state, record) = (self.state, &held.record);
+        let is_erasure = record.layer() == Layer::Erasure || state.erasures.wrote(&held.key, record);
+        if record.awaits_confirmation() {
+            StatementKind::Unconfirmed
+        } else if record.opts_in() {
+            let below = state.registry.path(evaluation.id).take_while(|id| *id != record.purpose());
+            let mut steps = below.chain([record.purpose()]);
+            let has_ended = record.valid_until().is_some_and(|end| end <= evaluation.at)
+                || steps.any(|id| record.revision() <= state.registry.consent_since(id));
+            if has_ended { StatementKind::EndedConsent } else { StatementKind::Consent }
+        } else if record.is_bounce() {
+            StatementKind::Bounce
+        } else if record.is_signal() {
+            StatementKind::Signal
+        } else if is_erasure && visibility == Visibility::History {
+            StatementKind::Erasure
+        } else {
+            StatementKind::OptOut
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The sentences that explain a decision.
+
+use prost_types::Timestamp;
+use refrain_proto::v1::{
+    Change, DecisionRule as Rule, Explanation, Remedy, Signal, Statement, StatementKind as Kind,
+};
+
+use super::{date_only, source, utc_minute};
+
+/// The check that an explanation is about.
+pub struct ExplainedCheck<'a> {
+    pub purpose: &'a str,
+    /// The type of each identifier in the request.
+    pub types: &'a [&'a str],
+    /// Returns the name or the title of a purpose.
+    pub title: &'a dyn Fn(&str) -> String,
+}
+
+/// Returns the name of an identifier type for use within a sentence.
+pub fn identifier_noun(kind: &str) -> String {
+    match kind {
+        "email" => "email address".to_owned(),
+        "phone" => "phone number".to_owned(),
+        "ctv" => "connected TV ID".to_owned(),
+        "account" | "device" => format!("{kind} ID"),
+        _ => format!("{kind} identifier"),
+    }
+}
+
+fn date(time: Option<&Timestamp>) -> String {
+    time.map(|time| date_only(time).unwrap_or_else(|| utc_minute(time))).unwrap_or_default()
+}
+
+fn last_stated(statement: &Statement) -> Option<(i64, i32)> {
+    statement.repeated_at.or(statement.stated_at).map(|at| (at.seconds, at.nanos))
+}
+
+impl ExplainedCheck<'_> {
+    pub fn sentences(&self, explanation: &Explanation) -> Vec<String> {
+        let mut all = Vec::new();
+        all.extend(self.cause(explanation));
+        all.push(self.effect(explanation));
+        all.extend(explanation.statement.iter().flat_map(origin));
+        all.extend(explanation.other_denials.iter().map(|other| {
+            format!("{} also denies it for {}.", self.noun(other), self.holder(other))
+        }));
+        all.extend(explanation.outranked.iter().map(|other| self.outranked(explanation, other)));
+        all.extend(explanation.remedy.iter().map(|remedy| self.remedy(remedy)));
+        all
+    }
+
+    fn title(&self, purpose: &str) -> String {
+        if purpose == "*" { "all purposes".to_owned() } else { (self.title)(purpose) }
+    }
+
+    /// Names an identifier in the request. Several of one type are numbered.
+    fn identifier(&self, index: Option<u32>) -> String {
+        let index = index.and_then(|index| usize::try_from(index).ok()).unwrap_or(usize::MAX);
+        let Some(kind) = self.types.get(index) else {
+            return "the person".to_owned();
+        };
+        let count = |types: &[&str]| types.iter().filter(|other| *other == kind).count();
+        match count(self.types) {
+            1 => format!("the {}", identifier_noun(kind)),
+            _ => format!("{} {}", identifier_noun(kind), count(&self.types[..=index])),
+        }
+    }
+
+    fn holder(&self, statement: &Statement) -> String {
+        match statement.identifier {
+            Some(_) => self.identifier(statement.identifier),
+            None => format!("a linked {}", identifier_noun(&statement.linked_type)),
+        }
+    }
+
+    /// Names a statement, as the subject of a sentence.
+    fn noun(&self, statement: &Statement) -> String {
+        let kind = match statement.kind() {
+            Kind::Unspecified | Kind::OptOut | Kind::Erasure => "opt-out of",
+            Kind::Signal => "browser signal against",
+            Kind::Bounce => "bounce for",
+            Kind::Consent => "consent to",
+            Kind::EndedConsent => "ended consent to",
+            Kind::Unconfirmed => "unconfirmed opt-in to",
+        };
+        let at = date(statement.stated_at.as_ref());
+        let list = match &*statement.list {
+            "" => String::new(),
+            list => format!(" on the list {list}"),
+        };
+        format!("The {kind} {} from {at}{list}", self.title(&statement.purpose))
+    }
+
+    /// Describes the deciding statement.
+    fn cause(&self, explanation: &Explanation) -> Option<String> {
+        let Some(statement) = &explanation.statement else {
+            let verb = match explanation.rule() {
+                Rule::OptOut | Rule::DescendantOptOut => "opted out of",
+                Rule::Unconfirmed => "asked to opt in to",
+                Rule::Consent | Rule::ConsentExpired | Rule::ConsentTextChanged => "opted in to",
+                _ => return None,
+            };
+            return Some(format!("The person {verb} a purpose that you may not check."));
+        };
+        let purpose = self.title(&statement.purpose);
+        let event = match statement.kind() {
+            Kind::Unspecified | Kind::OptOut => format!("The person opted out of {purpose}"),
+            Kind::Signal => {
+                format!("The person's browser sent Global Privacy Control against {purpose}")
+            }
+            Kind::Bounce => format!("A message for {purpose} bounced"),
+            Kind::Erasure => "The person was erased, and so opted out of all purposes,".to_owned(),
+            Kind::Consent | Kind::EndedConsent => format!("The person opted in to {purpose}"),
+            Kind::Unconfirmed => format!("The person asked to opt in to {purpose}"),
+        };
+        let again = statement.repeated_at.map(|at| format!(", and again on {}", date(Some(&at))));
+        let at = date(statement.stated_at.as_ref());
+        Some(format!("{event} on {at}{}.", again.unwrap_or_default()))
+    }
+
+    /// Describes the rule, and the identifier that it applied to.
+    fn effect(&self, explanation: &Explanation) -> String {
+        let purpose = self.title(self.purpose);
+        let who = self.identifier(explanation.identifier);
+        let denied = format!("so {purpose} is denied for {who}");
+        let expiry = explanation.statement.as_ref().and_then(|one| one.valid_until);
+        let at = |word| expiry.map(|at| format!(" {word} {}", date(Some(&at)))).unwrap_or_default();
+        let region = match &*explanation.region {
+            "" => "the person's region",
+            region => region,
+        };
+        let no_consent = format!("No consent counts for {who}, and {purpose} is denied by default");
+        let no_choice = format!("No preference is recorded for {who}, and {purpose} is allowed");
+        match explanation.rule() {
+            Rule::Unspecified => "Upgrade Refrain to see the rule that decided.".to_owned(),
+            Rule::Essential => format!("People cannot opt out of {purpose}, which is essential."),
+            Rule::OptOut => format!("That denies {purpose} for {who}."),
+            Rule::DescendantOptOut => format!("That is a part of {purpose}, {denied}."),
+            Rule::RelatedOptOut => format!("Such opt-outs also apply to {purpose}, {denied}."),
+            Rule::ConsentExpired => format!("That consent expired{}, {denied}.", at("on")),
+            Rule::ConsentTextChanged => format!("The consent text has changed since, {denied}."),
+            Rule::Unconfirmed => format!("They have not confirmed it, {denied}."),
+            Rule::DefaultDeny => format!("{no_consent}."),
+            Rule::RegionalDeny => format!("{no_consent} in {region}."),
+            Rule::UnknownRegion => {
+                format!("{no_consent} in some regions. The person's region is unknown.")
+            }
+            Rule::DefaultAllow => format!("{no_choice} by default."),
+            Rule::RegionalAllow => format!("{no_choice} by default in {region}."),
+            Rule::Consent => format!("That allows {purpose} for {who}{}.", at("until")),
+            Rule::AddressDecides => {
+                format!("The message goes to {who}, which therefore decides and allows {purpose}.")
+            }
+            Rule::EarlierAddress => format!(
+                "That consent had revoked an opt-out before {who} inherited it, so {purpose} is \
+                 allowed."
+            ),
+            Rule::Override => format!("An override allows {purpose} for this service."),
+        }
+    }
+
+    /// Says why a statement that points the other way does not count.
+    fn outranked(&self, explanation: &Explanation, other: &Statement) -> String {
+        let deciding = explanation.statement.as_ref();
+        let is_older = deciding.is_some_and(|one| last_stated(other) <= last_stated(one));
+        let why = match other.kind() {
+            Kind::Unconfirmed => "counts only once the person confirms it".to_owned(),
+            Kind::EndedConsent => "no longer counts".to_owned(),
+            _ if explanation.rule() == Rule::Override => "is suspended".to_owned(),
+            _ if is_older => "is older, and no longer counts".to_owned(),
+            Kind::Consent if !other.namespace.is_empty() => {
+                format!("counts only in the namespace {}", other.namespace)
+            }
+            Kind::Consent if other.identifier != explanation.identifier => {
+                let who = self.identifier(explanation.identifier);
+                format!("was given for {}, and does not count for {who}", self.holder(other))
+            }
+            Kind::Consent => "is too broad to count here".to_owned(),
+            Kind::Unspecified | Kind::OptOut | Kind::Signal | Kind::Bounce | Kind::Erasure => {
+                format!("for {} does not count in this check", self.holder(other))
+            }
+        };
+        format!("{} {why}.", self.noun(other))
+    }
+
+    fn remedy(&self, remedy: &Remedy) -> String {
+        let purposes: Vec<_> = remedy.purposes.iter().map(|name| self.title(name)).collect();
+        let who: Vec<_> = remedy.identifiers.iter().map(|one| self.identifier(Some(*one))).collect();
+        let scope = format!("{} for {}", purposes.join(" and "), who.join(" and for "));
+        let texts = match &remedy.consent_texts[..] {
+            [] => String::new(),
+            texts => format!(", under the consent text {}", texts.join(" and ")),
+        };
+        match (remedy.change(), remedy.end_overrides) {
+            (Change::OptIn, _) => {
+                format!("If the person agrees, record their consent to {scope}{texts}.")
+            }
+            (Change::OptOut, false) => format!("To deny it, record an opt-out of {scope}."),
+            (Change::OptOut, true) => {
+                format!("To deny it, record an opt-out of {scope}, and end the override.")
+            }
+            (Change::Unspecified, _) => "It is denied again once no override applies.".to_owned(),
+        }
+    }
+}
+
+/// Describes where and how a statement was recorded.
+fn origin(statement: &Statement) -> Vec<String> {
+    let Statement { linked_type, namespace, list, service, .. } = statement;
+    let mut places = String::new();
+    for (name, place) in [
+        (linked_type, format!(" for a linked {}", identifier_noun(linked_type))),
+        (namespace, format!(" in the namespace {namespace}")),
+        (list, format!(" on the list {list}")),
+        (service, format!(" by the service {service}")),
+    ] {
+        places.extend((!name.is_empty()).then_some(place));
+    }
+    if statement.signal() != Signal::Unspecified {
+        places += &format!(" (source: {})", source(statement.signal(), statement.channel()));
+    }
+    let is_untraced = statement.inherited && linked_type.is_empty() && namespace.is_empty();
+    let notes = [
+        is_untraced.then_some("It was inherited from another identifier or a related namespace."),
+        statement.partial_match.then_some(
+            "It matches only in part, such as by the last ten digits or without leading zeros.",
+        ),
+    ];
+    let recorded = (!places.is_empty()).then(|| format!("It was recorded{places}."));
+    notes.into_iter().flatten().map(str::to_owned).chain(recorded).collect()
+}
