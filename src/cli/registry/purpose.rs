@@ -1,11 +1,14 @@
 //! `refrain purpose`: manages purposes and their decision rules.
 
 use clap::{Args, Subcommand};
+use refrain_api::convert;
 use refrain_cli_shared::{
     Bad, Bold, CommandError, CommandResult, Dim, Paint, Plain, ProposeArgs, RequestArgs, Session,
-    group_digits, json,
+    group_digits, json, warn,
 };
-use refrain_formats::labels::{describe_default, purpose_annotations};
+use refrain_formats::labels::{
+    PurposeWarnings, describe_default, purpose_annotations, purpose_warnings,
+};
 use refrain_proto::v1::{
     ListPurposesResponse, Purpose, PutPurposeRequest, RegionalDefault, RemovePurposeRequest,
     RenamePurposeRequest, Sibling, pending_change::Change,
@@ -98,10 +101,11 @@ pub struct PutArgs {
     #[arg(long, value_name = "TYPE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     deciding_type: Option<String>,
 
-    /// Skip the confirmation prompt
+    /// Skip the confirmation prompt; warnings are still printed
     ///
-    /// The prompt appears when you add a purpose that is allowed by default, if people have opted
-    /// out of a sibling purpose and those opt-outs would not apply to the new purpose.
+    /// The prompt appears on a terminal if the change invalidates consents, if stricter defaults
+    /// leave descendants allowed, or if a new purpose is allowed for people who opted out of its
+    /// siblings.
     #[arg(long, short)]
     yes: bool,
 
@@ -167,12 +171,11 @@ impl PutArgs {
     async fn run(self, purposes: Vec<Purpose>, session: &Session) -> CommandResult {
         // `PutPurpose` replaces the whole purpose, so copy the existing value of every field that
         // no flag sets.
-        let matches_name = |purpose: &Purpose| {
+        let matches_name = |purpose: &&Purpose| {
             purpose.name == self.name || purpose.former_names.contains(&self.name)
         };
-        let existing = purposes.into_iter().find(matches_name);
-        let is_new = existing.is_none();
-        let existing = existing.unwrap_or_default();
+        let current = purposes.iter().find(matches_name);
+        let existing = current.cloned().unwrap_or_default();
         let also_denied_by = self.also_denied_by.map(|mut names| {
             names.retain(|name| !name.is_empty());
             names
@@ -219,7 +222,9 @@ impl PutArgs {
             },
             ..Default::default()
         };
-        if is_new && purpose.default_deny == Some(false) && !essential {
+        if let Some(current) = current {
+            confirm_update(current, &purpose, &purposes, self.yes, session)?;
+        } else if purpose.default_deny == Some(false) && !essential {
             confirm_sibling_opt_outs(&purpose, self.yes, session).await?;
         }
         if self.change.propose {
@@ -239,6 +244,35 @@ impl PutArgs {
         session
             .output
             .show(format!("{name} {outcome}: {rule}{others}, revision {revision}"), json(&response))
+    }
+}
+
+/// Prints the warnings for an update and, on a terminal, asks for confirmation.
+fn confirm_update(
+    old: &Purpose,
+    new: &Purpose,
+    purposes: &[Purpose],
+    yes: bool,
+    session: &Session,
+) -> Result<(), CommandError> {
+    let parse =
+        |purpose: &Purpose| convert::purpose(Purpose { schema_floor: 0, ..purpose.clone() }).ok();
+    // The node reports an invalid definition.
+    let (Some(old), Some(new)) = (parse(old), parse(new)) else {
+        return Ok(());
+    };
+    let others: Vec<_> = purposes.iter().filter_map(parse).collect();
+    let PurposeWarnings { consent, descendants } =
+        purpose_warnings(&old, &new, &others, str::to_owned);
+    let warnings: Vec<_> = consent.into_iter().chain(descendants).collect();
+    for warning in &warnings {
+        warn(session.output.format, warning);
+    }
+    if warnings.is_empty() || yes || session.output.confirm(&format!("Change {} anyway?", old.name))
+    {
+        Ok(())
+    } else {
+        Err(CommandError::other("nothing was changed"))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Display labels and value formatting shared by the CLI and the console.
 
 mod explanation;
+mod purpose_change;
 mod registry;
 mod values;
 
@@ -10,6 +11,7 @@ use refrain_proto::v1::{
 };
 
 pub use explanation::{ExplainedCheck, identifier_noun};
+pub use purpose_change::{PurposeWarnings, purpose_warnings};
 pub use registry::{
     change_effect, describe_default, describe_identifier, describe_pending, purpose_annotations,
     remaining_opt_outs, settings, unseen_services,

@@ -9,7 +9,7 @@ use refrain_api::{
 };
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{Feature, Namespace, PurposeName, State};
-use refrain_formats::labels;
+use refrain_formats::labels::{self, PurposeWarnings};
 use refrain_proto::v1::{
     Mark, NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, Purpose,
     UndoImport, pending_change::Change,
@@ -165,9 +165,25 @@ pub async fn effect(
     })
 }
 
-/// Returns whether replacing `old` with `new` invalidates the opt-ins recorded so far.
-pub fn invalidates_consent(old: &Purpose, new: &Purpose) -> bool {
-    !new.essential && !old.consent_text.is_empty() && old.consent_text != new.consent_text
+/// Returns the warnings for replacing a registered purpose with `new`.
+pub fn purpose_warnings(
+    visitor: &Visitor,
+    new: &Purpose,
+    label: impl Fn(&str) -> String,
+) -> PurposeWarnings {
+    let registry = visitor.web.authority().registry();
+    // The API reports an invalid definition.
+    if let Ok(new) = convert::purpose(new.clone())
+        && let Some(old) = registry.get(&new.name)
+    {
+        return labels::purpose_warnings(old, &new, registry.purposes(), label);
+    }
+    PurposeWarnings::default()
+}
+
+/// Renders a warning as an emphasized sentence.
+pub fn emphasize(warning: Option<&str>) -> Markup {
+    html! { @if let Some(warning) = warning { strong { (capitalize(warning)) "." } " " } }
 }
 
 fn purpose_effect(visitor: &Visitor, new: &Purpose, titles: &Titles) -> Markup {
@@ -177,14 +193,9 @@ fn purpose_effect(visitor: &Visitor, new: &Purpose, titles: &Titles) -> Markup {
         .and_then(|name| registry.get(&name))
         .map(|purpose| responses::purpose(purpose, 0));
     let title = titles.list([&new.name]);
+    let warnings = purpose_warnings(visitor, new, |name| titles.text(name));
     html! {
-        @if old.as_ref().is_some_and(|old| invalidates_consent(old, new)) {
-            strong {
-                "Changing the consent text invalidates every earlier consent to " (title) ". Those \
-                 people are denied until they consent again, even if you restore the old text."
-            }
-            " "
-        }
+        (emphasize(warnings.consent.as_deref()))
         @if new.essential {
             "People would not be able to opt out of " (title)
             ", and existing opt-outs would not apply to this purpose."
@@ -206,31 +217,7 @@ fn purpose_effect(visitor: &Visitor, new: &Purpose, titles: &Titles) -> Markup {
             " A consent for an identifier of the type " (new.deciding_type) " would outrank the \
              older opt-outs of the other identifiers in a check."
         }
-        " " (looser_children(visitor, new, titles))
-    }
-}
-
-/// Lists the descendants that are allowed by default somewhere that `parent` is denied. Unlike
-/// opt-outs, defaults are not inherited.
-pub fn looser_children(visitor: &Visitor, parent: &Purpose, titles: &Titles) -> Markup {
-    // The API reports an invalid definition.
-    let Ok(parent) = convert::purpose(parent.clone()) else {
-        return Markup::default();
-    };
-    let registry = visitor.web.authority().registry();
-    let prefix = format!("{}.", registry.get(&parent.name).unwrap_or(&parent).name);
-    let children: Vec<&str> = registry
-        .purposes()
-        .filter(|child| child.name.as_str().starts_with(&prefix) && child.allows_more_than(&parent))
-        .map(|child| child.name.as_str())
-        .collect();
-    html! {
-        @if !children.is_empty() {
-            strong {
-                "Defaults do not apply to child purposes. Until you edit them, these remain \
-                 allowed where this purpose is denied: " (titles.list(&children)) "."
-            }
-        }
+        " " (emphasize(warnings.descendants.as_deref()))
     }
 }
 

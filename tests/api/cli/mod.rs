@@ -246,6 +246,27 @@ async fn opt_out_applies_to_linked_identifiers() {
 }
 
 #[tokio::test]
+async fn purpose_put_warns_about_side_effects_and_saves() {
+    let node = Node::start().await;
+    for (flags, warning) in [
+        ("--default-in EU=deny", Some("do not apply to marketing.email")),
+        ("--default-in EU=deny", None),
+        ("--description Offers", None),
+        ("--consent-text v1", None),
+        ("--consent-text v2 --yes", Some("restoring the old text does not")),
+        ("--consent-text v3 -o json", Some(r#"{"warning":{"message":"changing the consent"#)),
+    ] {
+        let line = format!("purpose put marketing {flags}");
+        let (status, _, stderr) = run(&mut command_for(&node, &line)).await;
+        assert_eq!(status, 0, "{line}: {stderr}");
+        match warning {
+            Some(warning) => assert_contains(&stderr, &[warning]),
+            None => assert!(!stderr.contains("warning"), "{line}: {stderr}"),
+        }
+    }
+}
+
+#[tokio::test]
 async fn undated_opt_in_error_suggests_time_flag() {
     let node = Node::start().await;
     node.opt_out("ada@example.com", "sale").await;

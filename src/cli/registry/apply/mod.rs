@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use refrain_cli_shared::{
-    Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize,
+    Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize, warn,
 };
 use refrain_proto::v1::{PutPurposeRequest, pending_change::Change};
 use serde_json::{Value, json};
@@ -45,8 +45,11 @@ pub struct ApplyArgs {
     #[arg(long)]
     prune: bool,
 
-    /// Accept removals, changes that invalidate consents, and new purposes that are allowed for
-    /// people who opted out of their siblings
+    /// Skip the confirmation prompt; warnings are still printed
+    ///
+    /// Scripts need this flag for removals, changes that invalidate consents, and new purposes that
+    /// are allowed for people who opted out of their siblings. On a terminal, the prompt also
+    /// appears if stricter defaults leave descendants allowed.
     #[arg(long, short)]
     yes: bool,
 
@@ -69,22 +72,19 @@ impl ApplyArgs {
         };
         let steps = registry.plan(&file, self.prune)?;
         let mut warnings = Vec::new();
+        let mut needs_yes = false;
         for step in &steps {
-            warnings.extend(warning(step, session).await);
+            let update = registry.warnings(&file, step).unwrap_or_default();
+            let blocking = warning(step, session).await.or(update.consent);
+            needs_yes |= blocking.is_some();
+            warnings.extend(blocking.into_iter().chain(update.descendants));
         }
-        if !(self.dry_run || self.yes || warnings.is_empty()) {
-            confirm(&warnings.join("\n  "), session)?;
+        if !self.dry_run && !warnings.is_empty() {
+            confirm(&warnings, needs_yes, self.yes, session)?;
         }
-        for Step { name, after, .. } in &steps {
-            if after.contains_key("default_deny") || after.contains_key("regions") {
-                let laxer = registry.laxer_descendants(&file, name).join(", ");
-                if !laxer.is_empty() {
-                    warnings.push(format!(
-                        "the defaults of {name} do not apply to {laxer}; set theirs too"
-                    ));
-                }
-            }
-        }
+        // A terminal already shows these warnings, so the summary omits them.
+        let shown =
+            if session.output.is_interactive() && !self.dry_run { warnings.len() } else { 0 };
         warnings.extend(steps.iter().filter_map(custom_types));
         for step in &steps {
             warnings.extend(omitted_types(&file, step, session).await);
@@ -119,7 +119,7 @@ impl ApplyArgs {
         };
         let paint = session.output.paint;
         let mut lines: Vec<_> = results.iter().map(|row| as_text(row, paint)).collect();
-        lines.extend(warnings.iter().map(|text| format!("warning: {text}")));
+        lines.extend(warnings.iter().skip(shown).map(|text| format!("warning: {text}")));
         if !unlisted.is_empty() {
             let names = match unlisted.len() {
                 ..=MAX_NAMED => unlisted.join(", "),
@@ -139,18 +139,30 @@ impl ApplyArgs {
     }
 }
 
-/// Asks the user to accept the warnings. Fails without a terminal, because an outdated file must
-/// not invalidate consents unattended.
-fn confirm(warnings: &str, session: &Session) -> Result<(), CommandError> {
+/// Prints the warnings and, on a terminal, asks for confirmation. If `needs_yes` is set, fails
+/// without a terminal or `--yes`, because an outdated file must not invalidate consents unattended.
+fn confirm(
+    warnings: &[String],
+    needs_yes: bool,
+    yes: bool,
+    session: &Session,
+) -> Result<(), CommandError> {
     let output = &session.output;
-    if output.is_interactive() && output.confirm(&format!("warning: {warnings}\nApply anyway?")) {
-        return Ok(());
-    }
-    let failure = CommandError::rejected(format!("nothing was changed: {warnings}"));
-    Err(failure.advise("correct the file, or accept this with --yes"))
+    let message = if needs_yes && !yes && !output.is_interactive() {
+        format!("nothing was changed: {}", warnings.join("\n  "))
+    } else {
+        for warning in warnings {
+            warn(output.format, warning);
+        }
+        if yes || output.confirm("Apply anyway?") {
+            return Ok(());
+        }
+        "nothing was changed".to_owned()
+    };
+    Err(CommandError::rejected(message).advise("correct the file, or accept this with --yes"))
 }
 
-/// Describes a consequence of a step that its difference does not show.
+/// Describes a consequence of an addition or removal that its difference does not show.
 async fn warning(step: &Step, session: &Session) -> Option<String> {
     let name = &step.name;
     match &step.action {
@@ -181,11 +193,7 @@ async fn warning(step: &Step, session: &Session) -> Option<String> {
         Action::RemovePurpose | Action::RemoveNamespace => {
             Some(format!("removing {name} breaks the unsubscribe links that were sent for it"))
         }
-        _ => {
-            let had_text = step.before.get("consent_text").is_some_and(|old| old != "");
-            (had_text && step.after.get("consent_text").is_some_and(|new| new != ""))
-                .then(|| format!("changing the consent text invalidates all consents to {name}"))
-        }
+        _ => None,
     }
 }
 

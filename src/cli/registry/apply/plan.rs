@@ -9,6 +9,7 @@ use refrain_api::convert::{self, responses};
 use refrain_cli_shared::CommandError;
 use refrain_client::Client;
 use refrain_domain::Namespace;
+use refrain_formats::labels::{PurposeWarnings, purpose_warnings};
 use refrain_proto::v1::{NamespaceSettings, Purpose, RegionalDefault};
 
 use super::file::{
@@ -135,23 +136,26 @@ impl Registry {
         namespaces.chain(purposes).collect()
     }
 
-    /// Returns the descendants of a purpose whose defaults will be more permissive than its own.
-    pub fn laxer_descendants(&self, file: &RegistryFile, name: &str) -> Vec<&str> {
+    /// Returns the warnings for a step that updates a purpose, given the rest of the file.
+    pub fn warnings(&self, file: &RegistryFile, step: &Step) -> Option<PurposeWarnings> {
+        let (Action::UpdatePurpose(new) | Action::ProposePurpose(new)) = &step.action else {
+            return None;
+        };
         // `plan` reports invalid entries.
-        let desired = |name: &str| {
+        let merged = |name: &str, entry: Option<&PurposeEntry>| {
             let unlisted = PurposeEntry::default();
-            let entry = file.purpose.get(name).unwrap_or(&unlisted);
-            convert::purpose(merge(name, entry, self.purposes.get(name)).ok()?).ok()
+            let purpose = merge(name, entry.unwrap_or(&unlisted), self.purposes.get(name));
+            convert::purpose(purpose.ok()?).ok()
         };
-        let (prefix, Some(ancestor)) = (format!("{name}."), desired(name)) else {
-            return Vec::new();
-        };
-        self.purposes
+        let old = merged(&step.name, None)?;
+        let new = convert::purpose(new.clone()).ok()?;
+        let others: Vec<_> = self
+            .purposes
             .keys()
-            .map(String::as_str)
-            .filter(|other| other.starts_with(&prefix))
-            .filter(|other| desired(other).is_some_and(|other| other.allows_more_than(&ancestor)))
-            .collect()
+            .filter(|name| name.starts_with(&step.name))
+            .filter_map(|name| merged(name, file.purpose.get(name)))
+            .collect();
+        Some(purpose_warnings(&old, &new, &others, str::to_owned))
     }
 
     pub fn plan(&self, file: &RegistryFile, prune: bool) -> Result<Vec<Step>, CommandError> {

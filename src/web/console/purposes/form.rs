@@ -107,9 +107,8 @@ pub fn render(
         "" => current.map(fingerprint),
         submitted => Some(submitted.to_owned()),
     };
-    let needs_confirmation = !needs_approval
-        && !purpose.consent_text.is_empty()
-        && current.is_some_and(|current| changes::invalidates_consent(current, &purpose));
+    let needs_confirmation =
+        !needs_approval && current.is_some() && invalidates_consent(visitor, &purpose);
     html! {
         section #change aria-labelledby="put" {
             h2 #put {
@@ -186,6 +185,10 @@ pub fn render(
     }
 }
 
+fn invalidates_consent(visitor: &Visitor, purpose: &Purpose) -> bool {
+    changes::purpose_warnings(visitor, purpose, str::to_owned).consent.is_some()
+}
+
 fn invalid(why: &'static str) -> Failure {
     Rejection::PurposeInvalid { why }.into()
 }
@@ -237,7 +240,7 @@ pub async fn submit(
     }
     let purpose = definition(fields, &current)?;
     let is_unconfirmed = fields.get("what") == "save"
-        && changes::invalidates_consent(&current, &purpose)
+        && invalidates_consent(visitor, &purpose)
         && fields.get("confirmed_text") != purpose.consent_text;
     let change = Change::Purpose(purpose.clone());
     let outcome = changes::submit(visitor, fields, change.clone(), |dry_run| {
@@ -306,16 +309,18 @@ async fn put(
     } else {
         Markup::default()
     };
+    let titles = Titles::new(visitor);
+    // Compare the definitions before the write replaces the old one.
+    let warnings = changes::purpose_warnings(visitor, &purpose, |name| titles.text(name));
     let request =
         PutPurposeRequest { request_id: String::new(), purpose: Some(purpose.clone()), dry_run };
     let response = visitor.send(request).await?;
-    let titles = Titles::new(visitor);
     if !dry_run {
         return Ok(html! {
             p {
                 (titles.list([&purpose.name]))
                 @if response.changed { " was saved." } @else { " is unchanged." }
-                " " (changes::looser_children(visitor, &purpose, &titles))
+                " " (changes::emphasize(warnings.descendants.as_deref()))
             }
             (warning)
         });

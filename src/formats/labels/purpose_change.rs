@@ -1,0 +1,52 @@
+//! Warnings about the side effects of changing a purpose.
+
+use refrain_domain::Purpose;
+
+/// The side effects of a change. Each warning starts in lowercase and has no final period.
+#[derive(Debug, Default)]
+pub struct PurposeWarnings {
+    /// Set if the change invalidates the consents recorded so far.
+    pub consent: Option<String>,
+    /// Set if the defaults become stricter while descendants remain allowed. Unlike opt-outs,
+    /// defaults are not inherited.
+    pub descendants: Option<String>,
+}
+
+/// Returns the warnings for replacing `old` with `new`. `others` must include the purpose's
+/// descendants, and `label` converts a purpose's name to the text to display.
+pub fn purpose_warnings<'a>(
+    old: &Purpose,
+    new: &Purpose,
+    others: impl IntoIterator<Item = &'a Purpose>,
+    label: impl Fn(&str) -> String,
+) -> PurposeWarnings {
+    let mut warnings = PurposeWarnings::default();
+    if new.essential {
+        return warnings;
+    }
+    // `new` may use a former name.
+    let name = label(old.name.as_str());
+    // An empty text in `new` keeps the current one.
+    if !old.consent_text.is_empty() && !["", &*old.consent_text].contains(&&*new.consent_text) {
+        warnings.consent = Some(format!(
+            "changing the consent text invalidates every earlier consent to {name}; those people \
+             must consent again, and restoring the old text does not bring their consents back"
+        ));
+    }
+    if old.essential || old.allows_more_than(new) {
+        let laxer: Vec<_> = others
+            .into_iter()
+            .filter(|other| other.name != old.name && other.name.is_within(&old.name))
+            .filter(|other| other.allows_more_than(new))
+            .map(|other| label(other.name.as_str()))
+            .collect();
+        if !laxer.is_empty() {
+            warnings.descendants = Some(format!(
+                "the defaults of {name} do not apply to {}; until you change their defaults too, \
+                 these purposes remain allowed where {name} is denied",
+                laxer.join(", ")
+            ));
+        }
+    }
+    warnings
+}
