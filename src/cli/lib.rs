@@ -27,7 +27,8 @@ mod sync;
 use std::{ffi::OsString, future::Future, io::Write as _, process::ExitCode};
 
 use clap::{
-    CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind,
+    CommandFactory as _, FromArgMatches as _, Parser, Subcommand,
+    error::{ContextKind, ContextValue, ErrorKind},
     parser::ValueSource,
 };
 use futures::FutureExt as _;
@@ -206,7 +207,15 @@ pub fn run() -> ExitCode {
             let without_env = build_cli().mut_args(|arg| arg.env(None)).try_get_matches();
             return handle_parse_error(&without_env.err().unwrap_or(error));
         }
-        Err(error) => return handle_parse_error(&error),
+        Err(mut error) => {
+            // clap suggests only commands at the same level.
+            let unknown = error.get(ContextKind::InvalidSubcommand);
+            if matches!(unknown, Some(ContextValue::String(name)) if name == "status") {
+                let tip = "for the status of the cluster, run 'refrain cluster status'";
+                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+            }
+            return handle_parse_error(&error);
+        }
     };
     let on_command_line = |flag: &str| matches.value_source(flag) == Some(ValueSource::CommandLine);
     let format = cli.client.output;

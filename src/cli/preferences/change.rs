@@ -240,7 +240,17 @@ impl OptInArgs {
             confirm: self.confirm,
             list: self.list.clone(),
         };
-        let mut response = session.client.opt_in(request).await?;
+        let is_backdated = request.expressed_at.is_some();
+        let mut response = session.client.opt_in(request).await.map_err(|error| {
+            let failure = CommandError::from(error);
+            if is_backdated && failure.reason() == "OPTED_OUT_SINCE" {
+                failure
+                    .reworded("the person opted out after the time in --said-at, so the opt-out stays in effect")
+                    .advise("only a consent that is newer than the opt-out revokes it")
+            } else {
+                failure
+            }
+        })?;
         if self.confirm {
             let (path, purpose_list) = (&response.confirmation_path, purposes.join(", "));
             let status = format!(

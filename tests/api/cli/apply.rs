@@ -208,3 +208,12 @@ async fn stricter_parent_names_children_that_stay_allowed() {
     let output = apply(&node, file, "", 0).await;
     assert_contains(&output, &["do not apply to advertising.contextual;"]);
 }
+
+#[tokio::test]
+async fn unrelated_syntax_error_omits_hint_about_dots() {
+    let node = ada_and_grace().await;
+    for file in ["[purpose.sale", "[purpose.sale]\n# A comment.\ndefault_denny = true"] {
+        let output = apply(&node, file, "", 65).await;
+        assert!(!output.contains("need quotes"), "{output}");
+    }
+}

@@ -267,6 +267,13 @@ async fn purpose_put_warns_about_side_effects_and_saves() {
 }
 
 #[tokio::test]
+async fn status_suggests_cluster_status() {
+    let (status, _, stderr) = run(&mut refrain_command("status")).await;
+    assert_eq!(status, 64, "{stderr}");
+    assert_contains(&stderr, &["refrain cluster status"]);
+}
+
+#[tokio::test]
 async fn undated_opt_in_error_suggests_time_flag() {
     let node = Node::start().await;
     node.opt_out("ada@example.com", "sale").await;
@@ -276,7 +283,8 @@ async fn undated_opt_in_error_suggests_time_flag() {
     assert_contains(&stderr, &["EXPRESSED_AT_REQUIRED", "--said-at TIME"]);
     let (status, _, stderr) = run(&mut command_for(&node, &format!("{form} --said-at 7d"))).await;
     assert_eq!(status, 77, "{stderr}");
-    assert!(stderr.contains("OPTED_OUT_SINCE"), "{stderr}");
+    assert_contains(&stderr, &["OPTED_OUT_SINCE", "after the time in --said-at"]);
+    assert!(!stderr.contains("clock"), "{stderr}");
     let (status, _, stderr) = run(&mut command_for(&node, &format!("{form} --said-at 0s"))).await;
     assert_eq!(status, 0, "{stderr}");
     let out = "opt-out --email ada@example.com --purpose sale --said-at 2020-01-31";

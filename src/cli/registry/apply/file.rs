@@ -79,10 +79,16 @@ impl RegistryFile {
         // A checkout on Windows must not change the descriptions that have several lines.
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let file: Self = toml::from_str(&text).map_err(|error| {
-            invalid(&error.to_string()).advise(
-                "names with a dot need quotes, as in [purpose.\"marketing.push\"]; `refrain apply \
-                 --export` shows the format",
-            )
+            let mut failure = invalid(&error.to_string());
+            // Without quotes, the part of a name after its dot is parsed as a field.
+            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+            if error.message().starts_with("unknown field")
+                && before.trim_end_matches(' ').ends_with('.')
+            {
+                failure = failure
+                    .advise("names with a dot need quotes, as in [purpose.\"marketing.push\"]");
+            }
+            failure.advise("`refrain apply --export` shows the format")
         })?;
         if file.purpose.is_empty() && file.namespace.is_empty() {
             return Err(invalid("the file lists no purpose or namespace"));
