@@ -409,3 +409,25 @@ async fn parent_namespace_form_records_event_in_child() {
     let history = node.preferences().list_events(request).await.unwrap();
     assert_eq!(history.into_inner().events.len(), 1);
 }
+
+#[tokio::test]
+async fn form_result_matches_purposes_and_links_to_contact() {
+    let dir = tempfile::tempdir().unwrap();
+    let pages = dir.path().join("pages.toml");
+    let settings = r#"
+        company.contact_url = "mailto:privacy@example.com"
+        forms.sale.purposes = ["sale", "marketing.sms"]
+        forms.news.purposes = ["marketing.email"]
+    "#;
+    std::fs::write(&pages, settings).unwrap();
+    let node = Node::start_with(|config| config.pages = Some(pages)).await;
+    for (form, title) in [("sale", "You have opted out"), ("news", "You are unsubscribed")] {
+        let path = format!("/u/form/{form}");
+        let sent = send(&node, "POST", &path, &BROWSER, format!("email={ADA}")).await;
+        sent.assert_contains(title);
+        sent.assert_contains(r#"href="mailto:privacy@example.com" target="_blank">Contact us"#);
+        for phrase in ["unsubscribed", "sign up again"] {
+            assert_eq!(sent.body.contains(phrase), form == "news", "{}", sent.body);
+        }
+    }
+}

@@ -228,7 +228,7 @@ def expired_link(window, link):
     expect(window.page.get_by_role("switch")).to_have_count(0)
     check_page(window, "an expired link")
     window.press("Turn everything off")
-    window.expect_text("You are unsubscribed")
+    window.expect_text("You have opted out")
     assert reason("kim@example.com", "sale") == "opted_out"
 
 
@@ -247,7 +247,7 @@ def embedded_in_site(bob, site):
     expect(page.get_by_text("sold")).to_be_hidden()
     form.get_by_label("Email address").fill(" Robert@Example.com")
     form.locator("#address").get_by_role("button").click()
-    expect(form.get_by_role("heading")).to_have_text("You are unsubscribed")
+    expect(form.get_by_role("heading")).to_have_text("You have opted out")
     assert reason(BOB, "sale") == reason("robert@example.com", "sale") == "opted_out"
     measuring = page.frame_locator("#choices").get_by_role("switch", name="Measuring")
     measuring.click()

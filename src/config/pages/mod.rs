@@ -63,6 +63,8 @@ pub struct Brand {
     pub color: Option<Color>,
     pub color_dark: Option<Color>,
     pub privacy_url: Option<String>,
+    /// The target of "Contact us" links: an `https://` or `mailto:` URL.
+    pub contact_url: Option<String>,
     /// The public base URL of the preference center. Signed documents link to its `/u/verify`.
     pub public_url: Option<String>,
 }
@@ -169,6 +171,14 @@ impl Pages {
         self.brands.get(namespace).unwrap_or(&self.company)
     }
 
+    /// Returns the target of a namespace's "Contact us" links, which defaults to the privacy policy.
+    pub fn contact_url(&self, namespace: &str) -> Option<&str> {
+        let (brand, company) = (self.brand(namespace), &self.company);
+        [&brand.contact_url, &company.contact_url, &brand.privacy_url, &company.privacy_url]
+            .into_iter()
+            .find_map(Option::as_deref)
+    }
+
     /// Returns the public URL of the page that verifies a namespace's signed documents.
     pub fn verify_url(&self, namespace: &str) -> Option<String> {
         let base =
@@ -189,6 +199,15 @@ impl Brand {
     fn resolve(&mut self, dir: &Path) -> Result<(), String> {
         if self.privacy_url.as_ref().is_some_and(|url| !url.starts_with("https://")) {
             return Err("privacy_url: expected a URL that starts with https://".to_owned());
+        }
+        let is_contact = |url: &str| {
+            let target = url.strip_prefix("https://").or(url.strip_prefix("mailto:"));
+            target.is_some_and(|target| !target.is_empty())
+        };
+        if !self.contact_url.as_deref().is_none_or(is_contact) {
+            return Err(
+                "contact_url: expected a URL that starts with https:// or mailto:".to_owned()
+            );
         }
         if !self.public_url.as_deref().is_none_or(is_issuer_url) {
             return Err(

@@ -97,6 +97,7 @@ fn invalid_file_error_names_the_setting() {
         ("[company]\nlogo = 'gone.png'", "logo gone.png"),
         ("[company]\nlogo = 'large.png'", "too large"),
         ("[company]\nprivacy_url = 'javascript:1'", "privacy_url"),
+        ("[company]\ncontact_url = 'javascript:1'", "contact_url"),
         ("[company]\npublic_url = 'javascript:1'", "public_url"),
         ("sites = ['https://a; script-src *']", "invalid origin"),
         ("language = 'it'", "no translations for language"),
@@ -124,4 +125,16 @@ fn verify_url_falls_back_to_company() {
     pages.company.public_url = Some("https://example.com/".into());
     let url = pages.verify_url("shop").unwrap();
     assert_eq!(url, "https://example.com/u/verify");
+}
+
+#[test]
+fn contact_url_falls_back_to_company_then_privacy_url() {
+    let brands =
+        "brands.a.contact_url = 'mailto:a@a.test'\nbrands.b.privacy_url = 'https://b.test'";
+    let pages = read(brands).unwrap();
+    assert_eq!(pages.contact_url("b"), Some("https://b.test"));
+    assert_eq!(pages.contact_url("default"), None);
+    let pages = read(&format!("{brands}\ncompany.contact_url = 'https://c.test'")).unwrap();
+    assert_eq!(pages.contact_url("a"), Some("mailto:a@a.test"));
+    assert_eq!(pages.contact_url("b"), Some("https://c.test"));
 }

@@ -121,6 +121,15 @@ impl PageContext {
         }
     }
 
+    /// Renders a "Contact us" link, or nothing if no URL is configured.
+    pub fn contact_link(&self) -> Markup {
+        html! {
+            @if let Some(url) = self.pages().contact_url(&self.namespace) {
+                p.note { a href=(url) target="_blank" { (self.text("contact")) } }
+            }
+        }
+    }
+
     /// Renders a single-button form. The form has no `action`, so it posts to the current URL even
     /// behind a proxy that rewrites paths.
     pub fn button<'a>(

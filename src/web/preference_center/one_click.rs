@@ -34,7 +34,7 @@ pub async fn visit(
         }
     }
     // Nothing was recorded, so a mail client must not see a successful status.
-    let content = html! { (ctx.form_links()) (mailer::request_button(ctx)) };
+    let content = html! { (ctx.contact_link()) (ctx.form_links()) (mailer::request_button(ctx)) };
     Ok(ctx.page(StatusCode::GONE, "removed", &content))
 }
 
@@ -65,8 +65,12 @@ pub fn accepted(
     outcome: &SubmitOutcome,
     extra: &Markup,
 ) -> Response {
+    // Only messages are subscriptions. An opt-out of the sale of data, for example, is not one.
+    let is_unsubscribe =
+        purposes.iter().all(|(name, _)| name.as_str().split('.').next() == Some("marketing"));
     let (code, name, plain) = match outcome {
-        SubmitOutcome::Applied(_) => (StatusCode::OK, "unsubscribed", ""),
+        SubmitOutcome::Applied(_) if is_unsubscribe => (StatusCode::OK, "unsubscribed", ""),
+        SubmitOutcome::Applied(_) => (StatusCode::OK, "opted_out", ""),
         SubmitOutcome::Spooled => (StatusCode::ACCEPTED, "kept", SPOOLED_MESSAGE),
     };
     if !ctx.accepts_html() {
@@ -74,8 +78,13 @@ pub fn accepted(
     }
     let content = html! {
         (ctx.list(purposes))
-        p.note { (ctx.text(&format!("{name}_note"))) }
-        p.note { (ctx.text("mistake")) }
+        @if is_unsubscribe {
+            p.note { (ctx.text(&format!("{name}_note"))) }
+            p.note { (ctx.text("mistake")) }
+        } @else {
+            p.note { (ctx.text("opted_out_note")) }
+        }
+        (ctx.contact_link())
         (extra)
     };
     ctx.page(code, name, &content)

@@ -331,7 +331,10 @@ fn toggle(ctx: &PageContext, switch: &Switch, on: bool, pressed: &str) -> Markup
             }
             small aria-hidden="true" { (ctx.text(if on { "on" } else { "off" })) }
         }
-        @for hint in switch.hints.into_iter().flatten() { p.said { (ctx.text(hint)) } }
+        @for hint in switch.hints.into_iter().flatten() {
+            p.said { (ctx.text(hint)) }
+            @if hint == "partly_on" { (ctx.contact_link()) }
+        }
         @if switch.by_region && !on {
             p.said {
                 (ctx.text("by_region"))
