@@ -28,10 +28,12 @@ const COLUMNS: [Column; 14] = [
     ("opted_in_purposes", |event| event.opted_in_purposes.join(" ")),
     ("change_id", |event| event.change_id.clone()),
     ("proposed_by", |event| event.proposed_by.clone()),
-    ("event", |event| escape_json(&event::as_json(event).to_string())),
+    JSON_COLUMN,
 ];
 
-/// The columns that replace the JSON column `event` in a readable export.
+const JSON_COLUMN: Column = ("event", |event| escape_json(&event::as_json(event).to_string()));
+
+/// The columns that a readable export adds before the JSON column.
 const READABLE_COLUMNS: [Column; 6] = [
     ("description", labels::describe_event),
     ("source", |event| {
@@ -52,10 +54,10 @@ const READABLE_COLUMNS: [Column; 6] = [
 
 fn readable_columns() -> impl Iterator<Item = Column> {
     let plain = COLUMNS.into_iter().filter(|(name, _)| *name != "event");
-    plain.chain(READABLE_COLUMNS)
+    plain.chain(READABLE_COLUMNS).chain([JSON_COLUMN])
 }
 
-/// Returns the header line of a CSV file for spreadsheet users, which has no JSON column.
+/// Returns the header line of a CSV file for spreadsheet users.
 pub fn readable_header() -> String {
     csv_line(readable_columns().map(|(name, _)| name))
 }
@@ -85,4 +87,17 @@ pub fn names() -> impl IntoIterator<Item = &'static str> {
 
 pub fn row(event: &Event) -> impl IntoIterator<Item = String> {
     COLUMNS.map(|(_, extract)| escape_formula(&extract(event)).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readable_export_ends_with_event_as_json() {
+        assert!(readable_header().ends_with(",import_id,reason,event\n"));
+        let event = Event { revision: 7, ..Event::default() };
+        let cell = csv_line([event::as_json(&event).to_string()]);
+        assert!(readable_line(&event).ends_with(&format!(",{cell}")));
+    }
 }

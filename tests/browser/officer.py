@@ -239,7 +239,7 @@ def audit_log(ida):
     ida.expect_text("40 events")
     check(ida, "audit log")
     [approved] = [row for row in read_csv(ida.download("Export CSV", "button")) if row["kind"] == "OVERRIDE_BEGAN"]
-    assert "event" not in approved and approved["reason"] == "'" + FORMULA, approved
+    assert json.loads(approved["event"])["id"] == approved["id"] and approved["reason"] == "'" + FORMULA, approved
     ida.page.get_by_role("combobox", name="Purpose").select_option("sale")
     ida.page.get_by_role("combobox", name="Source").select_option(label="Staff")
     ida.press("Search")
