@@ -45,7 +45,7 @@ def check_document(window, name, data):
 
 def sale_opt_outs_last_quarter(ida):
     follow(ida, "Reports")
-    follow(ida, "Last quarter")
+    ida.press("Last quarter")
     expect(cells(ida, "By purpose", "Sale of data")).to_have_text(["Sale of data", "5", "0", "0", "6", "0"])
 
 
@@ -212,7 +212,7 @@ def reports(ida):
     check(ida, "reports by source")
 
     ida.open("/reports?since=" + (datetime.now(UTC) - timedelta(days=200)).date().isoformat())
-    follow(ida, "Compliance report")
+    ida.press("Compliance report")
     expect(cells(ida, "Opt-out requests", "Sale or sharing")).to_contain_text(["Sale or sharing", "8", "8", "0"])
     expect(ida.page.get_by_role("row", name="HYPERLINK")).to_contain_text(FORMULA)
     expect(ida.page.get_by_role("row", name="old-crm")).to_contain_text("after the opt-out")

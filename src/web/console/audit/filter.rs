@@ -83,7 +83,8 @@ pub fn search_form(visitor: &Visitor, fields: &Fields) -> Markup {
     ];
     html! {
         section {
-            form method="get" action=(NAV_ITEM.path) {
+            form #search method="get" action=(NAV_ITEM.path) {
+                @if fields.get("fold") == "no" { input type="hidden" name="fold" value="no"; }
                 div.row {
                     label { "From" input type="date" name="since" value=(fields.get("since")); }
                     label { "To" input type="date" name="until" value=(fields.get("until")); }

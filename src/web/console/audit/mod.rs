@@ -21,7 +21,7 @@ use self::{
     folding::Rows,
 };
 use super::{
-    components::{NavItem, Notice, attachment, empty_state, table, with_query},
+    components::{NavItem, Notice, attachment, empty_state, table},
     icons::Icon,
     visitor::Visitor,
 };
@@ -41,7 +41,13 @@ pub const NAV_ITEM: NavItem = NavItem {
 };
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    let (notice, results) = match results(&visitor, &fields).await {
+    let results = results(&visitor, &fields).await;
+    page(&visitor, &fields, results)
+}
+
+/// Renders the search form with the submitted values, and the results or their error.
+fn page(visitor: &Visitor, fields: &Fields, results: Result<Markup, Failure>) -> Response {
+    let (notice, results) = match results {
         Ok(results) => (Notice::None, results),
         Err(failure) => (Notice::Failed(failure), html! {}),
     };
@@ -49,7 +55,7 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
         h1 { "Audit log" }
         p.soft { "A permanent record of every change and the user or service that made it. Dates \
              are in UTC." }
-        (search_form(&visitor, &fields))
+        (search_form(visitor, fields))
         (results)
     };
     visitor.page(&NAV_ITEM, &notice, Ok(content))
@@ -62,9 +68,6 @@ async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
     let accept = |event| !filter.matches(&event) || rows.push(event);
     let search = visitor.web.search(visitor.call(ExportRequest::POLICY)?, request, before, accept);
     let before = search.await?;
-    let older = before.to_string();
-    let criteria = fields.pairs().filter(|field| field.0 != "before");
-    let older: Vec<_> = criteria.chain([("before", &*older)]).collect();
     let rows = rows.cells(visitor);
     Ok(html! {
         section {
@@ -81,7 +84,9 @@ async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
             }
             @if before > 0 {
                 p.acts {
-                    a.button.quiet href=(with_query(NAV_ITEM.path, &older)) { "Older events" }
+                    button.quiet type="submit" form="search" name="before" value=(before) {
+                        "Older events"
+                    }
                 }
             }
         }
@@ -111,7 +116,11 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
     };
     let (chunks, filter) = match chunks.await {
         Ok(opened) => opened,
-        Err(failure) => return visitor.page(&NAV_ITEM, &Notice::None, Err(failure)),
+        // The search form has no field for a person, so submitting it would widen the export.
+        Err(failure) if fields.has("who") => {
+            return visitor.page(&NAV_ITEM, &Notice::None, Err(failure));
+        }
+        Err(failure) => return page(&visitor, &fields, Err(failure)),
     };
     let is_csv = fields.get("format") != "jsonl";
     let names = is_csv.then(|| Ok(readable_header()));

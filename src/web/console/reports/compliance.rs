@@ -32,9 +32,10 @@ struct Report {
 }
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    let report = Report::load(&visitor, &fields).await;
-    let content = report.map(|report| report.render(&visitor, &fields));
-    visitor.page(&NAV_ITEM, &Notice::None, content)
+    match Report::load(&visitor, &fields).await {
+        Ok(report) => visitor.page(&NAV_ITEM, &Notice::None, Ok(report.render(&visitor, &fields))),
+        Err(failure) => super::page(&visitor, &fields, Err(failure)),
+    }
 }
 
 pub async fn download(visitor: Visitor, fields: Fields) -> Response {
@@ -46,7 +47,7 @@ pub async fn download(visitor: Visitor, fields: Fields) -> Response {
             let name = format!("compliance-{first}-to-{last}.csv");
             attachment(&name, "text/csv; charset=utf-8", lines)
         }
-        Err(failure) => visitor.page(&NAV_ITEM, &Notice::None, Err(failure)),
+        Err(failure) => super::page(&visitor, &fields, Err(failure)),
     }
 }
 

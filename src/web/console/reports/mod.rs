@@ -77,37 +77,33 @@ async fn show(visitor: Visitor, fields: Fields) -> Response {
         let statistics = statistics(&visitor, request).await?;
         Ok(results(&statistics, listed, &Titles::new(&visitor)))
     };
-    let (notice, results) = match results.await {
+    let results = results.await;
+    page(&visitor, &fields, results)
+}
+
+/// Renders the filter form with the submitted values, and the results or their error.
+fn page(visitor: &Visitor, fields: &Fields, results: Result<Markup, Failure>) -> Response {
+    let (notice, results) = match results {
         Ok(results) => (Notice::None, results),
         Err(failure) => (Notice::Failed(failure), html! {}),
     };
     let content = html! {
-        div.heading {
-            h1 { "Reports" }
-            @if let Ok(period) = period {
-                a.button href=(link(compliance::PATH, &fields, period)) { "Compliance report" }
-            }
-        }
-        (filter_form(&visitor, &fields, period.ok()))
+        h1 { "Reports" }
+        (filter_form(visitor, fields))
         (results)
     };
     visitor.page(&NAV_ITEM, &notice, Ok(content))
 }
 
-fn filter_form(visitor: &Visitor, fields: &Fields, period: Option<Period>) -> Markup {
-    let [since, until] =
-        period.map_or_else(Default::default, |period| [day(&period.first), day(&period.last)]);
+fn filter_form(visitor: &Visitor, fields: &Fields) -> Markup {
+    let period = Period::from_fields(fields, visitor.now()).ok();
+    let [since, until] = match period {
+        Some(period) => [day(&period.first), day(&period.last)],
+        None => ["since", "until"].map(|name| fields.get(name).to_owned()),
+    };
     html! {
         section {
-            p.presets {
-                @for (name, preset) in Period::presets(visitor.now()) {
-                    a href=(link(NAV_ITEM.path, fields, preset))
-                        aria-current=[(period == Some(preset)).then_some("true")] {
-                        (name)
-                    }
-                }
-            }
-            form.row method="get" action=(NAV_ITEM.path) {
+            form #filter .row method="get" action=(NAV_ITEM.path) {
                 label { "From" input type="date" name="since" value=(since); }
                 label { "To" input type="date" name="until" value=(until); }
                 (filters::purpose_select(visitor, fields))
@@ -115,7 +111,17 @@ fn filter_form(visitor: &Visitor, fields: &Fields, period: Option<Period>) -> Ma
                 label { "Namespace"
                     input name="namespace" value=(fields.get("namespace")) placeholder="All";
                 }
+                // Pressing Enter activates the form's first submit button.
                 button.quiet type="submit" { "Apply" }
+                button type="submit" formaction=(compliance::PATH) { "Compliance report" }
+            }
+            p.presets {
+                @for (name, preset) in Period::presets(visitor.now()) {
+                    button.quiet type="submit" form="filter" name="preset" value=(name)
+                        formnovalidate aria-current=[(period == Some(preset)).then_some("true")] {
+                        (name)
+                    }
+                }
             }
         }
     }

@@ -17,8 +17,13 @@ pub struct Period {
 }
 
 impl Period {
-    /// Reads the `since` and `until` fields. Defaults to the 30 days that end today.
+    /// Reads the `preset` field, or else `since` and `until`. Defaults to the 30 days that end
+    /// today.
     pub fn from_fields(fields: &Fields, now: i64) -> Result<Self, Input> {
+        let mut presets = Self::presets(now).into_iter();
+        if let Some((_, preset)) = presets.find(|(name, _)| *name == fields.get("preset")) {
+            return Ok(preset);
+        }
         let last = parse_day(fields.get("until"))?.unwrap_or(unix_timestamp(now - now % DAY));
         let first = parse_day(fields.get("since"))?;
         let first = first.unwrap_or(unix_timestamp(last.seconds - 29 * DAY));
