@@ -49,7 +49,8 @@ pub const NAV_ITEM: NavItem = NavItem {
 };
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    visitor.page(&NAV_ITEM, &Notice::None, content(&visitor, &fields).await)
+    let content = content(&visitor, &namespaces::selected_name(&fields), &Fields::default()).await;
+    visitor.page(&NAV_ITEM, &Notice::None, content)
 }
 
 pub async fn undo(visitor: Visitor, fields: Fields) -> Response {
@@ -58,25 +59,20 @@ pub async fn undo(visitor: Visitor, fields: Fields) -> Response {
     if revoked.now_or_never().is_some() {
         return visitor.page(&NAV_ITEM, &Notice::None, Err(Transport::PrincipalChanged.into()));
     }
-    let undo = UndoImport {
-        namespace: namespaces::selected_name(&fields),
-        import_id: fields.get("id").to_owned(),
-    };
+    let namespace = namespaces::selected_name(&fields);
+    let undo = UndoImport { namespace: namespace.clone(), import_id: fields.get("id").to_owned() };
     let result = changes::propose(&visitor, &fields, Change::UndoImport(undo)).await;
-    visitor.page(
-        &NAV_ITEM,
-        &Notice::from_result(result, |message| message),
-        content(&visitor, &fields).await,
-    )
+    let rejected = if result.is_ok() { Fields::default() } else { fields };
+    let notice = Notice::from_result(result, |message| message);
+    visitor.page(&NAV_ITEM, &notice, content(&visitor, &namespace, &rejected).await)
 }
 
-async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
-    let namespace = namespaces::selected_name(fields);
-    let namespace_input = namespaces::selector(visitor, &namespace).await;
+async fn content(visitor: &Visitor, namespace: &str, rejected: &Fields) -> Result<Markup, Failure> {
+    let namespace_input = namespaces::selector(visitor, namespace).await;
     let response = visitor.send(ListPurposesRequest {}).await;
     let purposes = if_permitted(response)?.unwrap_or_default().purposes;
     let titles = Titles::new(visitor);
-    let recent_imports = recent::render(visitor, &namespace, &namespace_input).await?;
+    let recent_imports = recent::render(visitor, namespace, &namespace_input, rejected).await?;
     Ok(html! {
         h1 { "Lists" }
         p.soft {

@@ -9,23 +9,27 @@ use refrain_formats::labels::{day, group_digits, pluralize};
 use refrain_proto::v1::{ListImportsRequest, ListedImport};
 
 use super::NAV_ITEM;
-use crate::console::{
-    changes::reason_input,
-    components::{
-        DAY, empty_state, if_permitted, names, table, time, unix_timestamp, with_code_spans,
+use crate::{
+    console::{
+        changes::reason_input,
+        components::{
+            DAY, empty_state, if_permitted, names, table, time, unix_timestamp, with_code_spans,
+        },
+        icons::Icon,
+        visitor::Visitor,
     },
-    icons::Icon,
-    visitor::Visitor,
+    fields::Fields,
 };
 
 const MAX_ROWS: usize = 30;
 
 /// Renders the import history and the DROP deadline. `namespace_input` is the form control for
-/// switching namespaces.
+/// switching namespaces, and `rejected` is an undo form to show again.
 pub async fn render(
     visitor: &Visitor,
     namespace: &str,
     namespace_input: &Markup,
+    rejected: &Fields,
 ) -> Result<Markup, Failure> {
     if !visitor.may::<ListImportsRequest>() {
         return Ok(html! {});
@@ -38,14 +42,16 @@ pub async fn render(
     let requirement = Requirement::over(Permission::Registry, Some(&parsed)).into();
     let can_undo = visitor.web.authority().authorize(visitor.caller(), &requirement).is_ok();
     let rows = imports.iter().take(MAX_ROWS).map(|import| {
+        let is_rejected = rejected.has("id") && rejected.get("id") == import.import_id;
+        let reason = if is_rejected { rejected.get("reason") } else { "" };
         let undo = html! {
             @if import.undone { "Undone" } @else if can_undo {
-                details {
+                details open[is_rejected] {
                     summary { "Undo import" }
                     form method="post" action=(NAV_ITEM.path) {
                         input type="hidden" name="namespace" value=(namespace);
                         input type="hidden" name="id" value=(import.import_id);
-                        (reason_input(visitor, ""))
+                        (reason_input(visitor, reason))
                         button.quiet type="submit" { "Request approval" }
                     }
                 }

@@ -32,7 +32,7 @@ pub fn render(
         ]
     });
     html! {
-        details open[fields.has("version")] {
+        details open[fields.has("version") || fields.has("of")] {
             summary { "For engineers" }
             section aria-labelledby="floor" {
                 h2 #floor { "Schema floor" }
