@@ -10,8 +10,8 @@ use refrain_proto::v1::{Event, ListAnomaliesRequest};
 use super::{
     chart,
     components::{NavItem, Notice, capitalize, empty_state, table, time, with_code_spans},
+    events,
     icons::Icon,
-    person,
     visitor::Visitor,
 };
 
@@ -36,7 +36,7 @@ pub async fn show(visitor: Visitor) -> Response {
                 } @else {
                     @let days = by_day(&anomalies);
                     @if days.len() > 1 { (chart::bars("Listed anomalies per day (UTC)", &days)) }
-                    (list(&anomalies))
+                    (list(&visitor, &anomalies))
                 }
             }
         }
@@ -59,8 +59,8 @@ pub async fn newest(visitor: &Visitor, limit: u32) -> Result<Vec<Event>, Failure
     Ok(visitor.send(request).await?.events)
 }
 
-fn list(events: &[Event]) -> Markup {
-    let rows = events.iter().map(|event| {
+fn list(visitor: &Visitor, anomalies: &[Event]) -> Markup {
+    let rows = anomalies.iter().map(|event| {
         let anomaly = event.anomaly.clone().unwrap_or_default();
         vec![
             time(event.received_at.as_ref()),
@@ -73,15 +73,10 @@ fn list(events: &[Event]) -> Markup {
                     small { " rows, previously " (anomaly.expected) }
                 }
             },
-            html! { (event.principal) },
+            html! { (events::principal(&event.principal)) },
             html! {
-                @if !anomaly.token.is_empty() {
-                    form method="post" action=(person::NAV_ITEM.path) {
-                        input type="hidden" name="namespace" value=(event.namespace);
-                        input type="hidden" name="type" value=(anomaly.r#type);
-                        input type="hidden" name="who" value=(anomaly.token);
-                        button.link type="submit" { "View person" }
-                    }
+                @if events::can_look_up(visitor, event) {
+                    (events::view_person(&event.namespace, &anomaly.r#type, &anomaly.token))
                 }
             },
         ]

@@ -1,14 +1,19 @@
 //! Event rendering shared by several pages.
 
 use maud::{Markup, html};
+use refrain_auth::Permission::Check;
 use refrain_formats::labels;
 use refrain_proto::v1::{Event, EventKind, ViolationKind};
 
 use super::{
     components::{capitalize, names, table, time},
+    person,
     titles::Titles,
-    visitor::SERVICE,
+    visitor::{SERVICE, Visitor},
 };
+
+/// Maximum number of people that one row of violations leads to.
+const MAX_SAMPLES: usize = 5;
 
 /// Like [`labels::violation`], but without engineering terms.
 pub fn violation(kind: ViolationKind) -> &'static str {
@@ -28,7 +33,8 @@ pub fn event_type(kind: EventKind) -> &'static str {
 }
 
 /// Renders a table of violation events.
-pub fn violations(events: &[Event], titles: &Titles) -> Markup {
+pub fn violations(visitor: &Visitor, events: &[Event]) -> Markup {
+    let titles = Titles::new(visitor);
     let rows = events.iter().map(|event| {
         let details = event.violations.clone().unwrap_or_default();
         vec![
@@ -39,10 +45,50 @@ pub fn violations(events: &[Event], titles: &Titles) -> Markup {
                 @if details.count > 1 { " (" (details.count) " times)" }
             },
             titles.list(&event.purposes),
-            html! { (event.principal) },
+            html! { (principal(&event.principal)) },
+            html! {
+                @if can_look_up(visitor, event) {
+                    @for sample in details.samples.iter().take(MAX_SAMPLES) {
+                        (view_person(&event.namespace, &sample.r#type, &sample.token))
+                    }
+                    @if details.samples.len() > MAX_SAMPLES {
+                        small { "and " (details.samples.len() - MAX_SAMPLES) " more" }
+                    }
+                }
+            },
         ]
     });
-    table("Violations", &["Time", "Service", "Violation", "Purpose", "Reported by"], rows)
+    table("Violations", &["Time", "Service", "Violation", "Purpose", "Reported by", "Person"], rows)
+}
+
+/// Returns whether the user may look people up in the event's namespace.
+pub fn can_look_up(visitor: &Visitor, event: &Event) -> bool {
+    visitor.has_all_purposes(Check, &event.namespace)
+}
+
+/// Renders a button that opens a person's page. It uses POST to keep the token out of the URL.
+pub fn view_person(namespace: &str, kind: &str, token: &str) -> Markup {
+    html! {
+        @if !token.is_empty() {
+            form method="post" action=(person::NAV_ITEM.path) {
+                input type="hidden" name="namespace" value=(namespace);
+                input type="hidden" name="type" value=(kind);
+                input type="hidden" name="who" value=(token);
+                button.link type="submit" { "View person" }
+            }
+        }
+    }
+}
+
+/// Returns a principal's name, or a description if the name is reserved.
+pub fn principal(name: &str) -> &str {
+    match name {
+        "local" => "a local user",
+        "anonymous" => "an unauthenticated caller",
+        "cluster" => "Refrain",
+        "link" => "a self-service visitor",
+        name => name,
+    }
 }
 
 /// Renders a human-readable description of an event.

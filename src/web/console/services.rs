@@ -18,7 +18,6 @@ use super::{
     events,
     icons::Icon,
     identifier_types::{mistakes, type_report},
-    titles::Titles,
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -106,7 +105,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
                 )))
             } @else {
                 @if !kinds.is_empty() { (chart::bars("Last 7 days", &Vec::from_iter(kinds))) }
-                (events::violations(&violations, &Titles::new(visitor)))
+                (events::violations(visitor, &violations))
             }
         }
     })
