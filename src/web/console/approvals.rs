@@ -5,6 +5,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use refrain_api::status::Failure;
 use refrain_auth::Permission::{Audit, Override, Registry};
+use refrain_domain::ProposedChange;
 use refrain_formats::labels;
 use refrain_proto::v1::{
     self, ApproveChangeRequest, ApproveOverrideRequest, ListPendingChangesRequest, OverrideState,
@@ -103,6 +104,29 @@ pub async fn list_pending(visitor: &Visitor) -> Result<(Vec<Pending>, Vec<v1::Ov
         proposed.retain(|proposal| proposal.state() == OverrideState::Proposed);
     }
     Ok((changes, proposed))
+}
+
+/// Counts the proposals that [`list_pending`] returns, using local state that may be stale.
+pub fn count_pending(visitor: &Visitor) -> usize {
+    let sees_changes = visitor.may::<ListPendingChangesRequest>();
+    let sees_overrides = overrides::can_list(visitor);
+    let now = visitor.web.parts().clock.now();
+    visitor.web.authority().with_local_state(|state| {
+        let is_visible = |change: &ProposedChange| {
+            let parent = match change {
+                ProposedChange::Override(_) => return sees_overrides,
+                ProposedChange::Settings(settings) => state.parent(&settings.namespace),
+                ProposedChange::Purpose(_)
+                | ProposedChange::SchemaFloor(_)
+                | ProposedChange::Unlink(_)
+                | ProposedChange::UndoImport(_) => None,
+            };
+            let requirements = refrain_auth::change(change, parent.as_ref().map(|(_, name)| name));
+            sees_changes
+                && visitor.caller().authorize(&requirements, Some(state.registry())).is_ok()
+        };
+        state.pending_changes(now).filter(|pending| is_visible(&pending.change)).count()
+    })
 }
 
 fn override_card(visitor: &Visitor, proposal: &v1::Override, titles: &Titles) -> Markup {

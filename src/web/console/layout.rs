@@ -53,6 +53,7 @@ impl Visitor {
     }
 
     fn navigation(&self, current: &NavItem) -> Markup {
+        let pending = super::approvals::count_pending(self);
         html! {
             nav aria-label="Console" {
                 @for (group, items) in MENU {
@@ -64,6 +65,9 @@ impl Visitor {
                         a href=(item.path)
                             aria-current=[(item.path == current.path).then_some("page")] {
                             (icon) (item.name)
+                            @if pending > 0 && item.path == super::approvals::NAV_ITEM.path {
+                                " " span.badge { (pending) }
+                            }
                         }
                     }
                 }
