@@ -322,7 +322,8 @@ def every_page(window):
         window.open(path)
         check_page(window, "/console" + path)
         text = window.page.locator("main").inner_text()
-        jargon = re.findall(r"ai_training|marketing\.email|schema|floor", text, re.IGNORECASE)
+        names = "" if path == "/purposes" else r"ai_training|marketing\.email|"
+        jargon = re.findall(names + "schema|floor", text, re.IGNORECASE)
         assert not jargon, (path, jargon)
     assert not window.errors, window.errors
 

@@ -68,6 +68,7 @@ async fn content(
                     " " small.more { (purpose.description) }
                 }
             },
+            html! { code { (purpose.name) } },
             html! {
                 (capitalize(&labels::describe_default(purpose)))
                 small { (titles.annotations(purpose)) }
@@ -77,7 +78,7 @@ async fn content(
     Ok(html! {
         h1 { "Purposes" }
         p.soft { "Purposes describe how personal data is used." }
-        section { (table("Purposes", &["Purpose", "Default"], rows)) }
+        section { (table("Purposes", &["Purpose", "Name in code", "Default"], rows)) }
         @if visitor.can_edit_purposes() {
             (form::render(visitor, fields, chosen(&response.purposes, fields), needs_approval))
         }
