@@ -20,7 +20,7 @@ use refrain_proto::v1::{
 };
 
 use super::{
-    question,
+    consents, question,
     rejected::RejectedRows,
     upload::{self, BATCH_IDENTIFIERS, Upload, UploadError, invalid_file, unfinished_import},
 };
@@ -87,25 +87,33 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
         return imported
             .map_err(|UploadError(error)| UploadError(html! { (error) (unfinished_import()) }));
     }
+    let consents = if upload.form.requests_import() || summary.usable == 0 {
+        html! {}
+    } else {
+        consents::preview(&mut upload, summary.mapping.clone()).await
+    };
     let titles = Titles::new(&upload.visitor);
     let page = upload.blocking(move |form| {
         let outcome = if form.requests_import() {
             question::whole_file(summary.usable, &titles.list(&summary.purposes), &summary.mapping)
         } else {
-            preview(&summary, &titles)
+            preview(&summary, &consents, &titles)
         };
         Ok(render(&outcome, &summary))
     });
     page.await
 }
 
-fn preview(summary: &ImportSummary, titles: &Titles) -> Markup {
+fn preview(summary: &ImportSummary, consents: &Markup, titles: &Titles) -> Markup {
     let rows = summary.preview.iter().map(|(line, row)| {
         vec![html! { (line) }, identifiers_cell(row), titles.list(&row.purposes)]
     });
     html! {
-        div.notice { p { (pluralize(summary.usable, "row")) " will be opted out when you \
-             import. Nothing has changed yet." } }
+        div.notice {
+            p { (pluralize(summary.usable, "row")) " will be opted out when you import. Nothing \
+                has changed yet." }
+            (consents)
+        }
         @if summary.usable > 0 {
             (table("Row preview", &["Line", "Identifiers", "Purposes"], rows))
         }

@@ -5,6 +5,7 @@
 //! Each file is processed entirely within its upload request, and the results are embedded in the
 //! response. Nodes never store the file, so any node can serve the next request.
 
+mod consents;
 pub mod import;
 mod question;
 mod recent;
