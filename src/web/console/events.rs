@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use refrain_auth::Permission::Check;
 use refrain_formats::labels;
-use refrain_proto::v1::{Event, EventKind, ViolationKind};
+use refrain_proto::v1::{Event, EventKind, Signal, ViolationKind};
 
 use super::{
     components::{capitalize, names, table, time},
@@ -127,19 +127,25 @@ pub fn describe_event(event: &Event, titles: &Titles) -> Markup {
             @if event.channel.is_some() {
                 small.more { "Requested on " (labels::day(at)) }
             } @else if delay >= 60 {
-                small.more { "Stated on " (time(Some(at))) }
+                small.more {
+                    "Stated on "
+                    @if let Some(date) = labels::date_only(at) { (date) } @else { (time(Some(at))) }
+                }
             }
         }
     }
 }
 
-/// Renders the principal, service and source of an event.
+/// Renders the principal, service and source of an event, for a table cell or to follow "By".
 pub fn event_actor(event: &Event) -> Markup {
     html! {
-        (event.principal)
+        (principal(&event.principal))
         @if !event.service.is_empty() && event.service != SERVICE { ", " (event.service) }
         @if !event.tokens.is_empty() {
-            " " small.source { (labels::source(event.signal(), event.channel())) }
+            " " small.source {
+                @if event.signal() == Signal::Link { "through a linked identifier" }
+                @else { (labels::source(event.signal(), event.channel())) }
+            }
         }
     }
 }

@@ -263,7 +263,7 @@ fn figures(statistics: &GetStatisticsResponse) -> Markup {
                 Some(totals) => (figure(
                     "People opted out",
                     &group_digits(totals.opted_out),
-                    "once per namespace",
+                    "total of all namespaces",
                 )),
                 None => (figure("People opted out", "–", "still counting")),
             }

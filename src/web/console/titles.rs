@@ -61,7 +61,11 @@ impl Titles {
 
     /// Like [`labels::settings`], but with titles.
     pub fn settings(&self, settings: &NamespaceSettings) -> String {
+        let plain =
+            |kind: &String| if kind == "ctv" { "connected TV".to_owned() } else { kind.clone() };
         labels::settings(&NamespaceSettings {
+            linked_types: settings.linked_types.iter().map(plain).collect(),
+            identifier_types: settings.identifier_types.iter().map(plain).collect(),
             gpc_purposes: self.texts(&settings.gpc_purposes),
             ..settings.clone()
         })

@@ -15,6 +15,7 @@ use crate::{
         components::{
             DAY, empty_state, if_permitted, names, table, time, unix_timestamp, with_code_spans,
         },
+        events,
         icons::Icon,
         visitor::Visitor,
     },
@@ -61,7 +62,7 @@ pub async fn render(
             time(import.began_at.as_ref()),
             names([&import.list]),
             html! { (group_digits(import.rows)) },
-            html! { (import.principal) },
+            html! { (events::principal(&import.principal)) },
             undo,
         ]
     });

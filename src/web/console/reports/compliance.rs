@@ -231,7 +231,7 @@ impl Report {
                 },
                 time(import.first_at.as_ref()),
                 html! { (import.namespace) },
-                html! { (import.principal) },
+                html! { (events::principal(&import.principal)) },
                 number(import.rows),
             ]
         });

@@ -215,8 +215,8 @@ fn results(statistics: &GetStatisticsResponse, listed: bool, titles: &Titles) ->
             p { small {
                 "Opt-outs are the requests in this period: one per person, unless a person asked \
                  again. A request counts once, however many linked identifiers it reached, and for \
-                 every purpose that it affects. The last two columns ignore the period, and \
-                 count a person once per namespace. "
+                 every purpose that it affects. The last two columns ignore the period. A person \
+                 who is in two namespaces counts twice. "
                 @match totals {
                     Some(totals) => {
                         "People were counted on " (time(totals.counted_at.as_ref())) "."
