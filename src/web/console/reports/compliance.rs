@@ -136,9 +136,14 @@ impl Report {
                 p {
                     "This report is based on the first "
                     (labels::pluralize(statistics.revision, "event")) " of the journal. An auditor \
-                     can confirm with " code { "refrain verify --log URL --since FILE --all" }
-                    " that those events are unchanged, and recount them. The events of erased \
-                     people are represented by their hashes and tallies."
+                     can confirm that those events are unchanged, and recount them. The events of \
+                     erased people are represented by their hashes and tallies."
+                }
+                p {
+                    "Save the checkpoint below as " code { "checkpoint" } ", and the output of "
+                    code { "refrain journal keys" } " as " code { "keys" } ". Then run "
+                    code { "refrain verify --log URL --keys keys --since checkpoint --all" }
+                    " with the URL of a node or a mirror."
                 }
                 pre { (statistics.checkpoint) }
             }
