@@ -18,6 +18,7 @@ mod console;
 mod console_connectors;
 mod console_documents;
 mod console_lists;
+mod console_pages;
 mod decision;
 mod erasure;
 mod evidence;
