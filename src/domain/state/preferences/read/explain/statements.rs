@@ -10,7 +10,7 @@ use crate::state::preferences::people::{
 use crate::state::preferences::read::decide::{Evaluation, Finding};
 use crate::state::preferences::store::record::{Key, Layer, Record};
 use crate::state::{State, registry::NamespaceId};
-use crate::{SubjectToken, TokenRole, registry::PurposeId, response::timestamp};
+use crate::{Millis, SubjectToken, TokenRole, registry::PurposeId};
 
 /// A record, its location, and the member of the graph that has it.
 #[derive(Clone, Copy)]
@@ -163,9 +163,9 @@ impl<'a> Statements<'a> {
         let mut statement = Statement {
             kind: self.kind(evaluation, held, visibility).into(),
             purpose: state.registry.name(record.purpose())?.to_string(),
-            stated_at: Some(timestamp(record.stated_at())),
-            repeated_at: repeated_at.map(timestamp),
-            valid_until: record.valid_until().map(timestamp),
+            stated_at: Some(record.stated_at().timestamp()),
+            repeated_at: repeated_at.map(Millis::timestamp),
+            valid_until: record.valid_until().map(Millis::timestamp),
             identifier: if is_opt_in { holder } else { position },
             inherited: !is_opt_in && (record.is_copy() || !is_local),
             list: if is_local { list(held) } else { String::new() },
