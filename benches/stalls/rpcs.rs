@@ -108,6 +108,8 @@ pub async fn preferences(driver: &Driver) -> Result<()> {
         linked: true);
     rpc!(driver, "PreferenceService/ListEvents", ListEventsRequest, identifiers: listed(),
         linked: true, page_size: u32::try_from(limits::MAX_EVENTS_PER_PAGE)?);
+    rpc!(driver, "PreferenceService/Explain", ExplainRequest, identifiers: listed(),
+        purpose: "marketing");
     rpc!(driver, "PreferenceService/GetTokens", GetTokensRequest, identifiers: listed());
     rpc!(driver, "PreferenceService/CreateLink", CreateLinkRequest,
         identifiers: &listed()[..limits::MAX_LINK_IDENTIFIERS],

@@ -85,12 +85,18 @@ impl Client {
         Ok(response)
     }
 
-    /// Evaluates a check and explains its decision. To decide whether to process data, use
-    /// [`Self::check`], which fails closed.
-    pub async fn explain(
-        &self,
-        mut request: v1::ExplainRequest,
-    ) -> Result<v1::ExplainResponse, Error> {
+    /// Evaluates a check and explains its decision, without a stamp. To decide whether to process
+    /// data, use [`Self::check`], which fails closed.
+    pub async fn explain(&self, check: v1::CheckRequest) -> Result<v1::ExplainResponse, Error> {
+        let mut request = v1::ExplainRequest {
+            namespace: check.namespace,
+            identifiers: check.identifiers,
+            purpose: check.purpose,
+            schema_version: check.schema_version,
+            min_revision: check.min_revision,
+            service: check.service,
+            region: check.region,
+        };
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
         let response = self.call(SideEffect::Read, request).await?;

@@ -95,10 +95,10 @@ pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    Audience, Explainer, Visibility, Capacity, ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, JournalScan, Mistakes,
-    OptOutOrigin, PartialReplica, PeopleCounts, PreferenceEffect, Preferences, Reason,
-    ReplacedBaselines, RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference,
-    Verdict, linkable_identifiers,
+    Audience, Capacity, ChangeLog, CheckPlan, DecisionQuery, Explainer, GateDelta, JournalKey,
+    JournalScan, Mistakes, OptOutOrigin, PartialReplica, PeopleCounts, PreferenceEffect,
+    Preferences, Reason, ReplacedBaselines, RestoreError, Rewind, SharedTable, StampKey, State,
+    StoredPreference, Verdict, Visibility, linkable_identifiers,
 };
 pub use state::{Erased, ErasedSubjects, ErasureScope, RemovalProgress};
 pub use token::derive;

@@ -497,8 +497,8 @@ async fn audit_pages_list_each_event_once_newest_first() {
         let receipts = page.split("/console/receipts/").skip(1);
         seen.extend(receipts.map(|rest| rest.split('?').next().unwrap().parse::<u64>().unwrap()));
         next = page
-            .split_once("/console/audit?")
-            .map(|parts| parts.1.split('"').next().unwrap().to_owned());
+            .split_once(r#"name="before" value=""#)
+            .map(|parts| format!("fold=no&before={}", parts.1.split('"').next().unwrap()));
     }
     assert_eq!(seen, (1..=601).rev().collect::<Vec<_>>());
     let folded = browser.get("/console/audit").await.body;

@@ -22,6 +22,7 @@ mod console_pages;
 mod decision;
 mod erasure;
 mod evidence;
+mod explain;
 mod family_events;
 mod grants;
 mod health;

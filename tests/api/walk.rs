@@ -37,6 +37,7 @@ const CALLS: [(&[Permission], &[&str]); 21] = [
             "DecisionService/BatchCheck",
             "DecisionService/CheckStream",
             "PreferenceService/GetPreferences",
+            "PreferenceService/Explain",
             "PreferenceService/GetTokens",
             "RegistryService/ListPurposes",
             "RegistryService/ListNamespaces",

@@ -82,7 +82,7 @@ impl CompareArgs {
         let comparison = Arc::new(Comparison {
             lookup: job.lookup.clone(),
             header: header.to_vec(),
-            exported_at: self.exported_at.map_or(i64::MAX, millis),
+            exported_at: self.exported_at.map(millis),
         });
         let compare = |status, row| Arc::clone(&comparison).compare(status, row);
         let decisions = match job.process(decisions, Some(&mut findings), compare).await {
@@ -123,7 +123,7 @@ impl CompareArgs {
 struct Comparison {
     lookup: Lookup,
     header: Vec<String>,
-    exported_at: i64,
+    exported_at: Option<i64>,
 }
 
 impl Comparison {
@@ -159,41 +159,33 @@ impl Comparison {
         };
         let (mut details, mut is_newer) = (Vec::new(), true);
         for checked in &differing {
-            let preferences = self.lookup.preferences(checked).await?;
-            let mut all = preferences.iter();
-            // The deciding preference may have been replaced since the check.
-            let cause = all.clone().find(|one| one.event_id == checked.event_id);
-            let cause = cause.or_else(|| all.find(|one| one.revision > checked.revision));
-            let stated_at = cause.and_then(|one| one.stated_at);
-            is_newer &= stated_at.is_some_and(|at| millis(at) >= self.exported_at);
-            let detail = match (cause, checked.reason) {
-                (_, Reason::Essential) => "the purpose is essential".to_owned(),
-                (Some(one), Reason::Overridden) => format!("overridden {}", describe(one)),
-                (Some(one), Reason::ConsentEnded) => format!("ended {}", describe(one)),
-                (
-                    Some(one),
-                    Reason::Unspecified
-                    | Reason::OptedOut
-                    | Reason::DefaultDeny
-                    | Reason::OptedIn
-                    | Reason::DefaultAllow
-                    | Reason::Unconfirmed,
-                ) => describe(one),
-                (None, _) if checked.event_id.is_empty() => "no preference is recorded".to_owned(),
-                (None, _) => format!("decided by event {}", checked.event_id),
-            };
+            is_newer = is_newer && self.is_newer(checked).await?;
+            let detail = self.lookup.explain(checked).await?;
             details.push(format!("`{}`: {detail}", self.header[checked.column]));
         }
         let agreeing = agreeing.iter().map(|one| &self.header[one.column]);
         let decision = if is_opted_out { "denied" } else { "allowed" };
-        details.extend(agreeing.map(|name| format!("`{name}` is {decision}")));
+        details.extend(agreeing.map(|name| format!("`{name}` is {decision}.")));
         let outcome = match (is_newer, is_opted_out) {
             (true, _) => Outcome::Changed,
             (false, true) => Outcome::Allowed,
             (false, false) => Outcome::Denied,
         };
         let reason = short_enum_name(first.reason.as_str_name(), "REASON_");
-        Ok(outcome.because(if first.is_bounce { "BOUNCED" } else { reason }, details.join("; ")))
+        Ok(outcome.because(if first.is_bounce { "BOUNCED" } else { reason }, details.join(" ")))
+    }
+
+    /// Returns whether the deciding preference was stated after the export.
+    async fn is_newer(&self, checked: &Checked) -> Result<bool, CommandError> {
+        let Some(exported_at) = self.exported_at else {
+            return Ok(false);
+        };
+        let preferences = self.lookup.preferences(checked).await?;
+        let mut all = preferences.iter();
+        // The deciding preference may have been replaced since the check.
+        let cause = all.clone().find(|one| one.event_id == checked.event_id);
+        let cause = cause.or_else(|| all.find(|one| one.revision > checked.revision));
+        Ok(cause.and_then(|one| one.stated_at).is_some_and(|at| millis(at) >= exported_at))
     }
 
     /// Attributes a denial to the person's opt-out, if a bounce or an ended consent hides one.

@@ -7,7 +7,7 @@ use refrain_cli_shared::{
 };
 use refrain_client::{Allowed, Cause, Denied, Error};
 use refrain_formats::labels::describe_reason;
-use refrain_proto::v1::{CheckRequest, CheckResponse};
+use refrain_proto::v1::{CheckRequest, CheckResponse, Decision};
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
@@ -19,6 +19,12 @@ pub struct CheckArgs {
     /// Region of the person: EU, a country such as DE, or a subdivision such as US-CA
     #[arg(long, value_name = "REGION", default_value = "")]
     region: String,
+
+    /// Say which identifier and statement decided, and what would change the answer
+    ///
+    /// Links and history require the `audit` permission.
+    #[arg(long)]
+    explain: bool,
 
     #[command(flatten)]
     caller: CallerArgs,
@@ -42,11 +48,28 @@ impl CheckArgs {
             region: self.region,
             ..Default::default()
         };
+        if self.explain {
+            return explain(request, session).await;
+        }
         let (allowed, response) = split_decision(session.client.check(request).await)?;
         let text = as_text(allowed, &response, &self.purpose, session.output.paint).join("\n");
         session.output.show(text, as_json(allowed, &response))?;
         Ok(status(allowed))
     }
+}
+
+async fn explain(check: CheckRequest, session: &Session) -> CommandResult {
+    let purpose = check.purpose.clone();
+    let response = session.client.explain(check).await?;
+    let explanation = response.explanation.unwrap_or_default();
+    let check = response.check.unwrap_or_default();
+    let allowed = check.decision() == Decision::Allow;
+    let mut lines = as_text(allowed, &check, &purpose, session.output.paint);
+    lines.push(String::new());
+    lines.extend(explanation.sentences.iter().cloned());
+    let json = with(as_json(allowed, &check), json!({ "explanation": json(&explanation) }));
+    session.output.show(lines.join("\n"), json)?;
+    Ok(status(allowed))
 }
 
 /// Splits a check result into an "allowed" flag and the response. Returns an error if no decision

@@ -185,7 +185,8 @@ impl ExplainedCheck<'_> {
 
     fn remedy(&self, remedy: &Remedy) -> String {
         let purposes: Vec<_> = remedy.purposes.iter().map(|name| self.title(name)).collect();
-        let who: Vec<_> = remedy.identifiers.iter().map(|one| self.identifier(Some(*one))).collect();
+        let who: Vec<_> =
+            remedy.identifiers.iter().map(|one| self.identifier(Some(*one))).collect();
         let scope = format!("{} for {}", purposes.join(" and "), who.join(" and for "));
         let texts = match &remedy.consent_texts[..] {
             [] => String::new(),

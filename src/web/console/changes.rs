@@ -17,6 +17,7 @@ use refrain_proto::v1::{
 
 use super::{
     components::{Notice, capitalize, names, time},
+    events::principal,
     identifier_types::omitted_types,
     titles::Titles,
     visitor::Visitor,
@@ -280,7 +281,7 @@ async fn import(visitor: &Visitor, undo: &UndoImport) -> Result<Markup, Failure>
     let result = result.await?;
     Ok(html! {
         @if let Some((id, import, _)) = result {
-            (import.principal) " imported " (labels::pluralize(import.next_row, "row"))
+            "Imported by " (principal(import.principal.as_str())) ": " (labels::pluralize(import.next_row, "row"))
             @if let Some((list, _)) = &import.list { " into the list " (names([list])) }
             ", " (time(Some(&responses::timestamp(id.timestamp())))) ". "
         }

@@ -52,6 +52,8 @@ pub enum Notice {
     Success(Markup),
     /// A preview of an action that has not been performed.
     Preview(Markup),
+    /// An action that was performed, but did not have its intended effect.
+    Warning(Markup),
     Failed(Failure),
 }
 
@@ -247,7 +249,7 @@ pub fn with_code_spans(text: &str) -> Markup {
     }
 }
 
-/// Renders a timestamp in UTC. `script.js` adds the browser's local time.
+/// Renders a timestamp in UTC. `script.js` converts it to the browser's time zone.
 pub fn time(at: Option<&Timestamp>) -> Markup {
     html! {
         @if let Some(at) = at { time datetime=(at) { (labels::utc_minute(at)) } }

@@ -147,6 +147,9 @@ impl Visitor {
                         Notice::Preview(message) => div.notice role="status" data-said {
                             (message)
                         },
+                        Notice::Warning(message) => div.notice.warning role="alert" data-said {
+                            (message)
+                        },
                         Notice::Failed(failure) => div data-said {
                             (self.failure_notice(failure))
                         },

@@ -1,4 +1,4 @@
-// Shows local times next to UTC, refreshes the page on changes, and uploads lists in place.
+// Shows local times, refreshes the page on changes, supports Back and reload, and uploads lists in place.
 (() => {
   const one = (what, within = document) => within.querySelector(what);
   const parse = text => new DOMParser().parseFromString(text, 'text/html');
@@ -7,12 +7,10 @@
     for (const time of within.querySelectorAll('time:not([title])')) {
       const at = new Date(time.dateTime);
       if (!at.getTimezoneOffset()) continue;
-      format ??= new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short' });
+      const fields = { year: 'numeric', month: 'short', day: 'numeric', hour: 'numeric', minute: '2-digit' };
+      format ??= new Intl.DateTimeFormat(undefined, { ...fields, timeZoneName: 'short' });
       time.title = time.textContent;
-      const utc = document.createElement('small');
-      // Include the UTC date whenever it differs from the local one.
-      utc.textContent = at.getDate() === at.getUTCDate() ? time.title.slice(11) : time.title;
-      time.replaceChildren(format.format(at), ' ', utc);
+      time.textContent = format.format(at);
     }
   };
 
@@ -26,7 +24,7 @@
   let seen = document.body.dataset.revision, got = Date.now(), pointed = 0;
   // A form result cannot be refreshed by fetching its URL.
   const stays = 'typed' in live.dataset && !one('[data-again]') || one('[data-pieces], [data-static]');
-  let typed = false, shown = live.textContent;
+  let typed = 'typed' in live.dataset, shown = live.textContent;
   // Defer until after the first paint, because loading locale data is slower than rendering.
   requestAnimationFrame(() => setTimeout(() => {
     local(document);
@@ -54,6 +52,15 @@
     [shown, typed] = [live.textContent, typed && !differs];
     seen = page.body.dataset.revision;
   };
+  // Browsers do not repeat a POST for Back or reload. Turn this history entry into a GET, and keep
+  // the lookup in its state, which never leaves the browser.
+  const lookup = one('form[data-again]');
+  const returned = ['reload', 'back_forward'].includes(performance.getEntriesByType('navigation')[0]?.type);
+  if (lookup && returned && history.state && !lookup.elements.who.value) {
+    for (const [name, value] of history.state) lookup.elements[name].value = value;
+    again(true).catch(() => { one('#lost').hidden = false; });
+  }
+  if (!one('[data-resubmit]')) history.replaceState(lookup && [...new FormData(lookup)], '', location.href);
   one('#stale button').addEventListener('click', () => again(true));
   const follow = async () => {
     if (!document.hidden) try {

@@ -15,6 +15,7 @@ pub const ROUTES: [(&[Permission], &[&str]); 12] = [
             "POST /v1/{namespace}/stamps/verify",
             "POST /v1/{namespace}/preferences:query",
             "GET /v1/{namespace}/subjects/{token}/preferences",
+            "POST /v1/{namespace}/explain",
             "POST /v1/{namespace}/tokens",
             "GET /admin/v1/purposes",
             "GET /admin/v1/namespaces",

@@ -90,7 +90,7 @@ fn body_for(method: &str, path: &str, permission: Permission) -> Value {
     let person = json!([{ "type": "email", "value": "ada@example.com" }]);
     let preference = if permission == Permission::OptIn { "in" } else { "out" };
     match (method, path.rsplit('/').next().expect("end")) {
-        ("POST", "check") => json!({ "identifiers": person, "purpose": "sale" }),
+        ("POST", "check" | "explain") => json!({ "identifiers": person, "purpose": "sale" }),
         ("POST", "batch-check") => {
             json!({ "items": [{ "identifiers": person, "purpose": "sale" }] })
         }

@@ -431,6 +431,7 @@ impl PreferenceService for Api {
     }
 
     not_implemented! {
+        explain(ExplainRequest) -> ExplainResponse;
         get_tokens(GetTokensRequest) -> GetTokensResponse;
         read_evidence(ReadEvidenceRequest) -> ReadEvidenceResponse;
         list_imports(ListImportsRequest) -> ListImportsResponse;

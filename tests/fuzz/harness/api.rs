@@ -152,7 +152,7 @@ fn principals() -> Principals {
 }
 
 /// The gRPC methods to fuzz.
-const GRPC_METHODS: [&str; 54] = [
+const GRPC_METHODS: [&str; 55] = [
     "DecisionService/Check",
     "DecisionService/BatchCheck",
     "DecisionService/CheckStream",
@@ -207,6 +207,7 @@ const GRPC_METHODS: [&str; 54] = [
     "AuditService/GetStatistics",
     "PreferenceService/ErasePerson",
     "PreferenceService/BatchWrite",
+    "PreferenceService/Explain",
 ];
 
 /// Fuzzes the gRPC API.
@@ -238,7 +239,7 @@ pub fn requests(data: &[u8]) {
 }
 
 /// The REST routes to fuzz. Each `*` is replaced with a value from the input.
-const ROUTES: [(&str, &str); 47] = [
+const ROUTES: [(&str, &str); 48] = [
     ("POST", "/v1/*/check"),
     ("POST", "/v1/*/batch-check"),
     ("POST", "/v1/*/stamps/verify"),
@@ -249,6 +250,7 @@ const ROUTES: [(&str, &str); 47] = [
     ("GET", "/v1/*/subjects/*/events?*"),
     ("POST", "/v1/*/signals"),
     ("POST", "/v1/*/tokens"),
+    ("POST", "/v1/*/explain"),
     ("POST", "/v1/*/links"),
     ("GET", "/v1/*/changes?*"),
     ("GET", "/admin/v1/purposes?*"),

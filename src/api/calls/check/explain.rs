@@ -9,8 +9,8 @@ use refrain_domain::{
 use refrain_feed::Head;
 use refrain_formats::labels::ExplainedCheck;
 use refrain_proto::v1::{
-    CheckRequest, DecisionRule, ExplainRequest, ExplainResponse, Explanation, Identifier, Statement,
-    StatementKind,
+    CheckRequest, DecisionRule, ExplainRequest, ExplainResponse, Explanation, Identifier,
+    Statement, StatementKind,
 };
 
 use super::{Check, CheckParams};
@@ -61,8 +61,8 @@ impl Api {
             draft.explained.pop().ok_or(Failure::Panicked)?;
         let types: Vec<&str> = identifiers.iter().map(|one| one.r#type.as_str()).collect();
         let purpose = params.purpose.as_str();
-        explanation.sentences =
-            ExplainedCheck { purpose, types: &types, title: &str::to_owned }.sentences(&explanation);
+        explanation.sentences = ExplainedCheck { purpose, types: &types, title: &str::to_owned }
+            .sentences(&explanation);
         let check = Check { params: &params, tokens: &draft.tokens, warnings: &warnings };
         let check = self.check_result(check, Ok(verdict), None)?;
         Ok(ExplainResponse { check: Some(check), explanation: Some(explanation) })
@@ -114,7 +114,8 @@ impl Api {
         };
         let may_audit = |name: &Namespace| may(Requirement::over(Permission::Audit, Some(name)));
         let visibility = |name: &Namespace, purpose: &PurposeName| {
-            let scope = if purpose.is_root() { AccessScope::All } else { AccessScope::One(purpose) };
+            let scope =
+                if purpose.is_root() { AccessScope::All } else { AccessScope::One(purpose) };
             if may_audit(name) {
                 Visibility::History
             } else if may(Requirement::within(Permission::Check, name, scope)) {

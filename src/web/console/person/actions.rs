@@ -1,20 +1,20 @@
-//! Actions that staff perform on a person's behalf: recording opt-outs and opt-ins, and reading or
-//! erasing evidence.
+//! Actions that staff perform on a person's behalf: recording opt-outs, and reading or erasing
+//! evidence.
 
 use axum::response::Response;
 use maud::{Markup, html};
 use prost_types::Timestamp;
-use refrain_api::{convert::responses, status::Input};
-use refrain_base::{clock, limits};
+use refrain_api::status::Input;
+use refrain_base::limits;
 use refrain_domain::Feature;
 use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
-    Channel, Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
-    ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, Signal, identifier::Form,
+    Channel, EraseEvidenceRequest, Evidence, Identifier, Purpose, ReadEvidenceRequest, Receipt,
+    SetOptOutRequest, Signal, identifier::Form,
 };
 use sha2::{Digest as _, Sha256};
 
-use super::{PersonQuery, linked, lookup::kind_noun, render};
+use super::{PersonQuery, lookup::kind_noun, render};
 use crate::{
     console::{
         components::{DAY, Notice, parse_day, unix_timestamp},
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Renders a download link for the receipt of a change.
-fn receipt_link(revision: u64, receipt: Option<&Receipt>) -> Markup {
+pub fn receipt_link(revision: u64, receipt: Option<&Receipt>) -> Markup {
     html! {
         @if let Some(Ok(receipt)) = receipt.map(receipt::to_json) {
             p {
@@ -47,15 +47,26 @@ fn channels() -> impl Iterator<Item = (&'static str, Channel)> {
     channels.map(|channel| (labels::short_enum_name(channel.as_str_name(), "CHANNEL_"), channel))
 }
 
-/// Renders the opt-out form, with the values in `entered` if there are any.
-pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fields>) -> Markup {
-    let value = |name| entered.map_or("", |fields| fields.get(name));
+/// Returns the purposes that are ticked in a form, and those that a row's button adds.
+pub fn selected_purposes(fields: &Fields) -> Vec<String> {
+    [fields.all("purpose"), fields.split_list("select")].concat()
+}
+
+/// Renders the opt-out form, with the values in `entered`.
+pub fn opt_out_form(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    purposes: &[Purpose],
+    entered: &Fields,
+) -> Markup {
+    let value = |name| entered.get(name);
+    let selected = if entered.has("nonce") { selected_purposes(entered) } else { Vec::new() };
+    let titles = Titles::new(visitor);
     let day = |offset: i64| labels::day(&unix_timestamp(visitor.now() + offset * DAY));
     let mut random = [0; 16];
     visitor.web.parts().entropy.fill(&mut random);
     // A failed attempt may have been recorded, so its retry keeps the nonce.
-    let nonce = entered.map(|fields| fields.get("nonce").to_owned());
-    let nonce = nonce.filter(|nonce| !nonce.is_empty()).unwrap_or_else(|| hex::encode(random));
+    let nonce = if entered.has("nonce") { value("nonce").to_owned() } else { hex::encode(random) };
     html! {
         section aria-labelledby="record" {
             h2 #record { "Record an opt-out" }
@@ -82,12 +93,23 @@ pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fi
                     input type="date" name="requested_on" value=(value("requested_on"))
                         min=(day(-366)) max=(day(1));
                 }
-                // Pressing Enter in a field activates the first button. This one prevents an
-                // accidental opt-out of everything.
-                button hidden disabled {}
+                details open[!selected.is_empty()] {
+                    summary { "Choose purposes" }
+                    @for purpose in purposes.iter().filter(|purpose| !purpose.essential) {
+                        label class={ "tick depth-" (purpose.name.matches('.').count()) } {
+                            input type="checkbox" name="purpose" value=(purpose.name)
+                                checked[selected.contains(&purpose.name)];
+                            (titles.text(&purpose.name))
+                        }
+                    }
+                    div.acts {
+                        button type="submit" name="what" value="ticked" { "Opt out of selected" }
+                    }
+                }
                 div.acts {
-                    button type="submit" name="what" value="all" { "Opt out of all" }
-                    a href="#decisions" { "Choose purposes" }
+                    button.quiet[!selected.is_empty()] type="submit" name="what" value="all" {
+                        "Opt out of all"
+                    }
                 }
             }
         }
@@ -100,74 +122,6 @@ fn requested_at(fields: &Fields, now: i64) -> Result<Option<Timestamp>, Input> {
         // The user's local date can be up to 14 hours ahead of UTC.
         Some(day) if day.seconds > now + 14 * 3_600 || day.seconds < 0 => Err(Input::TimeInvalid),
         day => Ok(day.filter(|day| day.seconds + DAY <= now)),
-    }
-}
-
-pub fn opt_in_form(
-    visitor: &Visitor,
-    person: &PersonQuery,
-    preferences: &GetPreferencesResponse,
-    purposes: &[Purpose],
-    linked: &linked::Linked,
-) -> Markup {
-    let denied = preferences.decisions.iter();
-    let denied = denied
-        .filter(|own| own.decision() != Decision::Allow || linked.denied.contains(&own.purpose));
-    let denied: Vec<&str> = denied.map(|decision| decision.purpose.as_str()).collect();
-    if denied.is_empty() {
-        return html! {};
-    }
-    let texts = purposes.iter().filter(|purpose| !purpose.consent_text.is_empty());
-    let mut texts: Vec<&str> = texts.map(|purpose| purpose.consent_text.as_str()).collect();
-    texts.sort_unstable();
-    texts.dedup();
-    let titles = Titles::new(visitor);
-    html! {
-        details {
-            summary { "Opt this person in" }
-            form method="post" action="/console/person/opt-in" {
-                (person.hidden_inputs())
-                // If the user resubmits this form later, `last_revision` keeps the opt-in from
-                // revoking an opt-out made after the page was rendered.
-                input type="hidden" name="last_revision" value=(preferences.last_revision);
-                fieldset {
-                    legend { "Purposes" }
-                    @for purpose in &denied {
-                        label.tick {
-                            input type="checkbox" name="purpose" value=(purpose);
-                            (titles.text(purpose))
-                        }
-                    }
-                }
-                (linked.inputs)
-                label { "Evidence of consent"
-                    small { "Describe the consent text that was shown to the person and how \
-                        they gave consent (up to about 600 words). The description is stored \
-                        in encrypted form." }
-                    textarea name="statement" required maxlength="4096" {}
-                }
-                // Use the page's render time as the consent time, so that resubmitting the form
-                // does not make the consent appear newer.
-                label.tick {
-                    input type="checkbox" name="shown_at"
-                        value=(responses::timestamp(visitor.web.parts().clock.now()));
-                    "The person is giving consent now"
-                }
-                label { "Or enter the time of consent (UTC)"
-                    small { "Opt-outs made after this time remain in effect." }
-                    input type="datetime-local" name="said_at";
-                }
-                @if !texts.is_empty() {
-                    label { "Consent text version"
-                        select name="consent_text" {
-                            option value="" { "None" }
-                            @for text in texts { option { (text) } }
-                        }
-                    }
-                }
-                button type="submit" { "Record consent" }
-            }
-        }
     }
 }
 
@@ -237,51 +191,6 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
                 @if fields.has("requested_on") {
                     " The request is dated " (fields.get("requested_on")) "."
                 }
-            }
-            (receipt_link(response.revision, response.receipt.as_ref()))
-        }
-    });
-    render(&visitor, &fields, notice).await
-}
-
-pub async fn submit_opt_in(visitor: Visitor, fields: Fields) -> Response {
-    let person = PersonQuery::from_fields(&fields);
-    let purposes = fields.all("purpose");
-    let response = async {
-        let expressed_at = fields.get("said_at");
-        let expressed_at = match expressed_at {
-            "" if fields.has("shown_at") => Some(clock::moment(fields.get("shown_at"))),
-            "" => None,
-            // Browsers omit the seconds when they are zero.
-            at if at.len() == 16 => Some(clock::moment(&format!("{at}:00Z"))),
-            at => Some(clock::moment(&format!("{at}Z"))),
-        };
-        let expressed_at = expressed_at.map(|parsed| parsed.ok_or(Input::TimeInvalid));
-        let mut request = SetOptInRequest {
-            namespace: person.namespace.clone(),
-            identifiers: person.identifiers(),
-            purposes: purposes.clone(),
-            schema_version: visitor.schema_version().await?,
-            service: SERVICE.to_owned(),
-            receipt: true,
-            evidence: Some(Evidence {
-                statement: fields.get("statement").to_owned(),
-                ..Evidence::default()
-            }),
-            signal: Signal::Operator.into(),
-            if_last_revision: Some(fields.number("last_revision")),
-            expressed_at: expressed_at.transpose()?,
-            consent_text: fields.get("consent_text").to_owned(),
-            ..Default::default()
-        };
-        linked::include(&visitor, &fields, &mut request).await?;
-        visitor.send(request).await
-    };
-    let notice = Notice::from_result(response.await, |response| {
-        html! {
-            p { "Opted in to " (Titles::new(&visitor).list(&purposes)) "." }
-            @for sentence in labels::remaining_opt_outs(&response.remaining_opt_outs) {
-                p { (sentence) }
             }
             (receipt_link(response.revision, response.receipt.as_ref()))
         }

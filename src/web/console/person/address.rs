@@ -31,19 +31,18 @@ use crate::{
 
 pub const PATH: &str = "/console/person/address";
 
-/// Renders the form, with the values in `entered` if there are any.
-pub fn form(person: &PersonQuery, entered: Option<&Fields>) -> Markup {
-    let entered = entered.filter(|fields| fields.has("new"));
-    let chosen = entered.map_or("", |fields| fields.get("new_type"));
+/// Renders the form, with the values in `entered`.
+pub fn form(person: &PersonQuery, entered: &Fields) -> Markup {
+    let chosen = entered.get("new_type");
     html! {
-        details open[entered.is_some()] {
+        details open[entered.has("new")] {
             summary { "Add or replace an address" }
             p { "Use this when the person has a new or additional email address, phone number or \
                 account, so that their opt-outs cover it. A preview comes first." }
             form.row method="post" action=(PATH) {
                 (person.hidden_inputs())
                 label.wide { "New address"
-                    input name="new" value=[entered.map(|fields| fields.get("new"))] required
+                    input name="new" value=(entered.get("new")) required
                         maxlength="512" autocomplete="off" spellcheck="false";
                 }
                 label { "Address type"

@@ -1,82 +1,12 @@
-//! A person's decision for each purpose, and the records behind those decisions.
-
-use std::collections::HashMap;
+//! A person's choices, and the records behind them.
 
 use maud::{Markup, html};
-use refrain_formats::labels;
-use refrain_proto::v1::{
-    Change, Decision, GetPreferencesResponse, Preference, Purpose, PurposeDecision, Reason,
-};
+use refrain_proto::v1::{Change, GetPreferencesResponse, Preference, PurposeDecision, Reason};
 
 use crate::console::{
-    components::{capitalize, names, table, time},
+    components::{names, table, time},
     titles::Titles,
 };
-
-/// Renders the collapsed purpose tree. Its checkboxes belong to the opt-out form.
-pub fn render(
-    preferences: &GetPreferencesResponse,
-    purposes: &[Purpose],
-    can_opt_out: bool,
-    titles: &Titles,
-) -> Markup {
-    let by_name: HashMap<&str, &Purpose> =
-        purposes.iter().map(|purpose| (purpose.name.as_str(), purpose)).collect();
-    let rows = preferences.decisions.iter().map(|decision| {
-        let purpose = by_name.get(decision.purpose.as_str());
-        let record = deciding_record(preferences, decision);
-        let allowed = decision.decision() == Decision::Allow;
-        let essential = purpose.is_some_and(|purpose| purpose.essential);
-        let depth = decision.purpose.matches('.').count();
-        let name = html! {
-            div class={ "depth-" (depth) } {
-                @if can_opt_out && !essential {
-                    label.tick {
-                        input type="checkbox" name="purpose" value=(decision.purpose)
-                            form="opt-out";
-                        (purpose_label(&titles.text(&decision.purpose), purpose))
-                    }
-                } @else {
-                    (purpose_label(&titles.text(&decision.purpose), purpose))
-                }
-            }
-        };
-        let verdict = html! {
-            @if allowed { span.yes { "Yes" } } @else { span.no { "No" } }
-        };
-        let regional = purpose.filter(|purpose| {
-            decision.reason() == Reason::DefaultDeny && !purpose.regions.is_empty()
-        });
-        let reason = html! {
-            (explanation(decision, record, titles))
-            @if let Some(purpose) = regional { small.more { "The result may change to Yes if the \
-                service specifies the person's region. Defaults for this purpose: "
-                (labels::describe_default(purpose)) "." } }
-        };
-        vec![name, verdict, reason]
-    });
-    let table = table("Decisions", &["Purpose", "Allowed", "Reason"], rows);
-    html! {
-        section aria-labelledby="purposes" {
-            h2 #purposes { "Purposes" }
-            details {
-                summary {
-                    @if can_opt_out { "View or choose individual purposes" }
-                    @else { "View all purposes" }
-                }
-                div #decisions { (table) }
-                @if can_opt_out {
-                    div.acts {
-                        button type="submit" form="opt-out" name="what" value="ticked" {
-                            "Opt out of selected"
-                        }
-                    }
-                }
-            }
-            (records(&preferences.preferences, titles))
-        }
-    }
-}
 
 /// A purpose on which the person has a preference in effect.
 pub struct Choice {
@@ -168,7 +98,7 @@ pub fn deciding_record<'a>(
 
 /// Renders all of the person's preference records, including those that do not currently affect a
 /// decision.
-fn records(preferences: &[Preference], titles: &Titles) -> Markup {
+pub fn records(preferences: &[Preference], titles: &Titles) -> Markup {
     let rows = preferences.iter().map(|record| {
         let status = match record.change() {
             _ if record.unconfirmed => "Opted in (unconfirmed)",
@@ -200,33 +130,6 @@ fn records(preferences: &[Preference], titles: &Titles) -> Markup {
                 summary { "Preference records" }
                 (table("Records", &["Purpose", "Preference", "Source", "Recorded"], rows))
             }
-        }
-    }
-}
-
-fn purpose_label(title: &str, purpose: Option<&&Purpose>) -> Markup {
-    let description = purpose.map(|purpose| purpose.description.as_str()).unwrap_or_default();
-    html! {
-        (title)
-        @if !description.is_empty() { small.more { (description) } }
-    }
-}
-
-fn explanation(decision: &PurposeDecision, record: Option<&Preference>, titles: &Titles) -> Markup {
-    let explanation = labels::describe_reason(decision.reason());
-    html! {
-        (capitalize(explanation))
-        @if let Some(record) = record {
-            @if !record.list.is_empty() {
-                " via the list " code { (record.list) }
-            } @else if record.signalled {
-                " via a browser signal"
-            }
-            ", " (time(record.received_at.as_ref()))
-            @if record.purpose != decision.purpose { ", for " (titles.list([&record.purpose])) }
-        }
-        @if let Some(at) = &decision.ask_again_at {
-            small.more { "Do not ask for consent again before " (labels::day(at)) "." }
         }
     }
 }

@@ -75,12 +75,18 @@ pub fn language_selector(visitor: &Visitor, chosen: &str) -> Markup {
 }
 
 /// Renders the download buttons for the documents that the user may create.
-pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> Markup {
+pub fn buttons(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    choices: &[Choice],
+    entered: &Fields,
+) -> Markup {
     let can = |permission| visitor.has_all_purposes(permission, &person.namespace);
     let can_compile = can(Audit);
     let can_confirm = (can_compile || can(OptOut)) && !choices.is_empty();
     html! {
-        @if can_confirm || can_compile {
+        @if can_confirm || can_compile { section aria-labelledby="downloads" {
+            h2 #downloads { "Downloads" }
             form.documents method="post" action=(CONFIRMATION_PATH) {
                 (person.hidden_inputs())
                 @if visitor.web.parts().pages.current().brand(&person.namespace).name.is_empty() {
@@ -88,10 +94,10 @@ pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> M
                         small {
                             "Shown on the documents. An administrator can set it permanently."
                         }
-                        input name="company" required maxlength=(MAX_NAME_CHARS);
+                        input name="company" value=(entered.get("company")) required maxlength=(MAX_NAME_CHARS);
                     }
                 }
-                @if can_confirm { (language_selector(visitor, "")) }
+                @if can_confirm { (language_selector(visitor, entered.get("language"))) }
                 div.acts {
                     @if can_confirm {
                         button type="submit" { (Icon::DOWNLOAD) "Download confirmation" }
@@ -113,18 +119,19 @@ pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> M
                     }
                 } }
                 @if can_compile && can(Evidence) {
-                    details {
+                    details open[entered.has("evidence_reason")] {
                         summary { "Include evidence in the dossier" }
                         label { "Reason for including evidence"
                             small {
                                 "Stored permanently in the audit log. Do not include personal data."
                             }
-                            input name="evidence_reason" maxlength="1024" autocomplete="off";
+                            input name="evidence_reason" value=(entered.get("evidence_reason"))
+                                maxlength="1024" autocomplete="off";
                         }
                     }
                 }
             }
-        }
+        } }
     }
 }
 

@@ -22,16 +22,19 @@ const OPTIONS: [(&str, &str); 3] = [
     ("accounts", "Include all accounts that share these identifiers"),
 ];
 
-pub fn form(person: &PersonQuery) -> Markup {
+pub fn form(person: &PersonQuery, entered: &Fields) -> Markup {
+    let is_open = entered.has("erasure");
     html! {
-        details {
+        details open[is_open] {
             summary { "Erase this person" }
             p { "Use this for a deletion request. It removes the person's consents, evidence, links \
                 and history, and keeps only an opt-out of all purposes. A preview comes first." }
             form method="post" action=(PATH) {
                 (person.hidden_inputs())
+                input type="hidden" name="erasure" value="yes";
                 @for (name, label) in OPTIONS {
-                    label.tick { input type="checkbox" name=(name) value="yes" checked[name == "linked"]; (label) }
+                    @let is_checked = if is_open { entered.has(name) } else { name == "linked" };
+                    label.tick { input type="checkbox" name=(name) value="yes" checked[is_checked]; (label) }
                 }
                 button.quiet type="submit" { "Preview erasure" }
             }
@@ -115,7 +118,8 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             @if erasure.other_namespaces > 0 {
                 p { "The links are gone. To cover the related namespaces, erase each of the person's identifiers there." }
             }
-            p {
+            // A reload must repeat the request, because only its response has the confirmation.
+            p data-resubmit {
                 (download("erasure.html", erasure.confirmation.as_bytes(), "Download the signed confirmation"))
                 " now. It is not stored."
             }

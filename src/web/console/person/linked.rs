@@ -3,12 +3,14 @@
 use maud::{Markup, html};
 use refrain_api::{convert, status::Failure};
 use refrain_auth::{Permission, Requirement};
-use refrain_domain::Rejection;
+use refrain_domain::{IdentifierType, Rejection, SubjectToken};
 use refrain_proto::v1::{Decision, GetPreferencesResponse, SetOptInRequest};
 
-use super::{LOOK_UP, PersonQuery, decisions::ChoiceKind, identifiers::Identifiers};
+use super::{
+    LOOK_UP, PersonQuery, decisions::ChoiceKind, identifiers::Identifiers, lookup::is_token,
+};
 use crate::{
-    console::{titles::Titles, visitor::Visitor},
+    console::{components::error_notice, events::view_person, visitor::Visitor},
     fields::Fields,
     linked::{denials, opt_in_skips_children},
 };
@@ -18,8 +20,18 @@ pub struct Linked {
     /// The purposes that the entered identifier allows but a linked one denies.
     pub denied: Vec<String>,
     pub notice: Markup,
-    /// The fields for the opt-in form. Empty without the `audit` permission.
-    pub inputs: Markup,
+    /// Empty without the `audit` permission.
+    identifiers: Vec<LinkedIdentifier>,
+}
+
+struct LinkedIdentifier {
+    subject: SubjectToken,
+    label: String,
+    /// The purposes that it denies.
+    denied: Vec<String>,
+    /// Whether its token can be used in a request. In a child, that needs the parent's token, which
+    /// an unshared identifier lacks.
+    is_usable: bool,
 }
 
 pub async fn load(
@@ -35,7 +47,6 @@ pub async fn load(
     denied.retain(|name| linked.iter().any(|(_, names)| names.contains(name)));
     linked.retain(|_| visitor.has_all_purposes(Permission::Audit, namespace));
     let known = Identifiers::load(visitor, person).await?;
-    let titles = Titles::new(visitor);
     let is_parent = opt_in_skips_children(&visitor.web, &convert::namespace(namespace)?);
     let has_opt_in = own.decisions.iter().any(|own| ChoiceKind::of(own) == Some(ChoiceKind::OptIn));
     let notice = html! {
@@ -43,32 +54,77 @@ pub async fn load(
             p.notice { "An opt-in here does not apply in child namespaces, where earlier opt-outs \
                 still deny. Record it in each one that the consent covers." }
         }
-        @if !denied.is_empty() { div.notice.warning {
-            p { "Checks that include a linked identifier can still be denied for "
-                (titles.list(&denied)) ". An opt-in covers only the identifiers that it names." }
-            @for (one, names) in &linked {
-                @let names: Vec<_> = names.iter().filter(|name| denied.contains(name)).collect();
-                @if !names.is_empty() {
-                    p { "Denied for " (known.linked_label(one)) ": " (titles.list(names)) }
+    };
+    let identifiers = linked.into_iter().map(|(subject, denied)| LinkedIdentifier {
+        label: known.linked_label(&subject),
+        is_usable: !known.has_parent() || subject.parent_token.is_some(),
+        subject,
+        denied,
+    });
+    Ok(Linked { denied, notice, identifiers: identifiers.collect() })
+}
+
+impl Linked {
+    pub fn failed(failure: &Failure) -> Self {
+        Self { notice: error_notice(failure), ..Self::default() }
+    }
+
+    /// Renders the linked identifiers that deny a purpose which the entered one allows.
+    pub fn denials_of(&self, purpose: &str, person: &PersonQuery) -> Markup {
+        let names_purpose = |names: &[String]| names.iter().any(|name| name == purpose);
+        html! {
+            @if names_purpose(&self.denied) {
+                div.notice.warning {
+                    "Checks that include a linked identifier can still be denied."
+                    @for one in self.identifiers.iter().filter(|one| names_purpose(&one.denied)) {
+                        div {
+                            "Denied for " (one.label) ". "
+                            @if one.is_usable {
+                                @let kind = one.subject.identifier_type.as_str();
+                                (view_person(&person.namespace, kind, &one.subject.format()))
+                            }
+                        }
+                    }
                 }
             }
-        } }
-    };
-    let inputs = html! {
-        input type="hidden" name="seen" value=(own.revision);
-        @for (one, _) in &linked {
-            @let name = format!("linked:{}", one.identifier_type);
-            // An opt-in in a child needs the parent's token, which an unshared identifier lacks.
-            @if known.has_parent() && one.parent_token.is_none() {
-                label { "To include " (known.linked_label(one)) ", enter it"
-                    input name=(name) maxlength="512" autocomplete="off"; }
-            } @else {
-                label.tick { input type="checkbox" name=(name) value=(one.format());
-                    "Include " (known.linked_label(one)) }
+        }
+    }
+
+    /// Renders the fields with which an opt-in includes linked identifiers.
+    ///
+    /// A row's button selects the person's only account, if that denies the purpose too. It selects
+    /// no other address or number, which could be a partner's.
+    pub fn inputs(&self, person: &PersonQuery, entered: &Fields) -> Markup {
+        let is_account =
+            |one: &LinkedIdentifier| one.subject.identifier_type == IdentifierType::ACCOUNT;
+        let accounts = self.identifiers.iter().filter(|one| is_account(one)).count();
+        let selected = entered.split_list("select");
+        let is_needed = |one: &LinkedIdentifier| {
+            is_account(one)
+                && accounts == 1
+                && person.kind != "account"
+                && selected.iter().any(|name| one.denied.contains(name))
+        };
+        html! {
+            @for one in &self.identifiers {
+                @let name = format!("linked:{}", one.subject.identifier_type);
+                @let values = entered.all(&name);
+                @if one.is_usable {
+                    @let token = one.subject.format();
+                    label.tick {
+                        input type="checkbox" name=(name) value=(token)
+                            checked[values.contains(&token) || is_needed(one)];
+                        "Include " (one.label)
+                    }
+                } @else {
+                    label { "To include " (one.label) ", enter it"
+                        input name=(name) value=[values.iter().find(|value| !is_token(value))]
+                            maxlength="512" autocomplete="off";
+                    }
+                }
             }
         }
-    };
-    Ok(Linked { denied, notice, inputs })
+    }
 }
 
 /// Adds the selected identifiers. Rejects any that is not linked, because the opt-in would link it.

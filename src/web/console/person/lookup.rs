@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use refrain_api::status::Failure;
+pub use refrain_formats::labels::identifier_noun as kind_noun;
 use refrain_proto::v1::{
     GetPreferencesRequest, GetPreferencesResponse, Identifier, identifier::Form,
 };
@@ -145,12 +146,6 @@ pub fn kind_label(kind: &str) -> &str {
     let mut known = KINDS.iter();
     let known = known.find(|(known, _)| *known == kind);
     known.map_or(kind, |(_, caption)| caption)
-}
-
-/// Returns the label of an identifier type for use within a sentence.
-pub fn kind_noun(kind: &str) -> String {
-    let (first, rest) = kind_label(kind).split_at_checked(1).unwrap_or(("", kind));
-    first.to_lowercase() + rest
 }
 
 /// Renders the lookup form.

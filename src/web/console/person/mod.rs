@@ -3,6 +3,7 @@
 
 mod actions;
 mod address;
+mod consent;
 mod decisions;
 mod documents;
 mod erasure;
@@ -12,6 +13,7 @@ mod lookup;
 mod other_namespaces;
 mod reports;
 mod request_dates;
+mod rows;
 mod timeline;
 mod typos;
 mod unlink;
@@ -34,14 +36,15 @@ use refrain_auth::{
 use refrain_domain::{OverrideTerms, SubjectToken};
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    Decision, GetPreferencesRequest, GetPreferencesResponse, ListPurposesRequest, Reason,
-    SetOptInRequest, SetOptOutRequest,
+    GetPreferencesRequest, GetPreferencesResponse, ListPurposesRequest, Reason, SetOptInRequest,
+    SetOptOutRequest,
 };
 
 use self::{
-    actions::{erase_form, opt_in_form, opt_out_form},
-    decisions::{Choice, ChoiceKind, has_record, is_below, is_opted_out, topmost},
+    actions::{erase_form, opt_out_form},
+    decisions::{Choice, ChoiceKind, has_record, topmost},
     lookup::{kind_label, kind_noun, looks_like_name, search_form, type_question},
+    rows::Rows,
     timeline::Timeline,
 };
 use super::{
@@ -61,6 +64,7 @@ pub const NAV_ITEM: NavItem = NavItem {
     permissions: &[Check],
     equivalents: &[
         "refrain preferences --email ada@example.com",
+        "refrain check --explain --email ada@example.com --purpose sale",
         "refrain history --email ada@example.com",
         "refrain processing --email ada@example.com",
         "refrain opt-out --email ada@example.com --all --channel phone --reference TICKET",
@@ -81,7 +85,7 @@ pub fn routes() -> Router<WebState> {
     Router::new()
         .route(NAV_ITEM.path, get(erased(show)).post(erased(show)))
         .route("/console/person/opt-out", get(erased(show)).post(erased(actions::submit_opt_out)))
-        .route("/console/person/opt-in", get(erased(show)).post(erased(actions::submit_opt_in)))
+        .route(consent::PATH, get(erased(show)).post(erased(consent::submit)))
         .route("/console/person/evidence", get(erased(show)).post(erased(actions::read_evidence)))
         .route("/console/person/erase", get(erased(show)).post(erased(actions::erase_evidence)))
         .route(
@@ -120,9 +124,10 @@ async fn render_person(
     } else if person.kind.is_empty() {
         Ok(type_question(person))
     } else {
-        // After a preview or a failed action, its form keeps the user's input.
-        let keep_input = matches!(notice, Notice::Preview(_) | Notice::Failed(_));
-        lookup_result(visitor, person, fields, keep_input).await
+        // A form keeps the user's input until its action has succeeded.
+        let cleared = Fields::default();
+        let entered = if matches!(notice, Notice::Success(_)) { &cleared } else { fields };
+        lookup_result(visitor, person, entered).await
     };
     // If the lookup fails, keep the search input and the notice from any preceding action.
     let (notice, details) = match (details, notice) {
@@ -150,8 +155,7 @@ async fn render_person(
 async fn lookup_result(
     visitor: &Visitor,
     person: &PersonQuery,
-    fields: &Fields,
-    keep_input: bool,
+    entered: &Fields,
 ) -> Result<Markup, Failure> {
     let (preferences, choices) = person.preferences(visitor).await?;
     let purposes = visitor.send(ListPurposesRequest {}).await?.purposes;
@@ -161,19 +165,20 @@ async fn lookup_result(
         if_permitted(lookup_result)
             .map_or_else(|error| error_notice(&error), Option::unwrap_or_default)
     };
-    let timeline = Timeline::page(visitor, person, fields.number("before")).await;
+    let timeline = Timeline::page(visitor, person, entered.number("before")).await;
     let violations = timeline.as_ref().map_or(0, Timeline::violations);
     let has_reports = timeline.as_ref().is_ok_and(Timeline::has_reports);
     let linked = timeline.as_ref().map(Timeline::linked).unwrap_or_default();
     let titles = Titles::new(visitor);
-    let timeline = timeline.map(|timeline| timeline.render(visitor, person, &preferences, &titles));
+    let timeline =
+        timeline.map(|timeline| timeline.render(visitor, person, &preferences, &titles, entered));
     let override_notices = or_error_notice(override_notices(visitor, person).await);
     let elsewhere = or_error_notice(other_namespaces::notice(visitor, person).await);
     let others = linked::load(visitor, person, &preferences).await;
-    let others = others.unwrap_or_else(|failure| linked::Linked {
-        notice: error_notice(&failure),
-        ..Default::default()
-    });
+    let others = others.unwrap_or_else(|failure| linked::Linked::failed(&failure));
+    let rows =
+        Rows { visitor, person, preferences: &preferences, linked: &others, titles: &titles };
+    let rows = rows::load(visitor, person).await.map(|explained| rows.render(explained));
     let has_record = has_record(&preferences) || !linked.is_empty();
     let can_opt_out = visitor.may_in::<SetOptOutRequest>(&person.namespace);
     let can_opt_in = visitor.may_in::<SetOptInRequest>(&person.namespace);
@@ -186,26 +191,29 @@ async fn lookup_result(
         (warning_notices(&preferences.warnings))
         (elsewhere)
         section aria-labelledby="summary" {
-            (summary(&preferences, &choices, violations, &linked, &others.denied, &titles))
+            (summary(&preferences, &choices, violations, &linked, &others.denied))
             (others.notice)
             (override_notices)
-            @if has_record || has_reports { (documents::buttons(visitor, person, &choices)) }
+            (or_error_notice(rows))
+            (decisions::records(&preferences.preferences, &titles))
         }
         div.columns.person {
             (or_error_notice(timeline))
-            @if can_opt_out { (opt_out_form(visitor, person, keep_input.then_some(fields))) }
+            @if can_opt_out { (opt_out_form(visitor, person, &purposes, entered)) }
         }
-        (decisions::render(&preferences, &purposes, can_opt_out, &titles))
         @if can_link || can_unlink || can_opt_in || can_erase || can_erase_person {
             section aria-labelledby="more" {
                 h2 #more { "Other actions" }
-                @if can_link { (address::form(person, keep_input.then_some(fields))) }
-                @if can_opt_in { (opt_in_form(visitor, person, &preferences, &purposes, &others)) }
-                @if can_unlink { (unlink::form(visitor, person)) }
+                @if can_opt_in {
+                    (consent::form(visitor, person, &preferences, (&purposes, &others), entered))
+                }
+                @if can_link { (address::form(person, entered)) }
+                @if can_unlink { (unlink::form(visitor, person, entered)) }
                 @if can_erase { (erase_form(person)) }
-                @if can_erase_person { (erasure::form(person)) }
+                @if can_erase_person { (erasure::form(person, entered)) }
             }
         }
+        @if has_record || has_reports { (documents::buttons(visitor, person, &choices, entered)) }
     })
 }
 
@@ -290,37 +298,20 @@ fn summary(
     violations: usize,
     linked: &[String],
     still_denied: &[String],
-    titles: &Titles,
 ) -> Markup {
     let opted_out = topmost(choices, ChoiceKind::OptOut);
-    let opted_in = topmost(choices, ChoiceKind::OptIn);
     let decisions = preferences.decisions.iter();
     let optional: Vec<_> = decisions.filter(|entry| entry.reason() != Reason::Essential).collect();
-    let unconsented = || {
-        let denied = optional
-            .iter()
-            .filter(|entry| entry.decision() != Decision::Allow && !is_opted_out(entry));
-        denied.map(|entry| entry.purpose.as_str())
-    };
-    let needs_consent: Vec<_> =
-        unconsented().filter(|name| !unconsented().any(|other| is_below(name, other))).collect();
     let refused = choices.iter().filter(|choice| choice.kind == ChoiceKind::OptOut);
     let is_everything = !optional.is_empty() && refused.count() == optional.len();
     html! {
         h2 #summary {
             @if is_everything { "Opted out of all non-essential purposes" }
-            @else if opted_out.is_empty() && !still_denied.is_empty() { "Still denied in part" }
+            @else if opted_out.is_empty() && !still_denied.is_empty() { "A linked identifier is denied" }
             @else if opted_out.is_empty() { "No opt-outs" }
             @else { "Opted out of " (labels::pluralize(opted_out.len() as u64, "purpose")) }
         }
         dl {
-            @if !is_everything && !opted_out.is_empty() {
-                dt { "Opted out of" } dd { (titles.list(opted_out)) }
-            }
-            @if !needs_consent.is_empty() {
-                dt { "Needs consent" } dd { (titles.list(needs_consent)) }
-            }
-            @if !opted_in.is_empty() { dt { "Opted in to" } dd { (titles.list(opted_in)) } }
             @if !linked.is_empty() {
                 dt { "Other identifiers" } dd { (capitalize(&linked.join(", "))) }
             }
@@ -330,7 +321,7 @@ fn summary(
             }
             @if violations > 0 {
                 dt { "Violations" }
-                dd { span.no { (labels::pluralize(violations as u64, "violation")) } }
+                dd { a href="#timeline" { (labels::pluralize(violations as u64, "violation")) } }
             }
         }
     }

@@ -8,7 +8,7 @@ use refrain_api::{EXPORT_PATH, rpcs::ApiRequest as _, status::Failure};
 use refrain_auth::Permission;
 use refrain_base::limits;
 use refrain_proto::v1::{
-    Event, EventKind, GetPreferencesResponse, ListEventsRequest, ListEventsResponse,
+    Derivation, Event, EventKind, GetPreferencesResponse, ListEventsRequest, ListEventsResponse,
     ListProcessingResponse,
 };
 
@@ -20,6 +20,7 @@ use crate::console::{
     titles::Titles,
     visitor::{SERVICE, Visitor},
 };
+use crate::fields::Fields;
 
 /// Number of events per page.
 const PAGE_SIZE: usize = 20;
@@ -131,11 +132,15 @@ impl Timeline {
         person: &PersonQuery,
         preferences: &GetPreferencesResponse,
         titles: &Titles,
+        entered: &Fields,
     ) -> Markup {
         let can_read_evidence = visitor.has_all_purposes(Permission::Evidence, &person.namespace);
-        let events = self.history.events.iter().map(|event| Entry {
+        let all = &self.history.events;
+        let label = |event| self.identifiers.as_ref().map(|known| known.event_label(event));
+        let events = all.iter().filter(|event| !all.iter().any(|one| is_copy_of(event, one)));
+        let events = events.map(|event| Entry {
             at: event.received_at,
-            identifier: self.identifiers.as_ref().map(|known| known.event_label(event)),
+            identifier: label(event),
             class: if event.kind() == EventKind::OptIn { "in" } else { "out" },
             body: html! {
                 (describe_event(event, titles))
@@ -143,8 +148,16 @@ impl Timeline {
                     "By " (event_actor(event)) " · "
                     (receipt(event.revision, &event.namespace, "Receipt"))
                 }
+                @for copy in all.iter().filter(|one| is_copy_of(one, event)) {
+                    small.more {
+                        "Also applies to "
+                        (label(copy).unwrap_or_else(|| "a linked identifier".to_owned()))
+                        @if copy.purposes != event.purposes { ", for " (titles.list(&copy.purposes)) }
+                        " · " (receipt(copy.revision, &copy.namespace, "Receipt"))
+                    }
+                }
                 @if can_read_evidence && !event.evidence_sha256.is_empty() {
-                    (evidence_form(person, event))
+                    (evidence_form(person, event, entered))
                 }
             },
         });
@@ -222,10 +235,20 @@ impl Timeline {
     }
 }
 
+/// Returns whether an event passes the opt-out of `source` on to other identifiers.
+fn is_copy_of(event: &Event, source: &Event) -> bool {
+    event.kind() == EventKind::OptOut
+        && event.follows == source.id
+        && source.follows.is_empty()
+        && matches!(source.kind(), EventKind::OptOut | EventKind::Preferences)
+        && !matches!(event.derivation(), Derivation::Kept | Derivation::KeptPart)
+}
+
 /// Renders the form for viewing evidence or a ticket reference, which requires a reason.
-fn evidence_form(person: &PersonQuery, event: &Event) -> Markup {
+fn evidence_form(person: &PersonQuery, event: &Event, entered: &Fields) -> Markup {
+    let is_open = entered.number("revision") == event.revision;
     html! {
-        details {
+        details open[is_open] {
             summary { @if event.channel.is_some() { "View reference" } @else { "View evidence" } }
             form.row method="post" action="/console/person/evidence" {
                 (person.hidden_inputs())
@@ -236,7 +259,8 @@ fn evidence_form(person: &PersonQuery, event: &Event) -> Markup {
                 }
                 label { "Reason for access"
                     small { "Stored permanently in the audit log. Do not include personal data." }
-                    input name="reason" required maxlength="1024" autocomplete="off";
+                    input name="reason" value=[is_open.then(|| entered.get("reason"))] required
+                        maxlength="1024" autocomplete="off";
                 }
                 button.quiet type="submit" {
                     @if event.channel.is_some() { "Show reference" } @else { "Show evidence" }

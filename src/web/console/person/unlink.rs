@@ -12,23 +12,26 @@ use crate::{
 
 pub const PATH: &str = "/console/person/unlink";
 
-pub fn form(visitor: &Visitor, person: &PersonQuery) -> Markup {
+pub fn form(visitor: &Visitor, person: &PersonQuery, entered: &Fields) -> Markup {
+    let is_open = entered.has("unlink");
     html! {
-        details {
+        details open[is_open] {
             summary { "Unlink this identifier" }
             form method="post" action=(PATH) {
                 (person.hidden_inputs())
+                input type="hidden" name="unlink" value="yes";
                 label.tick {
-                    input type="checkbox" name="wrong" value="yes";
+                    input type="checkbox" name="wrong" value="yes" checked[entered.has("wrong")];
                     "The link was a mistake, so end the opt-outs inherited through it"
                 }
                 p { "To separate two people, enter the identifiers that stay with this one." }
                 @for (kind, caption) in KINDS {
                     label { (caption) " to keep with it"
-                        input name={ "with_" (kind) } maxlength="512" autocomplete="off";
+                        @let name = format!("with_{kind}");
+                        input name=(name) value=(entered.get(&name)) maxlength="512" autocomplete="off";
                     }
                 }
-                (changes::reason_input(visitor, ""))
+                (changes::reason_input(visitor, if is_open { entered.get("reason") } else { "" }))
                 button.quiet type="submit" { "Request approval" }
             }
         }
@@ -52,5 +55,5 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
     });
     let result = changes::propose(&visitor, &fields, change).await;
     let notice = result.map_or_else(Notice::Failed, Notice::Success);
-    render_person(&visitor, &person, &Fields::default(), notice).await
+    render_person(&visitor, &person, &fields, notice).await
 }

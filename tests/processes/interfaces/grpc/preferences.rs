@@ -4,12 +4,12 @@ use refrain::proto::v1::import_opt_outs_request::Part;
 use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
     BatchCheckRequest, BatchWriteItem, BatchWriteRequest, CreateLinkRequest, CreatePageLinkRequest,
-    Decision, EraseEvidenceRequest, ErasePersonRequest, Event, EventKind, GetImportRequest,
-    GetPreferencesRequest, GetTokensRequest, Identifier, ImportEntriesRequest, ImportEntry,
-    ImportHeader, ImportOptOutsRequest, ImportRows, LinkIdentifiersRequest, ListEventsRequest,
-    ListImportsRequest, ListStampKeysRequest, ReadEvidenceRequest, Reason, ReportSignalRequest,
-    SetOptInRequest, SetOptOutRequest, SetPreferencesRequest, Signal, VerifyStampRequest,
-    WatchRequest, batch_check_item, batch_write_result, check_stream_response,
+    Decision, EraseEvidenceRequest, ErasePersonRequest, Event, EventKind, ExplainRequest,
+    GetImportRequest, GetPreferencesRequest, GetTokensRequest, Identifier, ImportEntriesRequest,
+    ImportEntry, ImportHeader, ImportOptOutsRequest, ImportRows, LinkIdentifiersRequest,
+    ListEventsRequest, ListImportsRequest, ListStampKeysRequest, ReadEvidenceRequest, Reason,
+    ReportSignalRequest, SetOptInRequest, SetOptOutRequest, SetPreferencesRequest, Signal,
+    VerifyStampRequest, WatchRequest, batch_check_item, batch_write_result, check_stream_response,
     decision_service_client::DecisionServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient, stamp_service_client::StampServiceClient,
     watch_service_client::WatchServiceClient,
@@ -215,6 +215,15 @@ pub async fn import_and_watch(fixture: &Fixture) {
     let last = report.revision;
     let expected = [last - 2, last - 1, last].map(|revision| (revision, Signal::Import));
     assert_eq!(seen, expected);
+
+    let request = ExplainRequest {
+        identifiers: email_identifiers("0@example.com"),
+        purpose: "analytics".to_owned(),
+        ..ExplainRequest::default()
+    };
+    let response = far.explain(request).await.unwrap().into_inner();
+    assert_eq!(response.check.unwrap().reason(), Reason::OptedOut);
+    assert_eq!(response.explanation.unwrap().identifier, Some(0));
 
     let request = GetTokensRequest {
         identifiers: email_identifiers("0@example.com"),

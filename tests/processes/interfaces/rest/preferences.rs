@@ -118,6 +118,12 @@ pub async fn checks_and_changes(fixture: &Fixture) {
     assert_eq!(fixture.unchanged(again).await.ok()["changed"], false);
     assert_all_decide(fixture, (eve, "marketing.email"), "deny", "opted_out").await;
 
+    let explain = ("POST", "/v1/default/explain");
+    let check = json!({ "identifiers": [email(eve)], "purpose": "sale" });
+    fixture.assert_forbidden(near, STRANGER, explain, &check).await;
+    let explained = fixture.request(far, ADA, explain, &check).await.ok();
+    assert_eq!(explained["explanation"]["rule"], "opt_out");
+
     let query = ("POST", "/v1/default/preferences:query");
     fixture.assert_forbidden(near, STRANGER, query, &request).await;
     let found = fixture.request(near, ADA, query, &request).await.ok();

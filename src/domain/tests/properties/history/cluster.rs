@@ -61,7 +61,7 @@ pub struct Cluster {
     /// The imports that have not been undone.
     imports: Vec<UndoImport>,
     /// Sealed once, because encryption is slow in a debug build.
-    evidence: SealedEvidence,
+    pub evidence: SealedEvidence,
 }
 
 impl Cluster {

@@ -8,6 +8,7 @@
 mod cluster;
 mod coverage;
 mod examples;
+mod explanations;
 mod model;
 mod replicas;
 mod steps;

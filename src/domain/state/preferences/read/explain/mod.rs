@@ -106,9 +106,8 @@ impl Explainer<'_> {
         let Some(&(tokens, finding)) = findings.first() else {
             return Explanation::default();
         };
-        let statement = |tokens, record| {
-            self.statements.describe(evaluation, self.position(tokens), record)
-        };
+        let statement =
+            |tokens, record| self.statements.describe(evaluation, self.position(tokens), record);
         let mut explanation = Explanation {
             identifier: self.position(tokens),
             statement: finding.record().and_then(|record| statement(tokens, record)),
@@ -140,7 +139,8 @@ impl Explainer<'_> {
         let registry = &*self.state.registry;
         match finding {
             Finding::Denied(denial) if denial.record.opts_in() => {
-                let has_expired = denial.record.valid_until().is_some_and(|end| end <= evaluation.at);
+                let has_expired =
+                    denial.record.valid_until().is_some_and(|end| end <= evaluation.at);
                 if has_expired { Rule::ConsentExpired } else { Rule::ConsentTextChanged }
             }
             Finding::Denied(denial) if denial.purpose != evaluation.id => Rule::DescendantOptOut,
@@ -155,7 +155,8 @@ impl Explainer<'_> {
             Finding::DefaultDeny | Finding::DefaultAllow => {
                 let purpose = evaluation.purpose;
                 let denies = finding.denies();
-                let regions = self.query.region.into_iter().chain(evaluation.recorded_region(tokens));
+                let regions =
+                    self.query.region.into_iter().chain(evaluation.recorded_region(tokens));
                 let region = regions.filter(|one| *one != Region::STRICTEST).find(|one| {
                     !purpose.regions.is_empty() && purpose.denies(Some(*one)) == denies
                 });
@@ -190,9 +191,10 @@ impl Explainer<'_> {
         explanation.region.clear();
         let (state, id) = (self.state, self.subject.namespace);
         let deciding = state.registry.deciding_type(evaluation.id);
-        let addresses = self.subject.identifiers().filter(|(tokens, _)| {
-            tokens.iter().any(|one| Some(&one.identifier_type) == deciding)
-        });
+        let addresses = self
+            .subject
+            .identifiers()
+            .filter(|(tokens, _)| tokens.iter().any(|one| Some(&one.identifier_type) == deciding));
         for (tokens, merged) in addresses {
             let view = state.identifier_view(id, tokens, merged, evaluation.at);
             let identifier = self.position(tokens);

@@ -88,7 +88,8 @@ impl<'a> Statements<'a> {
         denial: Finding<'_>,
         position: Option<u32>,
     ) -> Vec<Statement> {
-        let purpose = if let Finding::Denied(found) = denial { found.purpose } else { evaluation.id };
+        let purpose =
+            if let Finding::Denied(found) = denial { found.purpose } else { evaluation.id };
         let is_relevant = |Held { record, .. }: &&Held| {
             (record.opts_in() || record.awaits_confirmation())
                 && self.state.registry.path(purpose).any(|step| step == record.purpose())
@@ -176,7 +177,8 @@ impl<'a> Statements<'a> {
         let origin = source.as_ref().unwrap_or(held);
         let named = self.named(origin.member).filter(|one| one.position == statement.identifier);
         let needed = if named.is_some() { Visibility::Preferences } else { Visibility::History };
-        let visibility = visibility.min(self.visibility(self.owner(origin), origin.record.purpose()));
+        let visibility =
+            visibility.min(self.visibility(self.owner(origin), origin.record.purpose()));
         if visibility < needed {
             // An opt-out affects the decision wherever it came from. Another opt-in is private.
             return (!is_opt_in).then_some(statement);
@@ -196,9 +198,15 @@ impl<'a> Statements<'a> {
         Some(statement)
     }
 
-    fn kind(&self, evaluation: &Evaluation<'_>, held: &Held, visibility: Visibility) -> StatementKind {
+    fn kind(
+        &self,
+        evaluation: &Evaluation<'_>,
+        held: &Held,
+        visibility: Visibility,
+    ) -> StatementKind {
         let (state, record) = (self.state, &held.record);
-        let is_erasure = record.layer() == Layer::Erasure || state.erasures.wrote(&held.key, record);
+        let is_erasure =
+            record.layer() == Layer::Erasure || state.erasures.wrote(&held.key, record);
         if record.awaits_confirmation() {
             StatementKind::Unconfirmed
         } else if record.opts_in() {

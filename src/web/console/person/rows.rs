@@ -1,0 +1,111 @@
+//! One row per purpose: the decision, its explanation, and the buttons that change it.
+
+use maud::{Markup, html};
+use refrain_api::{calls::check::Explained, status::Failure};
+use refrain_domain::{Decision, Reason};
+use refrain_formats::labels::{self, ExplainedCheck};
+use refrain_proto::v1::{
+    ExplainRequest, GetPreferencesResponse, SetOptInRequest, SetOptOutRequest,
+};
+
+use super::{LOOK_UP, NAV_ITEM, PersonQuery, linked::Linked};
+use crate::console::{components::table, titles::Titles, visitor::Visitor};
+
+/// Returns the explanation of each purpose, with the essential ones last.
+pub async fn load(visitor: &Visitor, person: &PersonQuery) -> Result<Vec<Explained>, Failure> {
+    let request = ExplainRequest {
+        namespace: person.namespace.clone(),
+        identifiers: person.identifiers(),
+        purpose: "*".to_owned(),
+        schema_version: visitor.schema_version().await?,
+        ..Default::default()
+    };
+    let mut all = visitor.web.explain_all(visitor.call(LOOK_UP)?, request).await?;
+    all.sort_by_key(|one| one.verdict.reason == Reason::Essential);
+    Ok(all)
+}
+
+pub struct Rows<'a> {
+    pub visitor: &'a Visitor,
+    pub person: &'a PersonQuery,
+    pub preferences: &'a GetPreferencesResponse,
+    pub linked: &'a Linked,
+    pub titles: &'a Titles,
+}
+
+impl Rows<'_> {
+    pub fn render(&self, explained: Vec<Explained>) -> Markup {
+        let rows = explained.into_iter().map(|one| {
+            let name = one.purpose.as_str();
+            let is_allowed = one.verdict.decision == Decision::Allow;
+            vec![
+                html! {
+                    div class={ "depth-" (name.matches('.').count()) } { (self.titles.list([name])) }
+                },
+                html! { @if is_allowed { span.yes { "Yes" } } @else { span.no { "No" } } },
+                self.explanation(&one),
+                self.buttons(&one),
+            ]
+        });
+        html! {
+            // Pressing Enter in a field activates the form's first button. These prevent that.
+            button hidden disabled form="opt-out" {}
+            button hidden disabled form="opt-in" {}
+            div #decisions { (table("Decisions", &["Purpose", "Allowed", "Why", "Change"], rows)) }
+        }
+    }
+
+    fn explanation(&self, one: &Explained) -> Markup {
+        let purpose = one.purpose.as_str();
+        let mut explanation = one.explanation.clone();
+        if one.verdict.decision == Decision::Allow {
+            // The button says the same.
+            explanation.remedy = None;
+        }
+        let title = |name: &str| self.titles.text(name);
+        let check = ExplainedCheck { purpose, types: &[&self.person.kind], title: &title };
+        let sentences = check.sentences(&explanation);
+        let mut decisions = self.preferences.decisions.iter();
+        let ask_again_at =
+            decisions.find(|own| own.purpose == purpose).and_then(|own| own.ask_again_at);
+        html! {
+            @if let Some((first, rest)) = sentences.split_first() {
+                (first)
+                small.more {
+                    (rest.join(" "))
+                    @if let Some(at) = ask_again_at {
+                        " Do not ask for consent before " (labels::day(&at)) "."
+                    }
+                }
+            }
+            (self.linked.denials_of(purpose, self.person))
+        }
+    }
+
+    /// Renders buttons that reload the page with the purpose selected in one of its forms. They
+    /// submit that form, so that it keeps its values.
+    fn buttons(&self, one: &Explained) -> Markup {
+        let (visitor, namespace) = (self.visitor, &self.person.namespace);
+        let name = one.purpose.as_str();
+        let title = self.titles.text(name);
+        let is_allowed = one.verdict.decision == Decision::Allow;
+        let can_opt_out = !matches!(one.verdict.reason, Reason::Essential | Reason::OptedOut)
+            || one.verdict.refused_part.is_some();
+        let consent = match &one.explanation.remedy {
+            Some(remedy) if !is_allowed => Some(remedy.purposes.join(" ")),
+            _ => self.linked.denied.iter().find(|denied| *denied == name).cloned(),
+        };
+        html! {
+            @if let Some(purposes) = consent && visitor.may_in::<SetOptInRequest>(namespace) {
+                button.quiet type="submit" form="opt-in" formaction={ (NAV_ITEM.path) "#consent" }
+                    formnovalidate name="select" value=(purposes)
+                    aria-label={ "Record consent to " (title) } { "Record consent" }
+            }
+            @if can_opt_out && visitor.may_in::<SetOptOutRequest>(namespace) {
+                button.quiet type="submit" form="opt-out" formaction={ (NAV_ITEM.path) "#record" }
+                    formnovalidate name="select" value=(name)
+                    aria-label={ "Opt out of " (title) } { "Opt out" }
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Explanations over REST and the CLI, and on the person page.
+
+use refrain::node::auth::Permission;
+use serde_json::{Value, json};
+use test_support::{
+    assert_contains,
+    http::{JSON, send, send_as},
+};
+
+use super::{
+    console::Browser,
+    principals::{grant, with_principals},
+    support::Node,
+};
+
+const ADA: &str = "who=ada%40example.com&type=email";
+
+fn ids(kinds: &[&str]) -> Value {
+    let value = |kind: &&str| match *kind {
+        "email" => json!({ "type": "email", "value": "ada@example.com" }),
+        "phone" => json!({ "type": "phone", "value": "+14155550123" }),
+        kind => json!({ "type": kind, "value": "c-77" }),
+    };
+    kinds.iter().map(value).collect()
+}
+
+async fn call(node: &Node, token: &str, (method, path): (&str, &str), body: &Value) -> Value {
+    if token.is_empty() {
+        return send(node, method, path, &[JSON], body.to_string()).await.ok();
+    }
+    send_as(node, token, method, path, body).await.ok()
+}
+
+async fn set(node: &Node, (token, namespace): (&str, &str), kinds: &[&str], preferences: Value) {
+    let mut body = json!({ "identifiers": ids(kinds), "preferences": preferences });
+    if preferences.to_string().contains(r#""in""#) {
+        body["evidence"] = json!({ "statement": "a form" });
+    }
+    call(node, token, ("PATCH", &format!("/v1/{namespace}/preferences")), &body).await;
+}
+
+/// Returns an explanation and its sentences.
+async fn explain(
+    node: &Node,
+    (token, namespace): (&str, &str),
+    kinds: &[&str],
+    purpose: &str,
+) -> (Value, String) {
+    let body = json!({ "identifiers": ids(kinds), "purpose": purpose });
+    let response = call(node, token, ("POST", &format!("/v1/{namespace}/explain")), &body).await;
+    let explanation = response["explanation"].clone();
+    let sentences = explanation["sentences"].as_array().unwrap().iter();
+    let text = sentences.map(|one| one.as_str().unwrap()).collect::<Vec<_>>().join(" ");
+    assert!(!response.to_string().contains("ada@"), "{response}");
+    (explanation, text)
+}
+
+const LOCAL: (&str, &str) = ("", "default");
+
+#[tokio::test]
+async fn denial_names_its_identifier_link_and_older_consent() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email", "account"], json!({ "sale": "in" })).await;
+    set(&node, LOCAL, &["account"], json!({ "sale": "out" })).await;
+    let (explanation, text) = explain(&node, LOCAL, &["phone", "phone", "email"], "sale").await;
+    assert_eq!((&explanation["rule"], &explanation["identifier"]), (&json!("opt_out"), &json!(2)));
+    assert_contains(
+        &text,
+        &[
+            "That denies sale for the email address.",
+            "It was recorded for a linked account ID (source: Website or app).",
+            "is older, and no longer counts.",
+            "record their consent to sale for the email address.",
+        ],
+    );
+    // The account's opt-out replaced its consent, so only the journal has it.
+    let (explanation, _) = explain(&node, LOCAL, &["account"], "sale").await;
+    assert_eq!(explanation["outranked"][0]["kind"], "consent");
+}
+
+#[tokio::test]
+async fn newer_consent_that_does_not_count_is_explained() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email", "account"], json!({ "sale": "out", "marketing.sms": "out" }))
+        .await;
+    set(&node, LOCAL, &["account"], json!({ "sale": "in", "marketing": "in" })).await;
+    let (_, text) = explain(&node, LOCAL, &["email"], "sale").await;
+    assert_contains(
+        &text,
+        &["was given for a linked account ID, and does not count for the email"],
+    );
+    let (explanation, text) = explain(&node, LOCAL, &["account"], "marketing").await;
+    assert_eq!(explanation["remedy"]["purposes"], json!(["marketing.sms"]));
+    assert_contains(&text, &["That is a part of marketing", "is too broad to count here"]);
+}
+
+#[tokio::test]
+async fn related_purpose_and_consent_text_are_explained() {
+    let node = Node::start().await;
+    let put = async |name: &str, mut purpose: Value| {
+        (purpose["default_deny"], purpose["essential"]) = (json!(false), json!(false));
+        call(&node, "", ("PUT", &format!("/admin/v1/purposes/{name}")), &purpose).await;
+    };
+    put("analytics", json!({ "also_denied_by": ["sharing"] })).await;
+    set(&node, LOCAL, &["email"], json!({ "sharing": "out", "sale": "in" })).await;
+    assert_eq!(explain(&node, LOCAL, &["email"], "analytics").await.0["rule"], "related_opt_out");
+    put("sale", json!({ "consent_text": "v1" })).await;
+    put("sale", json!({ "consent_text": "v2" })).await;
+    let (_, text) = explain(&node, LOCAL, &["email"], "sale").await;
+    assert_contains(&text, &["The consent text has changed since", "under the consent text v2."]);
+}
+
+#[tokio::test]
+async fn explanation_hides_links_and_other_brands() {
+    let brand = |permissions| vec![grant(permissions, Some(&["shop"]), None)];
+    let node = with_principals([
+        ("ida".to_owned(), vec![grant(&Permission::ALL, None, None)]),
+        ("auditor".to_owned(), brand(&[Permission::Check, Permission::Audit])),
+        ("checker".to_owned(), brand(&[Permission::Check])),
+    ])
+    .await;
+    call(&node, "ida", ("PUT", "/admin/v1/namespaces/company"), &json!({})).await;
+    for name in ["shop", "films"] {
+        let path = format!("/admin/v1/namespaces/{name}");
+        call(&node, "ida", ("PUT", &path), &json!({ "parent": "company" })).await;
+    }
+    set(&node, ("ida", "shop"), &["email", "account"], json!({ "analytics": "in" })).await;
+    set(&node, ("ida", "shop"), &["account"], json!({ "analytics": "out" })).await;
+    set(&node, ("ida", "films"), &["email"], json!({ "sale": "out", "profiling": "in" })).await;
+    let text = async |token, purpose| explain(&node, (token, "shop"), &["email"], purpose).await;
+    assert_contains(&text("ida", "sale").await.1, &["in the namespace films"]);
+    assert_contains(&text("ida", "profiling").await.1, &["counts only in the namespace films"]);
+    assert_contains(&text("auditor", "analytics").await.1, &["a linked account ID"]);
+    for (token, purpose) in
+        [("auditor", "sale"), ("auditor", "profiling"), ("checker", "analytics")]
+    {
+        let all = text(token, purpose).await.0.to_string();
+        assert!(!["films", "account", "source:"].iter().any(|word| all.contains(word)), "{all}");
+    }
+}
+
+/// Returns the value of a hidden field.
+fn field<'a>(page: &'a str, name: &str) -> &'a str {
+    let (_, rest) = page.split_once(&format!(r#"name="{name}" value=""#)).unwrap();
+    rest.split_once('"').unwrap().0
+}
+
+#[tokio::test]
+async fn consent_button_selects_account_but_no_other_address() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email", "account", "phone"], json!({ "sale": "out" })).await;
+    let browser = Browser::new(&node);
+    let form = format!("{ADA}&last_revision=0&select=sale&statement=typed+before");
+    let page = browser.post("/console/person", &form).await.body;
+    assert_contains(
+        &page,
+        &[r#"value="sale" checked"#, "checked>Include a linked account ID", ">typed before<"],
+    );
+    assert!(!page.contains("checked>Include a linked phone number"), "{page}");
+
+    // The phone number is left out, so its checks are still denied.
+    let (last, seen) = (field(&page, "last_revision"), field(&page, "seen"));
+    let at = field(&page, "shown_at");
+    let form = format!("{ADA}&last_revision={last}&seen={seen}&purpose=sale&statement=called");
+    let rejected = browser.post("/console/person/opt-in", &form).await;
+    assert_contains(&rejected.body, &["Enter the time at which they gave consent", ">called<"]);
+    let page = browser.post("/console/person/opt-in", &format!("{form}&shown_at={at}")).await.body;
+    assert_contains(&page, &["checks are still denied for", "Denied for a linked phone number"]);
+    assert!(!page.contains("notice good"), "{page}");
+}
+
+#[tokio::test]
+async fn timeline_shows_inherited_opt_out_with_its_source() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email", "account"], json!({ "profiling": "in" })).await;
+    set(&node, LOCAL, &["account"], json!({ "sale": "out" })).await;
+    let page = Browser::new(&node).post("/console/person", ADA).await.body;
+    let (_, timeline) = page.split_once(r#"<ol class="timeline">"#).unwrap();
+    assert_eq!(timeline.matches("Opted out of").count(), 1, "{timeline}");
+    assert_contains(timeline, &["Also applies to ada@example.com", "Downloads"]);
+}
