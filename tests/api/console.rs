@@ -400,7 +400,7 @@ async fn stricter_parent_lists_children_that_remain_allowed() {
     for action in ["preview", "save"] {
         let form = format!("name=marketing&rule=allow&denied_in=EU&what={action}");
         let page = Browser::new(&node).post("/console/purposes", &form).await;
-        page.assert_contains("is denied: <span class=\"purpose\" title=\"marketing.email\">");
+        page.assert_contains("of Marketing do not apply to Marketing email");
     }
 }
 
@@ -598,7 +598,7 @@ async fn approvals_page_describes_affected_import_and_namespace() {
         &page,
         &[
             "<h2>Undo import into <code>bounces</code> (namespace default)</h2>",
-            "ida imported 1 row into the list <code>bounces</code>",
+            "Imported by ida: 1 row into the list <code>bounces</code>",
             "<code>company</code> would no longer apply to this namespace",
         ],
     );

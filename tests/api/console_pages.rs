@@ -68,8 +68,11 @@ async fn sidebar_counts_only_visible_proposals() {
     let principal = |name: &str, permissions: &[Permission]| {
         (name.to_owned(), vec![grant(permissions, None, None)])
     };
-    let principals =
-        [principal("ida", &Permission::ALL), principal("ole", &[Permission::Registry])];
+    let principals = [
+        principal("ida", &Permission::ALL),
+        principal("ole", &[Permission::Registry]),
+        principal("eve", &[Permission::Override]),
+    ];
     let node = with_principals(principals).await;
     let ida = Browser::signed_in(&node, "ida").await;
     ida.get("/console").await.assert_contains("Approvals</a>");

@@ -9,6 +9,7 @@ use test_support::{
 
 use super::{
     console::Browser,
+    console_lists::post_file,
     principals::{grant, with_principals},
     support::Node,
 };
@@ -68,8 +69,8 @@ async fn denial_names_its_identifier_link_and_older_consent() {
         &text,
         &[
             "That denies sale for the email address.",
-            "It was recorded for a linked account ID (source: Website or app).",
-            "is older, and no longer counts.",
+            "It was recorded for a linked account ID. Source: Website or app.",
+            "is older, so it does not count here.",
             "record their consent to sale for the email address.",
         ],
     );
@@ -135,8 +136,61 @@ async fn explanation_hides_links_and_other_brands() {
         [("auditor", "sale"), ("auditor", "profiling"), ("checker", "analytics")]
     {
         let all = text(token, purpose).await.0.to_string();
-        assert!(!["films", "account", "source:"].iter().any(|word| all.contains(word)), "{all}");
+        assert!(!["films", "account", "Source:"].iter().any(|word| all.contains(word)), "{all}");
     }
+}
+
+#[tokio::test]
+async fn caller_limited_to_one_purpose_learns_nothing_about_its_parent() {
+    let node = with_principals([
+        ("ida".to_owned(), vec![grant(&Permission::ALL, None, None)]),
+        ("mailer".to_owned(), vec![grant(&[Permission::Check], None, Some(&["marketing.email"]))]),
+    ])
+    .await;
+    set(&node, ("ida", "default"), &["email"], json!({ "marketing.email": "in" })).await;
+    set(&node, ("ida", "default"), &["email"], json!({ "marketing": "out" })).await;
+    let (explanation, text) =
+        explain(&node, ("mailer", "default"), &["email"], "marketing.email").await;
+    assert!(explanation["statement"].is_null() && !text.contains("too broad"), "{explanation}");
+    assert_contains(&text, &["a purpose that you may not check", "does not count here"]);
+}
+
+#[tokio::test]
+async fn undated_bounce_does_not_hide_an_opt_out() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email"], json!({ "marketing": "out" })).await;
+    let fields = [("purpose", "marketing.email"), ("what", "import"), ("list", "provider")];
+    let file = b"email,status\nada@example.com,bounced\n";
+    post_file(&node, ("/console/lists/import", ""), &fields, file).await;
+    let (explanation, text) = explain(&node, LOCAL, &["email"], "marketing.email").await;
+    assert_eq!(explanation["statement"]["kind"], "bounce");
+    assert_contains(
+        &text,
+        &["on the list provider", "no earlier date", "The opt-out of marketing from"],
+    );
+}
+
+#[tokio::test]
+async fn opt_out_through_a_shared_number_is_flagged() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["account", "phone"], json!({ "profiling": "in" })).await;
+    let partner = json!([{ "type": "account", "value": "c-78" }, ids(&["phone"])[0]]);
+    let body = json!({ "identifiers": partner, "preferences": { "marketing": "out" } });
+    call(&node, "", ("PATCH", "/v1/default/preferences"), &body).await;
+    let (_, text) = explain(&node, LOCAL, &["account"], "marketing.sms").await;
+    assert_contains(&text, &["may come from another person", "goes to the phone number"]);
+}
+
+#[tokio::test]
+async fn person_page_says_when_a_linked_address_decides() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email", "phone"], json!({ "marketing.sms": "out" })).await;
+    set(&node, LOCAL, &["phone"], json!({ "marketing.sms": "in" })).await;
+    let browser = Browser::new(&node);
+    browser.post("/console/person", ADA).await.assert_contains("because it has a newer consent");
+    let form =
+        format!("{ADA}&purpose=marketing.sms&statement=x&shown_at=x&said_at=2020-01-01T10:00");
+    browser.post("/console/person/opt-in", &form).await.assert_contains("but not both");
 }
 
 /// Returns the value of a hidden field.

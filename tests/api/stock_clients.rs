@@ -30,7 +30,7 @@ fn service_config_retries_only_calls_that_are_safe_to_repeat() {
     let config: Value = serde_json::from_slice(&config).unwrap();
     let files: FileDescriptorSet = prost::Message::decode(DESCRIPTORS).unwrap();
     let services: Vec<_> = files.file.iter().flat_map(|file| &file.service).collect();
-    let safe = ["Check", "BatchCheck", "Get", "List", "Watch", "Verify", "CreateLink"];
+    let safe = ["Check", "BatchCheck", "Explain", "Get", "List", "Watch", "Verify", "CreateLink"];
     let safe = [&safe[..], &["CreatePageLink", "SetOptOut", "ReportSignal", "LinkIdentifiers"]];
     let methods = config["methodConfig"].as_array().unwrap();
     for name in methods.iter().flat_map(|method| method["name"].as_array().unwrap()) {

@@ -92,8 +92,7 @@ def name_is_not_taken_for_an_account(ida):
 def reports_survive_a_restart(ida):
     ida.look_up(ADA)
     expect(ida.timeline("newsletter used")).to_contain_text("The service ran its check before the person opted out")
-    height = ida.page.evaluate("document.documentElement.scrollHeight")
-    assert height < 1_500, height
+    expect(ida.page.get_by_role("table", name="Decisions").get_by_role("row").nth(1)).to_be_in_viewport()
 
 
 def staff_entry(ida):
@@ -170,20 +169,15 @@ def undone_import(ida, ole):
 
 
 def dates_in_other_time_zones(browser):
-    """At any moment, the date in at least one of these zones differs from the date in UTC."""
-    differing = 0
-    for zone, hours in (("Pacific/Kiritimati", 14), ("Etc/GMT+12", -12)):
+    """A time appears once, in the browser's zone, and its tooltip has UTC."""
+    for zone, name in (("Pacific/Kiritimati", "GMT+14"), ("Etc/GMT+12", "GMT-12")):
         window = Window(browser, "ida", timezone_id=zone)
         window.look_up(ADA)
         element = window.page.locator("time[title]").first
         at = datetime.fromisoformat(element.get_attribute("datetime"))
-        differs = (at + timedelta(hours=hours)).date() != at.date()
-        expect(element.locator("small")).to_have_text(at.strftime("%Y-%m-%d %H:%M UTC" if differs else "%H:%M UTC"))
-        if differs and not differing:
-            check(window, zone)
-        differing += differs
+        expect(element).to_contain_text(name)
+        expect(element).to_have_attribute("title", at.strftime("%Y-%m-%d %H:%M UTC"))
         window.context.close()
-    assert differing
 
 
 def override(ida, ole):

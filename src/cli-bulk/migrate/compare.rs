@@ -30,7 +30,7 @@ const SUBSCRIBERS: &str =
 /// is taken to allow the others. An opt-out agrees only with a recorded one, not with a default of
 /// DENY. Each identifier of a row is checked separately, so an opt-out that covers an address but
 /// not its account ID is a difference. The command changes nothing and requires the `check`
-/// permission.
+/// permission for all purposes.
 ///
 /// The exit status is 2 if any row differs. Otherwise, it is 65 if a row is unreadable, or if the
 /// status matches no row.

@@ -5,7 +5,7 @@ use refrain_proto::v1::{
     Change, DecisionRule as Rule, Explanation, Remedy, Signal, Statement, StatementKind as Kind,
 };
 
-use super::{date_only, source, utc_minute};
+use super::{date_only, day, source, utc_minute};
 
 /// The check that an explanation is about.
 pub struct ExplainedCheck<'a> {
@@ -45,7 +45,11 @@ impl ExplainedCheck<'_> {
             format!("{} also denies it for {}.", self.noun(other), self.holder(other))
         }));
         all.extend(explanation.outranked.iter().map(|other| self.outranked(explanation, other)));
-        all.extend(explanation.remedy.iter().map(|remedy| self.remedy(remedy)));
+        all.extend(explanation.remedy.iter().map(|remedy| self.remedy(explanation, remedy)));
+        if !explanation.missing_type.is_empty() {
+            let noun = identifier_noun(&explanation.missing_type);
+            all.push(format!("The message goes to the {noun}, so check that too."));
+        }
         all
     }
 
@@ -68,6 +72,7 @@ impl ExplainedCheck<'_> {
 
     fn holder(&self, statement: &Statement) -> String {
         match statement.identifier {
+            None if statement.linked_type.is_empty() => "a linked identifier".to_owned(),
             Some(_) => self.identifier(statement.identifier),
             None => format!("a linked {}", identifier_noun(&statement.linked_type)),
         }
@@ -94,13 +99,13 @@ impl ExplainedCheck<'_> {
     /// Describes the deciding statement.
     fn cause(&self, explanation: &Explanation) -> Option<String> {
         let Some(statement) = &explanation.statement else {
-            let verb = match explanation.rule() {
-                Rule::OptOut | Rule::DescendantOptOut => "opted out of",
-                Rule::Unconfirmed => "asked to opt in to",
-                Rule::Consent | Rule::ConsentExpired | Rule::ConsentTextChanged => "opted in to",
+            let record = match explanation.rule() {
+                Rule::OptOut | Rule::DescendantOptOut => "An opt-out or a bounce",
+                Rule::Unconfirmed => "An opt-in",
+                Rule::Consent | Rule::ConsentExpired | Rule::ConsentTextChanged => "A consent",
                 _ => return None,
             };
-            return Some(format!("The person {verb} a purpose that you may not check."));
+            return Some(format!("{record} is recorded for a purpose that you may not check."));
         };
         let purpose = self.title(&statement.purpose);
         let event = match statement.kind() {
@@ -125,21 +130,27 @@ impl ExplainedCheck<'_> {
         let denied = format!("so {purpose} is denied for {who}");
         let expiry = explanation.statement.as_ref().and_then(|one| one.valid_until);
         let at = |word| expiry.map(|at| format!(" {word} {}", date(Some(&at)))).unwrap_or_default();
+        let is_bounce =
+            explanation.statement.as_ref().is_some_and(|one| one.kind() == Kind::Bounce);
         let region = match &*explanation.region {
             "" => "the person's region",
             region => region,
         };
         let no_consent = format!("No consent counts for {who}, and {purpose} is denied by default");
-        let no_choice = format!("No preference is recorded for {who}, and {purpose} is allowed");
+        let no_choice =
+            format!("No preference is recorded about {purpose} for {who}, so it is allowed");
         match explanation.rule() {
             Rule::Unspecified => "Upgrade Refrain to see the rule that decided.".to_owned(),
             Rule::Essential => format!("People cannot opt out of {purpose}, which is essential."),
+            Rule::OptOut if is_bounce => {
+                format!("That denies {purpose} for {who}, but not for a corrected or new one.")
+            }
             Rule::OptOut => format!("That denies {purpose} for {who}."),
             Rule::DescendantOptOut => format!("That is a part of {purpose}, {denied}."),
             Rule::RelatedOptOut => format!("Such opt-outs also apply to {purpose}, {denied}."),
             Rule::ConsentExpired => format!("That consent expired{}, {denied}.", at("on")),
             Rule::ConsentTextChanged => format!("The consent text has changed since, {denied}."),
-            Rule::Unconfirmed => format!("They have not confirmed it, {denied}."),
+            Rule::Unconfirmed => format!("The person has not confirmed it, {denied}."),
             Rule::DefaultDeny => format!("{no_consent}."),
             Rule::RegionalDeny => format!("{no_consent} in {region}."),
             Rule::UnknownRegion => {
@@ -163,18 +174,24 @@ impl ExplainedCheck<'_> {
     fn outranked(&self, explanation: &Explanation, other: &Statement) -> String {
         let deciding = explanation.statement.as_ref();
         let is_older = deciding.is_some_and(|one| last_stated(other) <= last_stated(one));
+        let is_default = matches!(
+            explanation.rule(),
+            Rule::DefaultDeny | Rule::RegionalDeny | Rule::UnknownRegion
+        );
+        let is_hidden = deciding.is_none() && !is_default;
         let why = match other.kind() {
             Kind::Unconfirmed => "counts only once the person confirms it".to_owned(),
             Kind::EndedConsent => "no longer counts".to_owned(),
             _ if explanation.rule() == Rule::Override => "is suspended".to_owned(),
-            _ if is_older => "is older, and no longer counts".to_owned(),
             Kind::Consent if !other.namespace.is_empty() => {
                 format!("counts only in the namespace {}", other.namespace)
             }
-            Kind::Consent if other.identifier != explanation.identifier => {
+            Kind::Consent if other.identifier != explanation.identifier && !is_older => {
                 let who = self.identifier(explanation.identifier);
                 format!("was given for {}, and does not count for {who}", self.holder(other))
             }
+            _ if is_older => "is older, so it does not count here".to_owned(),
+            Kind::Consent if is_hidden => "does not count here".to_owned(),
             Kind::Consent => "is too broad to count here".to_owned(),
             Kind::Unspecified | Kind::OptOut | Kind::Signal | Kind::Bounce | Kind::Erasure => {
                 format!("for {} does not count in this check", self.holder(other))
@@ -183,7 +200,7 @@ impl ExplainedCheck<'_> {
         format!("{} {why}.", self.noun(other))
     }
 
-    fn remedy(&self, remedy: &Remedy) -> String {
+    fn remedy(&self, explanation: &Explanation, remedy: &Remedy) -> String {
         let purposes: Vec<_> = remedy.purposes.iter().map(|name| self.title(name)).collect();
         let who: Vec<_> =
             remedy.identifiers.iter().map(|one| self.identifier(Some(*one))).collect();
@@ -192,7 +209,12 @@ impl ExplainedCheck<'_> {
             [] => String::new(),
             texts => format!(", under the consent text {}", texts.join(" and ")),
         };
+        let mut statements = explanation.statement.iter().chain(&explanation.outranked);
+        let is_unconfirmed = statements.any(|one| one.kind() == Kind::Unconfirmed);
         match (remedy.change(), remedy.end_overrides) {
+            (Change::OptIn, _) if is_unconfirmed => format!(
+                "Ask the person to confirm, or record their consent to {scope}{texts} if they agree."
+            ),
             (Change::OptIn, _) => {
                 format!("If the person agrees, record their consent to {scope}{texts}.")
             }
@@ -217,16 +239,29 @@ fn origin(statement: &Statement) -> Vec<String> {
     ] {
         places.extend((!name.is_empty()).then_some(place));
     }
-    if statement.signal() != Signal::Unspecified {
-        places += &format!(" (source: {})", source(statement.signal(), statement.channel()));
+    let mut all = Vec::new();
+    if statement.inherited && linked_type.is_empty() && namespace.is_empty() {
+        all.push("It was inherited from another identifier or a related namespace.".to_owned());
     }
-    let is_untraced = statement.inherited && linked_type.is_empty() && namespace.is_empty();
+    all.extend((!places.is_empty()).then(|| format!("It was recorded{places}.")));
+    if list.is_empty() && !matches!(statement.signal(), Signal::Unspecified | Signal::Unconfirmed) {
+        all.push(format!("Source: {}.", source(statement.signal(), statement.channel())));
+    }
+    all.extend(statement.requested_at.map(|at| {
+        format!("The request is dated {}, but counts from when it was recorded.", day(&at))
+    }));
     let notes = [
-        is_untraced.then_some("It was inherited from another identifier or a related namespace."),
+        statement
+            .dated_by_import
+            .then_some("The list gave no earlier date than that of its import."),
         statement.partial_match.then_some(
             "It matches only in part, such as by the last ten digits or without leading zeros.",
         ),
+        statement.several_accounts.then_some(
+            "The links join several accounts, so it may come from another person who shares an \
+             address or a number.",
+        ),
     ];
-    let recorded = (!places.is_empty()).then(|| format!("It was recorded{places}."));
-    notes.into_iter().flatten().map(str::to_owned).chain(recorded).collect()
+    all.extend(notes.into_iter().flatten().map(str::to_owned));
+    all
 }

@@ -52,7 +52,7 @@ pub enum Notice {
     Success(Markup),
     /// A preview of an action that has not been performed.
     Preview(Markup),
-    /// An action that was performed, but did not have its intended effect.
+    /// An action that did not have its intended effect.
     Warning(Markup),
     Failed(Failure),
 }

@@ -24,11 +24,17 @@
   let seen = document.body.dataset.revision, got = Date.now(), pointed = 0;
   // A form result cannot be refreshed by fetching its URL.
   const stays = 'typed' in live.dataset && !one('[data-again]') || one('[data-pieces], [data-static]');
-  let typed = 'typed' in live.dataset, shown = live.textContent;
+  // A refreshed page lacks the text that a rejected form has kept.
+  const text = within => {
+    const copy = within.cloneNode(true);
+    for (const area of copy.querySelectorAll('textarea')) area.remove();
+    return copy.textContent;
+  };
+  let typed = 'typed' in live.dataset, shown = text(live);
   // Defer until after the first paint, because loading locale data is slower than rendering.
   requestAnimationFrame(() => setTimeout(() => {
     local(document);
-    shown = live.textContent;
+    shown = text(live);
   }, 100));
   live.addEventListener('input', () => { typed = true; });
   live.addEventListener('pointermove', () => { pointed = Date.now(); });
@@ -44,12 +50,12 @@
     const next = answer.ok && page.getElementById(live.id);
     if (!next) return;
     local(next);
-    const differs = next.textContent !== shown, waits = differs && !asked && busy();
+    const differs = text(next) !== shown, waits = differs && !asked && busy();
     one('#stale').hidden = !waits;
     if (waits) return;
     // Leave unchanged content in place, so that screen readers keep their position.
     if (differs) live.replaceChildren(...next.childNodes);
-    [shown, typed] = [live.textContent, typed && !differs];
+    [shown, typed] = [text(live), typed && !differs];
     seen = page.body.dataset.revision;
   };
   // Browsers do not repeat a POST for Back or reload. Turn this history entry into a GET, and keep
@@ -61,6 +67,14 @@
     again(true).catch(() => { one('#lost').hidden = false; });
   }
   if (!one('[data-resubmit]')) history.replaceState(lookup && [...new FormData(lookup)], '', location.href);
+  // A row's button submits one of the person's two forms. Send the other's text too, to keep it.
+  live.addEventListener('submit', ({ target, submitter }) => {
+    if (submitter?.name !== 'select') return;
+    const others = live.querySelectorAll(':is(#opt-in, #opt-out) :is(textarea, select, [name=reference], [type^=date])');
+    target.addEventListener('formdata', ({ formData }) => {
+      for (const { name, value } of others) formData.set(name, value);
+    }, { once: true });
+  });
   one('#stale button').addEventListener('click', () => again(true));
   const follow = async () => {
     if (!document.hidden) try {

@@ -48,13 +48,16 @@ impl Api {
         request: ExplainRequest,
     ) -> Result<ExplainResponse, Failure> {
         let (params, identifiers) = parse(&call, request)?;
-        let read = self.read(&call, params.requirement(), |state, at| {
-            let settings = state.read_settings(&params.namespace);
-            let purposes = [&params.purpose].into_iter();
-            let draft = self.draft(state, at, &call, &params, &identifiers, purposes)?;
-            let mut review = self.review(&settings, &params.service);
-            Ok((draft, review.strictly(&identifiers, Access::Read)?))
-        });
+        // The search for a remedy evaluates the check many times.
+        let (deadline, tokens) = (call.deadline.step(), limits::MAX_LINKED_TOKENS);
+        let read =
+            self.read_all_purposes(&call, deadline, params.requirement(), tokens, |state, at| {
+                let settings = state.read_settings(&params.namespace);
+                let purposes = [&params.purpose].into_iter();
+                let draft = self.draft(state, at, &call, &params, &identifiers, purposes)?;
+                let mut review = self.review(&settings, &params.service);
+                Ok((draft, review.strictly(&identifiers, Access::Read)?))
+            });
         let (mut draft, warnings) = read.await?;
         self.add_history(&call, &mut draft).await?;
         let Explained { verdict, mut explanation, .. } =
@@ -167,6 +170,9 @@ impl Api {
                 statement.set_signal(event.signal());
                 statement.set_channel(event.channel());
                 statement.service.clone_from(&event.service);
+                if event.channel.is_some() {
+                    statement.requested_at = event.expressed_at;
+                }
             }
         }
         Ok(())

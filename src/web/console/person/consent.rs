@@ -47,6 +47,13 @@ pub fn form(
     let titles = Titles::new(visitor);
     let is_open = entered.has("last_revision");
     let selected = if is_open { selected_purposes(entered) } else { Vec::new() };
+    let chosen_text = match entered.get("consent_text") {
+        "" if entered.has("select") => purposes
+            .iter()
+            .find(|one| selected.contains(&one.name) && !one.consent_text.is_empty())
+            .map_or("", |one| &one.consent_text),
+        text => text,
+    };
     // Use the time at which the form was first shown as the consent time, so that resubmitting it
     // does not make the consent appear newer.
     let shown_at = match entered.get("shown_at") {
@@ -93,7 +100,7 @@ pub fn form(
                         select name="consent_text" {
                             option value="" { "None" }
                             @for text in texts {
-                                option selected[text == entered.get("consent_text")] { (text) }
+                                option selected[text == chosen_text] { (text) }
                             }
                         }
                     }
@@ -114,6 +121,13 @@ fn denied<'a>(own: &'a GetPreferencesResponse, linked: &linked::Linked) -> Vec<&
 
 pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
     let person = PersonQuery::from_fields(&fields);
+    if fields.has("shown_at") && fields.has("said_at") {
+        let message = html! {
+            p { "Nothing was recorded. Either say that the person is giving consent now, or enter \
+                 an earlier time, but not both." }
+        };
+        return render(&visitor, &fields, Notice::Warning(message)).await;
+    }
     let notice = match record(&visitor, &person, &fields).await {
         Ok(response) => outcome(&visitor, &person, &fields.all("purpose"), &response).await,
         Err(failure) => Notice::Failed(failure),

@@ -1,9 +1,11 @@
 //! Linked identifiers that still deny a purpose, and their inclusion in an opt-in.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
 use refrain_api::{convert, status::Failure};
 use refrain_auth::{Permission, Requirement};
-use refrain_domain::{IdentifierType, Rejection, SubjectToken};
+use refrain_domain::{IdentifierType, PurposeName, Rejection, SubjectToken};
 use refrain_proto::v1::{Decision, GetPreferencesResponse, SetOptInRequest};
 
 use super::{
@@ -12,13 +14,15 @@ use super::{
 use crate::{
     console::{components::error_notice, events::view_person, visitor::Visitor},
     fields::Fields,
-    linked::{denials, opt_in_skips_children},
+    linked::{allowed_together, denials, opt_in_skips_children},
 };
 
 #[derive(Default)]
 pub struct Linked {
     /// The purposes that the entered identifier allows but a linked one denies.
     pub denied: Vec<String>,
+    /// The purposes that a check allows if it also has a linked identifier.
+    allowed_together: BTreeSet<PurposeName>,
     pub notice: Markup,
     /// Empty without the `audit` permission.
     identifiers: Vec<LinkedIdentifier>,
@@ -61,7 +65,14 @@ pub async fn load(
         subject,
         denied,
     });
-    Ok(Linked { denied, notice, identifiers: identifiers.collect() })
+    let mut together =
+        allowed_together(&visitor.web, &call, namespace, &person.identifiers()).await?;
+    together.retain(|name| {
+        own.decisions
+            .iter()
+            .any(|own| own.purpose == name.as_str() && own.decision() != Decision::Allow)
+    });
+    Ok(Linked { denied, allowed_together: together, notice, identifiers: identifiers.collect() })
 }
 
 impl Linked {
@@ -69,10 +80,16 @@ impl Linked {
         Self { notice: error_notice(failure), ..Self::default() }
     }
 
-    /// Renders the linked identifiers that deny a purpose which the entered one allows.
-    pub fn denials_of(&self, purpose: &str, person: &PersonQuery) -> Markup {
+    /// Renders a notice if a check that also has a linked identifier gets the opposite answer.
+    pub fn difference(&self, purpose: &str, person: &PersonQuery) -> Markup {
         let names_purpose = |names: &[String]| names.iter().any(|name| name == purpose);
         html! {
+            @if self.allowed_together.iter().any(|name| name.as_str() == purpose) {
+                div.notice.warning {
+                    "Checks that include the linked address or number that receives the message are \
+                     allowed, because it has a newer consent."
+                }
+            }
             @if names_purpose(&self.denied) {
                 div.notice.warning {
                     "Checks that include a linked identifier can still be denied."

@@ -299,14 +299,18 @@ fn summary(
     linked: &[String],
     still_denied: &[String],
 ) -> Markup {
+    let is_bounce = |choice: &Choice| choice.record.as_ref().is_some_and(|record| record.bounce);
     let opted_out = topmost(choices, ChoiceKind::OptOut);
+    let mut denials = choices.iter().filter(|choice| choice.kind == ChoiceKind::OptOut);
+    let has_only_bounced = !opted_out.is_empty() && denials.all(is_bounce);
     let decisions = preferences.decisions.iter();
     let optional: Vec<_> = decisions.filter(|entry| entry.reason() != Reason::Essential).collect();
     let refused = choices.iter().filter(|choice| choice.kind == ChoiceKind::OptOut);
     let is_everything = !optional.is_empty() && refused.count() == optional.len();
     html! {
         h2 #summary {
-            @if is_everything { "Opted out of all non-essential purposes" }
+            @if has_only_bounced { "Messages have bounced" }
+            @else if is_everything { "Opted out of all non-essential purposes" }
             @else if opted_out.is_empty() && !still_denied.is_empty() { "A linked identifier is denied" }
             @else if opted_out.is_empty() { "No opt-outs" }
             @else { "Opted out of " (labels::pluralize(opted_out.len() as u64, "purpose")) }

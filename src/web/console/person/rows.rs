@@ -78,7 +78,7 @@ impl Rows<'_> {
                     }
                 }
             }
-            (self.linked.denials_of(purpose, self.person))
+            (self.linked.difference(purpose, self.person))
         }
     }
 

@@ -276,7 +276,7 @@ impl Evaluation<'_> {
 
     /// Returns the newest denial that no override suspends. Overrides do not apply to erased
     /// people.
-    fn enforced_denial<'r>(
+    pub fn enforced_denial<'r>(
         &self,
         tokens: &[SubjectToken],
         view: RecordView<'r>,

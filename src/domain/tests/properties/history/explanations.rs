@@ -76,13 +76,14 @@ fn is_private(explanation: &Explanation, purpose: &PurposeName) -> bool {
     statement.iter().chain(other_denials).chain(outranked).all(|one| {
         name(&one.purpose).is_within(purpose)
             && (&*one.namespace, &*one.linked_type, one.revision) == ("", "", 0)
+            && !one.several_accounts
             && one.identifier.is_some()
             && one.kind() != Kind::Erasure
     })
 }
 
-/// Follows a remedy on a copy of the cluster, and returns the new decision.
-fn follow(cluster: &Cluster, query: &Query, remedy: &v1::Remedy) -> Result<Decision, Rejection> {
+/// Follows a remedy on a copy of the cluster, and returns the new verdict.
+fn follow(cluster: &Cluster, query: &Query, remedy: &v1::Remedy) -> Result<Verdict, Rejection> {
     let mut cluster = cluster.clone();
     let mut query = query.at(cluster.harness.now);
     let identifiers: Vec<_> = SubjectToken::identifiers(query.tokens).collect();
@@ -108,7 +109,7 @@ fn follow(cluster: &Cluster, query: &Query, remedy: &v1::Remedy) -> Result<Decis
         query.service = &no_service;
     }
     query.at = Millis(cluster.harness.now);
-    Ok(cluster.harness.state.decide(&query)?.decision)
+    cluster.harness.state.decide(&query)
 }
 
 fn verify(cluster: &Cluster, query: &Query) -> Result<Rule, String> {
@@ -128,7 +129,7 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Rule, String> {
         None if verdict.reason == Reason::Essential => {}
         None => return fail("there is no remedy"),
         Some(remedy) => match follow(cluster, query, remedy) {
-            Ok(decision) if decision != verdict.decision => {}
+            Ok(after) if after.decision != verdict.decision => {}
             other => return fail(&format!("the remedy leads to {other:?}")),
         },
     }

@@ -11,9 +11,9 @@ use refrain_proto::v1::{DecisionRule as Rule, Explanation, Statement};
 use self::statements::Statements;
 use super::decide::{DecisionQuery, Evaluation, Finding, Verdict};
 use super::last_word::Checked;
-use super::merge::MergedSubject;
+use super::merge::{MergedRecords, MergedSubject};
 use crate::state::{State, preferences::Record};
-use crate::{Namespace, PurposeName, Region, Rejection, SubjectToken};
+use crate::{IdentifierType, Namespace, PurposeName, Region, Rejection, SubjectToken};
 
 /// Maximum length of each list of statements in an explanation.
 const MAX_LISTED: usize = 2;
@@ -116,9 +116,13 @@ impl Explainer<'_> {
         let rule = self.rule(evaluation, tokens, finding, &mut explanation);
         explanation.set_rule(rule);
         if finding.denies() {
-            let others = findings.iter().filter(|(_, one)| one.denies() && !one.is_like(finding));
-            explanation.other_denials =
-                newest(others.filter_map(|(tokens, one)| statement(tokens, one.record()?)));
+            explanation.other_denials = newest(self.other_denials(evaluation, evaluated, finding));
+            let deciding = self.state.registry.deciding_type(evaluation.id);
+            let is_missing = |name: &&IdentifierType| {
+                self.query.tokens.iter().all(|one| one.identifier_type != **name)
+            };
+            explanation.missing_type =
+                deciding.filter(is_missing).map(ToString::to_string).unwrap_or_default();
             explanation.outranked =
                 newest(self.statements.opt_ins(evaluation, finding, explanation.identifier));
         } else {
@@ -173,6 +177,25 @@ impl Explainer<'_> {
                 }
             }
         }
+    }
+
+    /// Returns the statement that would deny each identifier without the deciding one.
+    fn other_denials(
+        &self,
+        evaluation: &Evaluation<'_>,
+        evaluated: &MergedSubject<'_>,
+        decided: Finding<'_>,
+    ) -> Vec<Statement> {
+        let is_deciding =
+            |record: &Record| decided.record().is_some_and(|one| is_same(one, record));
+        let denial = |(tokens, merged): &(&[SubjectToken], MergedRecords)| {
+            let view =
+                self.state.identifier_view(evaluated.namespace, tokens, merged, evaluation.at);
+            let remaining = MergedRecords::of(view).without(is_deciding);
+            let denial = evaluation.enforced_denial(tokens, remaining.view(view.at))?;
+            self.statements.describe(evaluation, self.position(tokens), denial.record)
+        };
+        evaluated.identifiers().filter_map(denial).collect()
     }
 
     /// Attributes an ALLOW to the address, if an identifier is denied on its own.
@@ -269,9 +292,13 @@ impl<'a> Finding<'a> {
 
     /// Returns whether both findings are of one kind, and come from one statement or its copies.
     fn is_like(self, other: Self) -> bool {
-        let statement = |finding: Self| {
-            finding.record().map(|one| (one.purpose(), one.stated_at(), one.opts_in()))
-        };
-        self.strictness() == other.strictness() && statement(self) == statement(other)
+        let mut records = self.record().zip(other.record()).into_iter();
+        self.strictness() == other.strictness() && records.all(|(one, other)| is_same(one, other))
     }
+}
+
+/// Returns whether two records come from one statement or its copies.
+fn is_same(one: &Record, other: &Record) -> bool {
+    let identity = |of: &Record| (of.purpose(), of.stated_at(), of.opts_in(), of.is_bounce());
+    identity(one) == identity(other)
 }

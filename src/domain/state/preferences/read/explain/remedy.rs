@@ -39,13 +39,14 @@ impl Explainer<'_> {
         Some(self.change(Change::OptOut, &[tokens], &purposes))
     }
 
-    /// Finds the consents that would allow the purpose: of one identifier if that is enough, and
-    /// otherwise of all that are denied.
+    /// Finds the consents that would allow the purpose: of one identifier if that is enough, or of
+    /// those that are denied, or else of all.
     fn opt_in(&self, evaluation: &Evaluation<'_>) -> Option<Remedy> {
         let denied = evaluation.findings(&self.subject).filter(|(_, one)| one.denies());
         let denied: Vec<_> = denied.map(|(tokens, _)| tokens).collect();
         let registry = &*self.state.registry;
-        denied.chunks(1).chain([&denied[..]]).find_map(|consenting| {
+        let all: Vec<_> = self.subject.identifiers().map(|(tokens, _)| *tokens).collect();
+        denied.chunks(1).chain([&denied[..], &all]).find_map(|consenting| {
             let mut purposes = Vec::new();
             loop {
                 let verdict = self.assume(evaluation, consenting, &purposes, RecordKind::OptIn);
@@ -71,16 +72,20 @@ impl Explainer<'_> {
         kind: RecordKind,
     ) -> Verdict {
         let (state, namespace) = (self.state, self.subject.namespace);
-        let record = |purpose: &PurposeId| {
-            let at = Millis(evaluation.at.0 + 1);
-            let mut new = Record::new(*purpose, kind, EventId(Uuid::nil()), state.revision + 1, at);
-            new.set_companions(Companions::NONE);
-            new
-        };
-        let records: Vec<Record> = purposes.iter().map(record).collect();
         let mut all = self.subject.identifiers().map(|(tokens, merged)| {
             let view = state.identifier_view(namespace, tokens, merged, evaluation.at);
-            let added = if changed.contains(tokens) { &records[..] } else { &[] };
+            let mut added = Vec::new();
+            if !purposes.is_empty() {
+                added = self.statements.due_inheritance(tokens);
+            }
+            for purpose in purposes.iter().filter(|_| changed.contains(tokens)) {
+                let (id, at) = (EventId(Uuid::nil()), Millis(evaluation.at.0 + 1));
+                let mut record = Record::new(*purpose, kind, id, state.revision + 1, at);
+                // An opt-in marks a household's number as reused.
+                let is_shared = state.looks_shared(namespace, tokens);
+                record.set_companions(if is_shared { Companions::ALL } else { Companions::NONE });
+                added.push(record);
+            }
             (*tokens, MergedRecords::of(view).extended(added.iter()))
         });
         let first = all.next();

@@ -8,9 +8,9 @@ use crate::state::preferences::people::{
     sources::{Inheritance, Source},
 };
 use crate::state::preferences::read::decide::{Evaluation, Finding};
-use crate::state::preferences::store::record::{Key, Layer, Record};
+use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
 use crate::state::{State, registry::NamespaceId};
-use crate::{Millis, SubjectToken, TokenRole, registry::PurposeId};
+use crate::{IdentifierType, Millis, SubjectToken, Token, TokenRole, registry::PurposeId};
 
 /// A record, its location, and the member of the graph that has it.
 #[derive(Clone, Copy)]
@@ -36,6 +36,8 @@ pub(super) struct Statements<'a> {
     inheritances: Vec<Inheritance>,
     named: Vec<Named>,
     held: Vec<Held>,
+    /// The number of accounts among the linked identifiers.
+    accounts: usize,
 }
 
 impl<'a> Statements<'a> {
@@ -58,12 +60,17 @@ impl<'a> Statements<'a> {
             let pending = state.records.get(&key).pending();
             held.extend(pending.map(|record| Held { key, record: *record, member }));
         }
+        let mut accounts = 0;
         for member in graph.linked_to(state, Some(namespace), &graph.named) {
+            let SubjectToken { identifier_type, role, .. } = &graph.members[member].subject;
+            accounts += usize::from(
+                *identifier_type == IdentifierType::ACCOUNT && *role == TokenRole::Primary,
+            );
             let records = graph.members[member].records(state).into_iter();
             held.extend(records.map(|(key, record)| Held { key, record, member }));
         }
         let inheritances = graph.inheritances(state);
-        Self { state, namespace, audience, graph, inheritances, named, held }
+        Self { state, namespace, audience, graph, inheritances, named, held, accounts }
     }
 
     /// Describes a record that applies to the identifier at `position`. Returns `None` if the
@@ -100,6 +107,34 @@ impl<'a> Statements<'a> {
         found.into_iter().filter_map(|one| self.statement(evaluation, one, position)).collect()
     }
 
+    /// Returns the opt-outs that an identifier inherits with the person's next write, as it may
+    /// after an erasure or a change of parent. Includes those that it has inherited already.
+    pub fn due_inheritance(&self, tokens: &[SubjectToken]) -> Vec<Record> {
+        let token = tokens[0].token;
+        let sources = self.sources(self.namespace, token).iter();
+        let due =
+            sources.filter(|one| !self.state.is_forgotten_since(self.namespace, token, one.time()));
+        let copy = |Source { topic, record, .. }: &Source| {
+            let kind =
+                if topic.is_part { RecordKind::InheritedPart } else { RecordKind::Inherited };
+            Record::new(
+                topic.purpose,
+                kind,
+                record.event_id(),
+                record.revision(),
+                record.last_stated(),
+            )
+        };
+        due.map(copy).collect()
+    }
+
+    /// Returns the statements from which a token inherits in a namespace.
+    fn sources(&self, namespace: NamespaceId, token: Token) -> &[Source] {
+        let mut persons = self.inheritances.iter().filter(|one| one.namespace == namespace);
+        let person = persons.find(|one| one.heirs.iter().any(|heir| heir.token == token));
+        person.map_or(&[], |person| &person.sources)
+    }
+
     /// Returns the best token through which the request names a member.
     fn named(&self, member: usize) -> Option<&Named> {
         let all = self.named.iter().filter(|one| one.member == member);
@@ -129,12 +164,9 @@ impl<'a> Statements<'a> {
 
     /// Returns the statement from which an opt-out was inherited.
     fn source(&self, copy: &Held) -> Option<Held> {
-        let person = self.inheritances.iter().find(|one| {
-            one.namespace == self.owner(copy)
-                && one.heirs.iter().any(|heir| heir.token == copy.key.token())
-        })?;
+        let sources = self.sources(self.owner(copy), copy.key.token()).iter();
         let copy = Source::new(self.state, copy.key, copy.record);
-        let sources = person.sources.iter().filter(|one| one.topic == copy.topic);
+        let sources = sources.filter(|one| one.topic == copy.topic);
         let Source { key, record, .. } = *sources
             .min_by_key(|one| (one.time().0.abs_diff(copy.time().0), one.record.revision()))?;
         let mut members = self.graph.members.iter();
@@ -185,9 +217,14 @@ impl<'a> Statements<'a> {
         }
         statement.list = list(origin);
         statement.partial_match = named.is_some_and(|one| one.is_partial);
-        if named.is_none() {
-            statement.linked_type =
-                self.graph.members[origin.member].subject.identifier_type.to_string();
+        let received_at = origin.record.event_id().timestamp();
+        statement.dated_by_import =
+            !statement.list.is_empty() && origin.record.stated_at() >= received_at;
+        let linked_type = &self.graph.members[origin.member].subject.identifier_type;
+        // The owner of a device has no stored type unless it has links.
+        if named.is_none() && *linked_type != IdentifierType::NONE {
+            statement.linked_type = linked_type.to_string();
+            statement.several_accounts = self.accounts > 1;
         }
         if self.owner(origin) != self.namespace {
             statement.namespace = state.namespaces.name(self.owner(origin))?.to_string();
