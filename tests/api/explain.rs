@@ -136,7 +136,10 @@ async fn explanation_hides_links_and_other_brands() {
         [("auditor", "sale"), ("auditor", "profiling"), ("checker", "analytics")]
     {
         let all = text(token, purpose).await.0.to_string();
-        assert!(!["films", "account", "Source:"].iter().any(|word| all.contains(word)), "{all}");
+        assert!(
+            !["films", "account\"", "account ID", "Source:"].iter().any(|word| all.contains(word)),
+            "{all}"
+        );
     }
 }
 

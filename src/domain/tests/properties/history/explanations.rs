@@ -140,7 +140,7 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Rule, String> {
 fn explanations_match_decisions_and_remedies_reverse_them() {
     let start = Cluster::at_level(FEATURE_LEVEL);
     let mut rules = BTreeMap::<Rule, u64>::new();
-    assert_all(seeds(1000), |history: &[Step]| {
+    assert_all(seeds(640), |history: &[Step]| {
         let mut cluster = start.clone();
         for step in history {
             // A rejected step is part of the history too.

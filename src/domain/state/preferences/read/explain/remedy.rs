@@ -9,7 +9,7 @@ use crate::state::preferences::read::{
     merge::{MergedRecords, MergedSubject},
 };
 use crate::state::preferences::store::record::{Companions, Record, RecordKind};
-use crate::{Decision, EventId, Millis, SubjectToken, limits, registry::PurposeId};
+use crate::{Decision, EventId, IdentifierType, Millis, SubjectToken, limits, registry::PurposeId};
 
 /// Some of a subject's identifiers.
 type Identifiers<'t> = [&'t [SubjectToken]];
@@ -81,8 +81,10 @@ impl Explainer<'_> {
             for purpose in purposes.iter().filter(|_| changed.contains(tokens)) {
                 let (id, at) = (EventId(Uuid::nil()), Millis(evaluation.at.0 + 1));
                 let mut record = Record::new(*purpose, kind, id, state.revision + 1, at);
-                // An opt-in marks a household's number as reused.
-                let is_shared = state.looks_shared(namespace, tokens);
+                // An opt-in marks a number as reused if its links suggest a household.
+                let is_number = tokens[0].identifier_type == IdentifierType::PHONE;
+                let is_shared = state.looks_shared(namespace, tokens)
+                    || is_number && self.statements.accounts > 1;
                 record.set_companions(if is_shared { Companions::ALL } else { Companions::NONE });
                 added.push(record);
             }

@@ -37,7 +37,7 @@ pub(super) struct Statements<'a> {
     named: Vec<Named>,
     held: Vec<Held>,
     /// The number of accounts among the linked identifiers.
-    accounts: usize,
+    pub accounts: usize,
 }
 
 impl<'a> Statements<'a> {
@@ -110,10 +110,6 @@ impl<'a> Statements<'a> {
     /// Returns the opt-outs that an identifier inherits with the person's next write, as it may
     /// after an erasure or a change of parent. Includes those that it has inherited already.
     pub fn due_inheritance(&self, tokens: &[SubjectToken]) -> Vec<Record> {
-        let token = tokens[0].token;
-        let sources = self.sources(self.namespace, token).iter();
-        let due =
-            sources.filter(|one| !self.state.is_forgotten_since(self.namespace, token, one.time()));
         let copy = |Source { topic, record, .. }: &Source| {
             let kind =
                 if topic.is_part { RecordKind::InheritedPart } else { RecordKind::Inherited };
@@ -125,7 +121,7 @@ impl<'a> Statements<'a> {
                 record.last_stated(),
             )
         };
-        due.map(copy).collect()
+        self.sources(self.namespace, tokens[0].token).iter().map(copy).collect()
     }
 
     /// Returns the statements from which a token inherits in a namespace.
