@@ -167,6 +167,10 @@ async fn undated_bounce_does_not_hide_an_opt_out() {
     post_file(&node, ("/console/lists/import", ""), &fields, file).await;
     let (explanation, text) = explain(&node, LOCAL, &["email"], "marketing.email").await;
     assert_eq!(explanation["statement"]["kind"], "bounce");
+    assert!(!text.contains("corrected or new"), "{text}");
+    let page = Browser::new(&node).post("/console/person", ADA).await.body;
+    let (_, row) = page.split_once("bounced on").unwrap();
+    assert_contains(row.split_once("</tr>").unwrap().0, &["Do not ask for consent before"]);
     assert_contains(
         &text,
         &["on the list provider", "no earlier date", "The opt-out of marketing from"],
@@ -196,6 +200,39 @@ async fn person_page_says_when_a_linked_address_decides() {
     browser.post("/console/person/opt-in", &form).await.assert_contains("but not both");
 }
 
+#[tokio::test]
+async fn consent_to_parent_is_no_success_while_a_child_is_opted_out() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email"], json!({ "marketing.sms": "out" })).await;
+    let browser = Browser::new(&node);
+    let page = browser.post("/console/person", ADA).await.body;
+    let last = field(&page, "last_revision");
+    let form = format!("{ADA}&last_revision={last}&purpose=marketing&statement=called");
+    let page = browser.post("/console/person/opt-in", &form).await;
+    page.assert_contains("checks are still denied for");
+}
+
+#[tokio::test]
+async fn agent_of_one_brand_looks_people_up_there() {
+    let node = with_principals([
+        ("ida".to_owned(), vec![grant(&Permission::ALL, None, None)]),
+        ("agent".to_owned(), vec![grant(&[Permission::Check], Some(&["shop"]), None)]),
+    ])
+    .await;
+    call(&node, "ida", ("PUT", "/admin/v1/namespaces/shop"), &json!({})).await;
+    let page = Browser::signed_in(&node, "agent").await.post("/console/person", ADA).await;
+    page.assert_contains("no opt-out or opt-in in <code>shop</code>");
+}
+
+#[tokio::test]
+async fn consent_after_a_backdated_letter_is_not_called_older() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email"], json!({ "sale": "in" })).await;
+    let form = format!("{ADA}&purpose=sale&channel=LETTER&requested_on=2020-01-01");
+    let page = Browser::new(&node).post("/console/person/opt-out", &form).await;
+    page.assert_contains("follows that request, but precedes its recording");
+}
+
 /// Returns the value of a hidden field.
 fn field<'a>(page: &'a str, name: &str) -> &'a str {
     let (_, rest) = page.split_once(&format!(r#"name="{name}" value=""#)).unwrap();
@@ -222,7 +259,10 @@ async fn consent_button_selects_account_but_no_other_address() {
     let rejected = browser.post("/console/person/opt-in", &form).await;
     assert_contains(&rejected.body, &["Enter the time at which they gave consent", ">called<"]);
     let page = browser.post("/console/person/opt-in", &format!("{form}&shown_at={at}")).await.body;
-    assert_contains(&page, &["checks are still denied for", "Denied for a linked phone number"]);
+    assert_contains(
+        &page,
+        &["include a linked identifier are still denied", "Denied for a linked phone number"],
+    );
     assert!(!page.contains("notice good"), "{page}");
 }
 

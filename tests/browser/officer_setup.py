@@ -14,7 +14,8 @@ report_email("old-crm", after=10)
 # Five people with two linked identifiers each opted out of sale last quarter, and one did today.
 for number in range(6):
     person = email(f"seller{number}@example.com")
-    call("POST", "/v1/default/identifiers:link", {"identifiers": [*person, {"type": "account", "value": str(number)}]})
+    account = {"type": "account", "value": f"seller-{number}"}
+    call("POST", "/v1/default/identifiers:link", {"identifiers": [*person, account]})
     request = {"identifiers": person, "preferences": {"sale": "out"}}
     if number < 5:
         request["expressed_at"] = (quarter - timedelta(days=10 + number)).isoformat()

@@ -157,11 +157,11 @@ def test_guide_moves_a_changing_table_in_and_back(tmp_path, postgres):
         differences = report("differences.csv")
         print(Counter(row["refrain_result"] for row in differences.values()))
         for numbers, result, cause in [
-            (missed[::2], "allowed", "`email`: opt-in to"),
-            (missed[1::2], "allowed", "`id`: no preference"),
-            (reset, "denied", "from the list customers"),
-            (customers(15), "denied", "from a linked identifier"),
-            (customers(18)[:20], "denied", "`id`: opt-out of"),
+            (missed[::2], "allowed", "`email`: The person opted in to"),
+            (missed[1::2], "allowed", "`id`: No preference"),
+            (reset, "denied", "on the list customers"),
+            (customers(15), "denied", "for a linked"),
+            (customers(18)[:20], "denied", "`id`: The person opted out of"),
         ]:
             for row in map(differences.pop, numbers):
                 assert row["refrain_result"] == result, row

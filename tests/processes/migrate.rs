@@ -145,9 +145,10 @@ async fn comparison_explains_differences_in_both_directions() {
     let compare = format!("{COMPARE} --column account=id");
     let output = test.read(&compare, csv, 2);
     for expected in [
-        "line 2: allowed: `id`: no preference is recorded; `email` is denied (DEFAULT_ALLOW)",
-        "line 3: denied: `email`: opt-out of marketing.email",
-        "from a linked identifier",
+        "line 2: allowed: `id`: No preference is recorded",
+        "`email` is denied. (DEFAULT_ALLOW)",
+        "line 3: denied: `email`: The person opted out of marketing.email",
+        "for a linked phone number",
         "1 same",
     ] {
         assert_contains(&output, &[expected]);
@@ -155,7 +156,7 @@ async fn comparison_explains_differences_in_both_directions() {
     let output = test.read(&format!("{COMPARE} --exported-at 1h"), csv, 0);
     assert_contains(&output, &["line 3: changed"]);
     let output = test.read(COMPARE, "email,out\nada@example.com,f\n", 2);
-    assert_contains(&output, &["from the list old"]);
+    assert_contains(&output, &["on the list old"]);
     let csv = "email,out,do_not_email\nada@example.com,t,0\neve@example.com,f,1\n";
     assert_contains(&test.read(COMPARE, csv, 2), &["line 3: allowed"]);
     for unclear in

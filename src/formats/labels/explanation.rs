@@ -142,7 +142,7 @@ impl ExplainedCheck<'_> {
         match explanation.rule() {
             Rule::Unspecified => "Upgrade Refrain to see the rule that decided.".to_owned(),
             Rule::Essential => format!("People cannot opt out of {purpose}, which is essential."),
-            Rule::OptOut if is_bounce => {
+            Rule::OptOut if is_bounce && explanation.other_denials.is_empty() => {
                 format!("That denies {purpose} for {who}, but not for a corrected or new one.")
             }
             Rule::OptOut => format!("That denies {purpose} for {who}."),
@@ -178,6 +178,9 @@ impl ExplainedCheck<'_> {
             explanation.rule(),
             Rule::DefaultDeny | Rule::RegionalDeny | Rule::UnknownRegion
         );
+        let requested_at = deciding.and_then(|one| one.requested_at);
+        let follows_request =
+            requested_at.is_some_and(|at| last_stated(other) > Some((at.seconds, at.nanos)));
         let is_hidden = deciding.is_none() && !is_default;
         let why = match other.kind() {
             Kind::Unconfirmed => "counts only once the person confirms it".to_owned(),
@@ -189,6 +192,12 @@ impl ExplainedCheck<'_> {
             Kind::Consent if other.identifier != explanation.identifier && !is_older => {
                 let who = self.identifier(explanation.identifier);
                 format!("was given for {}, and does not count for {who}", self.holder(other))
+            }
+            _ if is_older && follows_request => {
+                "follows that request, but precedes its recording".to_owned()
+            }
+            _ if is_older && other.identifier.is_none() => {
+                format!("for {} is older, so it does not count here", self.holder(other))
             }
             _ if is_older => "is older, so it does not count here".to_owned(),
             Kind::Consent if is_hidden => "does not count here".to_owned(),
@@ -259,7 +268,7 @@ fn origin(statement: &Statement) -> Vec<String> {
         ),
         statement.several_accounts.then_some(
             "The links join several accounts, so it may come from another person who shares an \
-             address or a number.",
+             address or a number. In that case, unlink the two instead.",
         ),
     ];
     all.extend(notes.into_iter().flatten().map(str::to_owned));

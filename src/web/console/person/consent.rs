@@ -15,7 +15,9 @@ use refrain_proto::v1::{
 use super::{
     PersonQuery,
     actions::{receipt_link, selected_purposes},
-    linked, render,
+    linked,
+    lookup::kind_noun,
+    render,
 };
 use crate::{
     console::{
@@ -178,8 +180,10 @@ async fn outcome(
 ) -> Notice {
     let still_denied = async {
         let (own, _) = person.preferences(visitor).await?;
-        let denied = denied(&own, &linked::load(visitor, person, &own).await?);
-        Ok(purposes.iter().filter(|name| denied.contains(name)).collect::<Vec<_>>())
+        let with_linked = linked::load(visitor, person, &own).await?.denied;
+        let alone = denied(&own, &linked::Linked::default());
+        let alone: Vec<_> = purposes.iter().filter(|name| alone.contains(name)).collect();
+        Ok((alone, purposes.iter().any(|name| with_linked.contains(name))))
     };
     let titles = Titles::new(visitor);
     let details = html! {
@@ -189,14 +193,26 @@ async fn outcome(
         (receipt_link(response.revision, response.receipt.as_ref()))
     };
     match still_denied.await {
-        Ok(denied) if denied.is_empty() => {
-            Notice::Success(html! { p { "Opted in to " (titles.list(purposes)) "." } (details) })
-        }
-        Ok(denied) => Notice::Warning(html! {
-            p { "The consent was recorded, but " strong { "checks are still denied for " (titles.list(denied)) }
-                ". The table below says why." }
+        Ok((denied, _)) if !denied.is_empty() => Notice::Warning(html! {
+            p {
+                "The consent was recorded, but "
+                strong { "checks are still denied for " (titles.list(denied)) }
+                ". The table below says why."
+            }
             (details)
         }),
+        Ok((_, true)) => Notice::Warning(html! {
+            p {
+                "The consent to " (titles.list(purposes)) " is in effect for this "
+                (kind_noun(&person.kind)) " alone. "
+                strong { "Checks that include a linked identifier are still denied." }
+                " If that identifier is this person's too, record the consent again and include it."
+            }
+            (details)
+        }),
+        Ok((_, false)) => {
+            Notice::Success(html! { p { "Opted in to " (titles.list(purposes)) "." } (details) })
+        }
         Err(failure) => Notice::Warning(html! {
             p { "The consent was recorded, but its effect could not be read." }
             (error_message(&failure)) (details)

@@ -99,7 +99,16 @@ pub fn routes() -> Router<WebState> {
 }
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    render(&visitor, &fields, Notice::None).await
+    let mut person = PersonQuery::from_fields(&fields);
+    let may_check = |name: &str| visitor.has_all_purposes(Check, name);
+    if !fields.has("namespace") && !may_check(&person.namespace) {
+        // Start in the user's own brand.
+        let own = visitor.web.authority().with_local_state(|state| {
+            state.namespaces().find(|name| may_check(name.as_str())).map(ToString::to_string)
+        });
+        person.namespace = own.unwrap_or(person.namespace);
+    }
+    render_person(&visitor, &person, &fields, Notice::None).await
 }
 
 /// Renders the page for the person identified by `fields`, or only the search form if no identifier

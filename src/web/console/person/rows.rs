@@ -9,7 +9,11 @@ use refrain_proto::v1::{
 };
 
 use super::{LOOK_UP, NAV_ITEM, PersonQuery, linked::Linked};
-use crate::console::{components::table, titles::Titles, visitor::Visitor};
+use crate::console::{
+    components::table,
+    titles::Titles,
+    visitor::{SERVICE, Visitor},
+};
 
 /// Returns the explanation of each purpose, with the essential ones last.
 pub async fn load(visitor: &Visitor, person: &PersonQuery) -> Result<Vec<Explained>, Failure> {
@@ -58,9 +62,11 @@ impl Rows<'_> {
     fn explanation(&self, one: &Explained) -> Markup {
         let purpose = one.purpose.as_str();
         let mut explanation = one.explanation.clone();
-        if one.verdict.decision == Decision::Allow {
-            // The button says the same.
-            explanation.remedy = None;
+        // Omit what the row's button says, and the console's own name.
+        explanation.remedy.take_if(|remedy| remedy.purposes == [purpose]);
+        if let Some(statement) = explanation.statement.as_mut().filter(|one| one.service == SERVICE)
+        {
+            statement.service.clear();
         }
         let title = |name: &str| self.titles.text(name);
         let check = ExplainedCheck { purpose, types: &[&self.person.kind], title: &title };

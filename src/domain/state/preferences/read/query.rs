@@ -142,12 +142,15 @@ impl State {
         let named = self.merge_subject(namespace_id, requested.tokens);
         let ask_again_at = self.registry.purposes().filter_map(|purpose| {
             let id = self.registry.id(&purpose.name)?;
-            let denials =
-                self.denials(&named, id, requested.at, |view| self.newest_denial(view, id));
-            let opt_outs = denials
-                .into_iter()
-                .flatten()
-                .filter(|record| record.opts_out() && !record.is_bounce());
+            let denials = self.denials(&named, id, requested.at, |view| {
+                // A newer bounce must not hide an opt-out.
+                let mut newest = None;
+                self.for_each_denial(view, id, &|_, record| !record.is_bounce(), |found| {
+                    newest = Some(found.or_newer(newest));
+                });
+                newest
+            });
+            let opt_outs = denials.into_iter().flatten().filter(Record::opts_out);
             let opt_out_times =
                 opt_outs.map(|record| record.received_at().max(record.repeated_at()));
             if purpose.essential {
