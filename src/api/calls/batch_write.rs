@@ -155,7 +155,7 @@ fn complete(item: &mut BatchWriteItem, namespace: &str) -> Result<(), Input> {
 fn convert_all(converter: &Converter<'_>, items: Vec<BatchWriteItem>) -> Vec<Item> {
     let mut named = HashSet::new();
     let convert = |(index, write): (usize, BatchWriteItem)| {
-        let (converted, mut stored) = converter.convert(match (&write.change, &write.link) {
+        let (tokens, mut stored) = converter.convert(match (&write.change, &write.link) {
             (Some(change), _) => &change.identifiers,
             (None, Some(link)) => &link.identifiers,
             (None, None) => &[],
@@ -163,7 +163,7 @@ fn convert_all(converter: &Converter<'_>, items: Vec<BatchWriteItem>) -> Vec<Ite
         stored.retain(|one| one.identifier_type != IdentifierType::PLACEHOLDER);
         let is_duplicate = stored.iter().any(|one| named.contains(&one.token));
         named.extend(stored.iter().map(|one| one.token));
-        Item { index, write, converted, is_duplicate }
+        Item { index, write, converted: tokens, is_duplicate }
     };
     items.into_iter().enumerate().map(convert).collect()
 }

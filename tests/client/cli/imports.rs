@@ -435,8 +435,8 @@ fn consent_with_an_unknown_outcome_is_reported() {
     let list = Csv::new("email,at,source\nada@example.com,2025-01-01,form\n");
     let [path, report] = ["list.csv", "report.csv"].map(|name| list.dir.path().join(name));
     // The list of purposes and the check succeed.
-    let lost = || Fault::ApplyThenFail(error_status(Code::Internal, "INTERNAL", "unknown"));
-    node.fail([Fault::None, Fault::None, lost(), lost()]);
+    let unknown = || Fault::ApplyThenFail(error_status(Code::Internal, "INTERNAL", "unknown"));
+    node.fail([Fault::None, Fault::None, unknown(), unknown()]);
     let flags = "--purpose sale --time-column at --evidence-column source --region US";
     let files = format!("{} --report {}", path.display(), report.display());
     let output = run(&node, &format!("migrate consents {files} {flags} --allow-revocations"));

@@ -128,9 +128,9 @@ impl Api {
             }
         };
         let audience = Audience { positions: &positions, visibility: &visibility };
-        let explainer = state.explainer(Check::new(params, &tokens).query(at), audience)?;
+        let subject = state.explainer(Check::new(params, &tokens).query(at), audience)?;
         let explained = purposes.map(|purpose| {
-            let (verdict, explanation) = explainer.explain(purpose)?;
+            let (verdict, explanation) = subject.explain(purpose)?;
             Ok(Explained { purpose: purpose.clone(), verdict, explanation })
         });
         let explained = explained.collect::<Result<_, Rejection>>()?;

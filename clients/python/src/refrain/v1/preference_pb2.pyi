@@ -1,4 +1,5 @@
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from refrain.v1 import explanation_pb2 as _explanation_pb2
 from refrain.v1 import journal_pb2 as _journal_pb2
 from refrain.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
