@@ -77,6 +77,9 @@ async fn denial_names_its_identifier_link_and_older_consent() {
     // The account's opt-out replaced its consent, so only the journal has it.
     let (explanation, _) = explain(&node, LOCAL, &["account"], "sale").await;
     assert_eq!(explanation["outranked"][0]["kind"], "consent");
+    set(&node, LOCAL, &["account"], json!({ "sale": "in" })).await;
+    set(&node, LOCAL, &["account"], json!({ "sale": "out" })).await;
+    assert_eq!(explain(&node, LOCAL, &["account"], "sale").await.0["other_denials"], json!([]));
 }
 
 #[tokio::test]
@@ -189,7 +192,7 @@ async fn opt_out_through_a_shared_number_is_flagged() {
 }
 
 #[tokio::test]
-async fn person_page_says_when_a_linked_address_decides() {
+async fn person_page_reports_deciding_linked_address() {
     let node = Node::start().await;
     set(&node, LOCAL, &["email", "phone"], json!({ "marketing.sms": "out" })).await;
     set(&node, LOCAL, &["phone"], json!({ "marketing.sms": "in" })).await;

@@ -171,7 +171,7 @@ impl Pages {
         self.brands.get(namespace).unwrap_or(&self.company)
     }
 
-    /// Returns the target of a namespace's "Contact us" links, which defaults to the privacy policy.
+    /// Returns the target of a namespace's "Contact us" links, by default the privacy policy.
     pub fn contact_url(&self, namespace: &str) -> Option<&str> {
         let (brand, company) = (self.brand(namespace), &self.company);
         [&brand.contact_url, &company.contact_url, &brand.privacy_url, &company.privacy_url]

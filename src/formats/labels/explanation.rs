@@ -170,7 +170,7 @@ impl ExplainedCheck<'_> {
         }
     }
 
-    /// Says why a statement that points the other way does not count.
+    /// Explains why an outranked statement does not count.
     fn outranked(&self, explanation: &Explanation, other: &Statement) -> String {
         let deciding = explanation.statement.as_ref();
         let is_older = deciding.is_some_and(|one| last_stated(other) <= last_stated(one));

@@ -281,7 +281,8 @@ async fn import(visitor: &Visitor, undo: &UndoImport) -> Result<Markup, Failure>
     let result = result.await?;
     Ok(html! {
         @if let Some((id, import, _)) = result {
-            "Imported by " (principal(import.principal.as_str())) ": " (labels::pluralize(import.next_row, "row"))
+            "Imported by " (principal(import.principal.as_str())) ": "
+            (labels::pluralize(import.next_row, "row"))
             @if let Some((list, _)) = &import.list { " into the list " (names([list])) }
             ", " (time(Some(&responses::timestamp(id.timestamp())))) ". "
         }

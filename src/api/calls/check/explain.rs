@@ -178,7 +178,7 @@ impl Api {
         Ok(())
     }
 
-    /// Returns an event's consent for `tokens`, if it covered the purpose before the deciding opt-out.
+    /// Returns an event's consent for `tokens`, if it covered the purpose.
     fn consent(&self, event: &Event, tokens: &[SubjectToken], of: &Explained) -> Option<Statement> {
         let registry = self.authority().registry();
         let (purpose, _) = event.iter_changes().find(|(purpose, change)| {

@@ -197,7 +197,7 @@ async fn outcome(
             p {
                 "The consent was recorded, but "
                 strong { "checks are still denied for " (titles.list(denied)) }
-                ". The table below says why."
+                ". The table below shows the reason."
             }
             (details)
         }),

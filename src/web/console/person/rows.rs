@@ -62,7 +62,7 @@ impl Rows<'_> {
     fn explanation(&self, one: &Explained) -> Markup {
         let purpose = one.purpose.as_str();
         let mut explanation = one.explanation.clone();
-        // Omit what the row's button says, and the console's own name.
+        // Omit a remedy that repeats the row's button, and the console's own service name.
         explanation.remedy.take_if(|remedy| remedy.purposes == [purpose]);
         if let Some(statement) = explanation.statement.as_mut().filter(|one| one.service == SERVICE)
         {

@@ -5,9 +5,9 @@
 //! "Testing and Verifying Concurrent Objects", JPDC 1993). It memoizes the set of linearized calls
 //! together with the resulting state (Lowe, "Testing for Linearizability", CCPE 2017).
 //!
-//! Three more pruning rules limit the cost of indeterminate writes, whose outcome is unknown. First,
-//! identical writes are tried only in the order in which they began. Second, after reaching a dead
-//! end, the search skips any configuration that differs from it only by having linearized
+//! Three more pruning rules limit the cost of indeterminate writes, whose outcome is unknown.
+//! First, identical writes are tried only in the order in which they began. Second, after reaching
+//! a dead end, the search skips any configuration that differs from it only by having linearized
 //! additional indeterminate writes. Third, no write removes a record, so none is tried while a
 //! remaining read shows that its record is absent.
 

@@ -70,7 +70,7 @@ fn matches_journal(cluster: &Cluster, explanation: &Explanation) -> bool {
     })
 }
 
-/// Returns whether an explanation has only what the permission to check one purpose reveals.
+/// Returns whether an explanation reveals nothing beyond one purpose in one namespace.
 fn is_private(explanation: &Explanation, purpose: &PurposeName) -> bool {
     let Explanation { statement, other_denials, outranked, .. } = explanation;
     statement.iter().chain(other_denials).chain(outranked).all(|one| {

@@ -27,7 +27,7 @@ pub enum Visibility {
     History,
 }
 
-/// The caller to whom a decision is explained.
+/// The recipient of an explanation.
 #[derive(Clone, Copy)]
 pub struct Audience<'a> {
     /// The index in the request of each identifier among the query's tokens.
@@ -116,7 +116,12 @@ impl Explainer<'_> {
         let rule = self.rule(evaluation, tokens, finding, &mut explanation);
         explanation.set_rule(rule);
         if finding.denies() {
-            explanation.other_denials = newest(self.other_denials(evaluation, evaluated, finding));
+            let mut others = self.other_denials(evaluation, evaluated, finding);
+            // The deciding statement replaces earlier ones of its kind.
+            let topic =
+                |of: &Statement| (of.identifier, of.kind, of.purpose.clone(), of.list.clone());
+            others.retain(|other| explanation.statement.as_ref().map(topic) != Some(topic(other)));
+            explanation.other_denials = newest(others);
             let deciding = self.state.registry.deciding_type(evaluation.id);
             let is_missing = |name: &&IdentifierType| {
                 self.query.tokens.iter().all(|one| one.identifier_type != **name)
