@@ -33,6 +33,27 @@ fn complaint_guide_works() {
 }
 
 #[test]
+fn explanation_guide_works() {
+    Guide {
+        page: "explain-a-decision.md",
+        setup: "start
+            refrain opt-in --email ada@example.com --id account:7 --purpose marketing.email \
+              --evidence form
+            refrain opt-out --id account:7 --purpose marketing --service shop",
+        replace: &[("--purpose marketing.email", "--purpose marketing.email || test $? = 3")],
+        expect: &[
+            "DENY",
+            "That denies marketing.email for the email address.",
+            "It was recorded for a linked account ID by the service shop.",
+            "is older, so it does not count here.",
+            "If the person agrees, record their consent to marketing.email for the email address.",
+        ],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
 fn reports_guide_works() {
     Guide {
         page: "reports.md",
