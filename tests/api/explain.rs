@@ -236,6 +236,25 @@ async fn consent_after_a_backdated_letter_is_not_called_older() {
     page.assert_contains("follows that request, but precedes its recording");
 }
 
+#[tokio::test]
+async fn allowed_check_credits_the_deciding_or_the_earlier_address() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email", "account"], json!({ "marketing.email": "out" })).await;
+    set(&node, LOCAL, &["email"], json!({ "marketing.email": "in" })).await;
+    let (explanation, text) = explain(&node, LOCAL, &["account", "email"], "marketing.email").await;
+    assert_eq!(explanation["rule"], "address_decides");
+    assert_contains(&text, &["The message goes to the email address"]);
+
+    let new = json!([ids(&["account"])[0], { "type": "email", "value": "new@example.com" }]);
+    call(&node, "", ("POST", "/v1/default/identifiers:link"), &json!({ "identifiers": new })).await;
+    let check = json!({ "identifiers": new, "purpose": "marketing.email" });
+    let response = call(&node, "", ("POST", "/v1/default/explain"), &check).await;
+    let explanation = &response["explanation"];
+    assert_eq!(response["check"]["decision"], "allow");
+    assert_eq!(explanation["rule"], "earlier_address");
+    assert_eq!(explanation["statement"]["linked_type"], "email");
+}
+
 /// Returns the value of a hidden field.
 fn field<'a>(page: &'a str, name: &str) -> &'a str {
     let (_, rest) = page.split_once(&format!(r#"name="{name}" value=""#)).unwrap();
