@@ -48,8 +48,8 @@ impl Api {
         request: ExplainRequest,
     ) -> Result<ExplainResponse, Failure> {
         let (params, identifiers) = parse(&call, request)?;
-        // The search for a remedy evaluates the check many times.
-        let (deadline, tokens) = (call.deadline.step(), limits::MAX_LINKED_TOKENS);
+        // The search for a remedy can evaluate the check once for each purpose and identifier.
+        let (deadline, tokens) = (call.deadline.step(), identifiers.len().pow(2));
         let read =
             self.read_all_purposes(&call, deadline, params.requirement(), tokens, |state, at| {
                 let settings = state.read_settings(&params.namespace);

@@ -41,8 +41,19 @@ impl State {
         view: RecordView<'a>,
         purpose: PurposeId,
     ) -> Option<Denial<'a>> {
-        let mut newest: Option<Denial<'a>> = None;
-        self.for_each_denial(view, purpose, &|_, _| true, |found| {
+        self.newest_denial_among(view, purpose, &|_, _| true)
+    }
+
+    /// Like [`Self::newest_denial`], but ignores the records that do not satisfy `counts`.
+    #[inline]
+    pub(super) fn newest_denial_among<'a>(
+        &self,
+        view: RecordView<'a>,
+        purpose: PurposeId,
+        counts: &impl Fn(PurposeId, &Record) -> bool,
+    ) -> Option<Denial<'a>> {
+        let mut newest = None;
+        self.for_each_denial(view, purpose, counts, |found| {
             newest = Some(found.or_newer(newest));
         });
         newest

@@ -144,11 +144,7 @@ impl State {
             let id = self.registry.id(&purpose.name)?;
             let denials = self.denials(&named, id, requested.at, |view| {
                 // A newer bounce must not hide an opt-out.
-                let mut newest = None;
-                self.for_each_denial(view, id, &|_, record| !record.is_bounce(), |found| {
-                    newest = Some(found.or_newer(newest));
-                });
-                newest
+                self.newest_denial_among(view, id, &|_, record| !record.is_bounce())
             });
             let opt_outs = denials.into_iter().flatten().filter(Record::opts_out);
             let opt_out_times =

@@ -96,14 +96,12 @@ impl Explainer<'_> {
         evaluated: &MergedSubject<'_>,
         decided: Finding<'_>,
     ) -> Explanation {
-        let mut findings: Vec<_> = evaluation.findings(evaluated).collect();
         // An inherited opt-out has the date of its source, which explains more.
-        findings.sort_by_key(|(_, one)| {
-            let recency = one.record().map(Record::stated_at);
-            let is_copy = one.record().is_some_and(Record::is_copy);
-            (!one.is_like(decided), Reverse(recency), is_copy)
-        });
-        let Some(&(tokens, finding)) = findings.first() else {
+        let deciding = evaluation
+            .findings(evaluated)
+            .filter(|(_, one)| one.is_like(decided))
+            .min_by_key(|(_, one)| one.record().is_some_and(Record::is_copy));
+        let Some((tokens, finding)) = deciding else {
             return Explanation::default();
         };
         let statement =
