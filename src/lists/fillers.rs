@@ -1,4 +1,4 @@
-//! Recognizes placeholders in email and phone columns.
+//! Recognizes placeholders in identifier columns.
 
 use refrain_domain::{Placeholder, is_valid_phone};
 
@@ -52,6 +52,11 @@ pub fn address_filler(text: &str) -> Filler {
         .iter()
         .any(|name| host.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name)));
     if is_filler_host || SUSPICIOUS_NAMES.contains(&user) { Filler::Possibly } else { Filler::No }
+}
+
+/// Returns whether an ID is a word that shops use for every customer without an account.
+pub fn is_visitor_id(text: &str) -> bool {
+    ["anonymous", "guest", "unknown"].iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
 /// Classifies a number by its digit pattern. `parsed` is its normalized form, if it has one.

@@ -11,7 +11,7 @@ use refrain_proto::v1::{Identifier, identifier::Form};
 use super::{
     cell::{UNCALCULATED, unescape_separators},
     columns::{ColumnKind, is_placeholder},
-    fillers::{Filler, address_filler, phone_filler},
+    fillers::{Filler, address_filler, is_visitor_id, phone_filler},
     normalize::{normalized, spellings},
     phones::{self, Countries},
 };
@@ -131,6 +131,7 @@ pub fn parse_value(kind: &str, text: String, countries: Countries) -> Parsed {
                 _ if is_placeholder(&text) => Filler::Yes,
                 Some(Placeholder::Zeros | Placeholder::Filler) => Filler::Yes,
                 Some(Placeholder::Word) => Filler::Possibly,
+                None if is_visitor_id(&text) => Filler::Possibly,
                 None => Filler::No,
             };
             (value, filler)

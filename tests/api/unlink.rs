@@ -192,6 +192,30 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
 }
 
 #[tokio::test]
+async fn link_summary_counts_omitted_identifiers_and_joined_accounts() {
+    let family = Family::start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("customers.csv");
+    let rows = [
+        "id,email",
+        "206,family@example.com",
+        "207,family@example.com",
+        "guest,ada@example.com",
+        "208,noemail@example.com",
+        "209,unknown@example.com",
+    ];
+    std::fs::write(&path, rows.join("\n")).unwrap();
+    let line = format!("identifiers link --column account=id --file {}", path.display());
+    let summary = family.json("root", &line).await;
+    let counts = ["linked", "joined_accounts", "left_out", "problems"].map(|name| &summary[name]);
+    assert_eq!(counts, [2, 1, 3, 0], "{summary}");
+    let lines: Vec<_> =
+        summary["notes"].as_array().unwrap().iter().map(|note| &note["line"]).collect();
+    assert_eq!(lines, [3, 4, 5, 6], "{summary}");
+    assert!(family.cli(&line).await.contains("0 with problems; 3 identifiers left out"));
+}
+
+#[tokio::test]
 async fn erasure_hints_describe_remaining_data() {
     let family = Family::start().await;
     family

@@ -6,15 +6,15 @@ use std::{
 };
 
 use clap::Args;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryFutureExt as _, stream};
 use refrain_cli_shared::{
-    CommandError, CommandFuture, CommandResult, PhoneCountry, Session, TableArgs, exit,
+    CommandError, CommandFuture, CommandResult, Output, PhoneCountry, Session, TableArgs, exit,
     list_failure, open_list, pluralize,
 };
 use refrain_client::Written;
 use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
 use refrain_proto::v1::{BatchWriteItem, LinkIdentifiersRequest, identifier::Form};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     joins::AccountJoins,
@@ -24,6 +24,9 @@ use crate::{
     batch_writer::{BatchWriter, CONCURRENT_ROWS},
     mapping::read_file,
 };
+
+/// Maximum number of notes about lines in the JSON summary.
+const MAX_JSON_NOTES: usize = 100;
 
 #[derive(Debug, Args)]
 #[command(mut_group("TableArgs", |group| group.requires("file").conflicts_with("SubjectArgs")))]
@@ -83,58 +86,35 @@ impl LinkFileArgs {
                 }
             })
         });
-        let (mut joins, mut joined) = (AccountJoins::default(), 0);
-        let lines = lines.inspect(|line| {
-            if self.dry_run
-                && let Line::Row(number, row, _) = line
-                && let Some(earlier) = joins.add(*number, &row.identifiers)
-            {
-                joined += 1;
-                output.note(format_args!(
-                    "warning: line {number} may join another account with that of line {earlier}; \
-                     remove an address or number that different people share"
-                ));
-            }
-        });
+        let mut joins = AccountJoins::default();
         let writer = BatchWriter::new(session.client.clone());
-        let mut results =
-            lines.map(|line| link(line, self.dry_run, &writer, session)).buffered(CONCURRENT_ROWS);
-        let (mut linked, mut single, mut problems, mut previous) = (0, 0, 0, None);
+        let results = lines.map(|line| {
+            let earlier = match &line {
+                Line::Row(number, row, _) if self.dry_run => joins.add(*number, &row.identifiers),
+                _ => None,
+            };
+            link(line, (!self.dry_run).then_some(&writer)).map_ok(move |mut result| {
+                if let Some(earlier) = earlier {
+                    result.join = Some(format!(
+                        "may join another account with that of line {earlier}; remove an address \
+                         or number that different people share"
+                    ));
+                }
+                result
+            })
+        });
+        let mut results = results.buffered(CONCURRENT_ROWS);
+        let mut summary = Summary::default();
         while let Some(result) = results.next().await {
-            let (line, is_linked, messages) =
-                result.map_err(|error| error.advise("it is safe to send the whole file again"))?;
-            // The reader repeats a line for each value that it sets aside.
-            match (is_linked, messages.is_empty()) {
-                _ if previous.replace(line) == Some(line) => {}
-                (_, false) => problems += 1,
-                (Some(true), _) => linked += 1,
-                (Some(false), _) => single += 1,
-                (None, _) => {}
-            }
-            for message in messages {
-                output.note(format_args!("line {line}: {message}"));
-            }
+            let advise =
+                |error: CommandError| error.advise("it is safe to send the whole file again");
+            summary.add(result.map_err(advise)?, output);
         }
         drop(results);
         if joins.is_full() {
             output.note("the file is too large to find all accounts that share an identifier");
         }
-        let mut text = format!(
-            "{} {}; {single} with nothing to link; {problems} with problems",
-            if self.dry_run { "would link" } else { "linked" },
-            pluralize(linked, "row"),
-        );
-        let mut counts = json!({ "linked": linked, "nothing_to_link": single, "problems": problems, "dry_run": self.dry_run });
-        if self.dry_run {
-            counts["joined_accounts"] = joined.into();
-        }
-        if joined > 0 {
-            text = format!("{text}; {joined} may join two accounts");
-        }
-        output.show(text, counts)?;
-        if linked == 0 && single > 0 {
-            output.note("a link needs two identifiers; map other columns with --column");
-        }
+        summary.show(self.dry_run, output)?;
         if let Some(TableError::Ambiguous(questions)) = &mut end {
             questions.retain(|question| {
                 !matches!(question, Question::DateOrder { .. } | Question::Dates { .. })
@@ -145,7 +125,7 @@ impl LinkFileArgs {
         }
         match end {
             Some(error) => Err(failure(error)),
-            None if linked == 0 || problems > 0 => Ok(exit::DATA),
+            None if summary.linked == 0 || summary.problems > 0 => Ok(exit::DATA),
             None => Ok(exit::OK),
         }
     }
@@ -167,17 +147,94 @@ fn refuse_recipients(resolved: &Mapping, chosen: &Mapping) -> Result<(), Command
     Ok(())
 }
 
-/// Sends one line. Returns its number, whether it was linked (if it is a row), and its problems.
-async fn link(
-    line: Line,
-    dry_run: bool,
-    writer: &BatchWriter,
-    session: &Session,
-) -> Result<(u64, Option<bool>, Vec<String>), CommandError> {
+/// The result of one line.
+#[derive(Default)]
+struct LineResult {
+    line: u64,
+    /// Whether the line was linked, if it is a row.
+    is_linked: Option<bool>,
+    problems: Vec<String>,
+    /// The reasons for the identifiers that were left out because other people may share them.
+    left_out: Vec<&'static str>,
+    /// A warning that the line joins two accounts.
+    join: Option<String>,
+}
+
+#[derive(Default)]
+struct Summary {
+    linked: u64,
+    single: u64,
+    problems: u64,
+    left_out: u64,
+    joined: u64,
+    previous_line: Option<u64>,
+    /// The first notes, for JSON output.
+    notes: Vec<Value>,
+}
+
+impl Summary {
+    fn add(&mut self, result: LineResult, output: &Output) {
+        let LineResult { line, is_linked, problems, left_out, join } = result;
+        // The reader repeats a line for each value that it sets aside.
+        match (is_linked, problems.is_empty()) {
+            _ if self.previous_line.replace(line) == Some(line) => {}
+            (_, false) => self.problems += 1,
+            (Some(true), _) => self.linked += 1,
+            (Some(false), _) => self.single += 1,
+            (None, _) => {}
+        }
+        self.left_out += left_out.len() as u64;
+        self.joined += u64::from(join.is_some());
+        let notes = problems.iter().map(String::as_str).chain(left_out);
+        for message in notes.clone() {
+            output.note(format_args!("line {line}: {message}"));
+        }
+        if let Some(message) = &join {
+            output.note(format_args!("warning: line {line} {message}"));
+        }
+        let notes = notes.chain(join.as_deref()).take(MAX_JSON_NOTES - self.notes.len());
+        self.notes.extend(notes.map(|message| json!({ "line": line, "message": message })));
+    }
+
+    fn show(&self, dry_run: bool, output: &Output) -> CommandResult {
+        let Self { linked, single, problems, left_out, joined, ref notes, .. } = *self;
+        let (link, join) = if dry_run { ("would link", "may join") } else { ("linked", "joined") };
+        let mut text = format!(
+            "{link} {}; {single} with nothing to link; {problems} with problems",
+            pluralize(linked, "row"),
+        );
+        if left_out > 0 {
+            text = format!("{text}; {} left out", pluralize(left_out, "identifier"));
+        }
+        if joined > 0 {
+            text = format!("{text}; {joined} {join} two accounts");
+        }
+        let counts = json!({
+            "linked": linked,
+            "nothing_to_link": single,
+            "problems": problems,
+            "left_out": left_out,
+            "joined_accounts": joined,
+            "notes": notes,
+            "dry_run": dry_run,
+        });
+        let status = output.show(text, counts)?;
+        if linked == 0 && single > 0 {
+            output.note("a link needs two identifiers; map other columns with --column");
+        }
+        Ok(status)
+    }
+}
+
+/// Sends one line. A dry run has no `writer`.
+async fn link(line: Line, writer: Option<&BatchWriter>) -> Result<LineResult, CommandError> {
     let (number, mut identifiers, remarks) = match line {
         Line::Row(number, row, remarks) => (number, row.identifiers, remarks),
         Line::Remark(number, remark) => (number, Vec::new(), vec![remark]),
-        Line::Rejected(row) => return Ok((row.line, None, vec![row.message])),
+        Line::Rejected(row) => {
+            let problems = vec![row.message];
+            return Ok(LineResult { line: row.line, problems, ..LineResult::default() });
+        }
     };
     let mut is_integer = false;
     for identifier in &mut identifiers {
@@ -194,41 +251,50 @@ async fn link(
         }
     }
     let is_linked = (!identifiers.is_empty()).then_some(false);
-    let problems = remarks.into_iter().filter_map(|remark| match remark {
-        Remark::Bounce
-        | Remark::Comment
-        | Remark::Contradicted
-        | Remark::NewRange
-        | Remark::UnusableTime(_) => None,
-        Remark::NotOptedOut | Remark::Held | Remark::Superseded => {
-            Some("the mapping skips the row")
-        }
-        Remark::UnusableIdentifier(reason) if reason.contains("is a placeholder") => None,
-        Remark::Unlinked if is_integer => None,
-        Remark::Unlinked => Some("skipped a possible placeholder or an uncertain phone number"),
-        Remark::UnusableIdentifier(reason) | Remark::MissedIdentifier(reason) => Some(reason),
-    });
-    let mut problems: Vec<_> = problems.map(String::from).collect();
-    if identifiers.len() > 1 {
-        if dry_run {
-            return Ok((number, Some(true), problems));
-        }
-        let request = Some(LinkIdentifiersRequest { identifiers, ..Default::default() });
-        match writer.write(BatchWriteItem { link: request, ..Default::default() }).await? {
-            Ok(written) => {
-                if matches!(written, Written::Link(response) if response.joined_accounts) {
-                    session.output.note(format_args!(
-                        "warning: line {number} joined two accounts; to separate them, run \
-                         `refrain identifiers unlink --together` with one person's identifiers"
-                    ));
-                }
-                return Ok((number, Some(true), problems));
+    let mut result = LineResult { line: number, is_linked, ..LineResult::default() };
+    for remark in remarks {
+        match remark {
+            Remark::Bounce
+            | Remark::Comment
+            | Remark::Contradicted
+            | Remark::NewRange
+            | Remark::UnusableTime(_) => {}
+            Remark::NotOptedOut | Remark::Held | Remark::Superseded => {
+                result.problems.push("the mapping skips the row".to_owned());
             }
-            Err(error) if error.code() == tonic::Code::InvalidArgument => {
-                problems.push(format!("{} ({})", error.message(), error.reason()));
+            Remark::UnusableIdentifier(reason) if reason.contains("is a placeholder") => {
+                result.left_out.push("left out a placeholder");
             }
-            Err(error) => return Err(error.into()),
+            Remark::Unlinked if is_integer => {}
+            Remark::Unlinked => result.left_out.push(
+                "left out a possible placeholder or an uncertain phone number; if it is the \
+                 customer's, link it without --file",
+            ),
+            Remark::UnusableIdentifier(reason) | Remark::MissedIdentifier(reason) => {
+                result.problems.push(reason.to_owned());
+            }
         }
     }
-    Ok((number, is_linked, problems))
+    if identifiers.len() < 2 {
+        return Ok(result);
+    }
+    let Some(writer) = writer else {
+        return Ok(LineResult { is_linked: Some(true), ..result });
+    };
+    let request = Some(LinkIdentifiersRequest { identifiers, ..Default::default() });
+    match writer.write(BatchWriteItem { link: request, ..Default::default() }).await? {
+        Ok(written) => {
+            result.is_linked = Some(true);
+            if matches!(written, Written::Link(response) if response.joined_accounts) {
+                let message = "joined two accounts; to separate them, run `refrain identifiers \
+                               unlink --together` with one person's identifiers";
+                result.join = Some(message.to_owned());
+            }
+        }
+        Err(error) if error.code() == tonic::Code::InvalidArgument => {
+            result.problems.push(format!("{} ({})", error.message(), error.reason()));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(result)
 }
