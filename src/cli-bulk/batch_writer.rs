@@ -1,7 +1,12 @@
 //! Combines the writes of concurrent rows into batches.
 
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
 use futures::{StreamExt as _, stream};
-use refrain_base::limits::MAX_BATCH_WRITES;
+use refrain_base::{ignore_poison, limits::MAX_BATCH_WRITES};
 use refrain_cli_shared::CommandError;
 use refrain_client::{Client, Error, Written};
 use refrain_proto::v1::BatchWriteItem;
@@ -22,6 +27,32 @@ const MAX_SINGLE_CALLS: usize = 32;
 /// The number of concurrent rows that keeps the batches full.
 pub const CONCURRENT_ROWS: usize = (MAX_BATCHES + 2) * MAX_BATCH_WRITES;
 
+/// The smallest size of a batch, and the step by which it changes.
+const SIZE_STEP: usize = 10;
+
+/// The time that a batch may spend behind other work. Checks wait about as long.
+const TARGET_DELAY: Duration = Duration::from_millis(22);
+
+/// Shrinks the batches while the cluster is saturated.
+struct BatchSize {
+    items: usize,
+    /// The shortest duration of any batch, which is mostly the network's and the disks' latency.
+    fastest: Duration,
+}
+
+impl BatchSize {
+    fn new() -> Self {
+        Self { items: SIZE_STEP, fastest: Duration::MAX }
+    }
+
+    fn record(&mut self, duration: Duration) {
+        self.fastest = self.fastest.min(duration);
+        let is_slow = duration > self.fastest + TARGET_DELAY;
+        let items = if is_slow { self.items - SIZE_STEP } else { self.items + SIZE_STEP / 2 };
+        self.items = items.clamp(SIZE_STEP, MAX_BATCH_WRITES);
+    }
+}
+
 type Waiting = (BatchWriteItem, oneshot::Sender<Result<Written, Error>>);
 
 pub struct BatchWriter(mpsc::Sender<Waiting>);
@@ -30,9 +61,17 @@ impl BatchWriter {
     /// Starts a task that runs until the writer is dropped.
     pub fn new(client: Client) -> Self {
         let (sender, mut receiver) = mpsc::channel(CONCURRENT_ROWS);
-        let batches = stream::poll_fn(move |context| receiver.poll_recv(context))
-            .ready_chunks(MAX_BATCH_WRITES)
-            .for_each_concurrent(MAX_BATCHES, move |batch| send(client.clone(), batch));
+        let size = Arc::new(Mutex::new(BatchSize::new()));
+        let next_size = Arc::clone(&size);
+        let batches = stream::poll_fn(move |context| {
+            let mut batch = Vec::new();
+            let items = ignore_poison(next_size.lock()).items;
+            let received = receiver.poll_recv_many(context, &mut batch, items);
+            received.map(|count| (count > 0).then_some(batch))
+        });
+        let batches = batches.for_each_concurrent(MAX_BATCHES, move |batch| {
+            send(client.clone(), batch, Arc::clone(&size))
+        });
         tokio::spawn(batches);
         Self(sender)
     }
@@ -61,11 +100,19 @@ impl BatchWriter {
     }
 }
 
-async fn send(client: Client, batch: Vec<Waiting>) {
+async fn send(client: Client, batch: Vec<Waiting>, size: Arc<Mutex<BatchSize>>) {
     let (items, senders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+    let started_at = Instant::now();
     let results = match client.batch_write(items.clone()).await {
-        Ok(results) => results,
+        Ok(results) => {
+            // A batch that wrote nothing did not wait for the log.
+            if results.iter().any(Result::is_ok) {
+                ignore_poison(size.lock()).record(started_at.elapsed());
+            }
+            results
+        }
         Err(error) if error.code() == Code::Unimplemented => {
+            ignore_poison(size.lock()).items = MAX_BATCH_WRITES;
             let writes: Vec<_> = items.into_iter().map(|item| client.write_item(item)).collect();
             stream::iter(writes).buffered(MAX_SINGLE_CALLS).collect().await
         }
@@ -74,5 +121,20 @@ async fn send(client: Client, batch: Vec<Waiting>) {
     for (sender, result) in senders.into_iter().zip(results) {
         // The command may have stopped.
         let _ = sender.send(result);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_shrink_with_queueing_but_not_with_distance() {
+        let mut size = BatchSize::new();
+        let mut after = |millis| {
+            (0..20).for_each(|_| size.record(Duration::from_millis(millis)));
+            size.items
+        };
+        assert_eq!([80, 90, 150, 90].map(&mut after), [100, 100, 10, 100]);
     }
 }
