@@ -24,6 +24,8 @@ pub const CONSENT_RENEWAL_MS: u64 = 1_000;
 /// Maximum work in one import command, in records written plus pairs of tokens linked. A command is
 /// applied without yielding, so this keeps it to a few milliseconds.
 pub const IMPORT_CHUNK_WORK: usize = 4_096;
+/// Maximum number of rows in an import command about people with links, for the same reason.
+pub const LINKED_IMPORT_CHUNK_ROWS: usize = 100;
 /// Maximum number of records that a command applied on the runtime thread copies to child
 /// namespaces. Exceeds [`IMPORT_CHUNK_WORK`], so that ordinary imports stay below it.
 pub const INLINE_CHILD_RECORDS: usize = 8_192;

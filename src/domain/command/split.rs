@@ -3,11 +3,18 @@
 use std::iter;
 
 use super::{ImportChunk, ImportRow};
-use crate::{encoding::direct::write_row, limits};
+use crate::{State, encoding::direct::write_row, limits};
+
+/// The distance between the rows that [`ImportChunk::max_rows`] looks up.
+const SAMPLE_STRIDE: usize = 31;
 
 impl ImportRow {
     /// Splits rows into groups that each form one command.
     pub fn split(rows: Vec<Self>) -> Vec<Vec<Self>> {
+        Self::split_at_most(rows, limits::MAX_IMPORT_CHUNK_ROWS)
+    }
+
+    fn split_at_most(rows: Vec<Self>, max_rows: usize) -> Vec<Vec<Self>> {
         let mut parts: Vec<Vec<Self>> = Vec::new();
         let (mut bytes, mut work, mut message) = (0, 0, Vec::new());
         for row in rows {
@@ -18,7 +25,7 @@ impl ImportRow {
             (bytes, work) = (bytes + row_bytes, work + row_work);
             let fits = bytes <= limits::MAX_IMPORT_CHUNK_BYTES && work <= limits::IMPORT_CHUNK_WORK;
             match parts.last_mut() {
-                Some(part) if fits && part.len() < limits::MAX_IMPORT_CHUNK_ROWS => part.push(row),
+                Some(part) if fits && part.len() < max_rows => part.push(row),
                 _ => {
                     (bytes, work) = (row_bytes, row_work);
                     parts.push(vec![row]);
@@ -41,10 +48,23 @@ impl ImportRow {
 }
 
 impl ImportChunk {
-    /// Splits the chunk into smaller chunks that each form one command.
-    pub fn split(self) -> Vec<Self> {
+    /// Returns the number of rows that a command should have at most. A row about a person with
+    /// links takes about ten times as long to apply, so a sample of the rows is looked up.
+    pub fn max_rows(&self, state: &State) -> usize {
+        let mut sample = self.rows.iter().step_by(SAMPLE_STRIDE);
+        let has_links = sample.any(|row| {
+            let ImportRow::OptOut { tokens, .. } = row else {
+                return false;
+            };
+            state.has_links(&self.namespace, tokens)
+        });
+        if has_links { limits::LINKED_IMPORT_CHUNK_ROWS } else { limits::MAX_IMPORT_CHUNK_ROWS }
+    }
+
+    /// Splits the chunk into chunks of at most `max_rows` rows that each form one command.
+    pub fn split(self, max_rows: usize) -> Vec<Self> {
         let mut next_row = self.first_row;
-        let parts = ImportRow::split(self.rows).into_iter().map(|rows| {
+        let parts = ImportRow::split_at_most(self.rows, max_rows).into_iter().map(|rows| {
             let first_row = next_row;
             next_row += rows.len() as u64;
             Self {

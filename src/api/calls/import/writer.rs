@@ -266,7 +266,8 @@ impl<'a> Import<'a> {
         let first_row = self.first_row;
         self.first_row += rows.len() as u64;
         let chunk = self.chunk(first_row, rows);
-        for part in chunk.split() {
+        let max_rows = self.api.authority().with_local_state(|state| chunk.max_rows(state));
+        for part in chunk.split(max_rows) {
             self.finish_writes(PENDING_WRITES - 1).await?;
             let digest = self.converter.digest();
             let retry = (!self.pending_writes.is_empty()).then(|| (part.clone(), digest));
