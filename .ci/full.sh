@@ -177,7 +177,7 @@ full_alerts() {
     need disk
     ignored faults alerts::each_fault_raises_only_its_own_alert alerts::alert_rules_pass_promtool_tests
     export REFRAIN_BIN=$target/debug/refrain
-    step "scrape configuration" deployment test_prometheus.py
+    step "scrape configuration and silent services" deployment test_prometheus.py
 }
 
 full_valgrind() {

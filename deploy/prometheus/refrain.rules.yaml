@@ -416,6 +416,59 @@ groups:
           description: >-
             Run `refrain drop download`. `refrain drop status` lists other outstanding obligations.
 
+  # The recorded series preserve each service's baseline after the samples behind it have expired,
+  # so the default retention of 15 days is enough.
+  - name: refrain-services
+    interval: 2m
+    rules:
+      # A series appears with a service's first checks after a node starts, and `increase` would
+      # miss those checks. A new series therefore counts in full.
+      - record: refrain:service_checks:increase4h
+        expr: >-
+          sum by (job, calling_service) (
+          refrain_service_checks_total{job="refrain"}
+          unless refrain_service_checks_total{job="refrain"} offset 4h
+          or increase(refrain_service_checks_total{job="refrain"}[4h]))
+
+      # The quietest four hours of the week, for services that check around the clock. The count
+      # excludes new services. Both baselines exclude `(other)`, `(unnamed)` and Refrain's tools.
+      - record: refrain:service_checks:weekly_minimum
+        expr: >-
+          min_over_time(refrain:service_checks:increase4h{job="refrain",calling_service!~"[(].*|refrain-.*"}[7d]) >= 100
+          and count_over_time(refrain:service_checks:increase4h{job="refrain"}[7d:1h]) >= 160
+
+      # The smaller of the current volume and the peak about a week earlier. One-off use has none.
+      - record: refrain:service_checks:recurring
+        expr: >-
+          (refrain:service_checks:increase4h{job="refrain",calling_service!~"[(].*|refrain-.*"}
+          < max_over_time(refrain:service_checks:increase4h{job="refrain"}[2d] offset 6d)
+          or max_over_time(refrain:service_checks:increase4h{job="refrain"}[2d] offset 6d)
+          and refrain:service_checks:increase4h{job="refrain",calling_service!~"[(].*|refrain-.*"}) >= 100
+
+      - alert: RefrainServiceSilent
+        # Compares the last four hours with the first baseline, and the last eight days with the
+        # second. `unless` also covers a service whose series disappeared in a restart, except if
+        # the nodes may now count it as `(other)`. Cluster outages have their own alerts.
+        expr: >-
+          (max_over_time(refrain:service_checks:weekly_minimum{job="refrain"}[8d])
+          unless max_over_time(refrain:service_checks:weekly_minimum{job="refrain"}[8d])
+          <= 10 * refrain:service_checks:increase4h{job="refrain"}
+          or max_over_time(refrain:service_checks:recurring{job="refrain"}[15d])
+          unless max_over_time(refrain:service_checks:recurring{job="refrain"}[15d])
+          <= 10 * max_over_time(refrain:service_checks:increase4h{job="refrain"}[8d]))
+          unless (max_over_time(refrain:service_checks:increase4h{job="refrain"}[15d])
+          unless refrain:service_checks:increase4h{job="refrain"}
+          and on (job)
+          max_over_time(refrain:service_checks:increase4h{job="refrain",calling_service="(other)"}[8d]) > 0)
+          and on (job) max by (job) (refrain_ready{job="refrain"}) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.calling_service }} has stopped or nearly stopped checking'
+          description: >-
+            The service may be ignoring opt-outs. Ask its owners whether it still processes personal
+            data, and review its latest deployment.
+
   - name: refrain-relay
     rules:
       - alert: RefrainRelayDown

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 pub use refrain_base::limits::*;
 
+/// Maximum number of services with their own series in the metric of checks per service.
+pub const MAX_METERED_SERVICES: usize = 256;
+
 // Request timeouts
 
 /// Maximum time that a request for a stamp or checkpoint waits for the node's first signing key.

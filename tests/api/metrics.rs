@@ -1,6 +1,7 @@
 //! The `/metrics` endpoint: series names, access control and the absence of identifiers.
 
 use refrain::node::auth::Permission;
+use refrain::proto::v1::{BatchCheckRequest, CheckRequest};
 use serde_json::json;
 use test_support::{
     builders::{check_request, opt_out, with_token},
@@ -64,6 +65,34 @@ async fn grpc_and_rest_calls_share_metric_names() {
     let allowed = r#"refrain_decisions_total{decision="ALLOW",reason="DEFAULT_ALLOW"}"#;
     assert_eq!(value(&page, allowed), Some(1.0), "{page}");
     assert!(!page.contains("example.com"), "{page}");
+}
+
+#[tokio::test]
+async fn service_checks_count_batch_items_but_not_writes_or_invalid_names() {
+    let node = Node::start().await;
+    node.opt_out("ada@example.com", "sale").await;
+    node.check("ada@example.com", "sale").await;
+    let check = |service: &str| {
+        json!({
+            "identifiers": [{ "type": "email", "value": "ada@example.com" }],
+            "purpose": "sale",
+            "service": service
+        })
+    };
+    json(&node, "POST", "/v1/default/check", &check("shop")).await.ok();
+    json(&node, "POST", "/v1/default/check", &check("a\"} 1\n")).await.assert_status(400);
+    let checks = ["shop", "shop", "mailer"].map(|service| CheckRequest {
+        service: service.to_owned(),
+        ..check_request("ada@example.com", "sale")
+    });
+    let batch = BatchCheckRequest { items: checks.into() };
+    node.decisions().batch_check(batch).await.unwrap();
+    let page = page(&node).await;
+    for (service, total) in [("shop", 3.0), ("mailer", 1.0), ("(unnamed)", 1.0), ("(other)", 0.0)] {
+        let series = format!(r#"refrain_service_checks_total{{calling_service="{service}"}}"#);
+        assert_eq!(value(&page, &series), Some(total), "{series} in\n{page}");
+    }
+    assert_eq!(page.matches("refrain_service_checks_total{").count(), 4, "{page}");
 }
 
 #[tokio::test]

@@ -134,7 +134,7 @@ def test_relay_alerts_cover_unready_and_missing_pods() -> None:
     objects = {(one["kind"], one["metadata"]["name"]): one for one in render(ORDERS, "Service", "ServiceMonitor")}
     assert objects["Service", "refrain-relay"]["spec"]["publishNotReadyAddresses"]
     job = objects["ServiceMonitor", "refrain-relay"]["spec"]["endpoints"][0]["relabelings"][0]["replacement"]
-    nodes, relays = render(ORDERS, "PrometheusRule")[0]["spec"]["groups"]
+    nodes, _, relays = render(ORDERS, "PrometheusRule")[0]["spec"]["groups"]
     assert job not in str(nodes) and all(job in rule["expr"] for rule in relays["rules"])
     assert relays["rules"][0]["expr"] == f'up{{job="{job}"}} == 0 or absent(up{{job="{job}",relay="orders"}})'
 

@@ -1,14 +1,25 @@
-"""Follows the deployment and monitoring guides, and scrapes the cluster with a real Prometheus."""
+"""Follows the deployment and monitoring guides, and scrapes the cluster with a real Prometheus.
+
+Also evaluates the alert for silent services against two weeks of backfilled history.
+"""
 
 import json
 import os
 import re
 import shutil
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlencode
 
+import yaml
 from guides import block
-from harness import ROOT, binary, free_port, probe, running, wait_until
+from harness import ROOT, binary, free_port, probe, run, running, wait_until
+
+HOUR = 3600
+DAY = 24 * HOUR
 
 
 def test_shipped_configuration_scrapes_tls_cluster(tmp_path: Path) -> None:
@@ -26,6 +37,9 @@ def test_shipped_configuration_scrapes_tls_cluster(tmp_path: Path) -> None:
         text = text.replace(f"node-{node}.example.org:7400", f"localhost:{port}")
     assert "example.org" not in text
     config.write_text(localize(text))
+    # Every group must be evaluated before the test times out.
+    rules = tmp_path / "etc/refrain.rules.yaml"
+    rules.write_text(rules.read_text().replace("interval: 2m", "interval: 15s"))
 
     steps = [
         block("deploy.md", "refrain cert localhost"),
@@ -63,3 +77,81 @@ def test_shipped_configuration_scrapes_tls_cluster(tmp_path: Path) -> None:
             return {rule["health"] for group in get("rules", "groups") for rule in group["rules"]}
 
         wait_until(lambda: rule_health() == {"ok"})
+
+
+@contextmanager
+def prometheus(directory: Path, groups: list[Any]) -> Iterator[Callable[..., Any]]:
+    """Runs Prometheus with the default retention, and yields a function that calls its API."""
+    (directory / "rules.yaml").write_text(yaml.safe_dump({"groups": groups}))
+    (directory / "prometheus.yaml").write_text("rule_files: [rules.yaml]")
+    address = f"127.0.0.1:{free_port()}"
+
+    def query(path: str, **parameters: object) -> Any:
+        status, body = probe(f"http://{address}/api/v1/{path}?{urlencode(parameters)}")
+        assert status == 200, body
+        return json.loads(body)["data"]["result"]
+
+    flags = ["--config.file=prometheus.yaml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]
+    with running("prometheus", *flags, cwd=directory):
+        wait_until(lambda: probe(f"http://{address}/-/ready")[0] == 200)
+        yield query
+
+
+def backfill(directory: Path, samples: list[str]) -> None:
+    (directory / "history").write_text("\n".join([*samples, "# EOF\n"]))
+    command = ["tsdb", "create-blocks-from", "openmetrics", "--max-block-duration=1000h"]
+    run("promtool", *command, "history", "data", cwd=directory)
+
+
+def test_silence_alert_fires_only_for_stopped_services(tmp_path: Path) -> None:
+    now = int(time.time())
+    start = (now - 15 * DAY) // HOUR * HOUR + HOUR
+    # Checks per sample and node, by the sample's age. It is now Sunday night for `weekdays`.
+    services: dict[str, Callable[[int], int]] = {
+        "steady": lambda age: 100,
+        "stopped": lambda age: 100 * (age > 6 * HOUR),
+        "nearly-stopped": lambda age: 100 if age > 6 * HOUR else 2,
+        "stopped-before-restart": lambda age: 100 * (age > 4 * DAY),
+        "weekly": lambda age: 5000 * (6 * DAY < age % (7 * DAY) < 6 * DAY + HOUR),
+        "weekly-late": lambda age: 5000 * (age > DAY and 12 * HOUR < age % (7 * DAY) < 20 * HOUR),
+        "weekdays": lambda age: 100 * (age % (7 * DAY) > 2 * DAY),
+        "office-hours": lambda age: 100 * (age % (7 * DAY) > 2 * DAY and 7 * HOUR < age % DAY < 15 * HOUR),
+        "new": lambda age: 100 * (DAY < age < 3 * DAY),
+        "one-off": lambda age: 100_000 * (10 * DAY < age < 10 * DAY + HOUR),
+    }
+    times = range(start, now, 240)
+    samples = [f'refrain_ready{{job="refrain",instance="a"}} 1 {at}' for at in (*times, now)]
+    for node, restart in (("a", 3 * DAY), ("b", 2 * DAY)):
+        for service, checks in services.items():
+            series = f'refrain_service_checks_total{{job="refrain",instance="{node}",calling_service="{service}"}}'
+            total = 0
+            for at in times:
+                # A restart drops the series until the service's next check.
+                total = checks(now - at) + (0 if 0 <= now - at - restart < 240 else total)
+                if total:
+                    samples.append(f"{series} {total} {at}")
+    backfill(tmp_path, samples)
+
+    groups = yaml.safe_load((ROOT / "deploy/prometheus/refrain.rules.yaml").read_text())["groups"]
+    group = next(group for group in groups if group["name"] == "refrain-services")
+    *recordings, alert = group["rules"]
+    history = {"start": start, "end": now, "step": HOUR}
+    for rule in recordings:
+        with prometheus(tmp_path, []) as query:
+            samples = []
+            for result in query("query_range", query=rule["expr"], **history):
+                labels = f'job="refrain",calling_service="{result["metric"]["calling_service"]}"'
+                samples += [f"{rule['record']}{{{labels}}} {value} {at}" for at, value in result["values"]]
+        backfill(tmp_path, samples)
+
+    def names(results: Any) -> set[str]:
+        return {result["metric"]["calling_service"] for result in results}
+
+    # Only the delays differ from the shipped rules.
+    group["interval"] = "1s"
+    alert["for"] = "2s"
+    with prometheus(tmp_path, [group]) as query:
+        expected = {"stopped", "nearly-stopped", "stopped-before-restart"}
+        assert names(wait_until(lambda: query("query", query='ALERTS{alertstate="firing"}'))) == expected
+        # No other service met the condition at any earlier time.
+        assert names(query("query_range", query=alert["expr"], **history)) == expected

@@ -1,7 +1,7 @@
 //! The Prometheus metrics page: accumulated metrics plus gauges sampled at scrape time.
 
 use refrain_authority::NodeStats;
-use refrain_domain::{AnomalyKind, Millis, NodeId, ViolationKind};
+use refrain_domain::{AnomalyKind, Millis, NodeId, ServiceName, ViolationKind};
 use refrain_formats::site_audit::{SiteAudit, Verdict};
 use refrain_proto::v1;
 use refrain_telemetry::metrics::MetricsPage;
@@ -24,6 +24,8 @@ impl Api {
             "Number of OIDC issuers whose tokens the node rejects because it lacks their keys",
             count(self.parts().principals.keys().unavailable_issuers()),
         );
+        let (checks, overflow) = self.authority().usage().check_totals();
+        add_service_checks(&mut page, &checks, overflow);
         add_gauges(&mut page, &stats);
         add_labeled(&mut page, &stats);
         add_backups(&mut page, &stats.backups);
@@ -183,6 +185,23 @@ fn add_labeled(page: &mut MetricsPage, stats: &NodeStats) {
             let name = without_prefix(kind.as_str_name(), "ANOMALY_KIND_");
             (name.to_lowercase(), count(found))
         }),
+    );
+}
+
+fn add_service_checks(page: &mut MetricsPage, checks: &[(ServiceName, u64)], overflow: u64) {
+    // A `ServiceName` contains only letters, digits and `._-`, so it needs no escaping and cannot
+    // collide with the labels in parentheses.
+    let mut series = vec![("(other)", overflow)];
+    for (service, total) in checks {
+        series.push((if service.is_none() { "(unnamed)" } else { service.as_str() }, *total));
+    }
+    // The label is not `service`, which Kubernetes targets already have.
+    page.counters(
+        "service_checks",
+        "Number of decided checks by service, counting each item of a batch separately. Services \
+         after the first 256 since the node started share the label `(other)`",
+        "calling_service",
+        &series,
     );
 }
 

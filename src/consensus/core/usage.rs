@@ -1,5 +1,5 @@
 //! Usage counters that this node periodically commits: calls per service, and decisions allowed by
-//! overrides.
+//! overrides. Also counts checks per service for the metrics page; those are never committed.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard};
@@ -11,7 +11,7 @@ use refrain_domain::{
     ServiceName, ServiceUsage,
 };
 
-use crate::limits::{MAX_USAGE_ENTRIES, USAGE_OVERRIDE_ENTRIES};
+use crate::limits::{MAX_METERED_SERVICES, MAX_USAGE_ENTRIES, USAGE_OVERRIDE_ENTRIES};
 
 /// The counters accumulated since the last usage report.
 ///
@@ -36,11 +36,35 @@ struct Counters {
     unacknowledged: VecDeque<ReportUsage>,
     /// The number of overridden decisions that were not counted because the table was full.
     dropped: u64,
+    /// The number of checks by each service since the node started.
+    checks: HashMap<ServiceName, u64>,
+    /// The number of checks by services that did not fit in `checks`.
+    overflow_checks: u64,
+}
+
+impl Counters {
+    fn add_calls(
+        &mut self,
+        service: &ServiceName,
+        schema_version: u32,
+        below_floor: bool,
+        count: u64,
+    ) {
+        let mut key = (service.clone(), schema_version);
+        if self.services.len() >= MAX_USAGE_ENTRIES - 1 && !self.services.contains_key(&key) {
+            key = (ServiceName::none(), 0);
+        }
+        let (calls, below) = self.services.entry(key).or_default();
+        *calls += count;
+        *below += u64::from(below_floor) * count;
+    }
 }
 
 impl Usage {
     pub fn new(incarnation: u64) -> Self {
-        Self { incarnation, counters: Mutex::default() }
+        // Allocate the table now, so that it never grows during a check.
+        let checks = HashMap::with_capacity(MAX_METERED_SERVICES);
+        Self { incarnation, counters: Mutex::new(Counters { checks, ..Counters::default() }) }
     }
 
     fn counters(&self) -> MutexGuard<'_, Counters> {
@@ -50,26 +74,28 @@ impl Usage {
     /// Counts one check or write by a service. `below_floor` indicates that the service's schema
     /// version was below the required minimum.
     pub fn count_call(&self, service: &ServiceName, schema_version: u32, below_floor: bool) {
-        self.count_calls(service, schema_version, below_floor, 1);
+        self.counters().add_calls(service, schema_version, below_floor, 1);
     }
 
-    /// Like [`Self::count_call`], but for `count` equal calls.
-    pub fn count_calls(
-        &self,
-        service: &ServiceName,
-        schema_version: u32,
-        below_floor: bool,
-        count: u64,
-    ) {
+    /// Counts `count` decided checks, both as calls and in [`Self::check_totals`].
+    pub fn count_checks(&self, service: &ServiceName, schema_version: u32, count: u64) {
         let mut counters = self.counters();
-        let mut key = (service.clone(), schema_version);
-        if counters.services.len() >= MAX_USAGE_ENTRIES - 1 && !counters.services.contains_key(&key)
-        {
-            key = (ServiceName::none(), 0);
+        counters.add_calls(service, schema_version, false, count);
+        if let Some(checks) = counters.checks.get_mut(service) {
+            *checks += count;
+        } else if counters.checks.len() < MAX_METERED_SERVICES {
+            counters.checks.insert(service.clone(), count);
+        } else {
+            counters.overflow_checks += count;
         }
-        let (calls, below) = counters.services.entry(key).or_default();
-        *calls += count;
-        *below += u64::from(below_floor) * count;
+    }
+
+    /// Returns the number of checks by each service since the node started, and the total for the
+    /// services that did not fit in the table.
+    pub fn check_totals(&self) -> (Vec<(ServiceName, u64)>, u64) {
+        let counters = self.counters();
+        let services = counters.checks.iter().map(|(service, count)| (service.clone(), *count));
+        (services.collect(), counters.overflow_checks)
     }
 
     pub fn count_mistake(&self, source: MistakeSource, calls: u64) {
@@ -233,6 +259,22 @@ mod tests {
         assert_eq!(usage.retain_overrides(&active), 0);
         let left = usage.next_report(1, false).unwrap();
         assert_eq!(left.lifted.len(), MAX_OVERRIDES);
+    }
+
+    #[test]
+    fn check_totals_are_bounded_and_outlive_reports() {
+        let usage = Usage::new(7);
+        let capacity = usage.counters().checks.capacity();
+        usage.count_call(&service("writer"), 1, false);
+        for number in 0..MAX_METERED_SERVICES + 5 {
+            usage.count_checks(&service(&format!("s{number}")), 1, 2);
+        }
+        assert!(usage.next_report(1, false).is_some());
+        usage.count_checks(&service("s0"), 2, 1);
+        let (services, overflow) = usage.check_totals();
+        assert_eq!((services.len(), overflow), (MAX_METERED_SERVICES, 10));
+        assert!(services.contains(&(service("s0"), 3)));
+        assert_eq!(usage.counters().checks.capacity(), capacity);
     }
 
     #[test]

@@ -302,6 +302,7 @@ fn alert_rules_pass_promtool_tests() {
         ["check", "rules", "refrain.rules.yaml"],
         ["test", "rules", "refrain.rules.test.yaml"],
         ["test", "rules", "relay.rules.test.yaml"],
+        ["test", "rules", "services.rules.test.yaml"],
     ] {
         let mut promtool = Command::new("promtool");
         let promtool = promtool.args(args).current_dir(shipped("prometheus"));

@@ -90,7 +90,7 @@ impl<'a> Tally<'a> {
             calls += outcome.count;
         }
         let usage = self.api.authority().usage();
-        usage.count_calls(&params.service, params.schema_version, false, calls);
+        usage.count_checks(&params.service, params.schema_version, calls);
     }
 }
 
