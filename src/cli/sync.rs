@@ -13,7 +13,7 @@ use refrain_cli_shared::{
 };
 use refrain_client::Client;
 use refrain_domain::escaped;
-use refrain_proto::v1::{Connector, ConnectorStatus};
+use refrain_proto::v1::{Connector, ConnectorState, ConnectorStatus};
 use refrain_sync::{Action, Change, Config, Counts, Difference, Summary};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -416,7 +416,9 @@ fn healthy(status: &ConnectorStatus) -> String {
         ),
     ];
     let counts = counts.into_iter().filter(|(count, _)| *count > 0);
-    counts.fold("ok".to_owned(), |text, (count, label)| {
+    let is_finished = status.state() == ConnectorState::Finished;
+    let label = if is_finished { "not running, last run ok" } else { "ok" };
+    counts.fold(label.to_owned(), |text, (count, label)| {
         format!("{text}, {} {label}", group_digits(count))
     })
 }
@@ -453,6 +455,10 @@ async fn status(session: &Session) -> CommandResult {
                 ("ERRORS", &|row| Plain.cell(group_digits(row.1.errors))),
                 ("STATUS", &|(connector, status)| match status.lag_ms {
                     _ if connector.healthy => Good.cell(healthy(status)),
+                    _ if status.state() == ConnectorState::Stopped => match &*status.error {
+                        "" => Bad.cell("stopped"),
+                        error => Bad.cell(format!("stopped; last error: {error}")),
+                    },
                     _ if !status.error.is_empty() => Bad.cell(&status.error),
                     None => Bad.cell("first run not finished"),
                     Some(_) => Bad.cell("stale"),

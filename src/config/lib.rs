@@ -31,7 +31,7 @@ pub use self::{
     error::ConfigError,
     layers::closest_match,
     secret::{Secret, SecretSource, read_keys},
-    settings::{PRINCIPAL, PROXIED, WITHOUT_SERVICES},
+    settings::{PRINCIPAL, PROXIED, REJECTED_LINKS, WITHOUT_SERVICES},
 };
 
 use refrain_auth::Principals;

@@ -26,6 +26,10 @@ const MAX_LISTED_PRINCIPALS: usize = 8;
 /// proxy.
 pub const PROXIED: &str = "calls through a proxy";
 
+/// The name of a pseudo-setting that appears only in status reports. Its value, such as `2 of 90`,
+/// counts the rejected requests and all requests for unsubscribe links in the last 24 hours.
+pub const REJECTED_LINKS: &str = "rejected unsubscribe links";
+
 /// The definition of one setting, bound to its field in a `Config`.
 pub(super) struct SettingSpec<'a> {
     pub(super) name: &'static str,

@@ -211,6 +211,9 @@ pub const EXPORT_RECORD_MS: u64 = 60 * 60 * 1_000;
 
 /// Time for which a node remembers that a connector was removed, in milliseconds.
 pub const CONNECTOR_TOMBSTONE_MS: u64 = 24 * 3_600_000;
+/// Time without a report after which a running connector counts as stopped. It allows for a
+/// failover of the connector's client, and for copying the report between members.
+pub const CONNECTOR_SILENCE_MS: u64 = 20_000;
 
 // Backups
 

@@ -7,7 +7,7 @@ mod serving;
 
 use std::collections::BTreeMap;
 
-use refrain_config::{PROXIED, WITHOUT_SERVICES};
+use refrain_config::{PROXIED, REJECTED_LINKS, WITHOUT_SERVICES};
 use refrain_consensus::{NodeSettings, Setting, drift};
 use refrain_formats::labels::size;
 use refrain_proto::v1::{Member, StatusResponse};
@@ -25,6 +25,9 @@ const MAX_CLOCK_SKEW_MS: i64 = 1_000;
 const MAX_CALLER_SKEW_SECONDS: u64 = 300;
 /// Free disk space below this many bytes is reported.
 const LOW_DISK_BYTES: u64 = 2 << 30;
+/// Anyone can send invalid links, so this many rejections, plus a tenth of the accepted requests,
+/// are only noted. The alert rule has the same threshold.
+const TOLERATED_LINK_REJECTIONS: u64 = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -120,6 +123,7 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
             status.unreadable_evidence
         )));
     }
+    findings.extend(rejected_links(&nodes));
     findings.extend(two_voters(status));
     findings.extend(clock_skew(&nodes).into_iter().map(note));
     for node in &nodes {
@@ -138,6 +142,33 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
     findings.sort_unstable();
     findings.dedup();
     findings
+}
+
+/// Reports the unsubscribe links that the nodes have rejected in the last 24 hours.
+fn rejected_links(nodes: &[&Member]) -> Option<Finding> {
+    let counts = nodes.iter().filter_map(|node| {
+        let setting = node.settings.iter().find(|setting| setting.name == REJECTED_LINKS)?;
+        let (rejected, total) = setting.value.split_once(" of ")?;
+        Some((&node.node_id, rejected.parse::<u64>().ok()?, total.parse::<u64>().ok()?))
+    });
+    let counts: Vec<_> = counts.collect();
+    let rejected: u64 = counts.iter().map(|(_, rejected, _)| rejected).sum();
+    let total: u64 = counts.iter().map(|(_, _, total)| total).sum();
+    let by_node: Vec<String> = counts
+        .iter()
+        .filter(|(_, rejected, _)| *rejected > 0)
+        .map(|(id, rejected, _)| format!("{rejected} on {id}"))
+        .collect();
+    let text = format!(
+        "the nodes rejected {rejected} of {total} requests for unsubscribe links in the last 24 \
+         hours ({}); unless a bot sent them, each is a lost opt-out: check that `link_key_file` \
+         lists the keys of all sent links, including the token key for links that predate the \
+         file, and test the link in a delivered message",
+        by_node.join(", ")
+    );
+    let tolerated = TOLERATED_LINK_REJECTIONS + total.saturating_sub(rejected) / 10;
+    let severity = if rejected > tolerated { Severity::Fix } else { Severity::Note };
+    (rejected > 0).then_some((severity, text))
 }
 
 fn two_voters(status: &StatusResponse) -> Option<Finding> {
@@ -391,6 +422,27 @@ mod tests {
             message.starts_with("node 0000000000000002 has rejected requests that arrived"),
             "{message}"
         );
+    }
+
+    #[test]
+    fn rejected_links_need_a_fix_only_above_the_cluster_wide_threshold() {
+        for (values, expected) in [
+            (["0 of 9", "0 of 1"], None),
+            (["1 of 1", "0 of 1"], Some(Severity::Note)),
+            (["3 of 3", "3 of 3"], Some(Severity::Fix)),
+            (["6 of 6", "0 of 900"], Some(Severity::Note)),
+        ] {
+            let mut nodes = [1, 2, 3].map(|id| node(id, "64"));
+            for (node, value) in nodes.iter_mut().zip(values) {
+                node.settings.push(refrain_proto::v1::Setting {
+                    name: REJECTED_LINKS.to_owned(),
+                    value: value.to_owned(),
+                    own: true,
+                });
+            }
+            let found = found(&nodes, None);
+            assert_eq!(found.first().map(|finding| finding.0), expected, "{found:?}");
+        }
     }
 
     #[test]

@@ -165,7 +165,9 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         token_key: keys.token,
         token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
-        link_key: LinkKey::derive_all(&link_keys, "link", &meters).context("no link key")?,
+        link_key: LinkKey::derive_all(&link_keys, "link", &meters)
+            .context("no link key")?
+            .with_recent(active_config.recent_links()),
         opt_in_link_key: LinkKey::derive_all(&peer_keys, "peer", &meters).context("no peer key")?,
         pages: active_config.pages(),
         proxies: proxies.unwrap_or_default(),

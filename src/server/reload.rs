@@ -6,16 +6,19 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use refrain_api::LinkKey;
+use refrain_api::{LinkKey, signed::recent::RecentLinks};
 use refrain_auth::{NoPrincipalsLeft, PrincipalStore};
 use refrain_base::{clock::Clock, ignore_poison};
 use refrain_config::{
-    Config, ConfigError, PROXIED, ServeArgs,
+    Config, ConfigError, PROXIED, REJECTED_LINKS, ServeArgs,
     pages::{ActivePages, KnownNames, Pages},
 };
 use refrain_consensus::{CONFIG_REJECTED, FORMS_INCOMPLETE, Setting, SettingsFn};
 use refrain_telemetry::metrics::Meters;
-use tokio::{signal::unix::Signal, time::MissedTickBehavior};
+use tokio::{
+    signal::unix::Signal,
+    time::{Instant, MissedTickBehavior},
+};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::issuers;
@@ -28,6 +31,7 @@ pub struct ActiveConfig(Arc<Shared>);
 struct Shared {
     roster: Arc<PrincipalStore>,
     pages: ActivePages,
+    recent_links: Arc<RecentLinks>,
     _issuers: AbortOnDropHandle<()>,
     meters: Meters,
     state: Mutex<State>,
@@ -72,6 +76,7 @@ impl ActiveConfig {
         Self(Arc::new(Shared {
             roster,
             pages: ActivePages::default(),
+            recent_links: Arc::default(),
             _issuers: AbortOnDropHandle::new(tokio::spawn(refresh)),
             meters,
             state: Mutex::new(State {
@@ -91,6 +96,10 @@ impl ActiveConfig {
 
     pub(super) fn pages(&self) -> ActivePages {
         self.0.pages.clone()
+    }
+
+    pub(super) fn recent_links(&self) -> Arc<RecentLinks> {
+        Arc::clone(&self.0.recent_links)
     }
 
     /// Returns a callback that produces the settings reported to other nodes.
@@ -114,6 +123,7 @@ impl ActiveConfig {
                 (CONFIG_REJECTED, state.rejections()),
                 (FORMS_INCOMPLETE, this.incomplete_forms(&state)),
                 (PROXIED, proxied.then(|| "refused".to_owned())),
+                (REJECTED_LINKS, this.0.recent_links.summary(Instant::now())),
             ];
             let problems = problems.into_iter().filter_map(|(name, value)| {
                 Some(Setting { name: name.to_owned(), value: value?, own: true })

@@ -8,10 +8,10 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{
     FutureExt as _,
-    future::{LocalBoxFuture, try_join_all},
+    future::{LocalBoxFuture, join_all, try_join_all},
 };
 use refrain_client::Client;
-use refrain_proto::v1::ConnectorStatus;
+use refrain_proto::v1::{ConnectorState, ConnectorStatus};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -113,7 +113,9 @@ pub async fn run(
     ];
     let listeners = try_join_all(listeners.into_iter().flatten());
     let listeners = stop.run_until_cancelled(listeners).map(Option::transpose);
-    tokio::try_join!(try_join_all(connectors), listeners).map(drop)
+    tokio::try_join!(try_join_all(connectors), listeners)?;
+    join_all(statuses.iter().map(|status| status.report_stopped(client))).await;
+    Ok(())
 }
 
 fn open_providers<'a>(
@@ -244,6 +246,7 @@ async fn run_each(
     let mut summaries = Vec::new();
     for (status, counts) in results {
         let mut report = status.report();
+        report.set_state(ConnectorState::Finished);
         // Without a report of a failure, the last successful run would keep the status `ok`.
         if let Err(error) = &counts {
             report.error = format!("{error:#}");

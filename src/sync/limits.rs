@@ -37,6 +37,8 @@ pub const LINK_CONCURRENCY: usize = 64;
 pub const MAX_BITMAP_KEYS: i64 = 1 << 25;
 /// Interval between a connector's reports to the cluster.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// Time limit for the report that a connector sends when it stops.
+pub const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between progress messages during a run.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 

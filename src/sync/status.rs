@@ -4,8 +4,8 @@ use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, time::Durat
 
 use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_client::Client;
-use refrain_proto::v1::{ConnectorStatus, IdentifierWarning, SkippedItems};
-use tokio::time::{Instant, sleep};
+use refrain_proto::v1::{ConnectorState, ConnectorStatus, IdentifierWarning, SkippedItems};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::limits;
 
@@ -38,6 +38,7 @@ impl Status {
             name: name.to_owned(),
             kind: kind.to_owned(),
             max_lag_ms: millis(max_lag),
+            state: ConnectorState::Running.into(),
             ..ConnectorStatus::default()
         };
         let state = RefCell::new(State {
@@ -202,6 +203,14 @@ impl Status {
             error: errors.join("; "),
             skipped: state.skipped.values().rev().chain(&state.note).cloned().collect(),
             ..state.report.clone()
+        }
+    }
+
+    /// Reports a shutdown. If the report is lost, the cluster notices the missing reports instead.
+    pub async fn report_stopped(&self, client: &Client) {
+        if !self.is_standby() {
+            let report = ConnectorStatus { state: ConnectorState::Stopped.into(), ..self.report() };
+            let _ = timeout(limits::FINAL_REPORT_TIMEOUT, client.report_connector(report)).await;
         }
     }
 

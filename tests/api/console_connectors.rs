@@ -3,7 +3,7 @@
 use refrain::{
     node::auth::Permission,
     proto::v1::{
-        ConnectorStatus, ReportBackupRequest, ReportConnectorRequest, SkippedItems,
+        ConnectorState, ConnectorStatus, ReportBackupRequest, ReportConnectorRequest, SkippedItems,
         backup_service_client::BackupServiceClient, sync_service_client::SyncServiceClient,
     },
 };
@@ -84,6 +84,34 @@ async fn page_says_what_a_connector_enforces_and_what_to_do() {
         let page = root.get(PAGE).await;
         page.assert_contains("Records replies such as STOP as opt-outs.");
         assert_eq!(page.body.contains("fix the error above"), has_remedy);
+    }
+}
+
+#[tokio::test]
+async fn only_running_connector_is_in_sync() {
+    let node = start().await;
+    let root = Browser::signed_in(&node, "root").await;
+    for (state, label) in [
+        (ConnectorState::Running, "In sync"),
+        (ConnectorState::Stopped, "Stopped"),
+        (ConnectorState::Finished, "Not running"),
+    ] {
+        let status = Some(ConnectorStatus {
+            name: "shop-texts".to_owned(),
+            kind: "twilio".to_owned(),
+            lag_ms: Some(0),
+            max_lag_ms: 600_000,
+            state: state.into(),
+            ..Default::default()
+        });
+        let request = with_token("sync", ReportConnectorRequest { status });
+        let mut client = SyncServiceClient::new(node.channel.clone());
+        client.report_connector(request).await.expect("report");
+        for path in [PAGE, "/console"] {
+            let page = root.get(path).await;
+            page.assert_contains(label);
+            assert_eq!(page.body.contains("In sync"), state == ConnectorState::Running);
+        }
     }
 }
 

@@ -84,6 +84,22 @@ async fn page_and_confirmation_links_work_while_their_peer_key_is_listed() {
 }
 
 #[tokio::test]
+async fn status_counts_retired_and_mangled_links_but_not_stray_requests() {
+    let retired = unsubscribe_link(&start(&[OLD], &[OLD]).await).await;
+    let node = start(&[NEW], &[NEW]).await;
+    let valid = unsubscribe_link(&node).await;
+    get(&node, &valid).await.assert_status(200);
+    for path in [retired.as_str(), &valid[..valid.len() - 8], "/u/robots.txt"] {
+        get(&node, path).await.assert_status(404);
+    }
+    send(&node, "POST", "/u/", &[], "").await.assert_status(404);
+    let status = node.cluster().status(StatusRequest {}).await.unwrap();
+    let settings = status.into_inner().members.remove(0).settings;
+    let counts = settings.iter().find(|setting| setting.name == "rejected unsubscribe links");
+    assert_eq!(counts.unwrap().value, "3 of 4");
+}
+
+#[tokio::test]
 async fn rejected_link_leads_to_the_forms() {
     let sent = unsubscribe_link(&start(&[OLD], &[OLD]).await).await;
     let pages = file("[forms.stop]\npurposes = ['sale']");

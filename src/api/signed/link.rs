@@ -2,7 +2,10 @@
 //!
 //! The first byte determines the permitted actions. Nodes do not store links.
 
-use std::{sync::Mutex, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
@@ -17,6 +20,7 @@ use refrain_telemetry::metrics::{Counter, Meters};
 use sha2::Sha256;
 use tokio::time::Instant;
 
+use super::recent::RecentLinks;
 use crate::limits;
 
 /// Format tag of an unsubscribe link. The tag is the first byte of every link.
@@ -68,11 +72,23 @@ pub struct LinkKey {
     /// The number of well-formed unsubscribe links that no key verified.
     pub(crate) rejected: Counter,
     warned_at: Mutex<Option<Instant>>,
+    recent: Arc<RecentLinks>,
 }
 
 impl LinkKey {
     fn new(keys: Vec<(DerivedKey, Counter)>) -> Self {
-        Self { keys, rejected: Counter::default(), warned_at: Mutex::default() }
+        Self {
+            keys,
+            rejected: Counter::default(),
+            warned_at: Mutex::default(),
+            recent: Arc::default(),
+        }
+    }
+
+    /// Counts the requests for unsubscribe links in `recent`.
+    #[must_use]
+    pub fn with_recent(self, recent: Arc<RecentLinks>) -> Self {
+        Self { recent, ..self }
     }
 
     pub fn derive(secret: &[u8; 32]) -> Self {
@@ -174,6 +190,26 @@ impl LinkKey {
         let (_, uses) = found?;
         uses.inc();
         Some(payload.to_vec())
+    }
+
+    /// Counts a request for a valid unsubscribe link.
+    pub fn count_accepted(&self) {
+        self.recent.record(false, Instant::now());
+    }
+
+    /// Counts a request whose link is not a valid unsubscribe link, if it was probably meant as
+    /// one. The format tag survives truncation, and a POST without a known tag may be a one-click
+    /// request to a mangled URL.
+    pub fn count_unverified(&self, text: &str, is_post: bool) {
+        let start = text.get(..4).and_then(|start| URL_SAFE_NO_PAD.decode(start).ok());
+        let is_unsubscribe = match start.as_deref() {
+            Some([FORMAT_UNSUBSCRIBE | FORMAT_WITH_PARENT, ..]) => true,
+            Some([FORMAT_CONFIRMATION | FORMAT_PAGE | FORMAT_SITE, ..]) => false,
+            _ => is_post,
+        };
+        if is_unsubscribe {
+            self.recent.record(true, Instant::now());
+        }
     }
 
     fn record_rejection(&self) {

@@ -7,3 +7,4 @@
 #[cfg(any(test, feature = "test-util"))]
 pub mod fuzzed;
 pub mod link;
+pub mod recent;

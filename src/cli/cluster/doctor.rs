@@ -14,7 +14,9 @@ use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
 use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
 use refrain_domain::{Feature, escaped, usual_deciding_type};
-use refrain_proto::v1::{Connector, NamespaceSettings, Purpose, StatusResponse, UnlinkedAlias};
+use refrain_proto::v1::{
+    Connector, ConnectorState, NamespaceSettings, Purpose, StatusResponse, UnlinkedAlias,
+};
 use serde_json::{Value, json};
 
 use super::verified;
@@ -165,10 +167,24 @@ fn missing_deciding_types(status: &StatusResponse, purposes: &[Purpose]) -> Vec<
 /// Describes a connector that may not be enforcing recent opt-outs.
 fn connector_finding(connector: &Connector) -> Option<Finding> {
     let status = connector.status.as_ref()?;
-    if connector.healthy || status.kind == SITE_AUDIT_KIND {
+    if status.kind == SITE_AUDIT_KIND {
         return None;
     }
     let name = &status.name;
+    if status.state() == ConnectorState::Stopped {
+        let text = format!(
+            "connector `{name}` has stopped or cannot reach the cluster: start `refrain sync`, or \
+             run `refrain sync remove {name}` if it was decommissioned"
+        );
+        return Some((Severity::Fix, text));
+    }
+    if connector.healthy {
+        let text = format!(
+            "connector `{name}` is not running: new opt-outs wait for the next `refrain sync \
+             --once`"
+        );
+        return (status.state() == ConnectorState::Finished).then_some((Severity::Note, text));
+    }
     let reported_at = connector.reported_at.as_ref().and_then(Millis::from_timestamp);
     let is_silent =
         reported_at.is_some_and(|at| SystemClock.now().0.saturating_sub(at.0) > status.max_lag_ms);
@@ -243,6 +259,18 @@ mod tests {
             ..Connector::default()
         });
         assert_eq!(finding.unwrap().0, Severity::Fix);
+    }
+
+    #[test]
+    fn connector_that_is_not_running_is_reported() {
+        for (state, healthy, expected) in [
+            (ConnectorState::Stopped, false, Severity::Fix),
+            (ConnectorState::Finished, true, Severity::Note),
+        ] {
+            let status = Some(ConnectorStatus { state: state.into(), ..Default::default() });
+            let finding = connector_finding(&Connector { status, healthy, ..Connector::default() });
+            assert_eq!(finding.unwrap().0, expected);
+        }
     }
 
     #[test]

@@ -10,9 +10,9 @@ use refrain_base::{
 };
 use refrain_domain::Millis;
 use refrain_proto::peer::ConnectorReport;
-use refrain_proto::v1::{Connector, ConnectorStatus};
+use refrain_proto::v1::{Connector, ConnectorState, ConnectorStatus};
 
-use crate::limits::CONNECTOR_TOMBSTONE_MS;
+use crate::limits::{CONNECTOR_SILENCE_MS, CONNECTOR_TOMBSTONE_MS};
 
 /// The reason that a report was not recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,8 +73,12 @@ impl ConnectorTable {
             let age = now.0.abs_diff(report.at_ms);
             status.lag_ms = status.lag_ms.map(|lag| lag.saturating_add(age));
             let is_current = status.lag_ms.is_some_and(|lag| lag <= status.max_lag_ms);
+            if status.state() == ConnectorState::Running && age > CONNECTOR_SILENCE_MS {
+                status.set_state(ConnectorState::Stopped);
+            }
+            let is_stopped = status.state() == ConnectorState::Stopped;
             Some(Connector {
-                healthy: is_current && status.error.is_empty(),
+                healthy: is_current && !is_stopped && status.error.is_empty(),
                 status: Some(status),
                 principal: report.principal.clone(),
                 reported_at: Some(Millis(report.at_ms).timestamp()),
@@ -169,6 +173,26 @@ mod tests {
         let late = table.list(Millis(5_901)).remove(0);
         assert!(!late.healthy);
         assert_eq!(late.status.unwrap().lag_ms, Some(1_001));
+    }
+
+    #[test]
+    fn stopped_or_killed_connector_is_unhealthy_within_its_lag_limit() {
+        use ConnectorState::{Finished, Running, Stopped, Unspecified};
+        for (reported, age, listed) in [
+            (Running, CONNECTOR_SILENCE_MS, Running),
+            (Running, CONNECTOR_SILENCE_MS + 1, Stopped),
+            (Stopped, 0, Stopped),
+            (Finished, 60_000, Finished),
+            (Unspecified, 60_000, Unspecified),
+        ] {
+            let table = ConnectorTable::default();
+            let report =
+                ConnectorStatus { max_lag_ms: 300_000, state: reported.into(), ..status("a") };
+            table.report("sync", report, Millis(0)).unwrap();
+            let connector = table.list(Millis(age)).remove(0);
+            assert_eq!(connector.healthy, listed != Stopped);
+            assert_eq!(connector.status.unwrap().state(), listed);
+        }
     }
 
     #[test]

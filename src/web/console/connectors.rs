@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use refrain_api::status::Failure;
 use refrain_auth::Permission::{Cluster, Watch};
 use refrain_formats::labels::{group_digits, pluralize};
-use refrain_proto::v1::{Connector, ConnectorStatus, ListConnectorsRequest};
+use refrain_proto::v1::{Connector, ConnectorState, ConnectorStatus, ListConnectorsRequest};
 
 use super::{
     components::{NavItem, Notice, empty_state, number, table, time, with_code_spans},
@@ -64,7 +64,11 @@ pub fn placeholder() -> Markup {
 
 pub fn health_badge(healthy: bool, status: &ConnectorStatus) -> Markup {
     html! {
-        @if healthy { span.yes { "In sync" } }
+        @if status.state() == ConnectorState::Stopped { span.no { "Stopped" } }
+        @else if healthy && status.state() == ConnectorState::Finished {
+            span.warn { "Not running" }
+        }
+        @else if healthy { span.yes { "In sync" } }
         @else if status.error.is_empty() { span.no { "Behind" } }
         @else { span.no { "Failing" } }
     }
@@ -96,7 +100,9 @@ fn enforces(kind: &str) -> &'static str {
 
 /// Says what to do about an unhealthy connector.
 fn remedy(status: &ConnectorStatus) -> &'static str {
-    if !status.error.is_empty() {
+    if status.state() == ConnectorState::Stopped {
+        "Ask its operator to start `refrain sync`, or to check that it can reach Refrain."
+    } else if !status.error.is_empty() {
         "Ask its operator to fix the error above, which clears at the next run. If the last \
          report is old, `refrain sync` may also have stopped."
     } else if status.lag_ms.is_none() {
@@ -129,6 +135,8 @@ fn details(connector: &Connector, status: &ConnectorStatus) -> Markup {
                     strong { "What to do: " } (with_code_spans(remedy(status)))
                     " Until it recovers, opt-outs may be missed, so hold campaigns that rely on it."
                 }
+            } @else if status.state() == ConnectorState::Finished {
+                p { "Its last run has finished. New opt-outs wait for the next run." }
             }
             dl {
                 dt { "Lag" }

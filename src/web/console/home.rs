@@ -325,7 +325,7 @@ fn connector_health(connectors: &[Connector]) -> Markup {
                         }
                     }
                     @if connectors.len() > shown {
-                        li.soft { (connectors.len() - shown) " more in sync" }
+                        li.soft { (connectors.len() - shown) " more" }
                     }
                 }
             }

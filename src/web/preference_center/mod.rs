@@ -104,10 +104,12 @@ async fn visit(mut ctx: PageContext, params: PathParams, body: Body) -> Response
     let text = link_from_path(params);
     let web = ctx.web.clone();
     let response = if let Some(link) = web.parts().link_key.verify_unsubscribe(&text) {
+        web.parts().link_key.count_accepted();
         one_click::visit(&mut ctx, link, &text).await
     } else if let Some(link) = web.parts().opt_in_link_key.verify_page(&text) {
         Box::pin(choices::visit(&mut ctx, link, &text, body)).await
     } else {
+        web.parts().link_key.count_unverified(&text, ctx.is_post());
         confirmation::visit(&mut ctx, &text, body).await
     };
     ctx.response(response)
