@@ -94,3 +94,50 @@ fn proxies_guide_works() {
     }
     .run();
 }
+
+/// The Python client's tests run the Python blocks of this guide.
+#[test]
+fn recipes_guide_works() {
+    Guide {
+        page: "recipes.md",
+        // The mock partner logs each request body whose signature is valid.
+        setup: r#"start
+cat > partner.py <<'PYTHON'
+import base64, hmac, http.server
+class Partner(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["content-length"])).decode()
+        key = base64.b64decode(open("partner.key").read()[len("whsec_"):])
+        signed = ".".join([self.headers["webhook-id"], self.headers["webhook-timestamp"], body])
+        signature = base64.b64encode(hmac.digest(key, signed.encode(), "sha256")).decode()
+        assert self.headers["webhook-signature"] == "v1," + signature
+        print(body, flush=True)
+        self.send_response(204)
+        self.end_headers()
+http.server.HTTPServer(("127.0.0.1", 8000), Partner).serve_forever()
+PYTHON
+            python3 partner.py > received &
+            retry bash -c ': < /dev/tcp/127.0.0.1/8000'
+            refrain opt-out --email alan@example.com --purpose sale"#,
+        replace: &[
+            ("https://optout.example.com\n", "https://optout.example.com | tee headers\n"),
+            ("https://partner.example.com", "http://127.0.0.1:8000"),
+        ],
+        finish: r#"path=$(sed -n 's|^List-Unsubscribe: <https://[^/]*\(.*\)>|\1|p' headers)
+            body=$(sed -n 's/^List-Unsubscribe-Post: //p' headers)
+            curl --fail -sS -o /dev/null -d "$body" "http://127.0.0.1:7400$path"
+            refrain check --email ada@example.com --purpose marketing.email || test $? = 3
+            retry grep grace received
+            cat received
+            test "$(grep -c -e ada@ -e alan@ received)" = 0"#,
+        expect: &[
+            "List-Unsubscribe: <https://optout.example.com/u/",
+            "List-Unsubscribe-Post: List-Unsubscribe=One-Click",
+            "DENY",
+            r#""identifier":"grace@example.com""#,
+            r#""purpose":"sale""#,
+        ],
+        ..Guide::default()
+    }
+    .run();
+}
