@@ -60,6 +60,11 @@ pub struct SiteArgs {
     #[arg(long, value_name = "PLACE")]
     location: Option<String>,
 
+    /// Visit as an Android phone instead of a desktop; adds "-phone" to the names of the report
+    /// files and of the result in the cluster
+    #[arg(long, conflicts_with = "har")]
+    phone: bool,
+
     /// Read a recording instead of using a browser; repeat for `control` and at least one of `gpc`
     /// and `opt-out`
     #[arg(
@@ -156,6 +161,12 @@ impl SiteArgs {
                 "--name must have 1 to 128 characters from a-z A-Z 0-9 . _ -",
             ));
         }
+        let name = format!("{name}{}", self.name_suffix());
+        if ServiceName::parse(&name).is_err() {
+            return Err(CommandError::usage(
+                "with --phone, --name can have at most 122 characters",
+            ));
+        }
         flags.resolve(on_command_line)?;
         let client = flags.long_lived_builder()?.build()?;
         let audited = self.audit(output).await;
@@ -173,6 +184,11 @@ impl SiteArgs {
             (Err(failure), _) => print_stderr(&failure.text()),
         }
         Ok(audited?.2)
+    }
+
+    /// Returns the suffix that separates a phone's results from the desktop's.
+    fn name_suffix(&self) -> &'static str {
+        if self.phone { "-phone" } else { "" }
     }
 
     /// Runs the audit and writes its reports. Returns its result, summary and exit status.
@@ -196,13 +212,15 @@ impl SiteArgs {
             started_at: started_at.to_string(),
             duration_ms: milliseconds(started.elapsed()),
             browser: runs.first().filter(|_| has_browser).map(|run| run.browser.clone()),
+            device: has_browser.then_some(if self.phone { "phone" } else { "desktop" }),
             watch_ms: has_browser.then(|| milliseconds(self.watch)),
             location: self.location.clone(),
         };
         let report = evaluate(plan, &inventory, &runs, method);
 
         let mut json = json!(report);
-        let [html_path, json_path] = save(&self.out, &report, &format!("{json:#}\n"))?;
+        let name = format!("{}{}", report.site, self.name_suffix());
+        let [html_path, json_path] = save(&self.out, &name, &report, &format!("{json:#}\n"))?;
         let mut text = summary::text(&report, output.paint);
         text = format!("{text}\n{}", output.paint.field("Report", html_path.display()));
         json["files"] =
@@ -270,6 +288,7 @@ impl SiteArgs {
                 time_limit: self.time_limit,
             },
             takes_screenshots: !self.no_screenshots,
+            is_phone: self.phone,
         };
         let (spinner, visits) = (spinner(), Cell::new(0));
         spinner.set_message(format!("Opening {}", plan.host()));
@@ -320,8 +339,13 @@ impl SiteArgs {
 }
 
 /// Writes the HTML and the JSON report under a dated name. Never replaces an earlier report.
-fn save(directory: &Path, report: &Report, json: &str) -> Result<[PathBuf; 2], CommandError> {
-    let stem = format!("{}-{}", report.site, report.method.started_at).replace(':', "");
+fn save(
+    directory: &Path,
+    name: &str,
+    report: &Report,
+    json: &str,
+) -> Result<[PathBuf; 2], CommandError> {
+    let stem = format!("{name}-{}", report.method.started_at).replace(':', "");
     let mut number = 1;
     loop {
         let suffix = if number == 1 { String::new() } else { format!("-{number}") };

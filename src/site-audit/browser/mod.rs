@@ -1,6 +1,7 @@
 //! Records scenarios with Chrome or Chromium, through the DevTools protocol.
 
 mod connection;
+mod phone;
 mod process;
 mod settle;
 mod steps;
@@ -48,6 +49,7 @@ pub struct Browser {
     pub arguments: Vec<String>,
     pub timing: Timing,
     pub takes_screenshots: bool,
+    pub is_phone: bool,
 }
 
 /// The state that the scenarios share.

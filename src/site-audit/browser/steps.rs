@@ -56,6 +56,14 @@ impl Tab {
             let element = self.locate(selector, false, None, deadline).await?;
             if let Some((x, y)) = self.hover(&element).await? {
                 let moment = self.now();
+                if self.targets.is_phone {
+                    let start =
+                        json!({ "type": "touchStart", "touchPoints": [{ "x": x, "y": y }] });
+                    for params in [start, json!({ "type": "touchEnd", "touchPoints": [] })] {
+                        self.call_on(&element, "Input.dispatchTouchEvent", params).await?;
+                    }
+                    return Ok(moment);
+                }
                 for kind in ["mousePressed", "mouseReleased"] {
                     let params =
                         json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": 1 });
@@ -80,9 +88,18 @@ impl Tab {
         let corners = &quads["quads"][0];
         let middle =
             |axis: usize| Some(corners[axis].as_f64()?.midpoint(corners[axis + 4].as_f64()?));
-        let Some((x, y)) = middle(0).zip(middle(1)) else {
+        let Some((mut x, mut y)) = middle(0).zip(middle(1)) else {
             return Ok(None);
         };
+        // A phone zooms out of a wide page, which scales input to frames in other processes.
+        let is_popup = self.targets.popups.contains(&element.world.frame);
+        if self.targets.is_phone && !is_popup && element.world.session != self.targets.main.session
+        {
+            let metrics = self.call_page("Page.getLayoutMetrics", json!({})).await?;
+            let scale = metrics["cssVisualViewport"]["scale"].as_f64().unwrap_or(1.0);
+            x /= scale;
+            y /= scale;
+        }
         self.pause(POLL_INTERVAL).await?;
         let params = json!({ "type": "mouseMoved", "x": x, "y": y });
         self.call_on(element, "Input.dispatchMouseEvent", params).await?;

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     Browser,
     connection::{BROWSER, Command, Connection, Message},
+    phone,
     process::Process,
     targets::{Targets, World, auto_attach, hooks, text},
     traffic::{Moment, Traffic},
@@ -50,7 +51,7 @@ impl Tab {
             connection,
             process,
             redactor: plan.redactor.clone(),
-            targets: Targets::default(),
+            targets: Targets { is_phone: browser.is_phone, ..Targets::default() },
             traffic: Traffic::default(),
             product: String::new(),
         };
@@ -64,6 +65,9 @@ impl Tab {
         let version = self.call_browser("Browser.getVersion", json!({})).await?;
         self.product = text(&version["product"]).replace("Headless", "").replace('/', " ");
         self.targets.user_agent = text(&version["userAgent"]).replace("Headless", "");
+        if self.targets.is_phone {
+            self.targets.user_agent = phone::user_agent(&self.targets.user_agent);
+        }
         let downloads = json!({ "behavior": "deny" });
         self.call_browser("Browser.setDownloadBehavior", downloads).await?;
         self.call_browser("Fetch.enable", json!({})).await?;

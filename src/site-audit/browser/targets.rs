@@ -5,7 +5,10 @@ use std::collections::HashMap;
 use serde_json::{Value, json};
 use url::Url;
 
-use super::connection::{BROWSER, Command, Message};
+use super::{
+    connection::{BROWSER, Command, Message},
+    phone,
+};
 use crate::{
     capture::parse_url,
     site::{Site, host},
@@ -45,6 +48,7 @@ pub struct MainPage {
 #[derive(Default)]
 pub struct Targets {
     pub sends_gpc: bool,
+    pub is_phone: bool,
     pub user_agent: String,
     pub main: MainPage,
     pub worlds: Vec<World>,
@@ -156,6 +160,9 @@ impl Targets {
             command("Runtime.setAsyncCallStackDepth", json!({ "maxDepth": 2 })),
             auto_attach(session),
         ];
+        if self.is_phone {
+            commands.extend(phone::emulate(session, kind, &self.user_agent));
+        }
         let calls = if self.sends_gpc { "enableGpc();" } else { "" };
         if is_worker {
             let expression = hooks(calls);
@@ -190,12 +197,24 @@ impl Targets {
             reply["errorReason"] = "Aborted".into();
             return Command::new(BROWSER, "Fetch.failRequest", reply);
         }
+        let mut overrides = Vec::new();
         if self.sends_gpc {
+            overrides.push(("Sec-GPC", "1"));
+        }
+        if self.is_phone {
+            // The browser requests a service worker's script before the worker can be prepared.
+            overrides.push(("User-Agent", self.user_agent.as_str()));
+        }
+        if !overrides.is_empty() {
             let headers = params["request"]["headers"].as_object().into_iter().flatten();
             reply["headers"] = headers
-                .filter(|(name, _)| !name.eq_ignore_ascii_case("sec-gpc"))
+                .filter(|(name, _)| {
+                    !overrides.iter().any(|(other, _)| name.eq_ignore_ascii_case(other))
+                })
                 .map(|(name, value)| json!({ "name": name, "value": value }))
-                .chain([json!({ "name": "Sec-GPC", "value": "1" })])
+                .chain(
+                    overrides.iter().map(|(name, value)| json!({ "name": name, "value": value })),
+                )
                 .collect();
         }
         Command::new(BROWSER, "Fetch.continueRequest", reply)

@@ -290,6 +290,18 @@ impl Visitor<'_> {
             let command = Command::new(&session, "Input.dispatchMouseEvent", params);
             self.tab.try_call(command, FRAME_TIMEOUT).await?;
         }
+        if self.tab.targets.is_phone {
+            // The touch is canceled so that it cannot activate a link or dismiss a banner.
+            for (kind, points) in [
+                ("touchStart", json!([{ "x": 4, "y": 300 }])),
+                ("touchMove", json!([{ "x": 4, "y": 270 }])),
+                ("touchCancel", json!([])),
+            ] {
+                let params = json!({ "type": kind, "touchPoints": points });
+                let command = Command::new(&session, "Input.dispatchTouchEvent", params);
+                self.tab.try_call(command, FRAME_TIMEOUT).await?;
+            }
+        }
         if let Some(world) = self.tab.targets.worlds.first().cloned() {
             self.tab.evaluate(&world, "scrollThrough()").await?;
         }

@@ -40,7 +40,7 @@ pub fn limitations(report: &Report) -> Vec<&'static str> {
         "How a recipient uses data, even in a restricted mode.",
         "Tracking that looks like an ordinary request to the site, or that uses WebRTC.",
         "Trackers that start only after a click, a purchase or a long delay.",
-        "Other pages, browsers, apps and regions, and whether an opt-out expires later.",
+        "Other pages, devices, browsers, apps and regions, and whether an opt-out expires later.",
     ];
     let lacks = |scenario| !report.scenarios.contains_key(&scenario);
     if lacks(Scenario::GpcReturning) && lacks(Scenario::GpcAfterConsent) {

@@ -34,6 +34,7 @@ impl Report {
                     h1 { "Opt-out audit of " (self.site) }
                     p.soft {
                         (time) " UTC · " (pluralize(self.pages.len() as u64, "page"))
+                        @if let Some(device) = self.method.device { " · " (device) }
                         @if let Some(location) = &self.method.location { " · from " (location) }
                     }
                     div.verdict.(class) {

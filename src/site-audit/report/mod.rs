@@ -18,6 +18,8 @@ pub struct Method {
     pub duration_ms: u64,
     /// The browser's name and version, or `None` for HAR files.
     pub browser: Option<String>,
+    /// `desktop` or `phone`, or `None` for HAR files.
+    pub device: Option<&'static str>,
     pub watch_ms: Option<u64>,
     /// The place from which the audit ran, according to the user.
     pub location: Option<String>,

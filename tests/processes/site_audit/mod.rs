@@ -151,6 +151,35 @@ async fn each_fault_is_found_and_attributed() {
 
 #[tokio::test]
 #[ignore = "slow: .ci/run full site-audit"]
+async fn tracker_for_phones_fails_only_the_phone_audit() {
+    let Some(auditor) = Auditor::new(&[OPT_OUT]) else {
+        return;
+    };
+    // Without a viewport tag, the phone zooms out, and must still tap the button in the frame.
+    let markup = "<script>
+        const isPhone = /Android.*Mobile/.test(navigator.userAgent) && screen.width < 500;
+        if (isPhone && !document.cookie.includes('opted_out=1')) {
+            addEventListener('touchstart', () => fetch('http://late.ads.test:{port}/'));
+        }
+        </script>";
+    let shop = Shop::start(&[Fault::Markup(markup)]).await;
+    let desktop = auditor.run(&shop.url(), &QUICK, 0).await;
+    assert_eq!(desktop["device"], "desktop");
+
+    let flags = [&QUICK[..], &["--phone"]].concat();
+    let phone = auditor.run(&shop.url(), &flags, 3).await;
+    let expected = [
+        "gpc late.ads.test sharing the page itself",
+        "gpc-returning late.ads.test sharing the page itself",
+    ];
+    assert_eq!(findings(&phone), expected);
+    assert_eq!(phone["problems"], json!([]));
+    assert_eq!(phone["device"], "phone");
+    assert_contains(&phone["files"].to_string(), &["shop.test-phone-"]);
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/run full site-audit"]
 async fn missing_banner_is_inconclusive_and_names_its_script() {
     let Some(auditor) = Auditor::new(&[OPT_OUT]) else {
         return;
