@@ -169,7 +169,7 @@ macro_rules! rest_handler {
 // A call without a row is rejected as unknown. The permissions reference lists calls in this order.
 rpcs! {
     // Checks and opt-outs are near the top, because paths are compared in the order of the rows.
-    GetPhoneCountryRequest: Calls Unary Inline [Check, Import] => api(get_phone_country);
+    GetPhoneCountryRequest: Calls Unary Inline [Check, Import, Audit] => api(get_phone_country);
     CheckRequest: Calls Unary Inline [Check] => api(check, typed(check)),
         rest(check: "POST /v1/{namespace}/check *");
     BatchCheckRequest: Calls Unary Inline [Check] => typed(batch_check),
@@ -303,6 +303,7 @@ rpcs! {
     GetStatisticsRequest: Calls Unary Offloaded [Audit] => api(get_statistics),
         rest(statistics: "GET /admin/v1/statistics?namespace&since&until&purpose=purposes&signal\
             &totals&checkpoint");
+    ListOptOutPeriodsRequest: Calls Unary Offloaded [Audit] => api(list_opt_out_periods);
     ListServicesRequest: Calls Unary Offloaded [Audit] => api(list_services),
         rest(services: "GET /admin/v1/services");
     GetReceiptRequest: Calls Unary Inline [Audit] => api(get_receipt),

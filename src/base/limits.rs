@@ -432,9 +432,8 @@ pub const MAX_PROCESSED_AHEAD_MS: u64 = 60_000;
 /// this period is not a violation. The period allows for clock skew and for ALLOW responses that
 /// were still in flight.
 pub const VIOLATION_GRACE_MS: u64 = 5_000;
-/// Maximum number of events read from a subject's history to evaluate one processing report. The
-/// history is needed when the subject's preferences have changed since the reported processing.
-/// Error: `HISTORY_TOO_LONG`.
+/// Maximum number of events read from a subject's history to evaluate a processing report, or to
+/// find the periods in which the subject was opted out. Error: `HISTORY_TOO_LONG`.
 pub const MAX_EVALUATED_EVENTS: usize = 1_000;
 /// Maximum number of uncommitted violation groups that a node buffers. Violations are grouped by
 /// service and purpose. Error: `OVERLOADED`.

@@ -3,6 +3,7 @@
 //!
 //! Each command returns a boxed future, so that its body is compiled in this crate.
 
+pub mod audit_log;
 mod batch_writer;
 pub mod bench;
 pub mod gate;

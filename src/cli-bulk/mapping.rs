@@ -171,7 +171,7 @@ pub fn set_conditions(conditions: &mut Conditions, flags: &[(String, Vec<String>
     }
 }
 
-fn date_order(text: &str) -> Result<DateOrder, &'static str> {
+pub fn date_order(text: &str) -> Result<DateOrder, &'static str> {
     text.to_owned().try_into()
 }
 

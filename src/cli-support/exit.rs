@@ -17,8 +17,8 @@ pub const HELP: &str = "Exit status:
    1  other error; node not ready (`health`), verification failed (`verify`),
       guarantee violated (`probe`)
    2  alarm active (`cluster status`), fix needed (`doctor`), download due (`drop status`),
-      inconclusive (`audit site`), the cluster differs from the file (`apply`, `migrate compare`)
-   3  DENY (`check`, `stamp verify`), invalid stamp (`stamp verify`), failed (`audit site`)
+      inconclusive (`audit`), the cluster differs from the file (`apply`, `migrate compare`)
+   3  DENY (`check`, `stamp verify`), invalid stamp (`stamp verify`), failed (`audit`)
   64  invalid flag, argument or setting
   65  invalid data: unknown purpose or namespace, invalid identifier, rejected rows
   69  no node is reachable or available; nothing was changed

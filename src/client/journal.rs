@@ -19,6 +19,15 @@ impl Client {
         self.call(SideEffect::Read, request).await
     }
 
+    /// Returns the periods in which each subject was opted out of a purpose.
+    pub async fn opt_out_periods(
+        &self,
+        mut request: v1::ListOptOutPeriodsRequest,
+    ) -> Result<v1::ListOptOutPeriodsResponse, Error> {
+        self.set_namespace(&mut request.namespace);
+        self.call(SideEffect::Read, request).await
+    }
+
     /// Returns the latest checkpoint of the responding node, as a signed note.
     pub async fn checkpoint(&self) -> Result<String, Error> {
         let response = self.call(SideEffect::Read, v1::GetCheckpointRequest {});

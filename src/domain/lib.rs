@@ -95,10 +95,11 @@ pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    Audience, Capacity, ChangeLog, CheckPlan, DecisionQuery, Explainer, GateDelta, JournalKey,
-    JournalScan, Mistakes, OptOutOrigin, PartialReplica, PeopleCounts, PreferenceEffect,
-    Preferences, Reason, ReplacedBaselines, RestoreError, Rewind, SharedTable, StampKey, State,
-    StoredPreference, Verdict, Visibility, linkable_identifiers,
+    Audience, AuditedSubject, Capacity, ChangeLog, CheckPlan, DecisionQuery, Explainer, GateDelta,
+    JournalKey, JournalScan, Mistakes, OptOutOrigin, PartialReplica, PeopleCounts, Period,
+    PeriodKind, PeriodQuery, PreferenceEffect, Preferences, Reason, ReplacedBaselines,
+    RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference, Verdict, Visibility,
+    linkable_identifiers,
 };
 pub use state::{Erased, ErasedSubjects, ErasureScope, RemovalProgress};
 pub use token::derive;

@@ -7,7 +7,7 @@ use refrain_domain::{Event, Revision, Token};
 use refrain_storage::journal::Journal;
 use tokio::time::Instant;
 
-use super::{Feed, FeedError, event};
+use super::{Feed, FeedError, event, seek};
 
 /// The newest entry in a subject token's history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +41,16 @@ impl Feed {
             walk(journal, &heads, predicate, limit, deadline)
         })
         .await
+    }
+
+    /// Like [`Self::history`] from the newest event, but blocks.
+    pub fn read_history(
+        &self,
+        heads: &[Head],
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<HistoryPage, FeedError> {
+        walk(&self.journal, heads, |_| true, limit, deadline)
     }
 
     /// Returns the revision of the newest event that involves any of the tokens and satisfies
@@ -87,7 +97,7 @@ fn walk(
             return Err(FeedError::Deadline);
         }
         // The person may have been erased since the heads were read.
-        let Some(event) = event(journal, revision)? else {
+        let Some(event) = seek(journal, revision)? else {
             continue;
         };
         // An earlier event that also names another token must not lead past an erasure.

@@ -155,6 +155,14 @@ fn event(journal: &Journal, revision: Revision) -> Result<Option<Event>, FeedErr
     Ok(events(journal, revision, revision)?.events.pop())
 }
 
+/// Like [`event`], but faster if no other event of the bundle is needed.
+fn seek(journal: &Journal, revision: Revision) -> Result<Option<Event>, FeedError> {
+    match journal.seek(revision).map(|leaf| Event::decode(&leaf)) {
+        Some(Ok(event)) => Ok(Some(event)),
+        _ => event(journal, revision),
+    }
+}
+
 fn feed_error(error: &JournalError, requested: Revision) -> FeedError {
     if let JournalError::Missing { earliest } = *error {
         return FeedError::Compacted { requested, earliest };

@@ -14,7 +14,9 @@ use refrain_domain::{Detail, Event, Millis, Revision};
 use refrain_storage::journal::Journal;
 use tokio::time::Instant;
 
-use super::{ExportFilter, Feed, FeedError, event, events, statistics::mentions::Fingerprint};
+use super::{
+    ExportFilter, Feed, FeedError, event, events, seek, statistics::mentions::Fingerprint,
+};
 use crate::limits;
 
 /// The revisions that may match a filter.
@@ -66,10 +68,7 @@ impl Span {
         let (mut gaps, mut reads) = (Vec::new(), 0);
         while let Some(revision) = pending.pop_last().filter(|last| *last >= within.start) {
             reads += 1;
-            let found = match journal.seek(revision).map(|leaf| Event::decode(&leaf)) {
-                Some(Ok(event)) => Some(event),
-                _ => event(journal, revision)?,
-            };
+            let found = seek(journal, revision)?;
             // A device's chain breaks at an event that was removed with an erased person.
             let Some(event) = found.filter(|_| reads <= limits::MAX_EXPORT_CHAIN_EVENTS) else {
                 gaps.push(within.start..revision + 1);

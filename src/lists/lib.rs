@@ -7,6 +7,7 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 #![allow(clippy::should_implement_trait, reason = "`next` is fallible, unlike `Iterator::next`")]
 
+pub mod audit;
 mod bounces;
 mod cell;
 mod column_names;

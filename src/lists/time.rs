@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use jiff::tz::Offset;
 use prost_types::Timestamp;
-use refrain_base::clock::{Clock as _, Millis, SystemClock, said, said_earliest};
+use refrain_base::clock::{Clock as _, Millis, SystemClock, said, said_earliest, said_range};
 use serde::Deserialize;
 
 use super::{
+    audit::Zone,
     columns::{is_in, simplified},
     mapping::words::Word,
 };
@@ -160,8 +162,8 @@ pub fn parse_expiry(text: &str, order: Option<DateOrder>) -> Result<Timestamp, T
 /// The earliest and latest instant that a cell can denote, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
-    earliest: i64,
-    latest: i64,
+    pub earliest: i64,
+    pub latest: i64,
     has_offset: bool,
 }
 
@@ -180,6 +182,25 @@ impl Span {
         Self { earliest, latest, has_offset: latest - earliest < Self::ZONES_MS }
     }
 
+    pub fn middle(self) -> i64 {
+        self.earliest.midpoint(self.latest)
+    }
+
+    /// Narrows a span without a UTC offset to one zone. It stays wider if the clocks were changed.
+    fn in_zone(self, zone: &Zone) -> Option<Self> {
+        let instants = |local_ms: i64| {
+            let local = jiff::Timestamp::from_millisecond(local_ms).ok()?;
+            let ambiguous = zone.0.to_ambiguous_timestamp(Offset::UTC.to_datetime(local));
+            Some(
+                [ambiguous.earlier().ok()?, ambiguous.later().ok()?]
+                    .map(jiff::Timestamp::as_millisecond),
+            )
+        };
+        let [earliest, _] = instants(self.earliest + 14 * 3_600_000)?;
+        let [_, latest] = instants(self.latest - 12 * 3_600_000)?;
+        Some(Self { earliest, latest, has_offset: true })
+    }
+
     pub fn union(self, other: Self) -> Self {
         Self {
             earliest: self.earliest.min(other.earliest),
@@ -193,6 +214,35 @@ impl Span {
     pub fn precedes(self, other: Self) -> bool {
         let margin = if self.has_offset || other.has_offset { 0 } else { Self::ZONES_MS };
         self.latest - margin < other.earliest
+    }
+}
+
+/// Returns the instants that the time of an event can denote. A time without a UTC offset is in
+/// `zone`, unless it names another one.
+pub fn parse_span(
+    text: &str,
+    order: Option<DateOrder>,
+    zone: Option<&Zone>,
+) -> Result<Span, TimeError> {
+    let reading = read_in_order(text, order)?;
+    let (mut first, last) = said_range(&reading).map_err(TimeError::Invalid)?;
+    if reading.contains(END_OF_DAY) && !text.contains(END_OF_DAY) {
+        (first, _) =
+            said_range(&reading.replace(END_OF_DAY, "00:00:00")).map_err(TimeError::Invalid)?;
+    }
+    if is_end_of_time(text) {
+        return Err(TimeError::Invalid("the date is a placeholder"));
+    }
+    // A time in whole seconds may have been truncated.
+    let (earliest, latest) = (millis(first), millis(last) + if last.nanos == 0 { 999 } else { 0 });
+    let span = Span { earliest, latest, has_offset: latest - earliest < Span::ZONES_MS };
+    let names_zone = || {
+        let is_zone = |word: &String| is_neutral(word) && !is_in("H HRS LOCAL TIME UHR", word);
+        time_words(text).iter().any(is_zone)
+    };
+    match zone {
+        Some(zone) if !span.has_offset && !names_zone() => Ok(span.in_zone(zone).unwrap_or(span)),
+        _ => Ok(span),
     }
 }
 

@@ -22,6 +22,7 @@ pub mod link;
 mod metrics;
 mod opt_outs;
 mod overrides;
+mod periods;
 mod preferences;
 pub mod registry;
 pub mod reports;

@@ -288,8 +288,11 @@ impl Api {
         let namespace = convert::namespace(&request.namespace)?;
         let requirement =
             |permission| Requirement::within(permission, &namespace, AccessScope::Any);
-        let may_import = call.caller.authorize(&requirement(Permission::Import).into(), None);
-        let permission = may_import.map_or(Permission::Check, |()| Permission::Import);
+        let is_granted = |permission: &Permission| {
+            call.caller.authorize(&requirement(*permission).into(), None).is_ok()
+        };
+        let mut others = [Permission::Import, Permission::Audit].into_iter();
+        let permission = others.find(is_granted).unwrap_or(Permission::Check);
         self.read(&call, requirement(permission), |state, _| {
             let country = state.namespace_settings(&namespace)?.phone_country;
             Ok(v1::GetPhoneCountryResponse {

@@ -132,8 +132,7 @@ failures! {
         ServiceRequired "SERVICE_REQUIRED" ("`service` is required; specify the service that \
              processed the data");
         HistoryTooLong "HISTORY_TOO_LONG"
-            ("cannot evaluate the processing report: more than {} events have been recorded for \
-              the subject since the reported processing time",
+            ("cannot evaluate past processing: the subject's history has more than {} events",
              limits::MAX_EVALUATED_EVENTS);
         HistoryErased "HISTORY_ERASED"
             ("cannot evaluate the processing report: the person was erased after the reported \

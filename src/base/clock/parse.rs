@@ -78,6 +78,18 @@ pub fn said_earliest(text: &str, now: Millis) -> Result<Timestamp, &'static str>
     first.ok_or("invalid date or time")
 }
 
+/// Returns the earliest and the latest instant that `text` can denote, also in the future.
+///
+/// # Errors
+///
+/// Returns a message if the value cannot be parsed or is before the year 2000.
+pub fn said_range(text: &str) -> Result<(Timestamp, Timestamp), &'static str> {
+    match interpretations(text)[..] {
+        [(first, last)] if first.seconds >= MIN_STATED_SECONDS => Ok((first, last)),
+        _ => Err("invalid date or time"),
+    }
+}
+
 /// Returns the earliest and latest instant for each possible interpretation of `text`.
 fn interpretations(text: &str) -> Vec<(Timestamp, Timestamp)> {
     let text = text.trim();

@@ -26,6 +26,7 @@ use refrain_lists::{
 };
 use refrain_proto::v1::CheckRequest;
 
+pub(crate) use self::targets::sibling_path;
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
 use super::{
     import::report::RowReport,
@@ -304,7 +305,7 @@ impl ScrubArgs {
     }
 }
 
-fn unchecked_printer(format: Format, bar: ProgressBar) -> impl Fn(&UncheckedColumn) {
+pub(crate) fn unchecked_printer(format: Format, bar: ProgressBar) -> impl Fn(&UncheckedColumn) {
     move |column| {
         if column.is_in_notes {
             return;

@@ -66,7 +66,7 @@ impl ScrubArgs {
 
 /// Returns the default output path, such as `customers.allowed.csv` for `customers.csv`.
 /// `extension` replaces that of an input that was unpacked or converted.
-fn sibling_path(file: &Path, suffix: &str, extension: Option<&str>) -> PathBuf {
+pub fn sibling_path(file: &Path, suffix: &str, extension: Option<&str>) -> PathBuf {
     let is_gzip = file.extension().is_some_and(|extension| extension == "gz");
     let unpacked = if is_gzip { file.with_extension("") } else { file.to_owned() };
     let mut name = unpacked.file_stem().unwrap_or_default().to_owned();

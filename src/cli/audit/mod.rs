@@ -1,14 +1,16 @@
-//! `refrain audit`: audits of websites, and exports of events.
+//! `refrain audit`: audits of send logs and websites, and exports of events.
 
 mod export;
 mod site;
 mod summary;
 
 use clap::Subcommand;
+use refrain_cli_bulk::audit_log::LogArgs;
 use refrain_cli_shared::{ClientArgs, CommandResult, Output, Session};
 
 #[derive(Debug, Subcommand)]
 pub enum AuditCommand {
+    Log(Box<LogArgs>),
     Site(site::SiteArgs),
     Export(export::ExportArgs),
 }
@@ -20,16 +22,19 @@ impl AuditCommand {
         output: Output,
         on_command_line: impl Fn(&str) -> bool,
     ) -> CommandResult {
-        match self {
-            Self::Site(args) => args.run(flags, &output, on_command_line).await,
-            Self::Export(args) => {
-                flags.resolve(on_command_line)?;
-                let session = Session::new(flags, output)?;
-                match args.run(&session).await {
-                    Err(failure) => Err(session.advise(failure).await),
-                    done => done,
-                }
-            }
+        if let Self::Site(args) = self {
+            return args.run(flags, &output, on_command_line).await;
+        }
+        flags.resolve(on_command_line)?;
+        let session = Session::new(flags, output)?;
+        let result = match self {
+            Self::Log(args) => args.run(&session).await,
+            Self::Export(args) => args.run(&session).await,
+            Self::Site(_) => unreachable!("a site audit needs no session"),
+        };
+        match result {
+            Err(failure) => Err(session.advise(failure).await),
+            done => done,
         }
     }
 }

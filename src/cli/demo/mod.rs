@@ -8,6 +8,7 @@ mod node_process;
 mod providers;
 mod reporter;
 mod scenario;
+mod send_log;
 mod services;
 #[cfg(feature = "nats")]
 mod shop;
@@ -139,12 +140,13 @@ impl DemoArgs {
             return if output.format == Format::Json { output.line(delays) } else { Ok(()) };
         }
         let (imported, results) = scenario::run(&mut nodes, &reporter).await?;
+        send_log::audit(&client_builder(&nodes).build()?, dir.path(), &reporter).await?;
         *passed = true;
         reporter.print(summary(&results, output.paint))?;
         if !self.once {
             let page = services::preference_center_path(&client_builder(&nodes).build()?).await?;
             storefront.serve(&nodes[0].uri(), client_builder(&nodes).build()?);
-            reporter.print(next_steps(&nodes, &page, &site, output.paint))?;
+            reporter.print(next_steps(&nodes, &page, &site, dir.path(), output.paint))?;
         }
         if output.format == Format::Json {
             output.line(as_json(&nodes, imported, &results))?;
@@ -182,7 +184,14 @@ fn summary(results: &LoadResults, paint: Paint) -> String {
 }
 
 /// Formats the node addresses and some example commands to try.
-fn next_steps(nodes: &[DemoNode], page: &str, site: &str, paint: Paint) -> String {
+fn next_steps(
+    nodes: &[DemoNode],
+    page: &str,
+    site: &str,
+    dir: &std::path::Path,
+    paint: Paint,
+) -> String {
+    let log = dir.join(send_log::FILE).display().to_string();
     let executable = executable().unwrap_or_else(|_| "refrain".to_owned());
     let endpoint = &nodes[0].client;
     let heading = |text: &str| paint.text(Bold, text);
@@ -203,7 +212,8 @@ fn next_steps(nodes: &[DemoNode], page: &str, site: &str, paint: Paint) -> Strin
          '{{\"identifiers\":[{{\"type\":\"email\",\"value\":\"grace@example.com\"}}],\
          \"purpose\":\"marketing.email\"}}' \
          {endpoint} refrain.v1.DecisionService/Check\n  {executable} --endpoint {endpoint} check \
-         --email grace@example.com --purpose marketing.email",
+         --email grace@example.com --purpose marketing.email\n  {executable} --endpoint {endpoint} \
+         audit log {log} --purpose marketing.email --by sender",
         heading("Endpoints"),
         addresses.collect::<Vec<_>>().join("\n"),
         heading("Try it"),

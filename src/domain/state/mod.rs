@@ -68,9 +68,10 @@ pub use node_keys::{JournalKey, StampKey};
 #[cfg(test)]
 pub(crate) use preferences::IGNORE_ROW_PLANS;
 pub use preferences::{
-    Audience, CheckPlan, DecisionQuery, Erased, ErasedSubjects, ErasureScope, Explainer,
-    OptOutOrigin, PeopleCounts, PreferenceEffect, Preferences, Reason, RemovalProgress,
-    StoredPreference, Verdict, Visibility, linkable_identifiers,
+    Audience, AuditedSubject, CheckPlan, DecisionQuery, Erased, ErasedSubjects, ErasureScope,
+    Explainer, OptOutOrigin, PeopleCounts, Period, PeriodKind, PeriodQuery, PreferenceEffect,
+    Preferences, Reason, RemovalProgress, StoredPreference, Verdict, Visibility,
+    linkable_identifiers,
 };
 pub use rewind::Rewind;
 pub use shares::SharedTable;

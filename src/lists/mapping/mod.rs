@@ -36,7 +36,7 @@ pub use self::{
     roles::{is_choice, names_opt_out},
     rule::{RowEffect, Rule, Words, parse_condition},
     scope::{has_topic, needs_phone},
-    selection::{Doubt, Selection, Verdict},
+    selection::{Doubt, Selection, Verdict, accepted_keys, is_accepted},
     survey::{ColumnSurvey, Survey},
     unread::{Watch, missing_phone},
 };

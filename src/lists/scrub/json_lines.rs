@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     Mapping, ROW_TOO_LONG, RejectedRow, RowError,
+    audit::columns::LogColumns,
     cell::cell,
     columns::{ColumnKind, is_phone_name, position},
     identifiers::{detect_type, may_be_identifier},
@@ -54,18 +55,27 @@ impl JsonLinesReader {
     }
 
     /// Returns the next non-empty line as a row, or `None` at the end of the input.
-    pub fn next(&mut self, unchecked: &mut UncheckedColumns) -> io::Result<Option<ScrubRow>> {
+    pub fn next(
+        &mut self,
+        unchecked: &mut UncheckedColumns,
+        log: Option<&mut LogColumns>,
+    ) -> io::Result<Option<ScrubRow>> {
         let mut raw = Vec::new();
         while next_line(&mut self.reader, &mut raw)? {
             self.lines += 1;
             if !raw.trim_ascii().is_empty() {
-                return self.row(raw, unchecked).map(Some);
+                return self.row(raw, unchecked, log).map(Some);
             }
         }
         Ok(None)
     }
 
-    fn row(&mut self, raw: Vec<u8>, unchecked: &mut UncheckedColumns) -> io::Result<ScrubRow> {
+    fn row(
+        &mut self,
+        raw: Vec<u8>,
+        unchecked: &mut UncheckedColumns,
+        log: Option<&mut LogColumns>,
+    ) -> io::Result<ScrubRow> {
         let line = self.lines;
         let rejected = |error| {
             let bytes = raw.clone();
@@ -102,6 +112,10 @@ impl JsonLinesReader {
         });
         if flattened.is_none() {
             return Ok(rejected(TOO_MANY_FIELDS));
+        }
+        if let Some(log) = log {
+            log.locate(&names).map_err(io::Error::other)?;
+            log.read(&mut fields);
         }
         // An import names only some of the fields in an array, so only the top level is compared.
         if let Some(known) = &self.mapping.known_columns {

@@ -25,6 +25,7 @@ pub use self::{
 };
 use super::{
     Input, Mapping, ROW_ABOVE_FIRST, Rule, TableError, Words,
+    audit::columns::{LogCells, LogColumns},
     cell::is_comment,
     columns::ColumnKind,
     identifiers::{is_address, may_be_identifier},
@@ -47,6 +48,8 @@ pub struct ScrubReader {
     unchecked: UncheckedColumns,
     extension: Option<&'static str>,
     cancellation: Cancellation,
+    /// The additional columns, if the list is a log.
+    log: Option<LogColumns>,
     /// The mapping to save. JSON objects are read one at a time, so their fields are unknown.
     pub saved_mapping: Option<Mapping>,
 }
@@ -73,12 +76,21 @@ pub struct Preamble {
 impl ScrubReader {
     /// Reads up to the first data row. For JSON Lines, reads only enough to detect the format.
     pub fn open(input: Input, mapping: &Mapping) -> Result<Self, TableError> {
+        Self::open_with(input, mapping, None)
+    }
+
+    pub(crate) fn open_with(
+        input: Input,
+        mapping: &Mapping,
+        mut log: Option<LogColumns>,
+    ) -> Result<Self, TableError> {
         let mut source = Source::open(input, mapping)?;
-        if source.format == SourceFormat::Json {
-            Self::open_json_lines(&mut source, mapping)
+        let reader = if source.format == SourceFormat::Json {
+            Self::open_json_lines(&mut source, mapping)?
         } else {
-            Self::open_delimited(&mut source, mapping)
-        }
+            Self::open_delimited(&mut source, mapping, log.as_mut())?
+        };
+        Ok(Self { log, ..reader })
     }
 
     fn open_json_lines(source: &mut Source, mapping: &Mapping) -> Result<Self, TableError> {
@@ -95,13 +107,20 @@ impl ScrubReader {
             extension: source.was_packed.then_some("jsonl"),
             saved_mapping: None,
             cancellation: source.cancellation(),
+            log: None,
         })
     }
 
-    fn open_delimited(source: &mut Source, mapping: &Mapping) -> Result<Self, TableError> {
+    fn open_delimited(
+        source: &mut Source,
+        mapping: &Mapping,
+        log: Option<&mut LogColumns>,
+    ) -> Result<Self, TableError> {
         let mut records = Records::new(source.reader())?;
         let layout = Layout::find(&records, mapping, source.format)?;
         layout.check_names(mapping)?;
+        let for_log = log.map(|log| log_mapping(log, &layout, mapping)).transpose()?;
+        let mapping = for_log.as_ref().unwrap_or(mapping);
         let leading = layout.take_preamble(&mut records, source.format);
         let (row_layout, third_parties) = locate_identifiers(&layout, &records, mapping)?;
         let mut unchecked = UncheckedColumns::default();
@@ -119,7 +138,10 @@ impl ScrubReader {
         // An import's doubts about the identifier columns do not concern a scrub, which checks all.
         let sample = |time| Ok(Survey::take(records.buffered(), &layout.names, time, false)?);
         let mut saved = mapping.clone().saved_for(&layout.names);
-        if let Ok(Resolved { mapping: shared, .. }) = resolve(mapping, &layout.names, sample) {
+        if let Some(name) = for_log.as_ref().and_then(|mapping| mapping.time_column.as_ref()) {
+            notes.push(format!("reading the time from `{}`", escaped(name)));
+        } else if let Ok(Resolved { mapping: shared, .. }) = resolve(mapping, &layout.names, sample)
+        {
             notes.extend(status_note(shared.rules));
             let found = shared.columns.iter();
             for (name, kind) in found.filter(|column| !matches!(&**column.1, "id" | "ignore")) {
@@ -140,6 +162,7 @@ impl ScrubReader {
             extension: (is_workbook || source.was_packed).then_some("csv"),
             saved_mapping: Some(saved),
             cancellation: source.cancellation(),
+            log: None,
         })
     }
 
@@ -147,11 +170,14 @@ impl ScrubReader {
     pub fn next(&mut self) -> io::Result<Option<ScrubRow>> {
         self.cancellation.check()?;
         match &mut self.rows {
-            Rows::JsonLines(objects) => objects.next(&mut self.unchecked),
+            Rows::JsonLines(objects) => objects.next(&mut self.unchecked, self.log.as_mut()),
             Rows::Delimited(records, layout, others) => {
                 Ok(records.next_with_footer()?.map(|mut record| {
                     if records.is_in_footer {
                         return ScrubRow::Comment;
+                    }
+                    if let Some(log) = &mut self.log {
+                        log.read(&mut record.fields);
                     }
                     others.skip(layout, &mut record.fields, &mut self.unchecked);
                     let row = parse_row(layout, &mut record);
@@ -161,6 +187,11 @@ impl ScrubReader {
                 }))
             }
         }
+    }
+
+    /// Removes and returns the cells that a log has in the last row.
+    pub(crate) fn take_log_cells(&mut self) -> LogCells {
+        self.log.as_mut().map(|log| std::mem::take(&mut log.cells)).unwrap_or_default()
     }
 
     /// Returns messages for the user that describe how the list is read and written.
@@ -187,6 +218,28 @@ impl ScrubReader {
     pub fn preamble(&mut self) -> Preamble {
         std::mem::take(&mut self.preamble)
     }
+}
+
+/// Returns the mapping with a log's time column. That and the group's column identify nobody.
+fn log_mapping(
+    log: &mut LogColumns,
+    layout: &Layout,
+    mapping: &Mapping,
+) -> Result<Mapping, TableError> {
+    let mut mapping = mapping.clone();
+    if let Some(name) = &log.group_name {
+        layout.position(name)?;
+        mapping.set_column(name, "ignore");
+    }
+    let time = log.locate(&layout.names).map_err(TableError::Invalid)?.ok_or_else(|| {
+        let found = quoted_list(&layout.names);
+        TableError::Invalid(format!(
+            "no time column found among {found}; choose one with --time-column"
+        ))
+    })?;
+    mapping.set_column(time, "ignore");
+    mapping.time_column = Some(time.to_owned());
+    Ok(mapping)
 }
 
 /// Finds the identifier columns. A sample of the rows is enough, because all other columns are

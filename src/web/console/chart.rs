@@ -1,6 +1,6 @@
 //! Charts, rendered on the server as HTML and inline SVG.
 
-use std::iter::successors;
+use std::{collections::BTreeMap, iter::successors};
 
 use maud::{Markup, html};
 use prost_types::Timestamp;
@@ -39,6 +39,7 @@ pub fn bars(title: &str, numbers: &[(String, u64)]) -> Markup {
 
 /// The maximum number of columns in a chart over time.
 const MAX_COLUMNS: i64 = 92;
+const MAX_DAILY_COLUMNS: i64 = 370;
 
 /// The requests in one or more consecutive days.
 struct Column {
@@ -53,6 +54,7 @@ pub struct Trend {
     days_per_column: i64,
     /// The label for the opt-out series.
     series: &'static str,
+    has_opt_ins: bool,
     period: [String; 2],
 }
 
@@ -84,8 +86,24 @@ impl Trend {
             columns,
             days_per_column,
             series: if listed { "List rows" } else { "Opt-outs" },
+            has_opt_ins: true,
             period: period(statistics),
         }
+    }
+
+    /// Charts one series, given its count on each day since 1970. Up to a year has a column per day.
+    pub fn by_day(series: &'static str, counts: &BTreeMap<i64, u64>) -> Self {
+        let [start, end] = [counts.first_key_value(), counts.last_key_value()]
+            .map(|entry| entry.map_or(0, |(day, _)| *day));
+        let days_per_column = (end - start) / MAX_DAILY_COLUMNS + 1;
+        let starts = successors(Some(start), |day| Some(day + days_per_column));
+        let columns = starts.take_while(|day| *day <= end).map(|day| Column {
+            first_day: unix_timestamp(day * DAY),
+            opt_outs: counts.range(day..day + days_per_column).map(|(_, count)| count).sum(),
+            opt_ins: 0,
+        });
+        let period = [start, end].map(|number| day(&unix_timestamp(number * DAY)));
+        Self { columns: columns.collect(), days_per_column, series, has_opt_ins: false, period }
     }
 
     fn unit(&self) -> String {
@@ -106,7 +124,9 @@ impl Trend {
         html! {
             figure.trend {
                 figcaption {
-                    span.out { (self.series) } span.in { "Opt-ins" } small { "per " (unit) }
+                    span.out { (self.series) }
+                    @if self.has_opt_ins { span.in { "Opt-ins" } }
+                    small { "per " (unit) }
                 }
                 div.axis aria-hidden="true" {
                     @for tick in [top, top / 2, 0] { span { (group_digits(tick)) } }
@@ -114,7 +134,8 @@ impl Trend {
                 svg role="img" preserveAspectRatio="none"
                     viewBox={ "0 0 " (self.columns.len() * 10) " 200" }
                     aria-label={
-                        (self.series) " and opt-ins per " (unit) ", " (first) " to " (last)
+                        (self.series) @if self.has_opt_ins { " and opt-ins" }
+                        " per " (unit) ", " (first) " to " (last)
                     } {
                     path d="M0 0H9999M0 100H9999M0 200H9999" {}
                     @for (index, column) in self.columns.iter().enumerate() {
@@ -122,7 +143,9 @@ impl Trend {
                         g {
                             title {
                                 (day(&column.first_day)) ": " (group_digits(column.opt_outs))
-                                " out, " (group_digits(column.opt_ins)) " in"
+                                @if self.has_opt_ins {
+                                    " out, " (group_digits(column.opt_ins)) " in"
+                                }
                             }
                             @let x = index * 10 + 1;
                             rect.out x=(x) y=(200 - out) width="8" height=(out) {}
@@ -140,10 +163,15 @@ impl Trend {
     pub fn table(&self) -> Markup {
         let rows = self.columns.iter().map(|column| {
             let date = html! { (day(&column.first_day)) };
-            vec![date, number(column.opt_outs), number(column.opt_ins)]
+            let opt_ins = self.has_opt_ins.then(|| number(column.opt_ins));
+            [date, number(column.opt_outs)].into_iter().chain(opt_ins).collect()
         });
         let heading = if self.days_per_column == 1 { "Day" } else { "Starting on" };
-        table("Requests over time", &[heading, self.series, "Opt-ins"], rows)
+        if self.has_opt_ins {
+            table("Requests over time", &[heading, self.series, "Opt-ins"], rows)
+        } else {
+            table("Rows over time", &[heading, self.series], rows)
+        }
     }
 }
 

@@ -90,6 +90,7 @@ pub fn routes() -> Router<WebState> {
         .merge(reports::routes())
         .route(lists::NAV_ITEM.path, get(erased(lists::show)).post(erased(lists::undo)))
         .route(lists::import::PATH, get(erased(lists::show)).post(erased(lists::import::handle)))
+        .route(lists::audit::PATH, get(erased(lists::show)).post(erased(lists::audit::handle)))
         .route(lists::scrub::PATH, get(erased(lists::show)).post(erased(lists::scrub::handle)))
         .route(
             namespaces::NAV_ITEM.path,

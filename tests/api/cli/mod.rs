@@ -2,6 +2,7 @@
 
 mod administration;
 pub mod apply;
+mod audit_log;
 mod lists;
 mod questions;
 

@@ -79,5 +79,6 @@ impl AuditService for Api {
 
     not_implemented! {
         get_statistics(GetStatisticsRequest) -> GetStatisticsResponse;
+        list_opt_out_periods(ListOptOutPeriodsRequest) -> ListOptOutPeriodsResponse;
     }
 }

@@ -152,7 +152,7 @@ fn principals() -> Principals {
 }
 
 /// The gRPC methods to fuzz.
-const GRPC_METHODS: [&str; 55] = [
+const GRPC_METHODS: [&str; 56] = [
     "DecisionService/Check",
     "DecisionService/BatchCheck",
     "DecisionService/CheckStream",
@@ -208,6 +208,7 @@ const GRPC_METHODS: [&str; 55] = [
     "PreferenceService/ErasePerson",
     "PreferenceService/BatchWrite",
     "PreferenceService/Explain",
+    "AuditService/ListOptOutPeriods",
 ];
 
 /// Fuzzes the gRPC API.

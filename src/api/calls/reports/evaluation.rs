@@ -252,7 +252,7 @@ impl BatchEvaluation {
 
 /// Limits the time of each event to that of any later reset of log time, because the evaluation
 /// requires a history with monotonic times. As in the state, an opt-in gets the last correct time.
-fn clamp_times(events: &mut [Event], resets: &[Event]) {
+pub fn clamp_times(events: &mut [Event], resets: &[Event]) {
     for event in events {
         for reset in resets.iter().filter(|reset| reset.revision > event.revision) {
             if event.opted_in_at() > reset.expressed_at {

@@ -19,6 +19,7 @@ use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingRes
 use tokio::time::Instant as Deadline;
 use tonic::{Status, Streaming};
 
+pub(super) use self::evaluation::clamp_times;
 use self::{
     coalesce::{MergedBatch, split},
     evaluation::EvaluationSlot,

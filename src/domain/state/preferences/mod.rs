@@ -25,6 +25,7 @@ pub use read::decide::{DecisionQuery, Reason, Verdict};
 pub use read::effect::PreferenceEffect;
 pub use read::explain::{Audience, Explainer, Visibility};
 pub use read::merge::MergedSubject;
+pub use read::periods::{AuditedSubject, Period, PeriodKind, PeriodQuery};
 pub use read::query::{Preferences, StoredPreference};
 pub use store::record::{Key, Record};
 pub use store::records::{RecordPosition, Records};

@@ -1,10 +1,11 @@
-//! The console's Lists page, where staff can import a file of opt-outs or scrub a file (remove the
-//! people whose check returns DENY). The page also shows recent imports and the deadline for
-//! downloading California's DROP deletion lists.
+//! The console's Lists page, where staff can import a file of opt-outs, scrub a file (remove the
+//! people whose check returns DENY) or audit a send log. The page also shows recent imports and the
+//! deadline for downloading California's DROP deletion lists.
 //!
 //! Each file is processed entirely within its upload request, and the results are embedded in the
 //! response. Nodes never store the file, so any node can serve the next request.
 
+pub mod audit;
 mod consents;
 pub mod import;
 mod question;
@@ -18,11 +19,11 @@ use axum::response::Response;
 use futures::FutureExt as _;
 use maud::{Markup, html};
 use refrain_api::status::{Failure, Transport};
-use refrain_auth::Permission::{Check, Import};
+use refrain_auth::Permission::{Audit, Check, Import};
 use refrain_base::limits;
 use refrain_proto::v1::{
-    BatchCheckRequest, ImportOptOutsRequest, ListPurposesRequest, Purpose, UndoImport,
-    pending_change::Change,
+    BatchCheckRequest, ImportOptOutsRequest, ListOptOutPeriodsRequest, ListPurposesRequest,
+    Purpose, UndoImport, pending_change::Change,
 };
 
 use super::{
@@ -37,10 +38,11 @@ use crate::fields::Fields;
 pub const NAV_ITEM: NavItem = NavItem {
     path: "/console/lists",
     name: "Lists",
-    permissions: &[Import, Check],
+    permissions: &[Import, Check, Audit],
     equivalents: &[
         "refrain import unsubscribed.csv --purpose marketing --dry-run",
         "refrain scrub customers.csv --purpose marketing.email",
+        "refrain audit log sent.csv --purpose marketing.email --by campaign",
         "refrain imports",
         "refrain drop status",
         "refrain.v1.PreferenceService/ImportOptOuts",
@@ -124,6 +126,22 @@ async fn content(visitor: &Visitor, namespace: &str, rejected: &Fields) -> Resul
                             input name="region"; }
                     }))
                     div.acts { button type="submit" { "Scrub" } }
+                    div.result role="status" {}
+                }
+            }
+        }
+        @if visitor.may::<ListOptOutPeriodsRequest>() {
+            section aria-labelledby="audit" {
+                h2 #audit { "Audit a send log" }
+                p.soft { "Find the messages that were sent after the person had opted out." }
+                form method="post" enctype="multipart/form-data" action=(audit::PATH) {
+                    div.row {
+                        (purpose_input("Purpose of the messages", &purposes, &titles, false))
+                        (namespace_input)
+                    }
+                    (audit::inputs())
+                    (file_input(&audit::options()))
+                    div.acts { button type="submit" { "Audit" } }
                     div.result role="status" {}
                 }
             }

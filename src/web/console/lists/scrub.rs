@@ -148,7 +148,7 @@ impl Scrub {
 }
 
 /// Returns the name of a download, such as `customers.allowed.csv`.
-fn file_name(form: &Form, people: &ScrubReader, part: &str) -> String {
+pub fn file_name(form: &Form, people: &ScrubReader, part: &str) -> String {
     let stem = form.file.stem();
     match people.extension() {
         Some(extension) => format!("{stem}.{part}.{extension}"),

@@ -114,6 +114,8 @@ pub fn without_flags(message: &str) -> String {
     let message = message.replace("with --column email=NAME", "under Options");
     message
         .replace("with --region", "under Options")
+        .replace("with --time-column", "under Options")
+        .replace("with --date-format", "under Options")
         .replace("--country-column", "a mapping")
         .replace("--json-path", "a mapping")
         .replace("--column", "an option")
@@ -285,7 +287,7 @@ impl Form {
     /// answers, because the user can select another namespace before submitting them.
     pub fn open<T>(
         &self,
-        open: fn(Input, &Mapping) -> Result<T, TableError>,
+        open: impl FnOnce(Input, &Mapping) -> Result<T, TableError>,
         mapping: &Mapping,
     ) -> Result<T, UploadError> {
         let input = Input::memory(self.file.bytes.clone(), limits::MAX_UNPACKED_UPLOAD_BYTES);

@@ -224,9 +224,18 @@ impl Graph {
     /// Returns the inheritance of each person in each namespace, starting with the parent. Omits
     /// namespaces in which no opt-out applies.
     pub fn inheritances(&self, state: &State) -> Vec<Inheritance> {
+        self.inheritances_from(state, &|at| self.members[at].records(state))
+    }
+
+    /// Like [`Self::inheritances`], if each member had the given records.
+    pub fn inheritances_from(
+        &self,
+        state: &State,
+        records: &dyn Fn(usize) -> Vec<(Key, Record)>,
+    ) -> Vec<Inheritance> {
         let mut stated = Stated::new();
-        for (at, member) in self.members.iter().enumerate() {
-            for (key, record) in member.records(state) {
+        for at in 0..self.members.len() {
+            for (key, record) in records(at) {
                 if state.is_inheritable(&key, &record) {
                     let sources =
                         stated.entry(state.namespaces.owner(key.namespace())).or_default();

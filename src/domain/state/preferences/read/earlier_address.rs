@@ -62,6 +62,17 @@ impl State {
         address: &Checked<'_, '_>,
         purpose: PurposeId,
     ) -> Option<EarlierConsent> {
+        self.earlier_consent_from(id, address, purpose, &|tokens| self.merge_records(id, tokens))
+    }
+
+    /// Like [`Self::earlier_consent`], with `records` as the source for the linked addresses.
+    pub(super) fn earlier_consent_from(
+        &self,
+        id: NamespaceId,
+        address: &Checked<'_, '_>,
+        purpose: PurposeId,
+        records: &dyn Fn(&[SubjectToken]) -> MergedRecords,
+    ) -> Option<EarlierConsent> {
         if !self.is_denied_by_inheritance(address.view, purpose) {
             return None;
         }
@@ -70,7 +81,7 @@ impl State {
         let addresses = person.chunks(1).filter(|one| one[0].identifier_type == *deciding);
         let mut consenting = Vec::new();
         for tokens in addresses {
-            let stored = self.merge_records(id, tokens);
+            let stored = records(tokens);
             let stored = self.identifier_view(id, tokens, &stored, address.view.at);
             // An earlier address may have bounced since.
             let wishes = MergedRecords::of(stored).without(Record::is_bounce);

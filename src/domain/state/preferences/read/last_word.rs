@@ -50,6 +50,18 @@ impl State {
         purpose: PurposeId,
         at: Millis,
     ) -> Option<MergedSubject<'t>> {
+        let records = |tokens: &[SubjectToken]| self.merge_records(subject.namespace, tokens);
+        self.extend_consent_from(subject, purpose, at, &records)
+    }
+
+    /// Like [`Self::extend_consent`], with `records` as the source for the earlier addresses.
+    pub(super) fn extend_consent_from<'t>(
+        &self,
+        subject: &MergedSubject<'t>,
+        purpose: PurposeId,
+        at: Millis,
+        records: &dyn Fn(&[SubjectToken]) -> MergedRecords,
+    ) -> Option<MergedSubject<'t>> {
         if subject.others.is_empty() || !subject.is_one_check {
             return None;
         }
@@ -70,7 +82,7 @@ impl State {
         let consents = if addresses.iter().all(|one| self.has_consent(one.view, purpose)) {
             addresses.iter().map(|one| self.consents_of(id, one, purpose)).collect()
         } else if let [address] = &addresses[..]
-            && let Some(earlier) = self.earlier_consent(id, address, purpose)
+            && let Some(earlier) = self.earlier_consent_from(id, address, purpose, records)
         {
             extended[0].1 = MergedRecords::of(address.view).without(|one| earlier.has_revoked(one));
             vec![earlier.consents]

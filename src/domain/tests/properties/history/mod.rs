@@ -10,6 +10,7 @@ mod coverage;
 mod examples;
 mod explanations;
 mod model;
+mod periods;
 mod replicas;
 mod steps;
 mod upgrade;

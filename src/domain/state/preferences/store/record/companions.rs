@@ -60,6 +60,12 @@ impl Record {
         (bits & RECORDED != 0).then_some(Companions(bits & !RECORDED))
     }
 
+    /// Replaces the revision, and keeps the companions.
+    #[must_use]
+    pub fn with_revision(self, revision: u64) -> Self {
+        Self { revision: U48::new(self.revision.get() - self.revision() + revision), ..self }
+    }
+
     pub fn set_companions(&mut self, companions: Companions) {
         self.revision = U48::new((RECORDED | companions.0) << REVISION_BITS | self.revision());
     }

@@ -1,0 +1,292 @@
+//! Collects every opt-out and opt-in that some identifiers have stated, for [`super::periods`].
+
+use crate::state::State;
+use crate::state::preferences::people::{graph::Graph, sources::Source};
+use crate::state::preferences::store::record::{Companions, Key, Layer, Record, RecordKind};
+use crate::state::preferences::store::records::ContributionKind;
+use crate::state::preferences::write::fold::is_statement;
+use crate::{
+    Change, Derivation, Event, EventKind, ListName, Millis, Revision, Signal, SubjectToken,
+    registry::PurposeId,
+};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// A token that has events in a namespace.
+pub struct Holder {
+    pub key: Key,
+    /// The index of its member in the graph.
+    pub member: usize,
+    /// The revision of its latest event.
+    pub revision: Revision,
+}
+
+impl Holder {
+    pub fn all(state: &State, graph: &Graph) -> Vec<Self> {
+        let mut holders = Vec::new();
+        for (member, identifier) in graph.members.iter().enumerate() {
+            for &id in &graph.namespaces {
+                for SubjectToken { token, .. } in identifier.subjects(state, id) {
+                    let revision = state.last_revision_at(id, &token);
+                    if revision > 0 {
+                        holders.push(Self { key: Key::new(id, token), member, revision });
+                    }
+                }
+            }
+        }
+        holders
+    }
+
+    /// Returns `false` if the token's history certainly has no opt-out.
+    pub fn may_have_opted_out(&self, state: &State) -> bool {
+        let has_old_history = state.type_backfill.scan_until > 0;
+        let mut partitions = state.records.of_token(self.key.token());
+        partitions.any(|(_, records)| {
+            records.all().any(|record| match record.layer() {
+                Layer::Pointer(_) | Layer::Connector(_) | Layer::Pending => false,
+                // Below feature level 17, an opt-in left no trace of the opt-out that it revoked.
+                _ if record.opts_in() => has_old_history || record.companions().is_none(),
+                _ => true,
+            })
+        })
+    }
+}
+
+/// An opt-out or opt-in, dated by the person's choice.
+#[derive(Clone, Copy)]
+pub struct Statement {
+    pub key: Key,
+    pub record: Record,
+    /// The earliest time at which an opt-out can have been made, if its record has only the latest.
+    pub since: Option<Millis>,
+    /// The time at which an opt-out was removed from its list.
+    pub until: Option<Millis>,
+}
+
+impl Statement {
+    fn new(key: Key, record: Record) -> Self {
+        Self { key, record, since: None, until: None }
+    }
+
+    /// Marks an imported row whose date is missing, or lacks a time of day. An import dates the
+    /// latter by the last second of that day in any time zone, which is 11:59:59 UTC.
+    fn imported(self, is_undated: bool) -> Self {
+        let at = self.record.stated_at().0;
+        let is_whole_day = (at + 1_000) % (24 * HOUR_MS) == 12 * HOUR_MS;
+        let day_start = is_whole_day.then(|| Millis(at.saturating_sub(50 * HOUR_MS)));
+        Self { since: if is_undated { Some(Millis(0)) } else { day_start }, ..self }
+    }
+
+    /// Converts a record of today's state, and its last repeat.
+    pub fn current(state: &State, key: Key, record: &Record) -> impl Iterator<Item = Self> + use<> {
+        let mut first = Self::new(key, *record);
+        let mut repeat = None;
+        if record.opts_in() {
+            first.record = with_current_text(state, *record);
+        } else {
+            first.record.set_extra_time(Millis(0));
+            // A list's record has a range of imports instead, which is smaller than any time.
+            if record.repeated_at() > record.stated_at() && !record.is_signal() {
+                let (purpose, id) = (record.purpose(), record.event_id());
+                let repeated = Record::new(purpose, record.kind(), id, 0, record.repeated_at());
+                repeat = Some(Self::new(key, repeated));
+            }
+        }
+        [first].into_iter().chain(repeat)
+    }
+
+    pub fn applies_at(&self, at: Millis) -> bool {
+        self.record.stated_at() <= at && self.until.is_none_or(|until| at < until)
+    }
+
+    /// Returns the times at which the statement can change a decision.
+    pub fn dates(&self) -> impl Iterator<Item = Millis> {
+        [self.record.stated_at()].into_iter().chain(self.until).chain(self.record.valid_until())
+    }
+}
+
+/// Exempts an opt-in from later changes of the consent text, whose dates are unknown.
+fn with_current_text(state: &State, opt_in: Record) -> Record {
+    let registry = &state.registry;
+    let affected = registry
+        .ids()
+        .filter(|id| *id == opt_in.purpose() || registry.is_descendant(*id, opt_in.purpose()));
+    let changed = affected.map(|id| registry.consent_since(id)).max().unwrap_or(0);
+    opt_in.with_revision(opt_in.revision().max(changed + 1))
+}
+
+/// The statements of all holders.
+#[derive(Default)]
+pub struct Statements {
+    /// Each statement, with its member and its list.
+    all: Vec<(usize, Option<ListName>, Statement)>,
+    /// The holder, purpose, date and revision of each opt-out that was inherited.
+    copies: Vec<(Key, PurposeId, Millis, Revision)>,
+}
+
+impl Statements {
+    pub fn new(state: &State, holders: &[Holder], history: &[Event]) -> Self {
+        let mut statements = Self::default();
+        for event in history {
+            let id = event.namespace.as_ref().and_then(|name| state.namespaces.id(name).ok());
+            for named in &event.tokens {
+                let key = id.map(|id| Key::new(id, named.subject.token));
+                if let Some(holder) = holders.iter().find(|holder| Some(holder.key) == key)
+                    && state.erasures.get(&holder.key).is_none_or(|at| at.revision < event.revision)
+                {
+                    statements.add_event(state, holder, &named.subject, event);
+                }
+            }
+        }
+        for holder in holders {
+            statements.add_current(state, holder);
+        }
+        statements
+    }
+
+    fn add_event(&mut self, state: &State, holder: &Holder, named: &SubjectToken, event: &Event) {
+        let key = holder.key;
+        let purposes = || event.purposes.iter().filter_map(|name| state.registry.id(name));
+        let list = event.list.as_ref().map(|list| &list.name);
+        if event.is_bounce() || event.is_erasure() {
+            return;
+        }
+        if matches!(event.derivation, Some(Derivation::Inherited | Derivation::InheritedPart)) {
+            if let Some(at) = event.expressed_at {
+                self.copies.extend(purposes().map(|purpose| (key, purpose, at, event.revision)));
+            }
+        } else if event.kind == EventKind::Released && list.is_some() {
+            // An undo follows its approval, and means that the entries were wrong from the start.
+            let until = if event.follows.is_some() { Millis(0) } else { event.received_at };
+            for (_, of_list, entry) in &mut self.all {
+                if (entry.key, of_list.as_ref(), entry.until) == (key, list, None)
+                    && purposes().any(|purpose| purpose == entry.record.purpose())
+                {
+                    entry.until = Some(until);
+                }
+            }
+        // The state has the first browser signal, which is the only one that counts.
+        } else if is_statement(event)
+            && !event.from_parent
+            && event.signal != Signal::Gpc
+            && !is_undone(state, key, event)
+        {
+            for (name, change) in event.iter_changes() {
+                let Some(purpose) = state.registry.id(name) else {
+                    continue;
+                };
+                let stated = stated(state, (key, named), event, purpose, change);
+                self.all.extend(stated.map(|one| (holder.member, list.cloned(), one)));
+            }
+        }
+    }
+
+    /// Adds what has no event of its own: repeats, and rows that are older than their list's entry.
+    fn add_current(&mut self, state: &State, holder: &Holder) {
+        let Holder { key, member, .. } = *holder;
+        for (partition, records) in state.records_by_partition(key.namespace(), key.token()) {
+            let stored = Key::new(partition, key.token());
+            let list = state.namespaces.list_info(partition);
+            let stated = records.iter().filter(|record| {
+                record.layer() != Layer::Inherited && state.is_inheritable(&stored, record)
+            });
+            for record in stated {
+                let mut found: Vec<_> = Statement::current(state, key, record).collect();
+                if let Some(list) = list {
+                    let is_undated = record.stated_at() >= record.event_id().timestamp();
+                    found[0] = found[0].imported(is_undated);
+                    let rows = state.records.contributions(&stored).iter().filter(|row| {
+                        row.kind == ContributionKind::Dated
+                            && row.belongs_to(record.selector())
+                            && !row.imports.are_all_undone(&list.undone)
+                    });
+                    found.extend(rows.map(|row| {
+                        let (id, revision) = (record.event_id(), record.revision());
+                        let row =
+                            Record::new(record.purpose(), record.kind(), id, revision, row.at);
+                        Statement::new(key, row).imported(false)
+                    }));
+                }
+                self.all.extend(found.into_iter().map(|one| (member, None, one)));
+            }
+        }
+    }
+
+    fn opt_outs(&self) -> impl Iterator<Item = (usize, &Statement)> {
+        let all = self.all.iter().map(|(member, _, one)| (*member, one));
+        all.filter(|(_, one)| one.record.opts_out() && one.until != Some(Millis(0)))
+    }
+
+    /// Returns a member's opt-outs. Each has its position in place of the time of a repeat, so that
+    /// [`Self::passed_to`] can find it again.
+    pub fn opt_outs_of(&self, member: usize) -> Vec<(Key, Record)> {
+        let own = (0..).zip(self.opt_outs()).filter(|(_, (holder, _))| *holder == member);
+        let numbered = own.map(|(position, (_, one))| {
+            let mut record = one.record;
+            record.set_extra_time(Millis(position));
+            (one.key, record)
+        });
+        numbered.collect()
+    }
+
+    pub fn opt_ins_of(&self, key: Key) -> impl Iterator<Item = Statement> {
+        let all = self.all.iter().map(|(.., one)| *one);
+        all.filter(move |one| one.key == key && one.record.opts_in())
+    }
+
+    /// Returns an opt-out of [`Self::opt_outs_of`] as the token `heir` has or inherits it.
+    pub fn passed_to(&self, heir: Key, source: &Source) -> Option<Statement> {
+        let position = usize::try_from(source.record.extra_time().0).ok()?;
+        let (_, stated) = self.opt_outs().nth(position)?;
+        let (purpose, at) = (source.topic.purpose, stated.record.stated_at());
+        let is_own = stated.key == heir;
+        let kind = match (is_own, source.topic.is_part) {
+            (true, true) => RecordKind::KeptPart,
+            (true, false) => RecordKind::Kept,
+            (false, true) => RecordKind::InheritedPart,
+            (false, false) => RecordKind::Inherited,
+        };
+        // A new address keeps a resubscription only if it inherited the opt-out after that.
+        let copies = self.copies.iter().filter(|copy| (copy.0, copy.1) == (heir, purpose));
+        let inherited = copies.filter(|copy| !is_own && copy.2 >= at).map(|copy| copy.3).min();
+        let revision = inherited.unwrap_or(stated.record.revision());
+        let record = Record::new(purpose, kind, stated.record.event_id(), revision, at);
+        Some(Statement { record, ..*stated })
+    }
+}
+
+/// Returns whether an event is a row of an import that was undone.
+fn is_undone(state: &State, key: Key, event: &Event) -> bool {
+    event.list.as_ref().is_some_and(|row| {
+        let partition = state.namespaces.list(key.namespace(), &row.name);
+        let list = partition.and_then(|partition| state.namespaces.list_info(partition));
+        list.is_some_and(|list| list.since <= event.revision && list.undone.contains(&row.number))
+    })
+}
+
+/// Returns the statements of one change in an event.
+fn stated(
+    state: &State,
+    (key, named): (Key, &SubjectToken),
+    event: &Event,
+    purpose: PurposeId,
+    change: Change,
+) -> impl Iterator<Item = Statement> {
+    let kind = RecordKind::for_event(event, change);
+    let dated = |at| Statement::new(key, Record::new(purpose, kind, event.id, event.revision, at));
+    let mut statement = dated(event.stated_at(change));
+    let mut requested = None;
+    if change == Change::OptIn {
+        statement.record.set_extra_time(event.valid_until.unwrap_or_default());
+        if let Some(all) = state.named_by_opt_in(key.namespace(), event) {
+            statement.record.set_companions(Companions::beside(&all, named));
+        }
+        statement.record = with_current_text(state, statement.record);
+    } else if event.signal == Signal::Import {
+        statement = statement.imported(event.stated_at(change) == event.received_at);
+    } else {
+        // A letter takes effect when staff enter it, but the person has opted out before.
+        requested = event.expressed_at.filter(|at| *at < event.received_at).map(dated);
+    }
+    [statement].into_iter().chain(requested)
+}

@@ -1,0 +1,209 @@
+//! Finds the rows of a send log that followed an opt-out.
+//!
+//! A [`LogReader`] reads the log in batches. The caller asks the cluster about each batch's new
+//! people, and passes the batches to [`Findings`] in their original order.
+
+pub(crate) mod columns;
+mod findings;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher as _, RandomState},
+    io, mem,
+    sync::{Arc, OnceLock},
+};
+
+use jiff::tz::{Offset, TimeZone};
+use refrain_proto::v1::{AuditedSubject, Identifier, OptOutPeriods};
+
+pub use self::findings::{AuditedRows, DayCounts, Findings, GroupCounts, LATENESS};
+use crate::{
+    Input, Mapping, RawRow, RejectedRow, ScrubReader, ScrubRow, TableError,
+    partition::ROWS_PER_BATCH,
+    time::{self, Span, TimeError},
+};
+
+/// Maximum number of rows in a batch, and their maximum size in bytes.
+const BATCH_ROWS: usize = 4_000;
+const BATCH_BYTES: usize = 4 << 20;
+
+/// Maximum number of people whose periods are kept for later rows.
+const CACHED_SUBJECTS: usize = 200_000;
+
+/// The time zone of a log's local times.
+#[derive(Debug, Clone)]
+pub struct Zone(pub(crate) TimeZone);
+
+impl Zone {
+    /// Parses a name such as `Europe/Berlin` or `UTC`, or an offset such as `+01:00`.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let offset = || {
+            let (hours, minutes) = text.strip_prefix(['+', '-'])?.split_once(':')?;
+            let minutes = minutes.parse::<u8>().ok().filter(|minutes| *minutes < 60)?;
+            let seconds = i32::from(hours.parse::<u8>().ok()?) * 3_600 + i32::from(minutes) * 60;
+            Offset::from_seconds(if text.starts_with('-') { -seconds } else { seconds }).ok()
+        };
+        let zone = offset().map(TimeZone::fixed).or_else(|| TimeZone::get(text).ok());
+        zone.map(Self).ok_or("expected a time zone such as Europe/Berlin, UTC or +01:00")
+    }
+}
+
+/// A subject's periods, once the cluster has returned them.
+type Answer = Arc<OnceLock<OptOutPeriods>>;
+
+/// A row that has identifiers and a time.
+struct Send {
+    line: u64,
+    raw: RawRow,
+    time: Span,
+    group: String,
+    answer: Answer,
+    /// The problem with an identifier that is missing from the subject.
+    identifier_error: Option<&'static str>,
+}
+
+enum LogRow {
+    Send(Send),
+    Unreadable(RejectedRow, RawRow),
+}
+
+/// Consecutive rows of a log.
+#[derive(Default)]
+pub struct LogBatch {
+    /// The subjects that no recent batch has had.
+    pub subjects: Vec<AuditedSubject>,
+    /// The place for the answer about each of `subjects`.
+    answers: Vec<Answer>,
+    rows: Vec<LogRow>,
+    /// The number of rows that fail a condition of the mapping.
+    skipped: u64,
+}
+
+pub struct LogReader {
+    pub people: ScrubReader,
+    mapping: Mapping,
+    zone: Option<Zone>,
+    /// The rows above the header.
+    leading: Vec<ScrubRow>,
+    /// Two hashers, so that a key has 128 bits.
+    hashers: [RandomState; 2],
+    answers: HashMap<[u64; 2], Answer>,
+    is_finished: bool,
+}
+
+impl LogReader {
+    /// Opens a log, and returns the headers of the two output files. `group` is the column by
+    /// which the findings are grouped.
+    pub fn open(
+        input: Input,
+        mapping: &Mapping,
+        group: Option<&str>,
+        zone: Option<Zone>,
+    ) -> Result<(Self, AuditedRows), TableError> {
+        let columns = columns::LogColumns::new(mapping, group);
+        let mut people = ScrubReader::open_with(input, mapping, Some(columns))?;
+        let above = people.preamble();
+        let headers = AuditedRows {
+            wrongful: above.with_added_columns,
+            unjudged: above.with_rejection_columns,
+        };
+        let reader = Self {
+            people,
+            mapping: mapping.clone(),
+            zone,
+            leading: above.rows,
+            hashers: Default::default(),
+            answers: HashMap::new(),
+            is_finished: false,
+        };
+        Ok((reader, headers))
+    }
+
+    /// Returns the next batch, or `None` after the last one. There is at least one, so that the
+    /// cluster validates the purpose of an empty log too.
+    pub fn next(&mut self) -> io::Result<Option<LogBatch>> {
+        if self.is_finished {
+            return Ok(None);
+        }
+        let (mut batch, mut bytes) = (LogBatch::default(), 0);
+        for row in mem::take(&mut self.leading) {
+            bytes += self.add(row, &mut batch)?;
+        }
+        while batch.subjects.len() < ROWS_PER_BATCH
+            && batch.rows.len() < BATCH_ROWS
+            && bytes < BATCH_BYTES
+        {
+            let Some(row) = self.people.next()? else {
+                self.is_finished = true;
+                break;
+            };
+            bytes += self.add(row, &mut batch)?;
+        }
+        Ok(Some(batch))
+    }
+
+    /// Adds a row, and returns its size.
+    fn add(&mut self, row: ScrubRow, batch: &mut LogBatch) -> io::Result<usize> {
+        let cells = self.people.take_log_cells();
+        let person = match row {
+            ScrubRow::Comment => return Ok(0),
+            ScrubRow::Person(_) if cells.is_skipped => {
+                batch.skipped += 1;
+                return Ok(1);
+            }
+            ScrubRow::Person(person) => person,
+            // In a malformed row, the cell of the condition may be another one.
+            ScrubRow::Rejected(row, _) if cells.is_skipped && row.reason.contains("IDENTIFIER") => {
+                batch.skipped += 1;
+                return Ok(1);
+            }
+            ScrubRow::Rejected(rejected, raw) => {
+                let bytes = raw.bytes.len();
+                batch.rows.push(LogRow::Unreadable(rejected, raw));
+                return Ok(bytes);
+            }
+        };
+        let (line, raw) = (person.line, person.raw);
+        let bytes = raw.bytes.len();
+        let row = match time::parse_span(&cells.time, self.mapping.date_format, self.zone.as_ref())
+        {
+            Ok(time) => LogRow::Send(Send {
+                line,
+                raw,
+                time,
+                group: cells.group,
+                answer: self.answer(person.identifiers, batch),
+                identifier_error: person.identifier_error,
+            }),
+            Err(TimeError::Order) if self.mapping.date_format.is_none() => {
+                return Err(io::Error::other(format!(
+                    "line {line} has a date such as 03/04/2026; choose day-first or month-first \
+                     with --date-format"
+                )));
+            }
+            Err(_) => {
+                let error = ("TIME_INVALID", "the time is missing or cannot be read");
+                LogRow::Unreadable(RejectedRow::new(line, error), raw)
+            }
+        };
+        batch.rows.push(row);
+        Ok(bytes)
+    }
+
+    /// Returns the place for a subject's periods, and adds a new subject to the batch.
+    fn answer(&mut self, identifiers: Vec<Identifier>, batch: &mut LogBatch) -> Answer {
+        if self.answers.len() == CACHED_SUBJECTS {
+            self.answers.clear();
+        }
+        let key = self.hashers.each_ref().map(|hasher| hasher.hash_one(&identifiers));
+        let answer = self.answers.entry(key).or_insert_with(|| {
+            let answer = Answer::default();
+            batch.subjects.push(AuditedSubject { identifiers });
+            batch.answers.push(Arc::clone(&answer));
+            answer
+        });
+        Arc::clone(answer)
+    }
+}
