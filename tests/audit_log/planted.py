@@ -137,7 +137,9 @@ def main():
     serve = f"serve --data node --listen {address} --peer-listen 127.0.0.1:0 --log error"
     with subprocess.Popen([REFRAIN, *serve.split()]) as node:
         try:
-            run("health --wait 60s")
+            deadline = time.monotonic() + 60
+            while subprocess.run([REFRAIN, "health"], capture_output=True, check=False).returncode:
+                assert time.monotonic() < deadline, "the node is not ready"
             prepare(customers)
             for rows in sys.argv[3:]:
                 audit(customers, int(rows), rng)

@@ -5,7 +5,6 @@ use std::fs;
 use refrain::node::auth::Permission;
 use serde_json::Value;
 use tempfile::TempDir;
-use test_support::assert_contains;
 
 use super::{command_for, run};
 use crate::{
@@ -86,7 +85,7 @@ async fn rows_are_judged_by_the_dates_of_all_earlier_choices() {
     fixture.run("root", opt_out, 0).await;
     let link = "identifiers link --email ada@example.com --id email:lovelace@example.com";
     fixture.run("root", link, 0).await;
-    let status = || async { fixture.json("root", "cluster status", 0).await["revision"].clone() };
+    let status = || async { fixture.json("root", "check --email cy@example.com --purpose sale", 0).await["revision"].clone() };
     let revision = status().await;
 
     fixture.log("ada", &[1, 3, 5, 7, 9, 11]);
@@ -139,6 +138,7 @@ async fn undone_import_and_bounce_are_no_opt_outs_but_a_removed_entry_was() {
         (run(check.env("REFRAIN_TOKEN", "root")).await.0 == 0).then_some(())
     })
     .await;
+    fixture.write("list.csv", &ADA_IN_FEBRUARY.replace("unsubscribed_at", "bounced_at"));
     fixture
         .run("root", "import list.csv --purpose marketing.email --list mx --bounces --restart", 0)
         .await;
@@ -169,6 +169,6 @@ async fn console_charts_the_wrongful_rows_by_day() {
         "1 row could not be judged",
         "left 2026.wrongful.csv",
     ] {
-        assert_contains!(page, text);
+        assert!(page.contains(text), "{text}: {page}");
     }
 }
