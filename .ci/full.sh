@@ -128,6 +128,8 @@ full_migration() {
     step "build" cargo build --locked --bin refrain
     step "migration" env REFRAIN_BIN="$target/debug/refrain" PATH="$venv/bin:$PATH" \
         pytest -q -rs -p no:cacheprovider tests/migration
+    apt_install time tzdata
+    step "log audit" python3 -B tests/audit_log/planted.py "$target/debug/refrain" 5000 50000
 }
 
 # Google's rules are warnings, which do not affect Checkstyle's exit status.

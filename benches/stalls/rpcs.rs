@@ -175,6 +175,11 @@ pub async fn reads(driver: &Driver) -> Result<()> {
     })
     .await;
     driver.rpc("AuditService/GetStatistics", statistics).await?;
+    let subjects =
+        vec![v1::AuditedSubject { identifiers: person(CONSENTING) }; limits::MAX_BATCH_ITEMS];
+    let periods =
+        message!(ListOptOutPeriodsRequest, purpose: "sale".to_owned(), subjects: subjects);
+    driver.rpc("AuditService/ListOptOutPeriods", periods).await?;
     let page = u32::try_from(limits::MAX_EVENTS_PER_PAGE)?;
     rpc!(driver, "MonitorService/ListViolations", ListViolationsRequest, limit: page);
     rpc!(driver, "MonitorService/ListAnomalies", ListAnomaliesRequest, limit: page);

@@ -435,6 +435,9 @@ pub const VIOLATION_GRACE_MS: u64 = 5_000;
 /// Maximum number of events read from a subject's history to evaluate a processing report, or to
 /// find the periods in which the subject was opted out. Error: `HISTORY_TOO_LONG`.
 pub const MAX_EVALUATED_EVENTS: usize = 1_000;
+/// Maximum number of records that those events may set, if the periods are requested. Error:
+/// `HISTORY_TOO_LONG`.
+pub const MAX_AUDITED_RECORDS: usize = 5_000;
 /// Maximum number of uncommitted violation groups that a node buffers. Violations are grouped by
 /// service and purpose. Error: `OVERLOADED`.
 pub const MAX_PENDING_VIOLATION_GROUPS: usize = 4_096;

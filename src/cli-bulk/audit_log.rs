@@ -141,11 +141,15 @@ impl LogArgs {
         bar.finish_and_clear();
         let people = audited.map_err(|failure| failure.advise("no output file was written"))?;
         finish(targets.into())?;
+        if let Some(name) = people.time_column() {
+            output.note(format_args!("read the times from `{name}`"));
+        }
         people.unchecked_columns().iter().for_each(unchecked_printer(output.format, bar));
         saved.iter().try_for_each(|saved| self.mapping.save(saved))?;
         let mut summary = json(&findings, &paths);
         let unchecked = people.unchecked_columns().iter().filter(|column| !column.is_third_party);
         summary["unchecked_columns"] = unchecked.map(|column| column.name.as_str()).collect();
+        summary["time_column"] = people.time_column().into();
         output.show(self.text(&findings, &paths), summary)?;
         Ok(match findings.wrongful {
             0 if findings.unjudged > 0 || findings.rows() == 0 => exit::ALARM,

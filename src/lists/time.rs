@@ -224,6 +224,20 @@ pub fn parse_span(
     order: Option<DateOrder>,
     zone: Option<&Zone>,
 ) -> Result<Span, TimeError> {
+    let span = span_in(text, order, zone)?;
+    // An abbreviation such as `CST` has several meanings, of which the zone's own prevails.
+    if let Some(zone) = zone
+        && text.ends_with(char::is_alphabetic)
+        && let Some((local, name)) = text.rsplit_once(' ')
+        && let Ok(at) = jiff::Timestamp::from_millisecond(span.middle())
+        && zone.0.to_offset_info(at).abbreviation() == name
+    {
+        return span_in(local, order, Some(zone));
+    }
+    Ok(span)
+}
+
+fn span_in(text: &str, order: Option<DateOrder>, zone: Option<&Zone>) -> Result<Span, TimeError> {
     let reading = read_in_order(text, order)?;
     let (mut first, last) = said_range(&reading).map_err(TimeError::Invalid)?;
     if reading.contains(END_OF_DAY) && !text.contains(END_OF_DAY) {

@@ -48,7 +48,8 @@ def customer(number, rng):
     one = Customer(number, START + (rng.randrange(YEAR) if rng.random() < 0.1 else 2 * YEAR))
     count = rng.choices(range(5), [70, 18, 7, 3, 2])[0]
     brand = rng.choice(BRANDS)
-    for step, when in enumerate(sorted(rng.sample(range(START, START + YEAR, 7), count))):
+    # No time is 11:59:59 UTC, which stands for a date without a time.
+    for step, when in enumerate(sorted(rng.sample(range(START, START + YEAR, 10), count))):
         opts_out = step % 2 == 0
         one.choices.append((when, "company" if opts_out and rng.random() < 0.3 else brand, opts_out))
     return one
@@ -123,7 +124,7 @@ def audit(customers, rows, rng):
     seconds, memory = run(f"audit log {flags} --time-zone Europe/Berlin --by campaign", (3,))
     with open("log.wrongful.csv") as wrongful, open("log.unjudged.csv") as unjudged:
         found = {row["message"] for row in csv.DictReader(wrongful)}
-        assert len(unjudged.readlines()) == 1
+        assert not (rows_left := unjudged.readlines()[1:]), rows_left[:5]
     assert found == planted, (sorted(found - planted)[:5], sorted(planted - found)[:5])
     scrub, _ = run(f"scrub {flags}")
     print(f"{rows} rows, {len(found)} planted and found: {seconds:.1f} s and {memory} MiB; scrub {scrub:.1f} s")

@@ -12,7 +12,7 @@ use refrain_proto::v1::{
 };
 use tokio::time::Instant;
 
-use super::reports::clamp_times;
+use super::reports::{clamp_times, weight};
 use crate::{
     Api, Call,
     convert::{self, RawIdentifiers},
@@ -95,7 +95,8 @@ impl Lookup<'_> {
         let heads = subject.heads().into_iter().map(|(token, revision)| Head { token, revision });
         let (heads, feed) = (heads.collect::<Vec<_>>(), &self.api.parts().feed);
         let mut history = feed.read_history(&heads, limits::MAX_EVALUATED_EVENTS, self.deadline)?;
-        if history.next_before > 0 {
+        let records: usize = history.events.iter().map(weight).sum();
+        if history.next_before > 0 || records > limits::MAX_AUDITED_RECORDS {
             return Ok(Err(Input::HistoryTooLong.into()));
         }
         clamp_times(&mut history.events, &self.resets);
@@ -127,7 +128,9 @@ impl Lookup<'_> {
 
 fn convert(period: &Period) -> OptOutPeriod {
     let (kind, event_id) = match period.kind {
-        PeriodKind::OptedOut(event) => (OptOutPeriodKind::OptedOut, event.to_string()),
+        PeriodKind::OptedOut(event) => {
+            (OptOutPeriodKind::OptedOut, event.map(|id| id.to_string()).unwrap_or_default())
+        }
         PeriodKind::Undated => (OptOutPeriodKind::Undated, String::new()),
         PeriodKind::Erased => (OptOutPeriodKind::Erased, String::new()),
     };

@@ -132,7 +132,8 @@ failures! {
         ServiceRequired "SERVICE_REQUIRED" ("`service` is required; specify the service that \
              processed the data");
         HistoryTooLong "HISTORY_TOO_LONG"
-            ("cannot evaluate past processing: the subject's history has more than {} events",
+            ("cannot evaluate past processing: the subject's history has more than {} events, or \
+              too many large ones",
              limits::MAX_EVALUATED_EVENTS);
         HistoryErased "HISTORY_ERASED"
             ("cannot evaluate the processing report: the person was erased after the reported \

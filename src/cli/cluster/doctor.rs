@@ -172,10 +172,13 @@ fn connector_finding(connector: &Connector) -> Option<Finding> {
     }
     let name = &status.name;
     if status.state() == ConnectorState::Stopped {
-        let text = format!(
+        let mut text = format!(
             "connector `{name}` has stopped or cannot reach the cluster: start `refrain sync`, or \
              run `refrain sync remove {name}` if it was decommissioned"
         );
+        if !status.error.is_empty() {
+            text = format!("{text}; its last error was: {}", status.error);
+        }
         return Some((Severity::Fix, text));
     }
     if connector.healthy {

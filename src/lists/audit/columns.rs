@@ -1,4 +1,4 @@
-//! Finds the time, the group and the conditions of a log's rows.
+//! Finds the time, the group, the conditions and the sender in a log's rows.
 
 use std::{collections::HashSet, mem};
 
@@ -11,11 +11,20 @@ use crate::{
 };
 
 /// Words for a point in time.
-const TIMES: &str = "at date datetime datum on sent time timestamp ts zeit zeitpunkt";
+const TIMES: &str = "at date datetime datum dispatched mailed on processed sent time timestamp ts \
+    zeit zeitpunkt";
 
 /// The other words in the name of a row's own time, as opposed to that of a click or a signup.
-const EVENTS: &str = "created delivered delivery email event gmt local log message occurred \
-    processed send utc";
+const EVENTS: &str = "created delivered delivery email event gmt last local log mail message \
+    occurred received send utc";
+
+const SENDS: &str = "dispatched mailed send sent";
+
+/// Words for the columns whose addresses and numbers are not the recipient's.
+const NOT_RECIPIENTS: &str = "absender body from reply replyto sender source subject";
+
+/// Words for a column that may tell sends from other events.
+const KINDS: &str = "direction event record status type";
 
 /// The cells that an audit reads in addition to the identifiers.
 #[derive(Default)]
@@ -24,72 +33,95 @@ pub struct LogCells {
     pub group: String,
     /// Whether the row fails a condition.
     pub is_skipped: bool,
+    /// `COLUMN=VALUE` of the failed condition, or of the kind of event if there are no conditions.
+    pub kind: String,
 }
 
+#[derive(Default)]
 pub struct LogColumns {
-    time_name: Option<String>,
+    mapping: Mapping,
     pub group_name: Option<String>,
-    conditions: Vec<(String, HashSet<Option<String>>)>,
     /// The names for which the positions below are valid. They can differ between JSON objects.
     names: Vec<String>,
     time: Option<usize>,
     group: Option<usize>,
-    condition_columns: Vec<Option<usize>>,
+    kind: Option<usize>,
+    conditions: Vec<(Option<usize>, HashSet<Option<String>>)>,
+    /// The columns that identify nobody, although they may have an address or a number.
+    ignored: Vec<usize>,
     /// The cells of the last row.
     pub cells: LogCells,
 }
 
 impl LogColumns {
     pub fn new(mapping: &Mapping, group: Option<&str>) -> Self {
+        Self { mapping: mapping.clone(), group_name: group.map(str::to_owned), ..Self::default() }
+    }
+
+    /// Finds the columns among `names`.
+    pub fn locate(&mut self, names: &[String]) -> Result<(), String> {
+        if self.names == names {
+            return Ok(());
+        }
+        let mapping = &self.mapping;
+        self.time = match &mapping.time_column {
+            Some(name) => position(names, name),
+            None => detect_time(names)?,
+        };
+        self.group = self.group_name.as_ref().and_then(|name| position(names, name));
+        self.kind = names.iter().position(|name| has_only(name, &[KINDS]));
         let conditions = mapping.only_if.iter();
-        Self {
-            time_name: mapping.time_column.clone(),
-            group_name: group.map(str::to_owned),
-            conditions: conditions.map(|(name, all)| (name.clone(), accepted_keys(all))).collect(),
-            names: Vec::new(),
-            time: None,
-            group: None,
-            condition_columns: Vec::new(),
-            cells: LogCells::default(),
-        }
+        self.conditions =
+            conditions.map(|(name, all)| (position(names, name), accepted_keys(all))).collect();
+        let typed: Vec<_> =
+            mapping.columns.keys().filter_map(|name| position(names, name)).collect();
+        let others = (0..names.len())
+            .filter(|at| has_word(&names[*at], NOT_RECIPIENTS) && !typed.contains(at));
+        self.ignored = others.chain(self.time).collect();
+        self.names = names.to_vec();
+        Ok(())
     }
 
-    /// Finds the columns among `names`, and returns the name of the time column.
-    pub fn locate(&mut self, names: &[String]) -> Result<Option<&str>, String> {
-        if self.names != names {
-            self.time = match &self.time_name {
-                Some(name) => position(names, name),
-                None => detect_time(names)?,
-            };
-            self.group = self.group_name.as_ref().and_then(|name| position(names, name));
-            self.condition_columns =
-                self.conditions.iter().map(|(name, _)| position(names, name)).collect();
-            self.names = names.to_vec();
-        }
-        Ok(self.time.map(|index| self.names[index].as_str()))
+    pub fn time_name(&self) -> Option<&String> {
+        self.names.get(self.time?)
     }
 
-    /// Reads a row. Clears its time and its group, which can resemble a number or an address.
+    pub fn ignored_names(&self) -> impl Iterator<Item = &String> {
+        self.ignored.iter().map(|index| &self.names[*index])
+    }
+
+    /// Reads a row, and clears its ignored cells.
     pub fn read(&mut self, fields: &mut [String]) {
         let text = |index: Option<usize>| index.map_or("", |index| cell(fields, index));
-        let mut conditions = self.conditions.iter().zip(&self.condition_columns);
+        let failed = self.conditions.iter().find(|(index, all)| !is_accepted(text(*index), all));
+        let kind =
+            if self.conditions.is_empty() { self.kind } else { failed.and_then(|one| one.0) };
         self.cells = LogCells {
             time: text(self.time).to_owned(),
             group: text(self.group).to_owned(),
-            is_skipped: !conditions.all(|((_, all), index)| is_accepted(text(*index), all)),
+            is_skipped: failed.is_some(),
+            kind: kind.map(|at| [&self.names[at], "=", text(kind)].concat()).unwrap_or_default(),
         };
-        for index in self.time.into_iter().chain(self.group) {
-            fields.get_mut(index).map(mem::take);
+        // An unquoted separator can shift the recipient into any column.
+        if fields.len() <= self.names.len() {
+            for index in &self.ignored {
+                fields.get_mut(*index).map(mem::take);
+            }
         }
     }
 }
 
 fn detect_time(names: &[String]) -> Result<Option<usize>, String> {
-    let mut found: Vec<usize> = (0..names.len()).collect();
-    found.retain(|at| has_word(&names[*at], TIMES) && has_only(&names[*at], &[TIMES, EVENTS]));
-    let is_send = |at: &usize| has_word(&names[*at], "send sent");
+    let mut times: Vec<usize> = (0..names.len()).collect();
+    times.retain(|at| has_word(&names[*at], TIMES));
+    let mut found = times.clone();
+    found.retain(|at| has_only(&names[*at], &[TIMES, EVENTS]));
+    let is_send = |at: &usize| has_word(&names[*at], SENDS);
     if found.iter().any(is_send) {
         found.retain(is_send);
+    } else if times.iter().any(is_send) || found.iter().any(|at| has_word(&names[*at], "created")) {
+        // Beside another time, `created_at` may be the signup, which precedes every opt-out.
+        found = times;
     }
     if found.len() > 1 {
         let names: Vec<String> = found.iter().map(|at| names[*at].clone()).collect();

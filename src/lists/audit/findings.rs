@@ -11,7 +11,7 @@ use refrain_formats::labels::{delay, group_digits, pluralize};
 use refrain_proto::v1::{ListOptOutPeriodsResponse, OptOutPeriod, OptOutPeriodKind as Kind};
 
 use super::{LogBatch, LogRow, Send};
-use crate::{RawRow, RejectedRow, RowError, RowFormat, Warnings, time::millis};
+use crate::{RawRow, RejectedRow, RowError, RowFormat, Warnings, quoted_list, time::millis};
 
 /// The classes of lateness: a label, and the longest delay in days.
 pub const LATENESS: [(&str, u64); 5] = [
@@ -30,6 +30,9 @@ const GROUP_CHARS: usize = 100;
 
 /// Maximum number of different problems that are counted separately.
 const MAX_PROBLEMS: usize = 20;
+
+/// Maximum number of kinds of events that a remark names.
+const MAX_KINDS: usize = 10;
 
 const NEAR: RowError = (
     "TIME_UNCERTAIN",
@@ -84,6 +87,8 @@ pub struct Findings {
     pub problems: Vec<(RejectedRow, u64)>,
     pub warnings: Warnings,
     groups: HashMap<String, GroupCounts>,
+    /// The first kinds of the skipped rows or, if there are no conditions, of the wrongful ones.
+    kinds: Vec<String>,
     has_opt_outs: bool,
 }
 
@@ -103,6 +108,7 @@ impl Findings {
             problems: Vec::new(),
             warnings: Warnings::default(),
             groups: HashMap::new(),
+            kinds: Vec::new(),
             has_opt_outs: false,
         }
     }
@@ -115,13 +121,16 @@ impl Findings {
         output: &mut AuditedRows,
     ) {
         self.warnings.add(&response.warnings);
-        self.skipped += batch.skipped;
         for (answer, result) in batch.answers.iter().zip(response.results) {
             self.has_opt_outs |= !result.periods.is_empty();
             answer.get_or_init(|| result);
         }
         for row in batch.rows {
             match row {
+                LogRow::Skipped(kind) => {
+                    self.skipped += 1;
+                    self.note_kind(&kind);
+                }
                 LogRow::Send(send) => self.add_send(&send, output),
                 LogRow::Unreadable(rejected, raw) => self.add_unjudged(rejected, &raw, output),
             }
@@ -150,7 +159,11 @@ impl Findings {
                 self.lateness[class.count()] += 1;
                 self.longest_delay_ms = self.longest_delay_ms.max(late_ms);
                 self.wrongful += 1;
-                let since = format!("on {start} by event {}", period.event_id);
+                self.note_kind(&send.kind);
+                let since = match &*period.event_id {
+                    "" => format!("on {start} under a linked identifier or another brand"),
+                    id => format!("on {start} by event {id}"),
+                };
                 output.wrongful.extend(self.format.denied(&send.raw, "OPTED_OUT", &since));
             }
         }
@@ -203,6 +216,15 @@ impl Findings {
         }
     }
 
+    fn note_kind(&mut self, kind: &str) {
+        if self.kinds.len() < MAX_KINDS
+            && !kind.is_empty()
+            && self.kinds.iter().all(|one| one != kind)
+        {
+            self.kinds.push(kind.to_owned());
+        }
+    }
+
     fn group(&mut self, name: &str) -> &mut GroupCounts {
         let end = name.char_indices().nth(GROUP_CHARS).map_or(name.len(), |(at, _)| at);
         let name = match &name[..end] {
@@ -248,8 +270,16 @@ impl Findings {
         if self.in_grace > 0 {
             remarks.push(format!("{} within the grace period", pluralize(self.in_grace, "row")));
         }
+        let kinds = quoted_list(&self.kinds);
         if self.skipped > 0 {
-            remarks.push(format!("{} skipped by a condition", pluralize(self.skipped, "row")));
+            remarks.push(format!(
+                "{} skipped by a condition: {kinds}",
+                pluralize(self.skipped, "row")
+            ));
+        } else if !self.kinds.is_empty() {
+            remarks.push(format!(
+                "the wrongful rows have {kinds}; if some are not sends, select the sends with --only-if"
+            ));
         }
         if self.clean > 0 && !self.has_opt_outs {
             let remark = "nobody in this log has ever opted out of the purpose; check the \

@@ -32,6 +32,9 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Maximum number of people whose periods are kept for later rows.
 const CACHED_SUBJECTS: usize = 200_000;
 
+const NO_TIME: &str =
+    "the row has no time; if another field has it, choose that with --time-column";
+
 /// The time zone of a log's local times.
 #[derive(Debug, Clone)]
 pub struct Zone(pub(crate) TimeZone);
@@ -59,6 +62,8 @@ struct Send {
     raw: RawRow,
     time: Span,
     group: String,
+    /// `COLUMN=VALUE` of the kind of event, or empty.
+    kind: String,
     answer: Answer,
     /// The problem with an identifier that is missing from the subject.
     identifier_error: Option<&'static str>,
@@ -67,6 +72,8 @@ struct Send {
 enum LogRow {
     Send(Send),
     Unreadable(RejectedRow, RawRow),
+    /// A row that fails a condition, with its `COLUMN=VALUE`.
+    Skipped(String),
 }
 
 /// Consecutive rows of a log.
@@ -77,8 +84,6 @@ pub struct LogBatch {
     /// The place for the answer about each of `subjects`.
     answers: Vec<Answer>,
     rows: Vec<LogRow>,
-    /// The number of rows that fail a condition of the mapping.
-    skipped: u64,
 }
 
 pub struct LogReader {
@@ -150,14 +155,14 @@ impl LogReader {
         let person = match row {
             ScrubRow::Comment => return Ok(0),
             ScrubRow::Person(_) if cells.is_skipped => {
-                batch.skipped += 1;
-                return Ok(1);
+                batch.rows.push(LogRow::Skipped(cells.kind));
+                return Ok(0);
             }
             ScrubRow::Person(person) => person,
             // In a malformed row, the cell of the condition may be another one.
             ScrubRow::Rejected(row, _) if cells.is_skipped && row.reason.contains("IDENTIFIER") => {
-                batch.skipped += 1;
-                return Ok(1);
+                batch.rows.push(LogRow::Skipped(cells.kind));
+                return Ok(0);
             }
             ScrubRow::Rejected(rejected, raw) => {
                 let bytes = raw.bytes.len();
@@ -174,6 +179,7 @@ impl LogReader {
                 raw,
                 time,
                 group: cells.group,
+                kind: cells.kind,
                 answer: self.answer(person.identifiers, batch),
                 identifier_error: person.identifier_error,
             }),
@@ -184,7 +190,10 @@ impl LogReader {
                 )));
             }
             Err(_) => {
-                let error = ("TIME_INVALID", "the time is missing or cannot be read");
+                let error = (
+                    "TIME_INVALID",
+                    if cells.time.is_empty() { NO_TIME } else { "the time cannot be read" },
+                );
                 LogRow::Unreadable(RejectedRow::new(line, error), raw)
             }
         };

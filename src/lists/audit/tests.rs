@@ -59,6 +59,7 @@ fn row_is_judged_only_if_every_reading_of_its_time_agrees() {
         ("2025-03-10 8:30 AM", "America/New_York", "wrongful"),
         ("2025-03-10 07:30", "-05:00", "wrongful"),
         ("2025-03-10 12:30:00 IST", "UTC", "TIME_UNCERTAIN"),
+        ("2025-03-10 19:30:00 CST", "Asia/Shanghai", "clean"),
         ("2025-03-10", "UTC", "TIME_UNCERTAIN"),
         ("2025-03-11", "UTC", "wrongful"),
         // The hour occurs twice, before and after the resubscription.
@@ -102,9 +103,20 @@ fn unclear_time_stops_the_audit() {
     for (log, flag) in [
         ("email,signup_date\nada@example.com,2025-01-01\n", "--time-column"),
         ("email,date,time\nada@example.com,2025-01-01,09:00\n", "--time-column"),
+        ("email,created_at,processed\nada@example.com,2025-01-01,2025-04-01\n", "--time-column"),
         ("email,date\nada@example.com,03/04/2025\n", "--date-format"),
     ] {
         let error = audit(log, "", 0, &[]).err().unwrap();
         assert!(error.contains(flag), "{error}");
     }
+}
+
+#[test]
+fn row_without_recipient_is_not_judged_by_its_sender() {
+    let log = "sent_at,from,to,subject,event\n\
+               2025-04-01,news@example.com,,Hello,delivered\n\
+               2025-04-01,news@example.com,ada@example.com,Meet bob@example.com,open\n";
+    let findings = audit(log, "", 0, &opted_out()).unwrap();
+    assert_eq!([findings.unjudged, findings.wrongful], [1, 1]);
+    assert!(findings.remarks()[0].contains("`event=open`"), "{:?}", findings.remarks());
 }

@@ -138,9 +138,8 @@ impl ScrubReader {
         // An import's doubts about the identifier columns do not concern a scrub, which checks all.
         let sample = |time| Ok(Survey::take(records.buffered(), &layout.names, time, false)?);
         let mut saved = mapping.clone().saved_for(&layout.names);
-        if let Some(name) = for_log.as_ref().and_then(|mapping| mapping.time_column.as_ref()) {
-            notes.push(format!("reading the time from `{}`", escaped(name)));
-        } else if let Ok(Resolved { mapping: shared, .. }) = resolve(mapping, &layout.names, sample)
+        if for_log.is_none()
+            && let Ok(Resolved { mapping: shared, .. }) = resolve(mapping, &layout.names, sample)
         {
             notes.extend(status_note(shared.rules));
             let found = shared.columns.iter();
@@ -194,6 +193,11 @@ impl ScrubReader {
         self.log.as_mut().map(|log| std::mem::take(&mut log.cells)).unwrap_or_default()
     }
 
+    /// Returns the column from which the last row of a log had its time.
+    pub fn time_column(&self) -> Option<String> {
+        self.log.as_ref()?.time_name().map(|name| escaped(name).to_string())
+    }
+
     /// Returns messages for the user that describe how the list is read and written.
     pub fn notes(&self) -> &[String] {
         &self.notes
@@ -220,25 +224,21 @@ impl ScrubReader {
     }
 }
 
-/// Returns the mapping with a log's time column. That and the group's column identify nobody.
+/// Returns the mapping with a log's time column, and without the columns that identify nobody.
 fn log_mapping(
     log: &mut LogColumns,
     layout: &Layout,
     mapping: &Mapping,
 ) -> Result<Mapping, TableError> {
-    let mut mapping = mapping.clone();
-    if let Some(name) = &log.group_name {
-        layout.position(name)?;
-        mapping.set_column(name, "ignore");
-    }
-    let time = log.locate(&layout.names).map_err(TableError::Invalid)?.ok_or_else(|| {
+    log.group_name.iter().try_for_each(|name| layout.position(name).map(drop))?;
+    log.locate(&layout.names).map_err(TableError::Invalid)?;
+    let mut mapping = Mapping { time_column: log.time_name().cloned(), ..mapping.clone() };
+    if mapping.time_column.is_none() {
         let found = quoted_list(&layout.names);
-        TableError::Invalid(format!(
-            "no time column found among {found}; choose one with --time-column"
-        ))
-    })?;
-    mapping.set_column(time, "ignore");
-    mapping.time_column = Some(time.to_owned());
+        let message = format!("no time column found among {found}; choose one with --time-column");
+        return Err(TableError::Invalid(message));
+    }
+    log.ignored_names().for_each(|name| mapping.set_column(name, "ignore"));
     Ok(mapping)
 }
 

@@ -85,7 +85,10 @@ async fn rows_are_judged_by_the_dates_of_all_earlier_choices() {
     fixture.run("root", opt_out, 0).await;
     let link = "identifiers link --email ada@example.com --id email:lovelace@example.com";
     fixture.run("root", link, 0).await;
-    let status = || async { fixture.json("root", "check --email cy@example.com --purpose sale", 0).await["revision"].clone() };
+    let status = || async {
+        fixture.json("root", "check --email cy@example.com --purpose sale", 0).await["revision"]
+            .clone()
+    };
     let revision = status().await;
 
     fixture.log("ada", &[1, 3, 5, 7, 9, 11]);
@@ -150,6 +153,21 @@ async fn undone_import_and_bounce_are_no_opt_outs_but_a_removed_entry_was() {
     fixture.run("root", remove, 0).await;
     fixture.run("auditor", AUDIT, 3).await;
     assert_eq!(fixture.months("wrongful"), [3]);
+}
+
+#[tokio::test]
+async fn double_opt_in_counts_from_its_confirmation() {
+    let fixture = Fixture::start().await;
+    fixture.import("crm", ADA_IN_FEBRUARY).await;
+    let opt_in = "opt-in --email ada@example.com --purpose marketing.email --evidence form";
+    let opt_in = format!("{opt_in} --confirm --said-at 2025-04-01T10:00:00Z");
+    let requested = fixture.json("root", &opt_in, 0).await;
+    let path = requested["confirmation_path"].as_str().unwrap();
+    post_file(&fixture.node, (path, ""), &[], b"").await;
+    fixture.run("root", "check --email ada@example.com --purpose marketing.email", 0).await;
+    fixture.log("ada", &[1, 5]);
+    fixture.run("auditor", &format!("{AUDIT} --by email"), 3).await;
+    assert_eq!(fixture.months("wrongful"), [5]);
 }
 
 #[tokio::test]

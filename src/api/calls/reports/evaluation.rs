@@ -287,7 +287,7 @@ fn heads(state: &State, report: &ProcessingReport) -> Vec<Head> {
 }
 
 /// Returns the number of preference records that an event sets.
-fn weight(event: &Event) -> usize {
+pub fn weight(event: &Event) -> usize {
     event.tokens.len() * event.changes().len()
 }
 

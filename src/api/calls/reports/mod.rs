@@ -19,7 +19,7 @@ use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingRes
 use tokio::time::Instant as Deadline;
 use tonic::{Status, Streaming};
 
-pub(super) use self::evaluation::clamp_times;
+pub(super) use self::evaluation::{clamp_times, weight};
 use self::{
     coalesce::{MergedBatch, split},
     evaluation::EvaluationSlot,

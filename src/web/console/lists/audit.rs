@@ -156,6 +156,7 @@ impl Audit {
                 } }
                 (table("Unjudged rows", &["Problem", "Rows", "First line"], problems))
             }
+            @if let Some(name) = reader.people.time_column() { p { "Times are from " code { (name) } "." } }
             @for note in findings.remarks().iter().chain(reader.people.notes()) { p { (sentence(note)) } }
         }
     }

@@ -68,7 +68,7 @@ pub fn unchecked_columns(columns: &[UncheckedColumn]) -> Markup {
                 (typed(column.kind, &column.name, &html! { "Check as " code { (column.kind) } }))
             }
         }
-        @if !columns.is_empty() { p { button type="submit" { "Scrub again" } } }
+        @if !columns.is_empty() { p { button type="submit" { "Check again" } } }
     }
 }
 

@@ -115,6 +115,7 @@ pub fn without_flags(message: &str) -> String {
     message
         .replace("with --region", "under Options")
         .replace("with --time-column", "under Options")
+        .replace("with --only-if", "under Options")
         .replace("with --date-format", "under Options")
         .replace("--country-column", "a mapping")
         .replace("--json-path", "a mapping")

@@ -3,10 +3,10 @@
 use std::time::SystemTime;
 
 use refrain::proto::v1::{
-    AnomalyKind, AnomalySettings, ConfigureAnomaliesRequest, ExportRequest,
+    AnomalyKind, AnomalySettings, AuditedSubject, ConfigureAnomaliesRequest, ExportRequest,
     GetAnomalySettingsRequest, GetScoresRequest, GetStatisticsRequest, ListAnomaliesRequest,
-    ListProcessingRequest, ListViolationsRequest, Processing, SetOptInRequest, SetOptOutRequest,
-    ViolationKind, audit_service_client::AuditServiceClient,
+    ListOptOutPeriodsRequest, ListProcessingRequest, ListViolationsRequest, Processing,
+    SetOptInRequest, SetOptOutRequest, ViolationKind, audit_service_client::AuditServiceClient,
     monitor_service_client::MonitorServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
@@ -100,6 +100,11 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
     let violations = statistics.await.unwrap().into_inner().violations;
     let found = violations.iter().find(|found| found.service == "grpc-shop");
     assert_eq!(found.map(|found| found.count), Some(2));
+    let subjects = vec![AuditedSubject { identifiers: email_identifiers(ADA) }];
+    let request =
+        ListOptOutPeriodsRequest { purpose: "sale".to_owned(), subjects, ..Default::default() };
+    let results = auditor.list_opt_out_periods(request).await.unwrap().into_inner().results;
+    assert!(matches!(&results[..], [one] if one.error.is_none()), "{results:?}");
     let was = ConfigureAnomaliesRequest { request_id: String::new(), settings: Some(current) };
     near.configure_anomalies(was).await.unwrap();
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::merge::{MergedRecords, MergedSubject};
-use super::statements::{Holder, Statement, Statements};
+use super::statements::{Holder, NO_EVENT, Statement, Statements};
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
 use crate::state::preferences::store::records::SubjectRecords;
@@ -28,8 +28,8 @@ pub struct Period {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeriodKind {
-    /// The person was opted out, at first by this event.
-    OptedOut(EventId),
+    /// The person was opted out, at first by this event, if the identifier has one.
+    OptedOut(Option<EventId>),
     /// The person opted out at an unknown time within the period.
     Undated,
     /// An erasure has removed the person's choices from the period.
@@ -165,7 +165,11 @@ impl<'a> Timeline<'a> {
             });
             let key = Key::new(namespace, identifier[0].token);
             let current = current.flat_map(|record| Statement::current(state, key, record));
-            tokens.push((key.token(), current.map(Statement::layered).collect()));
+            let current = current.map(|one| {
+                let event = history.iter().find(|event| event.id == one.record.event_id());
+                event.map_or(one, |event| one.confirmed_by(event)).layered()
+            });
+            tokens.push((key.token(), current.collect()));
         }
         Self { subject, tokens }
     }
@@ -223,6 +227,7 @@ impl<'a> Timeline<'a> {
             match (open, self.opt_out_at(at)) {
                 (Some(period), None) => period.end = Some(at),
                 (None, Some(event)) => {
+                    let event = (event != NO_EVENT).then_some(event);
                     periods.push(Period {
                         kind: PeriodKind::OptedOut(event),
                         start: at,

@@ -1,16 +1,21 @@
 //! Collects every opt-out and opt-in that some identifiers have stated, for [`super::periods`].
 
+use uuid::Uuid;
+
 use crate::state::State;
 use crate::state::preferences::people::{graph::Graph, sources::Source};
 use crate::state::preferences::store::record::{Companions, Key, Layer, Record, RecordKind};
 use crate::state::preferences::store::records::ContributionKind;
 use crate::state::preferences::write::fold::is_statement;
 use crate::{
-    Change, Derivation, Event, EventKind, ListName, Millis, Revision, Signal, SubjectToken,
-    registry::PurposeId,
+    Change, Derivation, Event, EventId, EventKind, ListName, Millis, Revision, Signal,
+    SubjectToken, registry::PurposeId,
 };
 
 const HOUR_MS: u64 = 3_600_000;
+
+/// The event of an inherited opt-out that a newer one had replaced before the link was made.
+pub const NO_EVENT: EventId = EventId(Uuid::nil());
 
 /// A token that has events in a namespace.
 pub struct Holder {
@@ -59,13 +64,22 @@ pub struct Statement {
     pub record: Record,
     /// The earliest time at which an opt-out can have been made, if its record has only the latest.
     pub since: Option<Millis>,
+    /// The time from which it applies, which is its date unless it needed a confirmation.
+    pub from: Millis,
     /// The time at which an opt-out was removed from its list.
     pub until: Option<Millis>,
 }
 
 impl Statement {
     fn new(key: Key, record: Record) -> Self {
-        Self { key, record, since: None, until: None }
+        Self { key, record, since: None, from: record.stated_at(), until: None }
+    }
+
+    /// Delays an opt-in that a link has confirmed. It has the date of its request, but allowed
+    /// nothing before the confirmation.
+    pub fn confirmed_by(self, event: &Event) -> Self {
+        let is_confirmation = self.record.opts_in() && event.principal.as_str() == "link";
+        if is_confirmation { Self { from: event.received_at, ..self } } else { self }
     }
 
     /// Marks an imported row whose date is missing, or lacks a time of day. An import dates the
@@ -96,12 +110,12 @@ impl Statement {
     }
 
     pub fn applies_at(&self, at: Millis) -> bool {
-        self.record.stated_at() <= at && self.until.is_none_or(|until| at < until)
+        self.from <= at && self.until.is_none_or(|until| at < until)
     }
 
     /// Returns the times at which the statement can change a decision.
     pub fn dates(&self) -> impl Iterator<Item = Millis> {
-        [self.record.stated_at()].into_iter().chain(self.until).chain(self.record.valid_until())
+        [self.from].into_iter().chain(self.until).chain(self.record.valid_until())
     }
 }
 
@@ -120,8 +134,8 @@ fn with_current_text(state: &State, opt_in: Record) -> Record {
 pub struct Statements {
     /// Each statement, with its member and its list.
     all: Vec<(usize, Option<ListName>, Statement)>,
-    /// The holder, purpose, date and revision of each opt-out that was inherited.
-    copies: Vec<(Key, PurposeId, Millis, Revision)>,
+    /// The opt-outs that were inherited, with their own events.
+    copies: Vec<(Key, Record)>,
 }
 
 impl Statements {
@@ -153,7 +167,9 @@ impl Statements {
         }
         if matches!(event.derivation, Some(Derivation::Inherited | Derivation::InheritedPart)) {
             if let Some(at) = event.expressed_at {
-                self.copies.extend(purposes().map(|purpose| (key, purpose, at, event.revision)));
+                let copy =
+                    |id| Record::new(id, RecordKind::Inherited, event.id, event.revision, at);
+                self.copies.extend(purposes().map(|purpose| (key, copy(purpose))));
             }
         } else if event.kind == EventKind::Released && list.is_some() {
             // An undo follows its approval, and means that the entries were wrong from the start.
@@ -212,16 +228,13 @@ impl Statements {
         }
     }
 
-    fn opt_outs(&self) -> impl Iterator<Item = (usize, &Statement)> {
-        let all = self.all.iter().map(|(member, _, one)| (*member, one));
-        all.filter(|(_, one)| one.record.opts_out() && one.until != Some(Millis(0)))
-    }
-
     /// Returns a member's opt-outs. Each has its position in place of the time of a repeat, so that
     /// [`Self::passed_to`] can find it again.
     pub fn opt_outs_of(&self, member: usize) -> Vec<(Key, Record)> {
-        let own = (0..).zip(self.opt_outs()).filter(|(_, (holder, _))| *holder == member);
-        let numbered = own.map(|(position, (_, one))| {
+        let own = (0..).zip(&self.all).filter(|(_, (holder, _, one))| {
+            *holder == member && one.record.opts_out() && one.until != Some(Millis(0))
+        });
+        let numbered = own.map(|(position, (.., one))| {
             let mut record = one.record;
             record.set_extra_time(Millis(position));
             (one.key, record)
@@ -237,7 +250,7 @@ impl Statements {
     /// Returns an opt-out of [`Self::opt_outs_of`] as the token `heir` has or inherits it.
     pub fn passed_to(&self, heir: Key, source: &Source) -> Option<Statement> {
         let position = usize::try_from(source.record.extra_time().0).ok()?;
-        let (_, stated) = self.opt_outs().nth(position)?;
+        let (.., stated) = self.all.get(position)?;
         let (purpose, at) = (source.topic.purpose, stated.record.stated_at());
         let is_own = stated.key == heir;
         let kind = match (is_own, source.topic.is_part) {
@@ -246,11 +259,16 @@ impl Statements {
             (false, true) => RecordKind::InheritedPart,
             (false, false) => RecordKind::Inherited,
         };
-        // A new address keeps a resubscription only if it inherited the opt-out after that.
-        let copies = self.copies.iter().filter(|copy| (copy.0, copy.1) == (heir, purpose));
-        let inherited = copies.filter(|copy| !is_own && copy.2 >= at).map(|copy| copy.3).min();
-        let revision = inherited.unwrap_or(stated.record.revision());
-        let record = Record::new(purpose, kind, stated.record.event_id(), revision, at);
+        // A new address keeps a resubscription only if it inherited the opt-out after that, so the
+        // revision is the copy's. So is the event, because that of the source would reveal a link.
+        let copies = self.copies.iter().filter(|(key, _)| *key == heir).map(|(_, copy)| copy);
+        let copy = copies.filter(|copy| copy.purpose() == purpose && copy.stated_at() >= at);
+        let (id, revision) = match copy.min_by_key(|copy| copy.revision()) {
+            _ if is_own => (stated.record.event_id(), stated.record.revision()),
+            Some(copy) if copy.stated_at() == at => (copy.event_id(), copy.revision()),
+            copy => (NO_EVENT, copy.unwrap_or(&stated.record).revision()),
+        };
+        let record = Record::new(purpose, kind, id, revision, at);
         Some(Statement { record, ..*stated })
     }
 }
@@ -288,5 +306,5 @@ fn stated(
         // A letter takes effect when staff enter it, but the person has opted out before.
         requested = event.expressed_at.filter(|at| *at < event.received_at).map(dated);
     }
-    [statement].into_iter().chain(requested)
+    [statement.confirmed_by(event)].into_iter().chain(requested)
 }
