@@ -21,10 +21,10 @@ const EVENTS: &str = "created delivered delivery email event gmt last local log 
 const SENDS: &str = "dispatched mailed send sent";
 
 /// Words for the columns whose addresses and numbers are not the recipient's.
-const NOT_RECIPIENTS: &str = "absender body from reply replyto sender source subject";
+const NOT_RECIPIENTS: &str = "absender body from headers reply replyto sender source subject";
 
-/// Words for a column that may tell sends from other events.
-const KINDS: &str = "direction event record status type";
+/// Words for a column that may tell sends from other events, in the order of preference.
+const KINDS: [&str; 2] = ["direction event record type", "status"];
 
 /// The cells that an audit reads in addition to the identifiers.
 #[derive(Default)]
@@ -69,7 +69,8 @@ impl LogColumns {
             None => detect_time(names)?,
         };
         self.group = self.group_name.as_ref().and_then(|name| position(names, name));
-        self.kind = names.iter().position(|name| has_only(name, &[KINDS]));
+        self.kind =
+            KINDS.iter().find_map(|words| names.iter().position(|name| has_only(name, &[words])));
         let conditions = mapping.only_if.iter();
         self.conditions =
             conditions.map(|(name, all)| (position(names, name), accepted_keys(all))).collect();
@@ -119,9 +120,17 @@ fn detect_time(names: &[String]) -> Result<Option<usize>, String> {
     let is_send = |at: &usize| has_word(&names[*at], SENDS);
     if found.iter().any(is_send) {
         found.retain(is_send);
-    } else if times.iter().any(is_send) || found.iter().any(|at| has_word(&names[*at], "created")) {
-        // Beside another time, `created_at` may be the signup, which precedes every opt-out.
+    } else if times.iter().any(is_send) {
         found = times;
+    }
+    if let [at] = found[..]
+        && has_word(&names[at], "created")
+    {
+        let name = quoted_list(&names[at..=at]);
+        return Err(format!(
+            "{name} could be the time of the signup or of the send; choose the send's time with \
+             --time-column"
+        ));
     }
     if found.len() > 1 {
         let names: Vec<String> = found.iter().map(|at| names[*at].clone()).collect();

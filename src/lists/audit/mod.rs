@@ -20,7 +20,7 @@ use refrain_proto::v1::{AuditedSubject, Identifier, OptOutPeriods};
 
 pub use self::findings::{AuditedRows, DayCounts, Findings, GroupCounts, LATENESS};
 use crate::{
-    Input, Mapping, RawRow, RejectedRow, ScrubReader, ScrubRow, TableError,
+    Input, Mapping, RawRow, RejectedRow, RowError, ScrubReader, ScrubRow, TableError,
     partition::ROWS_PER_BATCH,
     time::{self, Span, TimeError},
 };
@@ -32,8 +32,11 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Maximum number of people whose periods are kept for later rows.
 const CACHED_SUBJECTS: usize = 200_000;
 
-const NO_TIME: &str =
-    "the row has no time; if another field has it, choose that with --time-column";
+const NO_TIME: RowError = (
+    "TIME_INVALID",
+    "the time is missing or cannot be read; if another column has it, choose that with \
+     --time-column",
+);
 
 /// The time zone of a log's local times.
 #[derive(Debug, Clone)]
@@ -189,13 +192,7 @@ impl LogReader {
                      with --date-format"
                 )));
             }
-            Err(_) => {
-                let error = (
-                    "TIME_INVALID",
-                    if cells.time.is_empty() { NO_TIME } else { "the time cannot be read" },
-                );
-                LogRow::Unreadable(RejectedRow::new(line, error), raw)
-            }
+            Err(_) => LogRow::Unreadable(RejectedRow::new(line, NO_TIME), raw),
         };
         batch.rows.push(row);
         Ok(bytes)

@@ -104,6 +104,7 @@ fn unclear_time_stops_the_audit() {
         ("email,signup_date\nada@example.com,2025-01-01\n", "--time-column"),
         ("email,date,time\nada@example.com,2025-01-01,09:00\n", "--time-column"),
         ("email,created_at,processed\nada@example.com,2025-01-01,2025-04-01\n", "--time-column"),
+        ("email,created_at,attempt\nada@example.com,2025-01-01,2025-04-01\n", "--time-column"),
         ("email,date\nada@example.com,03/04/2025\n", "--date-format"),
     ] {
         let error = audit(log, "", 0, &[]).err().unwrap();

@@ -91,7 +91,7 @@ impl Trend {
         }
     }
 
-    /// Charts one series, given its count on each day since 1970. Up to a year has a column per day.
+    /// Charts one series, given its count on each day since 1970. A year has daily columns.
     pub fn by_day(series: &'static str, counts: &BTreeMap<i64, u64>) -> Self {
         let [start, end] = [counts.first_key_value(), counts.last_key_value()]
             .map(|entry| entry.map_or(0, |(day, _)| *day));

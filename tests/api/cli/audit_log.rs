@@ -5,6 +5,7 @@ use std::fs;
 use refrain::node::auth::Permission;
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::http::send;
 
 use super::{command_for, run};
 use crate::{
@@ -163,7 +164,8 @@ async fn double_opt_in_counts_from_its_confirmation() {
     let opt_in = format!("{opt_in} --confirm --said-at 2025-04-01T10:00:00Z");
     let requested = fixture.json("root", &opt_in, 0).await;
     let path = requested["confirmation_path"].as_str().unwrap();
-    post_file(&fixture.node, (path, ""), &[], b"").await;
+    let form = [("content-type", "application/x-www-form-urlencoded")];
+    send(&fixture.node, "POST", path, &form, "Confirm=Yes").await.assert_status(200);
     fixture.run("root", "check --email ada@example.com --purpose marketing.email", 0).await;
     fixture.log("ada", &[1, 5]);
     fixture.run("auditor", &format!("{AUDIT} --by email"), 3).await;
