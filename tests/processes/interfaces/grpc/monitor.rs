@@ -100,7 +100,7 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
     let violations = statistics.await.unwrap().into_inner().violations;
     let found = violations.iter().find(|found| found.service == "grpc-shop");
     assert_eq!(found.map(|found| found.count), Some(2));
-    let subjects = vec![AuditedSubject { identifiers: email_identifiers(ADA) }];
+    let subjects = vec![AuditedSubject { identifiers: email_identifiers("ada@example.com") }];
     let request =
         ListOptOutPeriodsRequest { purpose: "sale".to_owned(), subjects, ..Default::default() };
     let results = auditor.list_opt_out_periods(request).await.unwrap().into_inner().results;
