@@ -66,8 +66,9 @@ impl BatchWriter {
         let batches = stream::poll_fn(move |context| {
             let mut batch = Vec::new();
             let items = ignore_poison(next_size.lock()).items;
-            let received = receiver.poll_recv_many(context, &mut batch, items);
-            received.map(|count| (count > 0).then_some(batch))
+            receiver
+                .poll_recv_many(context, &mut batch, items)
+                .map(|count| (count > 0).then_some(batch))
         });
         let batches = batches.for_each_concurrent(MAX_BATCHES, move |batch| {
             send(client.clone(), batch, Arc::clone(&size))

@@ -2,13 +2,12 @@
 
 use std::fmt;
 
-use jiff::tz::Offset;
+use jiff::tz::{Offset, TimeZone};
 use prost_types::Timestamp;
 use refrain_base::clock::{Clock as _, Millis, SystemClock, said, said_earliest, said_range};
 use serde::Deserialize;
 
 use super::{
-    audit::Zone,
     columns::{is_in, simplified},
     mapping::words::Word,
 };
@@ -157,6 +156,24 @@ pub fn parse_consent(text: &str, order: Option<DateOrder>) -> Result<Timestamp, 
 pub fn parse_expiry(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
     let reading = read_in_order(text, order)?;
     said_earliest(&reading, Millis::MAX).map_err(TimeError::Invalid)
+}
+
+/// The time zone of a log's local times.
+#[derive(Debug, Clone)]
+pub struct Zone(TimeZone);
+
+impl Zone {
+    /// Parses a name such as `Europe/Berlin` or `UTC`, or an offset such as `+01:00`.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let offset = || {
+            let (hours, minutes) = text.strip_prefix(['+', '-'])?.split_once(':')?;
+            let minutes = minutes.parse::<u8>().ok().filter(|minutes| *minutes < 60)?;
+            let seconds = i32::from(hours.parse::<u8>().ok()?) * 3_600 + i32::from(minutes) * 60;
+            Offset::from_seconds(if text.starts_with('-') { -seconds } else { seconds }).ok()
+        };
+        let zone = offset().map(TimeZone::fixed).or_else(|| TimeZone::get(text).ok());
+        zone.map(Self).ok_or("expected a time zone such as Europe/Berlin, UTC or +01:00")
+    }
 }
 
 /// The earliest and latest instant that a cell can denote, in milliseconds.

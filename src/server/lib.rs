@@ -132,8 +132,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let meters = Meters::with(deps.disk.log_sync, traces::spans());
     let node_id = deps.disk.identity.node_id;
     let active_config = ActiveConfig::new(&config, Arc::clone(&deps.clock), meters.clone());
-    let pages = Arc::new(pages.unwrap_or_default());
-    active_config.pages().replace(pages);
+    active_config.pages().replace(Arc::new(pages.unwrap_or_default()));
     let consensus = Consensus::start(consensus::Parts {
         log: deps.disk.log,
         files: Arc::clone(&deps.disk.files),
@@ -159,15 +158,14 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let peer_key = peer_keys.first().context("no peer key is configured")?;
     let feed = Feed::new(consensus.journal(), consensus.committed(), drain.clone());
     let journal_tasks = journal_tasks(&config, &consensus, &feed, &deps.clock, deps.disk.files);
+    let link_key = LinkKey::derive_all(&link_keys, "link", &meters).context("no link key")?;
     let parts = ApiParts {
         authority: Authority::new(consensus.clone()),
         feed,
         token_key: keys.token,
         token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
-        link_key: LinkKey::derive_all(&link_keys, "link", &meters)
-            .context("no link key")?
-            .with_recent(active_config.recent_links()),
+        link_key: link_key.with_recent(active_config.recent_links()),
         opt_in_link_key: LinkKey::derive_all(&peer_keys, "peer", &meters).context("no peer key")?,
         pages: active_config.pages(),
         proxies: proxies.unwrap_or_default(),

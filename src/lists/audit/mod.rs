@@ -15,10 +15,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use jiff::tz::{Offset, TimeZone};
 use refrain_proto::v1::{AuditedSubject, Identifier, OptOutPeriods};
 
 pub use self::findings::{AuditedRows, DayCounts, Findings, GroupCounts, LATENESS};
+pub use crate::time::Zone;
 use crate::{
     Input, Mapping, RawRow, RejectedRow, RowError, ScrubReader, ScrubRow, TableError,
     partition::ROWS_PER_BATCH,
@@ -37,24 +37,6 @@ const NO_TIME: RowError = (
     "the time is missing or cannot be read; if another column has it, choose that with \
      --time-column",
 );
-
-/// The time zone of a log's local times.
-#[derive(Debug, Clone)]
-pub struct Zone(pub(crate) TimeZone);
-
-impl Zone {
-    /// Parses a name such as `Europe/Berlin` or `UTC`, or an offset such as `+01:00`.
-    pub fn parse(text: &str) -> Result<Self, &'static str> {
-        let offset = || {
-            let (hours, minutes) = text.strip_prefix(['+', '-'])?.split_once(':')?;
-            let minutes = minutes.parse::<u8>().ok().filter(|minutes| *minutes < 60)?;
-            let seconds = i32::from(hours.parse::<u8>().ok()?) * 3_600 + i32::from(minutes) * 60;
-            Offset::from_seconds(if text.starts_with('-') { -seconds } else { seconds }).ok()
-        };
-        let zone = offset().map(TimeZone::fixed).or_else(|| TimeZone::get(text).ok());
-        zone.map(Self).ok_or("expected a time zone such as Europe/Berlin, UTC or +01:00")
-    }
-}
 
 /// A subject's periods, once the cluster has returned them.
 type Answer = Arc<OnceLock<OptOutPeriods>>;
