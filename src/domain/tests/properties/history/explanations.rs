@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use refrain_proto::v1::{self, DecisionRule as Rule, Explanation, StatementKind as Kind};
 
+use super::after_each_history;
 use super::cluster::{Cluster, Query};
-use super::steps::Step;
-use super::{assert_all, checks, seeds};
 use crate::{fixtures::*, *};
 
 fn explain(cluster: &Cluster, query: &Query, visibility: Visibility) -> (Verdict, Explanation) {
@@ -138,20 +137,9 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Rule, String> {
 
 #[test]
 fn explanations_match_decisions_and_remedies_reverse_them() {
-    let start = Cluster::at_level(FEATURE_LEVEL);
     let mut rules = BTreeMap::<Rule, u64>::new();
-    assert_all(seeds(640), |history: &[Step]| {
-        let mut cluster = start.clone();
-        for step in history {
-            // A rejected step is part of the history too.
-            let _ = cluster.apply(step);
-        }
-        cluster.harness.now += 1;
-        for check in checks(history) {
-            let rule = verify(&cluster, &cluster.query(&check));
-            *rules.entry(rule.map_err(|problem| format!("{check:?}: {problem}"))?).or_default() +=
-                1;
-        }
+    after_each_history(|cluster, query| {
+        *rules.entry(verify(cluster, query)?).or_default() += 1;
         Ok(())
     });
     println!("{rules:?}");

@@ -19,7 +19,7 @@ use std::ops::Range;
 
 use proptest::test_runner::contextualize_config;
 
-use self::cluster::Cluster;
+use self::cluster::{Cluster, Query};
 use self::coverage::{Coverage, StepEffect};
 use self::model::Model;
 use self::steps::{Check, IDS, Id, Purpose, Region, SPACES, Step, history};
@@ -58,6 +58,23 @@ fn checks(history: &[Step]) -> Vec<Check> {
         }
     }
     checks
+}
+
+/// Applies random histories, and calls `verify` for each of their checks.
+fn after_each_history(mut verify: impl FnMut(&Cluster, &Query) -> Result<(), String>) {
+    let start = Cluster::at_level(FEATURE_LEVEL);
+    assert_all(seeds(640), |history: &[Step]| {
+        let mut cluster = start.clone();
+        for step in history {
+            // A rejected step is part of the history too.
+            let _ = cluster.apply(step);
+        }
+        cluster.harness.now += 1;
+        checks(history).iter().try_for_each(|check| {
+            verify(&cluster, &cluster.query(check))
+                .map_err(|problem| format!("{check:?}: {problem}"))
+        })
+    });
 }
 
 fn decision(reason: Reason) -> Decision {

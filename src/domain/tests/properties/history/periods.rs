@@ -1,8 +1,7 @@
 //! A subject's last period of opt-out is open exactly if a check finds an opt-out today.
 
+use super::after_each_history;
 use super::cluster::{Cluster, Query};
-use super::steps::Step;
-use super::{assert_all, checks, seeds};
 use crate::{fixtures::*, *};
 
 /// Returns whether the subject is opted out, or `None` if the check and the audit may differ.
@@ -35,20 +34,10 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Option<bool>, String> {
 
 #[test]
 fn open_period_matches_todays_check() {
-    let start = Cluster::at_level(FEATURE_LEVEL);
     let mut compared = [0, 0];
-    assert_all(seeds(640), |history: &[Step]| {
-        let mut cluster = start.clone();
-        for step in history {
-            // A rejected step is part of the history too.
-            let _ = cluster.apply(step);
-        }
-        cluster.harness.now += 1;
-        for check in checks(history) {
-            let is_open = verify(&cluster, &cluster.query(&check));
-            if let Some(is_open) = is_open.map_err(|problem| format!("{check:?}: {problem}"))? {
-                compared[usize::from(is_open)] += 1;
-            }
+    after_each_history(|cluster, query| {
+        if let Some(is_open) = verify(cluster, query)? {
+            compared[usize::from(is_open)] += 1;
         }
         Ok(())
     });
