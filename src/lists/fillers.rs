@@ -2,7 +2,10 @@
 
 use refrain_domain::{Placeholder, is_valid_phone};
 
-use super::{columns::simplified, phones::digits};
+use super::{
+    columns::{has_only, has_word, simplified},
+    phones::digits,
+};
 
 /// Whether a value was made up to get past a required field, so that many people may share it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,9 +57,14 @@ pub fn address_filler(text: &str) -> Filler {
     if is_filler_host || SUSPICIOUS_NAMES.contains(&user) { Filler::Possibly } else { Filler::No }
 }
 
-/// Returns whether an ID is a word that shops use for every customer without an account.
+/// Returns whether an ID is a name that shops use for every customer without an account, such as
+/// `guest` or `DELETED_USER`.
 pub fn is_visitor_id(text: &str) -> bool {
-    ["anonymous", "guest", "unknown"].iter().any(|word| text.eq_ignore_ascii_case(word))
+    const VISITORS: &str = "anonymous deleted guest unknown";
+    matches!(text, "-1" | "(not set)")
+        || !text.contains(|c: char| c.is_ascii_digit())
+            && has_word(text, VISITORS)
+            && has_only(text, &[VISITORS, "account checkout customer order user"])
 }
 
 /// Classifies a number by its digit pattern. `parsed` is its normalized form, if it has one.

@@ -216,6 +216,25 @@ async fn link_summary_counts_omitted_identifiers_and_joined_accounts() {
 }
 
 #[tokio::test]
+async fn placeholder_notes_do_not_displace_a_problem() {
+    let family = Family::start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("orders.csv");
+    let guests: Vec<_> = (0..105).map(|n| format!("GUEST_USER,buyer{n}@example.com\n")).collect();
+    let rows = format!(
+        "id,email\n{}guest_7,ada@example.com\n8,bob@\n-1,cy@example.com\n",
+        guests.concat()
+    );
+    std::fs::write(&path, rows).unwrap();
+    let line = format!("identifiers link --column account=id --file {} -o json", path.display());
+    let (status, output, _) = family.run("root", &line).await;
+    let summary: serde_json::Value = serde_json::from_str(&output).unwrap();
+    assert_eq!(status, 65);
+    assert_eq!([&summary["linked"], &summary["omitted_notes"]], [1, 6], "{summary}");
+    assert_eq!(summary["notes"][100]["kind"], "problem");
+}
+
+#[tokio::test]
 async fn erasure_hints_describe_remaining_data() {
     let family = Family::start().await;
     family

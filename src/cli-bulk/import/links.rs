@@ -1,6 +1,7 @@
 //! `refrain identifiers link --file`: links the identifiers in each row of a list.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
 };
@@ -25,7 +26,7 @@ use crate::{
     mapping::read_file,
 };
 
-/// Maximum number of notes about lines in the JSON summary.
+/// Maximum number of notes of each kind in the JSON summary.
 const MAX_JSON_NOTES: usize = 100;
 
 #[derive(Debug, Args)]
@@ -35,7 +36,8 @@ pub struct LinkFileArgs {
     ///
     /// Accepts the formats of `refrain import`, with one person per row. Each row with a
     /// problem is reported, and the exit status is then 65. An old file restores links that were
-    /// removed since. Account IDs are read only with `--column account=NAME`.
+    /// removed since. Account IDs are read only with `--column account=NAME`. JSON output has the
+    /// first 100 `notes` of each kind, and counts the others in `omitted_notes`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["SubjectArgs", "request_id"])]
     pub file: Option<PathBuf>,
 
@@ -170,6 +172,7 @@ struct Summary {
     previous_line: Option<u64>,
     /// The first notes, for JSON output.
     notes: Vec<Value>,
+    notes_by_kind: BTreeMap<&'static str, usize>,
 }
 
 impl Summary {
@@ -185,15 +188,28 @@ impl Summary {
         }
         self.left_out += left_out.len() as u64;
         self.joined += u64::from(join.is_some());
-        let notes = problems.iter().map(String::as_str).chain(left_out);
-        for message in notes.clone() {
-            output.note(format_args!("line {line}: {message}"));
+        for message in &problems {
+            self.note("problem", line, message, output);
+        }
+        for message in left_out {
+            self.note("left_out", line, message, output);
         }
         if let Some(message) = &join {
-            output.note(format_args!("warning: line {line} {message}"));
+            self.note("join", line, message, output);
         }
-        let notes = notes.chain(join.as_deref()).take(MAX_JSON_NOTES - self.notes.len());
-        self.notes.extend(notes.map(|message| json!({ "line": line, "message": message })));
+    }
+
+    fn note(&mut self, kind: &'static str, line: u64, message: &str, output: &Output) {
+        if kind == "join" {
+            output.note(format_args!("warning: line {line} {message}"));
+        } else {
+            output.note(format_args!("line {line}: {message}"));
+        }
+        let count = self.notes_by_kind.entry(kind).or_default();
+        *count += 1;
+        if *count <= MAX_JSON_NOTES {
+            self.notes.push(json!({ "kind": kind, "line": line, "message": message }));
+        }
     }
 
     fn show(&self, dry_run: bool, output: &Output) -> CommandResult {
@@ -216,6 +232,7 @@ impl Summary {
             "left_out": left_out,
             "joined_accounts": joined,
             "notes": notes,
+            "omitted_notes": self.notes_by_kind.values().sum::<usize>() - notes.len(),
             "dry_run": dry_run,
         });
         let status = output.show(text, counts)?;
@@ -267,8 +284,8 @@ async fn link(line: Line, writer: Option<&BatchWriter>) -> Result<LineResult, Co
             }
             Remark::Unlinked if is_integer => {}
             Remark::Unlinked => result.left_out.push(
-                "left out a possible placeholder or an uncertain phone number; if it is the \
-                 customer's, link it without --file",
+                "left out a possible placeholder or an uncertain phone number; if no other \
+                 customer has it, link it without --file",
             ),
             Remark::UnusableIdentifier(reason) | Remark::MissedIdentifier(reason) => {
                 result.problems.push(reason.to_owned());
