@@ -15,16 +15,16 @@ use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_base::clock::duration_ms;
 use refrain_cli_shared::{
-    CommandError, CommandFuture, CommandResult, PhoneCountry, Session, exit, group_digits,
-    list_failure, open_list, pluralize, shutdown_signal,
+    CommandError, CommandFuture, CommandResult, Session, exit, group_digits, list_failure,
+    open_list, pluralize, shutdown_signal,
 };
 use refrain_cli_support::target::{Target, finish, is_pipe, is_same_file};
 use refrain_client::{Client, Error};
 use refrain_domain::escaped;
 use refrain_formats::labels::day;
 use refrain_lists::{
-    DateOrder, Mapping, ScrubReader,
-    audit::{AuditedRows, Findings, LATENESS, LogBatch, LogReader, Zone},
+    DateOrder, Mapping, ScrubReader, Zone,
+    audit::{AuditedRows, Findings, LATENESS, LogBatch, LogReader},
     parse_condition,
 };
 use refrain_proto::v1::{ListOptOutPeriodsRequest, ListOptOutPeriodsResponse};
@@ -32,7 +32,7 @@ use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use crate::{
-    mapping::{MappingArgs, date_order, require_one_purpose, set_conditions},
+    mapping::{MappingArgs, date_order, set_conditions},
     rate_limit::within_rate_limit,
     scrub::{sibling_path, unchecked_printer},
 };
@@ -119,7 +119,7 @@ impl LogArgs {
         let metadata = bar.length().map(|_| self.file.metadata()).transpose();
         let mode = metadata.map_err(&read_failure)?.map(|metadata| metadata.mode());
         let mapping = self.load_mapping(session).await?;
-        let opened = LogReader::open(input, &mapping, self.by.as_deref(), self.time_zone.clone());
+        let opened = LogReader::open(input, &mapping, self.by.as_deref());
         let (mut reader, headers) =
             opened.map_err(|error| list_failure("audit log", &self.file, &error))?;
         for note in reader.people.notes() {
@@ -150,7 +150,7 @@ impl LogArgs {
         let unchecked = people.unchecked_columns().iter().filter(|column| !column.is_third_party);
         summary["unchecked_columns"] = unchecked.map(|column| column.name.as_str()).collect();
         summary["time_column"] = people.time_column().into();
-        output.show(self.text(&findings, &paths), summary)?;
+        output.show(self.text(&findings, &mapping, &paths), summary)?;
         Ok(match findings.wrongful {
             0 if findings.unjudged > 0 || findings.rows() == 0 => exit::ALARM,
             0 => exit::OK,
@@ -159,19 +159,12 @@ impl LogArgs {
     }
 
     async fn load_mapping(&self, session: &Session) -> Result<Mapping, CommandError> {
-        let mut mapping = self.mapping.load()?;
-        if let Some(purpose) = &self.purpose {
-            mapping.purposes = vec![purpose.clone()];
-        }
+        let mut mapping = self.mapping.load_to_check(self.purpose.as_ref(), session).await?;
         mapping.time_column = self.time_column.clone().or(mapping.time_column);
         mapping.date_format = self.date_format.or(mapping.date_format);
+        mapping.time_zone = self.time_zone.clone().or(mapping.time_zone);
         set_conditions(&mut mapping.only_if, &self.only_if);
-        if mapping.region.is_none() {
-            let country = PhoneCountry::read(&session.client, session).await;
-            mapping.region = country.require_response()?.announce(&session.output);
-            mapping.is_region_implied = true;
-        }
-        require_one_purpose(mapping)
+        Ok(mapping)
     }
 
     /// Creates the output files with the log's permissions. A stream has no `mode`.
@@ -196,7 +189,12 @@ impl LogArgs {
         Ok((paths, targets))
     }
 
-    fn text(&self, findings: &Findings, [wrongful, unjudged]: &[PathBuf; 2]) -> String {
+    fn text(
+        &self,
+        findings: &Findings,
+        mapping: &Mapping,
+        [wrongful, unjudged]: &[PathBuf; 2],
+    ) -> String {
         let mut text = findings.headline();
         let mut line = |line: String| {
             // Writing to a string cannot fail.
@@ -233,9 +231,15 @@ impl LogArgs {
                 first.message
             ));
         }
-        let is_near = findings.problems.iter().any(|(first, _)| first.reason == "TIME_UNCERTAIN");
-        if is_near && self.time_zone.is_none() {
+        let has = |reason: &str| findings.problems.iter().any(|(first, _)| first.reason == reason);
+        if has("TIME_UNCERTAIN") && mapping.time_zone.is_none() {
             line("if the log has local times, pass --time-zone".to_owned());
+        }
+        if has("OPT_OUT_UNDATED") {
+            line(
+                "load lists with times of day, and pass --time-zone to the load if they are local"
+                    .to_owned(),
+            );
         }
         for warning in findings.warnings.as_slice() {
             line(format!("warning: {} ({})", warning.message, warning.reason));

@@ -8,10 +8,10 @@ use std::{
 
 use clap::Args;
 use refrain_base::{atomic_file, limits::MAX_MAPPING_BYTES};
-use refrain_cli_shared::{CommandError, TableArgs};
+use refrain_cli_shared::{CommandError, PhoneCountry, Session, TableArgs};
 use refrain_cli_support::target::{is_pipe, is_same_file};
 use refrain_domain::escaped;
-use refrain_lists::{Conditions, DateOrder, Mapping, Rule, parse_condition};
+use refrain_lists::{Conditions, DateOrder, Mapping, Rule, Zone, parse_condition};
 
 /// The mapping file, and the flags that locate the identifiers.
 #[derive(Debug, Args)]
@@ -37,6 +37,25 @@ impl MappingArgs {
     pub fn load(&self) -> Result<Mapping, CommandError> {
         let from_file = self.mapping.as_deref().map(read_file).transpose()?;
         Ok(self.table.apply(from_file.unwrap_or_default()))
+    }
+
+    /// Returns the mapping of a file whose people are looked up for one purpose.
+    pub async fn load_to_check(
+        &self,
+        purpose: Option<&String>,
+        session: &Session,
+    ) -> Result<Mapping, CommandError> {
+        let mut mapping = self.load()?;
+        if let Some(purpose) = purpose {
+            mapping.purposes = vec![purpose.clone()];
+        }
+        let mut mapping = require_one_purpose(mapping)?;
+        if mapping.region.is_none() {
+            let country = PhoneCountry::read(&session.client, session).await;
+            mapping.region = country.require_response()?.announce(&session.output);
+            mapping.is_region_implied = true;
+        }
+        Ok(mapping)
     }
 
     /// Rejects an output file that would overwrite the list or a mapping.
@@ -90,6 +109,11 @@ pub struct RowArgs {
     #[arg(long, value_name = "ORDER", value_parser = date_order)]
     date_format: Option<DateOrder>,
 
+    /// Zone of the times that have no UTC offset, such as Europe/Berlin, UTC or +01:00 [default:
+    /// the latest zone for an opt-out, and the earliest for a consent]
+    #[arg(long, value_name = "ZONE", value_parser = Zone::parse, allow_hyphen_values = true)]
+    time_zone: Option<Zone>,
+
     /// Dotted path of the array of people in a JSON document, such as `data.results` [default:
     /// detected]
     #[arg(long, value_name = "PATH")]
@@ -103,6 +127,7 @@ impl RowArgs {
         mapping.set_rules(self.opted_out_if.clone());
         set_conditions(&mut mapping.only_if, &self.only_if);
         mapping.date_format = self.date_format.or(mapping.date_format);
+        mapping.time_zone = self.time_zone.clone().or(mapping.time_zone.take());
         mapping.json_path = self.json_path.clone().or(mapping.json_path.take());
     }
 }

@@ -81,7 +81,7 @@ impl Bounces {
             Cause::Wish
                 if is_neutral(name)
                     && (matches!(Word::of(text), Word::Yes | Word::No)
-                        || time::parse_earliest(text).is_ok()) =>
+                        || time::parse_earliest(text, None).is_ok()) =>
             {
                 Cause::Unstated
             }

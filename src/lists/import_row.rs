@@ -22,12 +22,11 @@ use super::{
         dates::specific_topics,
         scope::{is_sent_to, may_need},
     },
-    now,
     opt_ins::OptIns,
     phones::{self, Countries, UNKNOWN_COUNTRY},
     question::SeenValues,
     records::Record,
-    time::{self, TimeError},
+    time::{self, TimeError, Zone},
 };
 
 const FILLER: &str = "the value is a placeholder that does not identify a person";
@@ -76,6 +75,7 @@ pub struct RowReader {
     /// Columns such as `Complaint Date`, whose times count if they are later.
     other_time_columns: Vec<usize>,
     date_order: Option<DateOrder>,
+    time_zone: Option<Zone>,
     country_column: Option<usize>,
     is_country_guessed: bool,
     countries: Countries,
@@ -104,6 +104,7 @@ impl RowReader {
             bounces: Bounces::new(mapping, &layout.names),
             time_column: resolved.time_column,
             date_order: mapping.date_format,
+            time_zone: mapping.time_zone.clone(),
             country_column: resolved.country_column,
             is_country_guessed: resolved.is_country_guessed,
             countries: Countries::of_list(mapping.region, mapping.is_region_implied),
@@ -271,8 +272,12 @@ impl RowReader {
         let others = self.other_time_columns.iter().take_while(|index| **index < fields.len());
         let others =
             others.map(|index| cell(fields, *index)).filter(|text| !time::is_missing(text));
-        let others = others.filter_map(|text| time::parse(text, self.date_order).ok());
+        let others = others.filter_map(|text| self.parse_time(text).ok());
         expressed_at.and_then(|at| others.chain([at]).max_by_key(|at| at.seconds))
+    }
+
+    fn parse_time(&self, text: &str) -> Result<Timestamp, TimeError> {
+        time::parse(text, self.date_order, self.time_zone.as_ref())
     }
 
     /// Returns whether a row is the header of an export with other columns.
@@ -312,16 +317,16 @@ impl RowReader {
         is_misaligned: bool,
         remarks: &mut Vec<Remark>,
     ) -> Option<Timestamp> {
-        let parsed = time::parse(text, self.date_order);
+        let parsed = self.parse_time(text);
         self.doubts_dates |= parsed == Err(TimeError::Order) && !is_misaligned;
         if self.doubts_dates {
-            return time::parse_earliest(text).ok();
+            return time::parse_earliest(text, self.time_zone.as_ref()).ok();
         }
         // Without a time, the cluster would backdate the opt-out to the person's first appearance
         // on this list.
         Some(parsed.unwrap_or_else(|error| {
             remarks.push(Remark::UnusableTime(error.message()));
-            now()
+            time::unknown()
         }))
     }
 

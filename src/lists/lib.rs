@@ -61,7 +61,7 @@ pub use self::{
     source::{Cancellation, Input},
     suppress::SuppressionList,
     tally::Tally,
-    time::DateOrder,
+    time::{DateOrder, Zone},
     warnings::Warnings,
 };
 

@@ -170,7 +170,7 @@ impl OptIns {
             let text = cell(fields, *index);
             flag(text) == Some(true)
                 || matches!(&*key(text), "confirmed" | "verified")
-                || (!time::is_missing(text) && time::parse(text, self.order).is_ok())
+                || (!time::is_missing(text) && time::parse(text, self.order, None).is_ok())
         })
     }
 

@@ -195,7 +195,7 @@ pub fn leading_number(text: &str) -> Option<&str> {
     (!is_time
         && number.len() >= 9
         && has_phone_format(number)
-        && time::parse_earliest(text).is_err())
+        && time::parse_earliest(text, None).is_err())
     .then_some(number)
 }
 

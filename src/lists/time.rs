@@ -4,7 +4,7 @@ use std::fmt;
 
 use jiff::tz::{Offset, TimeZone};
 use prost_types::Timestamp;
-use refrain_base::clock::{Clock as _, Millis, SystemClock, said, said_earliest, said_range};
+use refrain_base::clock::{Clock as _, DAY_MS, Millis, SystemClock, said_range};
 use serde::Deserialize;
 
 use super::{
@@ -126,9 +126,9 @@ pub fn is_end_of_time(text: &str) -> bool {
 }
 
 /// Like [`parse`], but returns the earlier of the readings in either order.
-pub fn parse_earliest(text: &str) -> Result<Timestamp, TimeError> {
+pub fn parse_earliest(text: &str, zone: Option<&Zone>) -> Result<Timestamp, TimeError> {
     let [one, other] =
-        [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| parse(text, Some(order)));
+        [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| parse(text, Some(order), zone));
     match (one, other) {
         (Ok(one), Ok(other)) => Ok(if one.seconds < other.seconds { one } else { other }),
         (Err(TimeError::Order), other) | (Err(_), other @ Ok(_)) => other,
@@ -136,31 +136,52 @@ pub fn parse_earliest(text: &str) -> Result<Timestamp, TimeError> {
     }
 }
 
-/// Returns the latest instant that `text` can denote, or the current time if that is earlier.
-pub fn parse(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
-    let time = said(&read_in_order(text, order)?, SystemClock.now());
-    Ok(time.map_err(TimeError::Invalid)?.unwrap_or_else(super::now))
+/// Returns the time of an opt-out: the latest instant that `text` can denote, or the current time
+/// if that is earlier.
+pub fn parse(
+    text: &str,
+    order: Option<DateOrder>,
+    zone: Option<&Zone>,
+) -> Result<Timestamp, TimeError> {
+    let [earliest, latest] = parse_past(text, order, zone)?.bounds();
+    Ok(Millis::to_import(earliest, latest, SystemClock.now()).timestamp())
+}
+
+/// Returns a time that the cluster replaces with its own, for an opt-out with an unreadable one.
+pub fn unknown() -> Timestamp {
+    Millis(SystemClock.now().0 + DAY_MS).timestamp()
 }
 
 /// Returns the earliest instant that `text` can denote, so that a consent cannot overtake an
 /// opt-out.
-pub fn parse_consent(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
-    let mut reading = read_in_order(text, order)?;
-    if !text.contains(END_OF_DAY) {
-        reading = reading.replace(END_OF_DAY, "00:00:00");
+pub fn parse_consent(
+    text: &str,
+    order: Option<DateOrder>,
+    zone: Option<&Zone>,
+) -> Result<Timestamp, TimeError> {
+    let [earliest, latest] = parse_past(text, order, zone)?.bounds();
+    Ok(Millis::to_load(earliest, latest).timestamp())
+}
+
+fn parse_past(
+    text: &str,
+    order: Option<DateOrder>,
+    zone: Option<&Zone>,
+) -> Result<Span, TimeError> {
+    let span = parse_span(text, order, zone)?;
+    if span.earliest.unsigned_abs() > SystemClock.now().0 {
+        return Err(TimeError::Invalid("the time is in the future"));
     }
-    said_earliest(&reading, SystemClock.now()).map_err(TimeError::Invalid)
+    Ok(span)
 }
 
-/// Returns the earliest instant that `text` can denote, which may be in the future.
-pub fn parse_expiry(text: &str, order: Option<DateOrder>) -> Result<Timestamp, TimeError> {
-    let reading = read_in_order(text, order)?;
-    said_earliest(&reading, Millis::MAX).map_err(TimeError::Invalid)
+/// The time zone of a file's times that have no UTC offset.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Zone {
+    pub name: String,
+    rules: TimeZone,
 }
-
-/// The time zone of a log's local times.
-#[derive(Debug, Clone)]
-pub struct Zone(TimeZone);
 
 impl Zone {
     /// Parses a name such as `Europe/Berlin` or `UTC`, or an offset such as `+01:00`.
@@ -171,8 +192,17 @@ impl Zone {
             let seconds = i32::from(hours.parse::<u8>().ok()?) * 3_600 + i32::from(minutes) * 60;
             Offset::from_seconds(if text.starts_with('-') { -seconds } else { seconds }).ok()
         };
-        let zone = offset().map(TimeZone::fixed).or_else(|| TimeZone::get(text).ok());
-        zone.map(Self).ok_or("expected a time zone such as Europe/Berlin, UTC or +01:00")
+        let rules = offset().map(TimeZone::fixed).or_else(|| TimeZone::get(text).ok());
+        let rules = rules.ok_or("expected a time zone such as Europe/Berlin, UTC or +01:00")?;
+        Ok(Self { name: text.to_owned(), rules })
+    }
+}
+
+impl TryFrom<String> for Zone {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Self::parse(&text)
     }
 }
 
@@ -191,15 +221,21 @@ impl Span {
     const ZONES_MS: i64 = 26 * 3_600_000;
 
     pub fn of(text: &str, order: Option<DateOrder>) -> Self {
-        let latest = read_in_order(text, order).map(|reading| said(&reading, Millis::MAX));
-        let (Ok(earliest), Ok(Ok(Some(latest)))) = (parse_consent(text, order), latest) else {
-            return Self::UNKNOWN;
-        };
-        let (earliest, latest) = (millis(earliest), millis(latest));
-        Self { earliest, latest, has_offset: latest - earliest < Self::ZONES_MS }
+        parse_past(text, order, None).unwrap_or(Self::UNKNOWN)
     }
 
-    pub fn middle(self) -> i64 {
+    fn bounds(self) -> [Millis; 2] {
+        [self.earliest, self.latest].map(|ms| Millis(ms.unsigned_abs()))
+    }
+
+    /// Returns the day of the span's middle in `zone` or UTC, in days since 1970.
+    pub fn day(self, zone: Option<&Zone>) -> i64 {
+        let at = jiff::Timestamp::from_millisecond(self.middle()).ok();
+        let offset = zone.zip(at).map_or(0, |(zone, at)| zone.rules.to_offset(at).seconds());
+        (self.middle() + i64::from(offset) * 1_000).div_euclid(DAY_MS.cast_signed())
+    }
+
+    fn middle(self) -> i64 {
         self.earliest.midpoint(self.latest)
     }
 
@@ -207,7 +243,7 @@ impl Span {
     fn in_zone(self, zone: &Zone) -> Option<Self> {
         let instants = |local_ms: i64| {
             let local = jiff::Timestamp::from_millisecond(local_ms).ok()?;
-            let ambiguous = zone.0.to_ambiguous_timestamp(Offset::UTC.to_datetime(local));
+            let ambiguous = zone.rules.to_ambiguous_timestamp(Offset::UTC.to_datetime(local));
             Some(
                 [ambiguous.earlier().ok()?, ambiguous.later().ok()?]
                     .map(jiff::Timestamp::as_millisecond),
@@ -247,7 +283,7 @@ pub fn parse_span(
         && text.ends_with(char::is_alphabetic)
         && let Some((local, name)) = text.rsplit_once(' ')
         && let Ok(at) = jiff::Timestamp::from_millisecond(span.middle())
-        && zone.0.to_offset_info(at).abbreviation() == name
+        && zone.rules.to_offset_info(at).abbreviation() == name
     {
         return span_in(local, order, Some(zone));
     }
@@ -267,14 +303,21 @@ fn span_in(text: &str, order: Option<DateOrder>, zone: Option<&Zone>) -> Result<
     // A time in whole seconds may have been truncated.
     let (earliest, latest) = (millis(first), millis(last) + if last.nanos == 0 { 999 } else { 0 });
     let span = Span { earliest, latest, has_offset: latest - earliest < Span::ZONES_MS };
-    let names_zone = || {
-        let is_zone = |word: &String| is_neutral(word) && !is_in("H HRS LOCAL TIME UHR", word);
-        time_words(text).iter().any(is_zone)
-    };
     match zone {
-        Some(zone) if !span.has_offset && !names_zone() => Ok(span.in_zone(zone).unwrap_or(span)),
+        Some(zone) if !span.has_offset && !may_name_zone(text) => {
+            Ok(span.in_zone(zone).unwrap_or(span))
+        }
         _ => Ok(span),
     }
+}
+
+/// Returns whether a time has a word that is or could be the name of a zone.
+fn may_name_zone(text: &str) -> bool {
+    let is_plain = |word: &String| is_number(word) || is_in("A AM H HRS LOCAL P PM TIME UHR", word);
+    let clock = text.find([':', '(', '[']).map_or("", |start| &text[start..]);
+    let after = clock.trim_start_matches(|c: char| c.is_ascii_digit() || ":.,".contains(c));
+    !time_words(after).iter().all(is_plain)
+        || time_words(text).iter().any(|word| is_neutral(word) && !is_plain(word))
 }
 
 /// Converts a time to the precision in which the cluster stores it.
@@ -547,7 +590,7 @@ mod tests {
     #[test]
     fn exported_formats_resolve_to_latest_instant() {
         let exact = "2025-03-02T09:14:02Z";
-        let (local, whole_day) = ("2025-03-02T21:14:02Z", "2025-03-03T11:59:59Z");
+        let (local, whole_day) = ("2025-03-02T21:14:02.999Z", "2025-03-03T11:59:59Z");
         for (text, expected) in [
             ("Sun, 02 Mar 2025 09:14:02 UTC", exact),
             ("Sun, 2 Mar 2025 10:14:02 +0100 (CET)", exact),
@@ -569,17 +612,40 @@ mod tests {
             ("2. März 2025", whole_day),
             ("02.03.2025", whole_day),
         ] {
-            let time = parse(text, None).map(|time| time.to_string());
+            let time = parse(text, None, None).map(|time| time.to_string());
             assert_eq!(time.as_deref(), Ok(expected), "{text}");
         }
         for text in ["soon", "March 2025", "25-03-02", "31/31/2025", "7", "1e9", "12:30"] {
-            assert!(matches!(parse(text, None), Err(TimeError::Invalid(_))), "{text}");
+            assert!(matches!(parse(text, None, None), Err(TimeError::Invalid(_))), "{text}");
+        }
+    }
+
+    #[test]
+    fn zone_makes_a_local_time_exact() {
+        let berlin = Zone::parse("Europe/Berlin").ok();
+        for (text, zone, consent, opt_out) in [
+            ("2025-03-02 09:14:02", &None, "03-01T19:14:02.001Z", "03-02T21:14:02.999Z"),
+            ("2025-03-02", &None, "03-01T10:00:00.002Z", "03-03T11:59:59Z"),
+            ("2025-03-02 09:14:02", &berlin, "03-02T08:14:02Z", "03-02T08:14:02Z"),
+            ("2025-03-02 09:14:02.5", &berlin, "03-02T08:14:02.500Z", "03-02T08:14:02.500Z"),
+            ("2025-07-02 09:14", &berlin, "07-02T07:14:00Z", "07-02T07:14:59Z"),
+            ("2025-03-02T09:14:02Z", &berlin, "03-02T09:14:02Z", "03-02T09:14:02Z"),
+            ("2025-03-02", &berlin, "03-01T23:00:00.001Z", "03-02T22:59:59.999Z"),
+            ("2025-03-02 09:14:02 GMT-6", &berlin, "03-01T19:14:02.001Z", "03-02T21:14:02.999Z"),
+            ("2025-03-02 19:14:02 WITA", &berlin, "03-02T05:14:02.001Z", "03-03T07:14:02.999Z"),
+            // The clocks showed this time twice.
+            ("2025-10-26 02:30:00", &berlin, "10-26T00:30:00.001Z", "10-26T01:30:00.999Z"),
+        ] {
+            let times = [parse_consent, parse]
+                .map(|parse| parse(text, None, zone.as_ref()).unwrap().to_string());
+            assert_eq!(times, [consent, opt_out].map(|time| format!("2025-{time}")), "{text}");
         }
     }
 
     #[test]
     fn ambiguous_date_needs_an_order() {
-        let day = |text, order| parse(text, order).map(|time| time.to_string()[..10].to_owned());
+        let day =
+            |text, order| parse(text, order, None).map(|time| time.to_string()[..10].to_owned());
         let (day_first, month_first) = (Some(DateOrder::DayFirst), Some(DateOrder::MonthFirst));
         assert_eq!(day("02/03/2025 9:14", None), Err(TimeError::Order));
         assert_eq!(day("02/03/2025 9:14", day_first).unwrap(), "2025-03-02");

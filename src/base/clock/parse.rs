@@ -66,18 +66,6 @@ pub fn said(text: &str, now: Millis) -> Result<Option<Timestamp>, &'static str> 
     Ok((last.seconds <= now).then_some(last))
 }
 
-/// Like [`said`], but returns the earliest instant that `text` can denote.
-///
-/// # Errors
-///
-/// Same as [`said`].
-pub fn said_earliest(text: &str, now: Millis) -> Result<Timestamp, &'static str> {
-    said(text, now)?;
-    let instants = interpretations(text).into_iter().map(|(first, _)| first);
-    let first = instants.min_by_key(|time| (time.seconds, time.nanos));
-    first.ok_or("invalid date or time")
-}
-
 /// Returns the earliest and the latest instant that `text` can denote, also in the future.
 ///
 /// # Errors

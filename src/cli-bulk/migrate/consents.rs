@@ -35,7 +35,7 @@ pub struct ConsentsArgs {
     /// `consented_at`]
     ///
     /// Against recorded opt-outs, a time without a UTC offset counts from its earliest instant in
-    /// any time zone.
+    /// any time zone, unless --time-zone is given.
     #[arg(long, value_name = "NAME")]
     time_column: Option<String>,
 

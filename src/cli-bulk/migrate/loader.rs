@@ -101,7 +101,9 @@ impl Loader {
             let stated_at = one.stated_at.or(one.received_at).map_or(0, millis);
             let outlasts =
                 one.change() == Change::OptIn && one.valid_until.map_or(i64::MAX, millis) > end;
-            stated_at > given_at || (stated_at == given_at && !outlasts)
+            // The milliseconds only mark an inexact time.
+            let (stated, given) = (stated_at / 1_000, given_at / 1_000);
+            stated > given || (stated == given && !outlasts)
         };
         let (mut is_known, mut revoked) = (true, Vec::new());
         for checked in row {

@@ -16,8 +16,8 @@ use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_cli_shared::{
-    CallerArgs, CommandError, CommandFuture, CommandResult, Format, Output, PhoneCountry, Session,
-    exit, group_digits, list_failure, open_list, pluralize, shutdown_signal,
+    CallerArgs, CommandError, CommandFuture, CommandResult, Format, Output, Session, exit,
+    group_digits, list_failure, open_list, pluralize, shutdown_signal,
 };
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
@@ -28,11 +28,7 @@ use refrain_proto::v1::CheckRequest;
 
 pub(crate) use self::targets::sibling_path;
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
-use super::{
-    import::report::RowReport,
-    mapping::{MappingArgs, require_one_purpose},
-    rate_limit::RATE_LIMIT_TIMEOUT,
-};
+use super::{import::report::RowReport, mapping::MappingArgs, rate_limit::RATE_LIMIT_TIMEOUT};
 
 /// Maximum number of concurrent batch checks.
 const MAX_IN_FLIGHT: usize = 4;
@@ -117,17 +113,8 @@ impl ScrubArgs {
         // Output files are created only next to a regular file.
         let metadata = bar.length().map(|_| self.file.metadata()).transpose();
         let mode = metadata.map_err(&read_failure)?.map(|metadata| metadata.mode());
-        let mut mapping = self.mapping.load()?;
-        if let Some(purpose) = &self.purpose {
-            mapping.purposes = vec![purpose.clone()];
-        }
-        let mut mapping = require_one_purpose(mapping)?;
+        let mapping = self.mapping.load_to_check(self.purpose.as_ref(), session).await?;
         self.purpose = mapping.purposes.first().cloned();
-        if mapping.region.is_none() {
-            let country = PhoneCountry::read(&session.client, session).await;
-            mapping.region = country.require_response()?.announce(output);
-            mapping.is_region_implied = true;
-        }
         let mut people = ScrubReader::open(input, &mapping)
             .map_err(|error| list_failure("scrub", &self.file, &error))?;
         for note in people.notes() {

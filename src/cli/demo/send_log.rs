@@ -64,7 +64,7 @@ pub async fn audit(
     std::fs::write(dir.join(FILE), &log)?;
 
     let mapping = Mapping { purposes: vec![PURPOSE.to_owned()], ..Mapping::default() };
-    let opened = LogReader::open(Input::stream(Cursor::new(log)), &mapping, Some("sender"), None);
+    let opened = LogReader::open(Input::stream(Cursor::new(log)), &mapping, Some("sender"));
     let (mut reader, mut rows) = opened.map_err(|error| CommandError::other(error.to_string()))?;
     let mut findings = Findings::new(reader.people.row_format(), 0);
     while let Some(mut batch) = reader.next()? {

@@ -33,7 +33,8 @@ pub fn salvage_replaced(files: &Arc<dyn Files>) -> io::Result<Salvaged> {
             if let Body::AppendRows(append) = &mut command.body {
                 for row in &mut append.rows {
                     if let ImportRow::OptOut { expressed_at, .. } = row {
-                        expressed_at.get_or_insert(command.received_at);
+                        let latest = command.received_at;
+                        *expressed_at = Some(expressed_at.map_or(latest, |at| at.min(latest)));
                     }
                 }
             }

@@ -1,7 +1,7 @@
 //! Formatting of numbers, sizes and times.
 
 use prost_types::Timestamp;
-use refrain_base::clock::DAY_MS;
+use refrain_base::clock::{DAY_MS, Millis};
 
 /// Formats a number with thousands separators: `12,345`.
 pub fn group_digits(number: u64) -> String {
@@ -36,12 +36,10 @@ pub fn day(time: &Timestamp) -> String {
     time.split('T').next().unwrap_or_default().to_owned()
 }
 
-/// Returns the date that a list gave without a time. An import reads such a date as the last second
-/// at which that day lasts anywhere, which is 11:59:59 UTC on the next day.
+/// Returns the date that a list gave without a time.
 pub fn date_only(time: &Timestamp) -> Option<String> {
-    const DAY: i64 = 24 * 60 * 60;
-    let is_date = time.nanos == 0 && (time.seconds + 1).rem_euclid(DAY) == DAY / 2;
-    is_date.then(|| day(&Timestamp { seconds: time.seconds - DAY, nanos: 0 }))
+    let at = Millis::from_timestamp(time).filter(|at| at.is_imported_date())?;
+    Some(day(&Millis(at.0.saturating_sub(DAY_MS)).timestamp()))
 }
 
 /// Formats a delay in the largest unit that fits: `Immediate`, `45 minutes`, `2.5 days`.

@@ -40,7 +40,8 @@ const NEAR: RowError = (
 );
 const UNDATED: RowError = (
     "OPT_OUT_UNDATED",
-    "the person's opt-out was imported without an exact time, and may precede the row",
+    "the person's opt-out or consent was loaded without an exact time or a time zone, and could be \
+     on either side of the row",
 );
 const ERASED: RowError = ("HISTORY_ERASED", "the person's earlier choices have been erased");
 const MISSING: RowError = ("ANSWER_MISSING", "the cluster returned no usable answer for this row");
@@ -59,7 +60,7 @@ pub struct GroupCounts {
     pub wrongful: u64,
 }
 
-/// The counts of each UTC day, by days since 1970.
+/// The counts of each day in the log's zone or UTC, by days since 1970.
 pub type DayCounts = BTreeMap<i64, GroupCounts>;
 
 enum Verdict<'a> {
@@ -140,8 +141,7 @@ impl Findings {
     fn add_send(&mut self, send: &Send, output: &mut AuditedRows) {
         let verdict = self.judge(send);
         let is_wrongful = matches!(verdict, Verdict::Wrongful(_));
-        let day = send.time.middle().div_euclid(DAY_MS.cast_signed());
-        self.days.entry(day).or_default().add(is_wrongful);
+        self.days.entry(send.day).or_default().add(is_wrongful);
         self.group(&send.group).add(is_wrongful);
         match verdict {
             Verdict::Clean => self.clean += 1,

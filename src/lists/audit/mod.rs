@@ -18,7 +18,6 @@ use std::{
 use refrain_proto::v1::{AuditedSubject, Identifier, OptOutPeriods};
 
 pub use self::findings::{AuditedRows, DayCounts, Findings, GroupCounts, LATENESS};
-pub use crate::time::Zone;
 use crate::{
     Input, Mapping, RawRow, RejectedRow, RowError, ScrubReader, ScrubRow, TableError,
     partition::ROWS_PER_BATCH,
@@ -46,6 +45,7 @@ struct Send {
     line: u64,
     raw: RawRow,
     time: Span,
+    day: i64,
     group: String,
     /// `COLUMN=VALUE` of the kind of event, or empty.
     kind: String,
@@ -74,7 +74,6 @@ pub struct LogBatch {
 pub struct LogReader {
     pub people: ScrubReader,
     mapping: Mapping,
-    zone: Option<Zone>,
     /// The rows above the header.
     leading: Vec<ScrubRow>,
     /// Two hashers, so that a key has 128 bits.
@@ -90,7 +89,6 @@ impl LogReader {
         input: Input,
         mapping: &Mapping,
         group: Option<&str>,
-        zone: Option<Zone>,
     ) -> Result<(Self, AuditedRows), TableError> {
         let columns = columns::LogColumns::new(mapping, group);
         let mut people = ScrubReader::open_with(input, mapping, Some(columns))?;
@@ -102,7 +100,6 @@ impl LogReader {
         let reader = Self {
             people,
             mapping: mapping.clone(),
-            zone,
             leading: above.rows,
             hashers: Default::default(),
             answers: HashMap::new(),
@@ -157,18 +154,19 @@ impl LogReader {
         };
         let (line, raw) = (person.line, person.raw);
         let bytes = raw.bytes.len();
-        let row = match time::parse_span(&cells.time, self.mapping.date_format, self.zone.as_ref())
-        {
+        let (order, zone) = (self.mapping.date_format, self.mapping.time_zone.as_ref());
+        let row = match time::parse_span(&cells.time, order, zone) {
             Ok(time) => LogRow::Send(Send {
                 line,
                 raw,
                 time,
+                day: time.day(zone),
                 group: cells.group,
                 kind: cells.kind,
                 answer: self.answer(person.identifiers, batch),
                 identifier_error: person.identifier_error,
             }),
-            Err(TimeError::Order) if self.mapping.date_format.is_none() => {
+            Err(TimeError::Order) if order.is_none() => {
                 return Err(io::Error::other(format!(
                     "line {line} has a date such as 03/04/2026; choose day-first or month-first \
                      with --date-format"

@@ -19,11 +19,15 @@ fn audit(
     grace_ms: u64,
     periods: &[OptOutPeriod],
 ) -> Result<Findings, String> {
-    let mapping = Mapping { purposes: vec!["marketing.email".to_owned()], ..Mapping::default() };
+    let mapping = Mapping {
+        purposes: vec!["marketing.email".to_owned()],
+        time_zone: crate::Zone::parse(zone).ok(),
+        ..Mapping::default()
+    };
     let input = Input::stream(Cursor::new(log.to_owned()));
     let group = log.contains("from").then_some("from");
-    let (mut reader, mut rows) = LogReader::open(input, &mapping, group, Zone::parse(zone).ok())
-        .map_err(|error| error.to_string())?;
+    let (mut reader, mut rows) =
+        LogReader::open(input, &mapping, group).map_err(|error| error.to_string())?;
     let mut findings = Findings::new(reader.people.row_format(), grace_ms);
     while let Some(batch) = reader.next().map_err(|error| error.to_string())? {
         assert!(batch.subjects.iter().all(|subject| subject.identifiers.len() == 1));
@@ -87,7 +91,7 @@ fn grace_period_excuses_only_rows_after_a_dated_opt_out() {
 }
 
 #[test]
-fn sender_and_time_identify_nobody() {
+fn sender_and_time_columns_are_not_identifiers() {
     let csv = "from,to,timestamp,opened_at\nnews@example.com,ada@example.com,1745000000,\n";
     let json = r#"{"from":"news@example.com","to":"ada@example.com","timestamp":1745000000}"#;
     for log in [csv, json] {

@@ -40,7 +40,7 @@ pub use self::{
     survey::{ColumnSurvey, Survey},
     unread::{Watch, missing_phone},
 };
-use super::{DateOrder, TableError, columns::name_key, quoted_list};
+use super::{DateOrder, TableError, Zone, columns::name_key, quoted_list};
 
 /// Defines which columns identify a person, which rows are opt-outs and for which purposes, and
 /// where the time and the country come from. Unset parts are detected.
@@ -59,6 +59,7 @@ pub struct Mapping {
     pub json_path: Option<String>,
     pub time_column: Option<String>,
     pub date_format: Option<DateOrder>,
+    pub time_zone: Option<Zone>,
     pub country_column: Option<String>,
     /// The default country for phone numbers without a country code.
     #[serde(deserialize_with = "deserialize_country")]
@@ -222,6 +223,7 @@ impl fmt::Display for Mapping {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_list(f, "purposes", &self.purposes)?;
         let date_format = self.date_format.map(|order| order.to_string());
+        let time_zone = self.time_zone.as_ref().map(|zone| zone.name.clone());
         let region = self.region.map(|region| region.to_string());
         for (name, value) in [
             ("member", &self.member),
@@ -229,6 +231,7 @@ impl fmt::Display for Mapping {
             ("json_path", &self.json_path),
             ("time_column", &self.time_column),
             ("date_format", &date_format),
+            ("time_zone", &time_zone),
             ("country_column", &self.country_column),
             ("region", &region),
         ] {

@@ -302,7 +302,7 @@ impl Sample {
         let is_date = text.len() <= VALUE_BYTES_MAX
             && match time::read(text) {
                 Some(Reading::Either { .. }) => true,
-                Some(_) => time::parse(text, None).is_ok(),
+                Some(_) => time::parse(text, None, None).is_ok(),
                 None => false,
             };
         if is_date && text.replace(',', ".").parse::<f64>().is_err() {

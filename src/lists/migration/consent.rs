@@ -13,7 +13,6 @@ use super::{
     Export, Identifiers, Row, RowRejection, Rows,
     conditions::{Condition, WITHDRAWN, is_refusal},
     consent_columns::ConsentColumns,
-    millis,
 };
 use crate::{
     Conditions, Input, Line, Mapping, TableError,
@@ -234,8 +233,10 @@ impl Consents {
         let is_open =
             |text: &str| time::is_missing(text) || matches!(&*key(text), "infinity" | "never");
         for index in self.columns.expiries.iter().filter(|index| !is_open(self.cell(**index))) {
-            let end = time::parse_expiry(self.cell(*index), self.mapping.date_format);
-            let days = (end.map_or(0, millis) - millis(from)) / DAY_MS.cast_signed();
+            let zone = self.mapping.time_zone.as_ref();
+            let end = time::parse_span(self.cell(*index), self.mapping.date_format, zone);
+            let days =
+                (end.map_or(0, |end| end.earliest) - from.seconds * 1_000) / DAY_MS.cast_signed();
             let Ok(days @ 1..) = u32::try_from(days) else {
                 let message = "the expiry must be a date at least one day after the consent";
                 return Err(self.export.in_column("ROW_NOT_CONSENT", *index, message));
@@ -250,7 +251,8 @@ impl Consents {
             return Ok(UNDATED);
         };
         let text = self.cell(column);
-        let (reason, message) = match time::parse_consent(text, self.mapping.date_format) {
+        let zone = self.mapping.time_zone.as_ref();
+        let (reason, message) = match time::parse_consent(text, self.mapping.date_format, zone) {
             _ if time::is_missing(text) && self.mapping.consent.undated => return Ok(UNDATED),
             _ if time::is_missing(text) => {
                 ("EXPRESSED_AT_REQUIRED", "the date is missing; --undated accepts that")

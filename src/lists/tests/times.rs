@@ -92,7 +92,7 @@ fn known_words_around_time_are_accepted() {
         "2026-03-02 09:14 GMT-6",
     ] {
         let text = format!("email,unsub_time\na@example.com,{time}\n");
-        assert_eq!(times(&text, ""), [exact("2026-03-02T21:14:59Z")], "{time}");
+        assert_eq!(times(&text, ""), [exact("2026-03-02T21:14:59.999Z")], "{time}");
     }
 }
 
@@ -105,9 +105,9 @@ fn unknown_text_gives_the_latest_possible_time() {
         ("09:14 (abends)", end_of_day),
         ("du. 9:14", end_of_day),
         ("晚上9:14", end_of_day),
-        ("09:14 UTC ch", "2026-03-02T23:59:59Z"),
-        ("09:14 +01:00 -06:00 CET", "2026-03-02T21:14:59Z"),
-        ("09:14 AM India Standard Time", "2026-03-02T21:14:59Z"),
+        ("09:14 UTC ch", "2026-03-02T23:59:59.999Z"),
+        ("09:14 +01:00 -06:00 CET", "2026-03-02T21:14:59.999Z"),
+        ("09:14 AM India Standard Time", "2026-03-02T21:14:59.999Z"),
         ("21:14 +0800 WITA", "2026-03-02T13:14:59Z"),
     ] {
         let text = format!("email,unsub_time\na@example.com,2026-03-02 {time}\n");

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use refrain::clock::{Clock as _, Millis, SystemClock};
 use refrain::node::auth::Permission;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -129,6 +130,60 @@ async fn undated_and_erased_opt_outs_leave_rows_unjudged() {
 }
 
 #[tokio::test]
+async fn send_near_an_inexact_imported_time_is_never_clean() {
+    let fixture = Fixture::start().await;
+    // Each log has a send at 09:00 UTC on the 15th, which is an hour after the opt-out.
+    for (name, time, flags, unjudged, wrongful) in [
+        ("ada", "2025-03-15 09:00:00", "", &[3][..], &[5][..]),
+        ("bob", "2025-03-15 09:00", "--time-zone Europe/Berlin", &[], &[3, 5]),
+        ("cy", "2025-03-15", "--time-zone Europe/Berlin", &[3], &[5]),
+        ("di", "2999-03-15 09:00", "", &[1, 3, 5], &[]),
+    ] {
+        let other = "other@example.com,2025-01-01T10:00:00Z";
+        fixture.write(
+            "list.csv",
+            &format!("email,opted_out_at\n{other}\n{name}@example.com,{time}\n"),
+        );
+        let import = format!("import list.csv --purpose marketing --list {name} --restart {flags}");
+        fixture.run("root", import.trim_end(), if name == "di" { 65 } else { 0 }).await;
+        fixture.log(name, &[1, 3, 5]);
+        fixture.run("auditor", AUDIT, if wrongful.is_empty() { 2 } else { 3 }).await;
+        assert_eq!([fixture.months("unjudged"), fixture.months("wrongful")], [unjudged, wrongful]);
+    }
+}
+
+#[tokio::test]
+async fn send_near_an_inexact_consent_is_never_clean() {
+    for (time, flags, unjudged, wrongful) in [
+        ("2025-05-15 12:00:00", "", &[5][..], &[3][..]),
+        ("2025-05-15", "--time-zone UTC", &[5], &[3]),
+        ("2025-05-15 12:00:00", "--time-zone UTC", &[], &[3, 5]),
+    ] {
+        let fixture = Fixture::start().await;
+        fixture.import("crm", ADA_IN_FEBRUARY).await;
+        fixture.write("yes.csv", &format!("email,consented_at,via\nada@example.com,{time},form\n"));
+        let load = "migrate consents yes.csv --purpose marketing.email --evidence-column via";
+        fixture.run("root", format!("{load} {flags}").trim_end(), 0).await;
+        fixture.log("ada", &[1, 3, 5, 7]);
+        fixture.run("auditor", AUDIT, 3).await;
+        assert_eq!([fixture.months("unjudged"), fixture.months("wrongful")], [unjudged, wrongful]);
+    }
+}
+
+#[tokio::test]
+async fn opt_out_dated_today_leaves_old_sends_clean() {
+    let fixture = Fixture::start().await;
+    let today = &SystemClock.now().timestamp().to_string()[..10];
+    fixture.import("crm", &format!("email,unsubscribed_at\nada@example.com,{today}\n")).await;
+    fixture.log("ada", &[1]);
+    fixture.run("auditor", AUDIT, 0).await;
+    let recently = Millis(SystemClock.now().0 - 3_600_000).timestamp();
+    fixture.write("log.csv", &format!("email,sent_at\nada@example.com,{recently}\n"));
+    let summary = fixture.run("auditor", AUDIT, 2).await;
+    assert!(summary.contains("without an exact time"), "{summary}");
+}
+
+#[tokio::test]
 async fn undone_import_and_bounce_are_no_opt_outs_but_a_removed_entry_was() {
     let fixture = Fixture::start().await;
     let import = fixture.import("wrong", ADA_IN_FEBRUARY).await;
@@ -178,7 +233,7 @@ async fn console_charts_the_wrongful_rows_by_day() {
     let list = [("purpose", "marketing"), ("what", "import"), ("confirmed", "1")];
     post_file(&node, ("/console/lists/import", ""), &list, ADA_IN_FEBRUARY.as_bytes()).await;
     let log = "email,sent_at,job\nada@example.com,2025-02-01 10:30,weekly\n\
-               ada@example.com,2025-02-03 09:00,win-back\nada@example.com,soon,weekly\n";
+               ada@example.com,2025-02-03 00:30,win-back\nada@example.com,soon,weekly\n";
     let fields = [("purpose", "marketing.email"), ("by", "job"), ("time_zone", "Europe/Berlin")];
     let page = post_file(&node, ("/console/lists/audit", ""), &fields, log.as_bytes()).await.body;
     for text in [

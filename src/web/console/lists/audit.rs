@@ -9,7 +9,7 @@ use refrain_auth::Permission;
 use refrain_base::limits;
 use refrain_formats::labels::pluralize;
 use refrain_lists::{
-    audit::{AuditedRows, Findings, LATENESS, LogBatch, LogReader, Zone},
+    audit::{AuditedRows, Findings, LATENESS, LogBatch, LogReader},
     parse_condition,
 };
 use refrain_proto::v1::{ListOptOutPeriodsRequest, ListOptOutPeriodsResponse};
@@ -38,8 +38,7 @@ pub fn inputs() -> Markup {
     html! {
         div.row {
             label { "Sender or campaign column" small { "Ranks the findings." } input name="by"; }
-            label { "Time zone" small { "For local times, such as Europe/Berlin." }
-                input name="time_zone"; }
+            (super::time_zone_input())
             label { "Grace period in hours" small { "Rows this soon after an opt-out pass." }
                 input type="number" name="grace" min="0" value="0"; }
         }
@@ -98,12 +97,11 @@ impl Audit {
         mapping
             .only_if
             .extend(field("only_if").map(parse_condition).transpose().map_err(invalid_file)?);
-        let zone = field("time_zone").map(Zone::parse).transpose().map_err(invalid_file)?;
         let hours: u32 = field("grace")
             .map_or(Ok(0), str::parse)
             .map_err(|_| invalid_file("the grace period must be a whole number of hours"))?;
-        let (mut reader, rows) = form
-            .open(|input, mapping| LogReader::open(input, mapping, field("by"), zone), &mapping)?;
+        let (mut reader, rows) =
+            form.open(|input, mapping| LogReader::open(input, mapping, field("by")), &mapping)?;
         let findings = Findings::new(reader.people.row_format(), u64::from(hours) * 3_600_000);
         let next = reader.next().map_err(invalid_file)?;
         Ok(Self { reader, next, findings, rows })

@@ -93,6 +93,7 @@ async fn content(visitor: &Visitor, namespace: &str, rejected: &Fields) -> Resul
                     (file_input(&html! {
                         label { "List name" small { "Use the same name each time you import this \
                              list. Defaults to the file name." } input name="list"; }
+                        (time_zone_input())
                         label.tick {
                             input type="checkbox" name="all_rows";
                             "Also record opt-outs for rows that are marked as subscribed"
@@ -164,6 +165,13 @@ fn purpose_input(label: &str, purposes: &[Purpose], titles: &Titles, with_all: b
                 }
             }
         }
+    }
+}
+
+fn time_zone_input() -> Markup {
+    html! {
+        label { "Time zone" small { "For local times, such as Europe/Berlin." }
+            input name="time_zone"; }
     }
 }
 

@@ -26,7 +26,7 @@ use refrain_authority::Unavailable;
 use refrain_base::limits;
 use refrain_domain::{Namespace, Region, TypeRules};
 use refrain_formats::labels::pluralize;
-use refrain_lists::{Cancellation, Input, Mapping, TableError};
+use refrain_lists::{Cancellation, Input, Mapping, TableError, Zone};
 use tokio::{
     select,
     sync::mpsc,
@@ -274,6 +274,10 @@ impl Form {
         for name in ["country", "answer_country"] {
             let country = convert::region(&fields.get(name).trim().to_uppercase())?;
             mapping.region = country.or(mapping.region);
+        }
+        if fields.has("time_zone") {
+            let zone = Zone::parse(fields.get("time_zone").trim());
+            mapping.time_zone = Some(zone.map_err(invalid_file)?);
         }
         for (kind, _) in COLUMNS.iter().filter(|column| fields.has(column.0)) {
             mapping.set_column(fields.get(kind), kind);

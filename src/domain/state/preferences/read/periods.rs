@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::merge::{MergedRecords, MergedSubject};
 use super::statements::{Holder, NO_EVENT, Statement, Statements};
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Record, RecordKind};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::state::{State, registry::NamespaceId};
 use crate::{
@@ -30,7 +30,7 @@ pub struct Period {
 pub enum PeriodKind {
     /// The person was opted out, at first by this event, if the identifier has one.
     OptedOut(Option<EventId>),
-    /// The person opted out at an unknown time within the period.
+    /// The person opted out or back in at an unknown time within the period.
     Undated,
     /// An erasure has removed the person's choices from the period.
     Erased,
@@ -109,8 +109,12 @@ impl AuditedSubject<'_> {
         if statements().any(|one| one.record.opts_out()) {
             periods = timeline.opted_out_periods();
         }
-        let undated: BTreeSet<_> =
+        let mut undated: BTreeSet<_> =
             statements().filter_map(|one| Some((one.since?, one.record.stated_at()))).collect();
+        for period in &periods {
+            let ending = statements().filter(|one| Some(one.from) == period.end);
+            undated.extend(ending.filter_map(|one| Some((period.start, one.by?))));
+        }
         let uncertain = |kind, start, end| Period { kind, start, end: Some(end) };
         periods.extend(
             undated.into_iter().map(|(start, end)| uncertain(PeriodKind::Undated, start, end)),
@@ -238,19 +242,5 @@ impl<'a> Timeline<'a> {
             }
         }
         periods
-    }
-}
-
-impl Statement {
-    /// Moves an opt-out to a layer in which it can be compared with an opt-in to its purpose.
-    fn layered(self) -> Self {
-        let kind = match (self.record.layer(), self.record.is_part()) {
-            _ if self.record.opts_in() => self.record.kind(),
-            (Layer::Inherited, true) => RecordKind::InheritedPart,
-            (Layer::Inherited, false) => RecordKind::Inherited,
-            (_, true) => RecordKind::KeptPart,
-            (_, false) => RecordKind::Kept,
-        };
-        Self { record: self.record.with_kind(kind), ..self }
     }
 }

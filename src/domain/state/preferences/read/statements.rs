@@ -12,8 +12,6 @@ use crate::{
     SubjectToken, registry::PurposeId,
 };
 
-const HOUR_MS: u64 = 3_600_000;
-
 /// The event of an inherited opt-out that a newer one had replaced before the link was made.
 pub const NO_EVENT: EventId = EventId(Uuid::nil());
 
@@ -64,6 +62,8 @@ pub struct Statement {
     pub record: Record,
     /// The earliest time at which an opt-out can have been made, if its record has only the latest.
     pub since: Option<Millis>,
+    /// The latest time at which an opt-in can have been made, if its record has only the earliest.
+    pub by: Option<Millis>,
     /// The time from which it applies, which is its date unless it needed a confirmation.
     pub from: Millis,
     /// The time at which an opt-out was removed from its list.
@@ -72,7 +72,7 @@ pub struct Statement {
 
 impl Statement {
     fn new(key: Key, record: Record) -> Self {
-        Self { key, record, since: None, from: record.stated_at(), until: None }
+        Self { key, record, since: None, by: None, from: record.stated_at(), until: None }
     }
 
     /// Delays an opt-in that a link has confirmed. It has the date of its request, but allowed
@@ -82,13 +82,19 @@ impl Statement {
         if is_confirmation { Self { from: event.received_at, ..self } } else { self }
     }
 
-    /// Marks an imported row whose date is missing, or lacks a time of day. An import dates the
-    /// latter by the last second of that day in any time zone, which is 11:59:59 UTC.
+    /// Marks an imported row whose time is missing or inexact.
     fn imported(self, is_undated: bool) -> Self {
-        let at = self.record.stated_at().0;
-        let is_whole_day = (at + 1_000) % (24 * HOUR_MS) == 12 * HOUR_MS;
-        let day_start = is_whole_day.then(|| Millis(at.saturating_sub(50 * HOUR_MS)));
-        Self { since: if is_undated { Some(Millis(0)) } else { day_start }, ..self }
+        let earliest = self.record.stated_at().earliest_imported();
+        Self { since: if is_undated { Some(Millis(0)) } else { earliest }, ..self }
+    }
+
+    /// Moves an opt-out to a layer in which it can be compared with an opt-in to its purpose.
+    pub fn layered(self) -> Self {
+        if self.record.opts_in() {
+            return self;
+        }
+        let kind = layered_kind(self.record.layer() != Layer::Inherited, self.record.is_part());
+        Self { record: self.record.with_kind(kind), ..self }
     }
 
     /// Converts a record of today's state, and its last repeat.
@@ -116,6 +122,15 @@ impl Statement {
     /// Returns the times at which the statement can change a decision.
     pub fn dates(&self) -> impl Iterator<Item = Millis> {
         [self.from].into_iter().chain(self.until).chain(self.record.valid_until())
+    }
+}
+
+fn layered_kind(is_own: bool, is_part: bool) -> RecordKind {
+    match (is_own, is_part) {
+        (true, true) => RecordKind::KeptPart,
+        (true, false) => RecordKind::Kept,
+        (false, true) => RecordKind::InheritedPart,
+        (false, false) => RecordKind::Inherited,
     }
 }
 
@@ -253,12 +268,7 @@ impl Statements {
         let (.., stated) = self.all.get(position)?;
         let (purpose, at) = (source.topic.purpose, stated.record.stated_at());
         let is_own = stated.key == heir;
-        let kind = match (is_own, source.topic.is_part) {
-            (true, true) => RecordKind::KeptPart,
-            (true, false) => RecordKind::Kept,
-            (false, true) => RecordKind::InheritedPart,
-            (false, false) => RecordKind::Inherited,
-        };
+        let kind = layered_kind(is_own, source.topic.is_part);
         // A new address keeps a resubscription only if it inherited the opt-out after that, so the
         // revision is the copy's. So is the event, because that of the source would reveal a link.
         let copies = self.copies.iter().filter(|(key, _)| *key == heir).map(|(_, copy)| copy);
@@ -300,6 +310,8 @@ fn stated(
             statement.record.set_companions(Companions::beside(&all, named));
         }
         statement.record = with_current_text(state, statement.record);
+        let loaded_at = event.expressed_at.filter(|_| event.signal == Signal::Operator);
+        statement.by = loaded_at.and_then(Millis::latest_loaded);
     } else if event.signal == Signal::Import {
         statement = statement.imported(event.stated_at(change) == event.received_at);
     } else {
