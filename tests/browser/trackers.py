@@ -285,8 +285,7 @@ def test_cookie_keeps_an_opt_in_for_a_purpose_without_tags(browser):
         device.click("refrain.optOut()")
         device.choose({"marketing.email": True}, account)
         device.visit("", account)
-        device.running()
-        assert "marketing.email-c-" in device.cookies()[COOKIE]
+        until(lambda: "marketing.email-c-" in device.cookies()[COOKIE], "the cookie has the opt-in")
 
 
 def test_opt_in_goes_through_the_backend_and_loses_to_a_later_opt_out(browser):
