@@ -10,6 +10,8 @@ mod off_thread;
 mod pacer;
 mod poison;
 pub mod purpose_tree;
+#[doc(hidden)]
+pub mod redact;
 pub mod share;
 
 pub use ids::{NodeId, Revision};
