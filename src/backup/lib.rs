@@ -9,6 +9,7 @@ mod location;
 mod manifest;
 mod reader;
 mod restore;
+mod settings;
 mod state;
 mod store;
 mod verify;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use prost::Message as _;
+use refrain_base::redact;
 use refrain_cli_support::{CommandError, exit};
 use refrain_domain::{DataKey, Detail, Event};
 use refrain_proof::{
@@ -23,6 +24,9 @@ use super::{
     manifest::{JOURNAL, KEYS, Manifest, StateInfo, first_revision, segment},
 };
 
+/// Maximum number of states that are read while a concurrent backup keeps replacing them.
+const OPEN_ATTEMPTS: usize = 5;
+
 /// Location of an existing backup and the key that decrypts it.
 #[derive(Debug)]
 pub struct BackupSource {
@@ -38,17 +42,34 @@ pub struct BackupReader {
 }
 
 impl BackupSource {
-    pub(crate) async fn open(&self) -> Result<BackupReader, CommandError> {
-        let key = BackupKey::read(&self.key_file)?;
-        let location = BackupLocation::open_for_read(&self.location)?;
-        let manifest = Manifest::read(&location).await?.ok_or_else(|| {
-            CommandError::usage(format!("no complete backup found in {}", self.location)).advise(
-                "use the destination that was passed to `refrain backup`; a destination is \
-                 unreadable until its first backup has completed",
-            )
-        })?;
-        Ok(BackupReader { manifest, location, key })
+    /// Opens the backup and reads its latest state. Starts over if a concurrent backup replaces
+    /// that state.
+    pub(crate) async fn open(&self) -> Result<(BackupReader, StoredState), CommandError> {
+        for _ in 0..OPEN_ATTEMPTS {
+            let key = BackupKey::read(&self.key_file)?;
+            let location = BackupLocation::open_for_read(&self.location)?;
+            let manifest = Manifest::read(&location).await?.ok_or_else(|| self.not_found())?;
+            let reader = BackupReader { manifest, location, key };
+            if let Some(state) = reader.state(&reader.manifest.state).await? {
+                return Ok((reader, state));
+            }
+        }
+        Err(replaced())
     }
+
+    fn not_found(&self) -> CommandError {
+        let is_url = self.location.contains("://");
+        let location = if is_url { redact::url(&self.location) } else { self.location.clone() };
+        CommandError::usage(format!("no complete backup found in {location}")).advise(
+            "use the destination that was passed to `refrain backup`; a destination is \
+             unreadable until its first backup has completed",
+        )
+    }
+}
+
+fn replaced() -> CommandError {
+    CommandError::unavailable("another backup run replaced the state while it was being read")
+        .advise("try again, or pause the scheduled backups meanwhile")
 }
 
 impl BackupReader {
@@ -104,7 +125,7 @@ impl BackupReader {
                 Ok(Some(part)) => keys.extend(part.keys.into_iter().filter_map(|key| {
                     Some((key.revision, DataKey::new(Zeroizing::new(key.key)[..].try_into().ok()?)))
                 })),
-                Ok(None) if indexed.contains(name) => {
+                Ok(None) if indexed.contains(name) && self.is_unchanged(name).await? => {
                     failures.push(damaged(format!("{name} is missing")));
                 }
                 Ok(None) => {}
@@ -115,16 +136,35 @@ impl BackupReader {
         Ok((keys, failures))
     }
 
+    /// Returns whether the backup still has the same manifest, and its index still has an object.
+    async fn is_unchanged(&self, name: &str) -> Result<bool, CommandError> {
+        Ok(Index::read(&self.location).await?.objects.contains_key(name)
+            && Manifest::read(&self.location).await?.as_ref() == Some(&self.manifest))
+    }
+
     /// Returns the earliest state from which the events can be replayed.
     pub async fn base(&self) -> Result<StoredState, CommandError> {
         match &self.manifest.base {
-            Some(base) => self.state(base).await,
+            Some(base) => self.state(base).await?.ok_or_else(replaced),
             None => Ok(StoredState::default()),
         }
     }
 
-    /// Reads a stored state and verifies it against the manifest.
-    pub async fn state(&self, info: &StateInfo) -> Result<StoredState, CommandError> {
+    /// Reads a stored state and verifies it against the manifest. Returns `None` if a concurrent
+    /// backup has replaced it.
+    async fn state(&self, info: &StateInfo) -> Result<Option<StoredState>, CommandError> {
+        let state = self.read_state(info).await;
+        if state.as_ref().is_err_and(|error| error.status == exit::DATA)
+            && let Some(latest) = Manifest::read(&self.location).await?
+            && latest.state != *info
+            && latest.base.as_ref() != Some(info)
+        {
+            return Ok(None);
+        }
+        state.map(Some)
+    }
+
+    async fn read_state(&self, info: &StateInfo) -> Result<StoredState, CommandError> {
         let mut chunks = Vec::new();
         for name in info.names() {
             let part = self.part(&name).await?;

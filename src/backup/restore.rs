@@ -118,13 +118,10 @@ struct StateRebuilder {
 
 /// Creates a data directory from a backup, without contacting a cluster.
 pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, CommandError> {
-    let reader = options.source.open().await?;
-    options.check_token_key(&reader)?;
     let usage_error = |error: anyhow::Error| CommandError::usage(format!("{error:#}"));
     RestoreWriter::check(&options.data).map_err(usage_error)?;
-    // Read the state first, so that a wrong decryption key is detected before the data directory is
-    // created.
-    let stored = reader.state(&reader.manifest.state).await?;
+    let (reader, stored) = options.source.open().await?;
+    options.check_token_key(&reader)?;
     let until = match options.until {
         Some(point) => point.revision(&reader).await?,
         None => u64::MAX,

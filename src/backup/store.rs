@@ -7,13 +7,12 @@ use object_store::{
     aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder, parse_url,
     path::Path,
 };
-use refrain_cli_support::{CommandError, with_causes};
+use refrain_base::redact;
+use refrain_cli_support::CommandError;
 use tokio::sync::OnceCell;
 use url::Url;
 
-/// Prefixes of the environment variables that configure endpoints and credentials.
-const ENV_PREFIXES: [&str; 3] = ["AWS_", "GOOGLE_", "AZURE_"];
-const CHECKSUM_SETTING: &str = "aws_checksum_algorithm";
+use super::settings::{Settings, is_object_missing};
 
 pub struct RemoteStore {
     objects: Box<dyn ObjectStore>,
@@ -22,6 +21,7 @@ pub struct RemoteStore {
     root: OnceCell<Path>,
     /// URL as given by the user.
     pub url: String,
+    settings: Settings,
 }
 
 impl RemoteStore {
@@ -30,35 +30,29 @@ impl RemoteStore {
         // The crypto provider is process-wide. Ignore the error, which only means that a provider
         // is already installed.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-        let failed = |error: &dyn std::fmt::Display| {
-            CommandError::usage(format!("{url}: {error}")).advise(
+        let failed = |problem: &str| {
+            CommandError::usage(format!("{}: {problem}", redact::url(url))).advise(
                 "use a directory, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH, and \
                  write `%` as `%25` in PATH; set the endpoint and credentials with the AWS_*, \
                  GOOGLE_* or AZURE_* environment variables",
             )
         };
-        let parsed = Url::parse(url).map_err(|error| failed(&error))?;
-        if parsed.scheme() == "memory" {
+        let mut parsed = Url::parse(url).map_err(|error| failed(&error.to_string()))?;
+        // The client ignores these parts, but prints them.
+        let _ = parsed.set_password(None);
+        parsed.set_query(None);
+        let (scheme, prefix) = ObjectStoreScheme::parse(&parsed)
+            .map_err(|_| failed("the scheme or the path is not supported"))?;
+        if scheme == ObjectStoreScheme::Memory {
             return Err(failed(
-                &"an in-memory store cannot be used for backups because it is lost when the \
-                    process exits",
+                "an in-memory store cannot be used for backups because it is lost when the \
+                 process exits",
             ));
         }
-        let settings = std::env::vars().filter(|(name, _)| {
-            let mut prefixes = ENV_PREFIXES.iter();
-            prefixes.any(|prefix| name.starts_with(prefix))
-        });
-        let settings = settings.map(|(name, value)| (name.to_ascii_lowercase(), value));
-        let mut settings: Vec<(String, String)> = settings.collect();
-        // S3 Object Lock rejects uploads without a checksum.
-        if !settings.iter().any(|(name, _)| name == CHECKSUM_SETTING) {
-            settings.push((CHECKSUM_SETTING.to_owned(), "sha256".to_owned()));
-        }
-        settings.retain(|(name, value)| name != CHECKSUM_SETTING || value != "none");
-        check_endpoint(&parsed, &settings)?;
-        let opened = open(&parsed, settings.into_iter());
-        let (objects, prefix) = opened.map_err(|error| failed(&with_causes(&error)))?;
-        Ok(Self { objects, prefix, root: OnceCell::new(), url: url.to_owned() })
+        let settings = Settings::read(&scheme)?;
+        let objects =
+            open(&parsed, &scheme, &settings).map_err(|error| settings.rejected(&error))?;
+        Ok(Self { objects, prefix, root: OnceCell::new(), url: url.to_owned(), settings })
     }
 
     /// Returns the prefix of all objects. Earlier versions percent-encoded characters such as `~`
@@ -75,7 +69,7 @@ impl RemoteStore {
                 Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => {
                     Ok(self.prefix.clone())
                 }
-                Err(error) => Err(self.failed(&error)),
+                Err(error) => Err(self.failed("read", &error)),
             }
         };
         self.root.get_or_try_init(find).await
@@ -85,14 +79,8 @@ impl RemoteStore {
         Ok(name.split('/').fold(self.root().await?.clone(), Path::join))
     }
 
-    fn failed(&self, error: &Error) -> CommandError {
-        let text = format!("{}: {}", self.url, with_causes(error));
-        match error {
-            Error::Unauthenticated { .. } | Error::PermissionDenied { .. } => {
-                CommandError::rejected(text)
-            }
-            _ => CommandError::unavailable(text),
-        }
+    fn failed(&self, action: &str, error: &Error) -> CommandError {
+        self.settings.failed(&redact::url(&self.url), action, error)
     }
 
     pub async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, CommandError> {
@@ -100,15 +88,15 @@ impl RemoteStore {
         let bytes = async { self.objects.get(&path).await?.bytes().await };
         match bytes.await {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(self.failed(&error)),
+            Err(error) if is_object_missing(&error) => Ok(None),
+            Err(error) => Err(self.failed("read", &error)),
         }
     }
 
     pub async fn put(&self, name: &str, bytes: &[u8]) -> Result<(), CommandError> {
         let path = self.path(name).await?;
         let put = self.objects.put(&path, bytes.to_vec().into());
-        put.await.map(drop).map_err(|error| self.failed(&error))
+        put.await.map(drop).map_err(|error| self.failed("write", &error))
     }
 
     pub async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, CommandError> {
@@ -118,45 +106,14 @@ impl RemoteStore {
             let name: Path = object.location.prefix_match(root).into_iter().flatten().collect();
             (name.to_string(), object.size)
         });
-        objects.try_collect().await.map_err(|error| self.failed(&error))
+        objects.try_collect().await.map_err(|error| self.failed("list", &error))
     }
 
     pub async fn remove(&self, name: &str) -> Result<(), CommandError> {
         match self.objects.delete(&self.path(name).await?).await {
-            Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.failed(&error)),
+            Err(error) if !is_object_missing(&error) => Err(self.failed("delete", &error)),
+            _ => Ok(()),
         }
-    }
-}
-
-/// Rejects an `http://` endpoint if the settings do not allow plain HTTP. Without this check, the
-/// HTTP client would fail on every request.
-fn check_endpoint(url: &Url, settings: &[(String, String)]) -> Result<(), CommandError> {
-    let vendor = match ObjectStoreScheme::parse(url) {
-        Ok((ObjectStoreScheme::AmazonS3, _)) => "aws_",
-        Ok((ObjectStoreScheme::MicrosoftAzure, _)) => "azure_",
-        _ => return Ok(()),
-    };
-    let vendor_settings = || settings.iter().filter(|(name, _)| name.starts_with(vendor));
-    let allowed = vendor_settings().any(|(name, value)| {
-        let enabled = ["1", "true", "on", "yes", "y"].contains(&&*value.to_ascii_lowercase());
-        enabled && (name.ends_with("_allow_http") || name.ends_with("_use_emulator"))
-    });
-    let is_storage = |name: &str| {
-        ["endpoint", "endpoint_url", "endpoint_url_s3", "storage_endpoint"]
-            .contains(&&name[vendor.len()..])
-    };
-    match vendor_settings()
-        .find(|(name, value)| is_storage(name) && value.to_ascii_lowercase().starts_with("http://"))
-    {
-        Some((name, _)) if !allowed => {
-            let (name, vendor) = (name.to_ascii_uppercase(), vendor.to_ascii_uppercase());
-            Err(CommandError::usage(format!(
-                "{name} is an http:// URL, but unencrypted connections are not allowed"
-            ))
-            .advise(format!("use an https:// endpoint, or set {vendor}ALLOW_HTTP=true")))
-        }
-        _ => Ok(()),
     }
 }
 
@@ -164,8 +121,9 @@ fn check_endpoint(url: &Url, settings: &[(String, String)]) -> Result<(), Comman
 /// none.
 fn open(
     url: &Url,
-    settings: impl Iterator<Item = (String, String)>,
-) -> Result<(Box<dyn ObjectStore>, Path), Error> {
+    scheme: &ObjectStoreScheme,
+    settings: &Settings,
+) -> Result<Box<dyn ObjectStore>, Error> {
     let mut options = ClientOptions::new();
     for root in refrain_net::http::fallback_roots() {
         options = options.with_root_certificate(Certificate::from_der(root)?);
@@ -175,7 +133,8 @@ fn open(
     macro_rules! build {
         ($builder:ty, $options:expr) => {{
             let builder = <$builder>::new().with_url(url.as_str()).with_client_options($options);
-            let known = settings.filter_map(|(key, value)| Some((key.parse().ok()?, value)));
+            let known =
+                settings.values.iter().filter_map(|(key, value)| Some((key.parse().ok()?, value)));
             Box::new(
                 known
                     .fold(builder, |builder, (key, value)| builder.with_config(key, value))
@@ -183,8 +142,7 @@ fn open(
             )
         }};
     }
-    let (scheme, path) = ObjectStoreScheme::parse(url)?;
-    let store: Box<dyn ObjectStore> = match scheme {
+    Ok(match scheme {
         ObjectStoreScheme::AmazonS3 => build!(AmazonS3Builder, options),
         // Allow HTTP to match the default of `GoogleCloudStorageBuilder`, which these options
         // replace.
@@ -192,9 +150,8 @@ fn open(
             build!(GoogleCloudStorageBuilder, options.with_allow_http(true))
         }
         ObjectStoreScheme::MicrosoftAzure => build!(MicrosoftAzureBuilder, options),
-        _ => return parse_url(url),
-    };
-    Ok((store, path))
+        _ => parse_url(url)?.0,
+    })
 }
 
 #[cfg(test)]
@@ -219,6 +176,7 @@ mod tests {
                     prefix: ObjectStoreScheme::parse(&url.parse().unwrap()).unwrap().1,
                     root: OnceCell::new(),
                     url,
+                    settings: Settings::default(),
                 };
                 if root != prefix {
                     let manifest = path("manifest.json");

@@ -29,8 +29,7 @@ pub async fn verify(
     source: &BackupSource,
     keys_file: Option<&Path>,
 ) -> Result<VerifiedBackup, CommandError> {
-    let reader = source.open().await?;
-    drop(reader.state(&reader.manifest.state).await?);
+    let (reader, _) = source.open().await?;
     let state_revision = reader.manifest.state.revision;
     let mut state = reader.base().await?;
     let start = state.0.revision();

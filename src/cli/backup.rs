@@ -1,10 +1,10 @@
 //! Arguments and output of `refrain backup` and `refrain restore`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use refrain_backup::{BackupSource, Destination, Progress, RestoreOptions, RestorePoint};
-use refrain_base::clock::Millis;
+use refrain_base::clock::{Millis, duration_ms};
 use refrain_cli_shared::{
     ClientArgs, CommandError, CommandResult, Output, Session, exit, group_digits, pluralize,
     revision, time,
@@ -53,10 +53,20 @@ pub struct BackupArgs {
     #[arg(long, value_name = "RECIPIENT", required = true)]
     recipient: Vec<String>,
 
-    /// Run until interrupted, backing up new events every second and the full cluster state once a
+    /// Run until interrupted, backing up new events continuously and the full cluster state once a
     /// day
     #[arg(long)]
     follow: bool,
+
+    /// Minimum time between two updates, and thus the most that a continuous backup lags behind
+    /// [default: 1s for a directory, 30s for a bucket]
+    #[arg(long, value_name = "DURATION", requires = "follow", value_parser = interval)]
+    interval: Option<Duration>,
+}
+
+fn interval(text: &str) -> Result<Duration, &'static str> {
+    let millis = duration_ms(text, &["s", "m"]).filter(|millis| (1_000..=600_000).contains(millis));
+    millis.map(Duration::from_millis).ok_or("expected a duration from 1s to 10m")
 }
 
 impl BackupArgs {
@@ -75,9 +85,10 @@ impl BackupArgs {
             None => {}
         }
         let destination = Destination::open(&self.to.unwrap_or_default(), &self.recipient)?;
+        let follow = self.follow.then(|| self.interval.unwrap_or(destination.default_interval()));
         let session = Session::new(client, output)?;
         let report = |progress| show_progress(progress, &session.output);
-        match refrain_backup::back_up(&session.client, destination, self.follow, report).await {
+        match refrain_backup::back_up(&session.client, destination, follow, report).await {
             Ok(()) => Ok(exit::OK),
             Err(failure) => Err(session.advise(failure).await),
         }

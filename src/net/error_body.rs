@@ -1,4 +1,4 @@
-//! Reduces the body of an identity provider's error response to one line that is safe to log.
+//! Reduces the body of a server's error response to one line that is safe to log.
 
 use serde_json::Value;
 

@@ -6,7 +6,8 @@ mod acceptor;
 #[cfg(feature = "server")]
 mod authority_rewriter;
 #[cfg(feature = "server")]
-mod error_body;
+#[doc(hidden)]
+pub mod error_body;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod http;

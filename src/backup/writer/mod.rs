@@ -30,6 +30,8 @@ use super::{
 
 /// Interval at which `--follow` polls for new events.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Default minimum time between two updates of a bucket, which may keep every version of an object.
+const BUCKET_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which `--follow` backs up the state. The older the saved state, the longer a restore
 /// takes.
 const STATE_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -49,6 +51,14 @@ impl Destination {
         let recipients = Recipients::read(recipients)?;
         let location = BackupLocation::open_for_write(location)?;
         Ok(Self { location, recipients })
+    }
+
+    /// Returns the default minimum time between two updates of a continuous backup.
+    pub fn default_interval(&self) -> Duration {
+        match self.location {
+            BackupLocation::Store(_) => BUCKET_INTERVAL,
+            _ => POLL_INTERVAL,
+        }
     }
 }
 
@@ -84,13 +94,13 @@ pub enum Progress {
 }
 
 /// Takes an incremental backup. With `follow`, keeps the backup up to date until a permanent
-/// failure occurs.
+/// failure occurs, and waits that long after each update.
 ///
 /// An error from `report` stops the backup.
 pub async fn back_up(
     client: &Client,
     destination: Destination,
-    follow: bool,
+    follow: Option<Duration>,
     report: impl FnMut(Progress) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let backup = BackupWriter::begin(client, destination).await?;
@@ -166,7 +176,7 @@ impl<'a> BackupWriter<'a> {
 
     async fn run(
         mut self,
-        follow: bool,
+        follow: Option<Duration>,
         mut report: impl FnMut(Progress) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         let before = self.backed_up_revision();
@@ -195,17 +205,19 @@ impl<'a> BackupWriter<'a> {
         report_erasures(&self, &mut report)?;
         let mut success = Reporter::default();
         success.report(&self).await.map_or(Ok(()), &mut report)?;
-        if !follow {
+        let Some(interval) = follow else {
             return Ok(());
-        }
+        };
         let (mut next_state, mut next_check) =
             (Instant::now() + STATE_INTERVAL, Instant::now() + CHECK_INTERVAL);
         let mut interrupted = false;
         // After a failed check, passes can succeed although objects are missing.
         let mut is_checked = true;
         let mut reported = self.keys.missing.as_ref().map(|missing| missing.advice);
+        let mut polled = revision;
         loop {
-            sleep(POLL_INTERVAL).await;
+            let has_updated = mem::replace(&mut polled, self.journal.revision) != polled;
+            sleep(if has_updated { interval } else { POLL_INTERVAL }).await;
             let result = async {
                 if Instant::now() >= next_check {
                     next_check = Instant::now() + CHECK_INTERVAL;
