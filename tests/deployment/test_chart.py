@@ -77,6 +77,15 @@ def test_service_accounts(values: str, shared: object, sync: object, created: li
         assert pod["spec"]["automountServiceAccountToken"] is False
 
 
+def test_backup_can_have_its_own_service_account() -> None:
+    values = "backup.serviceAccount.create=true,backup.serviceAccount.annotations.role=writer,backup.interval=5s"
+    created = {one["metadata"]["name"]: one["metadata"]["annotations"] for one in render(values, "ServiceAccount")}
+    assert created["refrain-backup"] == {"role": "writer"}
+    found = {name: pod["spec"] for name, pod in pods(values).items()}
+    assert [name for name, pod in found.items() if pod["serviceAccountName"] == "refrain-backup"] == ["backup"]
+    assert "--interval=5s" in found["backup"]["containers"][0]["args"]
+
+
 @pytest.mark.parametrize(
     ("values", "error"),
     [
@@ -88,6 +97,7 @@ def test_service_accounts(values: str, shared: object, sync: object, created: li
         ("serviceAccount.create=false", "requires serviceAccount.create"),
         ("sync.serviceAccount.create=false", "requires sync.serviceAccount.create"),
         ("serviceAccount.name=refrain-sync", "both create"),
+        ("backup.serviceAccount.create=true,backup.serviceAccount.name=refrain-sync", "both create"),
         ("relays.clicks.form=clicks", "form"),
         ("relays.clicks.person={email}", "person"),
         ("relays.clicks.purpose=Analytics Events", "purpose"),

@@ -113,6 +113,13 @@ backup:
   existingClaim: ""
   # A Secret with environment variables, such as AWS_ACCESS_KEY_ID.
   envSecret: ""
+  # The minimum time between two updates, such as 5s. Default: 30s for a bucket, and 1s for a volume.
+  interval: ""
+  # The pod's service account, such as one with an IAM role for the bucket. See sync.serviceAccount.
+  serviceAccount:
+    create: false
+    name: ""
+    annotations: {}
   # Default: the nodes' resources, because a backup needs as much memory.
   resources: {}
 

@@ -45,10 +45,10 @@ labels:
 {{- end -}}
 {{- end }}
 
-{{/* Empty unless the connectors have their own service account. */}}
-{{- define "refrain.syncAccountName" -}}
-{{- with .Values.sync.serviceAccount -}}
-{{- if .name }}{{ .name }}{{ else if .create }}{{ include "refrain.name" $ }}-sync{{ end -}}
+{{/* Takes a list of the root context and a component. Empty unless that has its own account. */}}
+{{- define "refrain.ownAccountName" -}}
+{{- with (get (first .).Values (last .)).serviceAccount -}}
+{{- if .name }}{{ .name }}{{ else if .create }}{{ include "refrain.name" (first $) }}-{{ last $ }}{{ end -}}
 {{- end -}}
 {{- end }}
 

@@ -6,7 +6,9 @@
 {{- /* The volume's root may contain lost+found. */}}
 {{- $args := list "backup" ($backup.destination | default "/backup/refrain") "--follow" }}
 {{- range $backup.recipients }}{{ $args = append $args (printf "--recipient=%s" .) }}{{ end }}
+{{- with $backup.interval }}{{ $args = append $args (printf "--interval=%s" .) }}{{ end }}
 {{- $pod := dict "root" . "principal" "backup" "args" $args "resources" ($backup.resources | default .Values.resources) }}
+{{- $_ := set $pod "account" (include "refrain.ownAccountName" (list . "backup")) }}
 {{- with $backup.existingClaim }}
 {{- $_ := set $pod "mounts" (list (dict "name" "backup" "mountPath" "/backup")) }}
 {{- $_ := set $pod "volumes" (list (dict "name" "backup" "persistentVolumeClaim" (dict "claimName" .))) }}

@@ -15,11 +15,18 @@ metadata:
 {{- $shared := include "refrain.serviceAccountName" . }}
 {{- include "refrain.serviceAccount" (dict "root" . "component" "node" "name" $shared
   "values" .Values.serviceAccount "key" "serviceAccount") }}
-{{- if .Values.sync.enabled }}
-{{- $sync := include "refrain.syncAccountName" . }}
-{{- if and (eq $sync $shared) (.Values.serviceAccount).create (.Values.sync.serviceAccount).create }}
-{{- fail (printf "serviceAccount and sync.serviceAccount both create %s; rename one" $sync) }}
+{{- $created := dict }}
+{{- if (.Values.serviceAccount).create }}{{ $_ := set $created $shared "serviceAccount" }}{{ end }}
+{{- range $component := list "backup" "sync" }}
+{{- $values := get $.Values $component }}
+{{- if $values.enabled }}
+{{- $name := include "refrain.ownAccountName" (list $ $component) }}
+{{- $key := print $component ".serviceAccount" }}
+{{- if ($values.serviceAccount).create }}
+{{- with get $created $name }}{{ fail (printf "%s and %s both create %s; rename one" . $key $name) }}{{ end }}
+{{- $_ := set $created $name $key }}
 {{- end }}
-{{- include "refrain.serviceAccount" (dict "root" . "component" "sync" "name" $sync
-  "values" .Values.sync.serviceAccount "key" "sync.serviceAccount") }}
+{{- include "refrain.serviceAccount" (dict "root" $ "component" $component "name" $name
+  "values" $values.serviceAccount "key" $key) }}
+{{- end }}
 {{- end }}

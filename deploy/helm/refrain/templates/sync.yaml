@@ -44,7 +44,7 @@ spec:
         checksum/config: {{ toJson $config | sha256sum }}
     spec:
       {{- include "refrain.clientPod" (dict "root" . "principal" "sync" "resources" $sync.resources "mounts" $mounts "volumes" $volumes
-        "account" (include "refrain.syncAccountName" .)
+        "account" (include "refrain.ownAccountName" (list . "sync"))
         "env" $sync.extraEnv "container" (include "refrain.probes" $config.health.listen | fromYaml)
         "args" (list "sync" "--config=/etc/refrain/config/refrain-sync.toml")) | nindent 6 }}
   volumeClaimTemplates:
