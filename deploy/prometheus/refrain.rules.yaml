@@ -553,6 +553,27 @@ groups:
           summary: The relay {{ $labels.instance }} could not deliver some messages
           description: Fix the error shown in the relay's log, and resend the messages.
 
+      - alert: RefrainRelayMessagesLost
+        # A gap usually shows right after a start, which the last two parts cover.
+        expr: >-
+          increase(refrain_relay_offset_errors_total{job="refrain-relay",kind="gap"}[1h]) > 0
+          or (refrain_relay_offset_errors_total{job="refrain-relay",kind="gap"} > 0
+          and on (job, instance) min_over_time(up{job="refrain-relay"}[1h]) == 0)
+          or (refrain_relay_offset_errors_total{job="refrain-relay",kind="gap"} > 0
+          unless refrain_relay_offset_errors_total{job="refrain-relay",kind="gap"} offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: Kafka deleted messages before the relay {{ $labels.instance }} read them
+          description: The relay's log has the offsets. Resend the messages, and raise the retention.
+
+      - alert: RefrainRelayCommitsFailing
+        expr: increase(refrain_relay_offset_errors_total{job="refrain-relay",kind="commit"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Kafka rejects the offset commits of the relay {{ $labels.instance }}
+          description: A restart will repeat messages. Fix the error shown in the relay's log.
+
       - alert: RefrainRelayUnreadable
         expr: >-
           sum without (outcome) (increase(refrain_relay_messages_total{job="refrain-relay",outcome="unreadable"}[1h]) >= 5)

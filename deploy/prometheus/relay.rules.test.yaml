@@ -126,3 +126,24 @@ tests:
         eval_time: 100m
         exp_samples:
           - {labels: '{alertname="RefrainRelaySelectorUnmatched",instance="selector"}', value: 1}
+
+  - name: a gap alerts for an hour, and failed commits only if they persist
+    interval: 1m
+    input_series:
+      - {series: 'refrain_relay_offset_errors_total{job="refrain-relay",instance="running",kind="gap"}', values: '0x69 1x80'}
+      - {series: 'refrain_relay_offset_errors_total{job="refrain-relay",instance="new",kind="gap"}', values: '_x70 1x80'}
+      - {series: 'refrain_relay_offset_errors_total{job="refrain-relay",instance="restarted",kind="gap"}', values: '1x67 stale _ 1x80'}
+      - {series: 'up{job="refrain-relay",instance="restarted"}', values: '1x67 0 0 1x80'}
+      - {series: 'refrain_relay_offset_errors_total{job="refrain-relay",instance="rejected",kind="commit"}', values: '0+120x90 10800x60'}
+      - {series: 'refrain_relay_offset_errors_total{job="refrain-relay",instance="rebalanced",kind="commit"}', values: '0x84 2x65'}
+    promql_expr_test:
+      - expr: count by (alertname, instance, consumer) (ALERTS{alertstate="firing",alertname!="RefrainAbsent"})
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="RefrainRelayMessagesLost",instance="running"}', value: 1}
+          - {labels: '{alertname="RefrainRelayMessagesLost",instance="new"}', value: 1}
+          - {labels: '{alertname="RefrainRelayMessagesLost",instance="restarted"}', value: 1}
+          - {labels: '{alertname="RefrainRelayCommitsFailing",instance="rejected"}', value: 1}
+      - expr: count by (alertname, instance, consumer) (ALERTS{alertstate="firing",alertname!="RefrainAbsent"})
+        eval_time: 145m
+        exp_samples: []

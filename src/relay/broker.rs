@@ -4,7 +4,7 @@ use std::{
     error::Error,
     fmt,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
@@ -172,18 +172,30 @@ impl fmt::Display for BrokerRejection {
     }
 }
 
-/// The last error that a client library reported through a callback. For TLS, SASL and permission
-/// errors, the affected operation itself often reports only a timeout.
-#[derive(Clone, Default)]
-pub struct ClientErrors(Arc<Mutex<Option<(Instant, String)>>>);
+/// The problems that a client library reports through callbacks.
+#[derive(Clone)]
+pub struct ClientErrors {
+    /// The last error. For TLS, SASL and permission errors, the affected operation itself often
+    /// reports only a timeout.
+    last: Arc<Mutex<Option<(Instant, String)>>>,
+    /// The number of times that the broker had deleted unread messages.
+    pub(crate) gaps: Arc<AtomicU64>,
+    pub(crate) failed_commits: Arc<AtomicU64>,
+    pub(crate) notify: Arc<dyn Fn(&str) + Send + Sync>,
+}
 
 impl ClientErrors {
+    pub(crate) fn new(notify: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        let (last, gaps, failed_commits) = Default::default();
+        Self { last, gaps, failed_commits, notify: Arc::new(notify) }
+    }
+
     pub fn record(&self, text: &str) {
-        *ignore_poison(self.0.lock()) = Some((Instant::now(), text.to_owned()));
+        *ignore_poison(self.last.lock()) = Some((Instant::now(), text.to_owned()));
     }
 
     pub(crate) fn recent(&self) -> Option<String> {
-        let (time, text) = ignore_poison(self.0.lock()).clone()?;
+        let (time, text) = ignore_poison(self.last.lock()).clone()?;
         (time.elapsed() < Duration::from_secs(30)).then_some(text)
     }
 }

@@ -73,6 +73,7 @@ impl IdentifierExtractor {
 
     pub(crate) fn extract<M: Message>(&self, message: &M) -> Extracted {
         let mut extracted = self.people(message);
+        let people = extracted.keys.len();
         if M::ORDERED_BY_KEY && !message.key().is_empty() {
             extracted.keys.push(hash(message.key()));
         }
@@ -89,13 +90,17 @@ impl IdentifierExtractor {
                 Match::Found
             });
         }
-        extracted.keys.sort_unstable();
-        extracted.keys.dedup();
         let conditions = self.pass_through.iter();
         extracted.conditions = conditions.map(|one| one.matches(message)).collect();
         let condition = extracted.conditions.iter().position(|result| *result == Some(true));
         let tombstone = message.is_tombstone().then_some(Bypass::Tombstone);
         extracted.bypass = tombstone.or(condition.map(Bypass::Condition));
+        // The identifier in a delete can be a placeholder, which does not lead to the row's updates.
+        if extracted.bypass.is_some() && extracted.keys.len() == people {
+            extracted.keys.clear();
+        }
+        extracted.keys.sort_unstable();
+        extracted.keys.dedup();
         extracted
     }
 
@@ -453,6 +458,16 @@ mod tests {
             assert!(extracted.problem.is_some(), "{body}");
             assert!(extracted.identifiers.contains(&identifier::value("account", "99")), "{body}");
         }
+    }
+
+    #[test]
+    fn delete_is_not_ordered_by_its_identifier_alone() {
+        let mut extractor = extractor("account=json:customer");
+        extractor.pass_through = vec![parse_condition("json:op=d").unwrap()];
+        let delete = (r#"{"op":"d","customer":0,"id":7}"#, &[][..]);
+        assert!(extractor.extract(&delete).keys.is_empty());
+        extractor.order_by = Some(parse_selector("json:id").unwrap());
+        assert_eq!(extractor.extract(&delete).keys.len(), 2);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
-use anyhow::{Context as _, Error, Result, ensure};
+use anyhow::{Context as _, Error, Result, bail, ensure};
 use futures::future::join_all;
 use rdkafka::{
     Message as _, Offset, TopicPartitionList,
@@ -71,8 +71,9 @@ impl Broker for Kafka {
             ensure!(count > 0, "cannot use topic `{topic}`: {error}");
             partitions.insert(topic.clone(), count.try_into()?);
         }
-        let consumer: StreamConsumer<_> =
-            settings.consumer.create_with_context(Callbacks::new(errors))?;
+        let mut callbacks = Callbacks::new(errors);
+        callbacks.starts_at_end = settings.starts_at_end;
+        let consumer: StreamConsumer<_> = settings.consumer.create_with_context(callbacks)?;
         consumer.subscribe(&[&route.from])?;
         Ok(Self {
             producer,
@@ -100,7 +101,11 @@ impl Broker for Kafka {
 
     async fn next(&mut self) -> Result<Record> {
         loop {
-            match self.consumer.recv().await {
+            let read = self.consumer.recv().await;
+            if let Some(error) = self.consumer.context().start_error.get() {
+                bail!("cannot commit the first offsets for `auto.offset.reset=latest`: {error}");
+            }
+            match read {
                 // librdkafka switches to another broker. It reports a different error when all
                 // brokers are down.
                 Err(KafkaError::MessageConsumption(

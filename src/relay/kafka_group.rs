@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
@@ -13,8 +13,11 @@ use anyhow::{Context as _, Result};
 use rdkafka::{
     ClientContext, Offset, TopicPartitionList,
     config::RDKafkaLogLevel,
-    consumer::{BaseConsumer, Consumer as _, ConsumerContext, Rebalance, StreamConsumer},
-    error::{KafkaError, RDKafkaErrorCode},
+    consumer::{
+        BaseConsumer, CommitMode, Consumer as _, ConsumerContext, Rebalance, StreamConsumer,
+    },
+    error::{KafkaError, KafkaResult, RDKafkaErrorCode},
+    topic_partition_list::TopicPartitionListElem,
 };
 use refrain_base::ignore_poison;
 
@@ -25,12 +28,21 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests to the group coordinator wait during a rebalance, so this many may time out.
 const REBALANCE_TIMEOUTS: u32 = 4;
 
+/// Number of consecutive failed commits that are logged. Fewer are normal during a rebalance.
+const LOGGED_COMMITS: u32 = 3;
+
 /// Receives librdkafka's callbacks.
 pub struct Callbacks {
     errors: ClientErrors,
     assignments: Mutex<HashMap<i32, Assignment>>,
     /// Consecutive offset requests that timed out.
     timeouts: AtomicU32,
+    /// Consecutive commits that failed.
+    failed_commits: AtomicU32,
+    /// Whether a partition without a committed offset starts at its end.
+    pub starts_at_end: bool,
+    /// The reason why such an end could not be committed. The consumer must not read on.
+    pub start_error: OnceLock<KafkaError>,
 }
 
 #[derive(Default)]
@@ -45,7 +57,14 @@ struct Assignment {
 
 impl Callbacks {
     pub fn new(errors: &ClientErrors) -> Self {
-        Self { errors: errors.clone(), assignments: Mutex::default(), timeouts: AtomicU32::new(0) }
+        Self {
+            errors: errors.clone(),
+            assignments: Mutex::default(),
+            timeouts: AtomicU32::new(0),
+            failed_commits: AtomicU32::new(0),
+            starts_at_end: false,
+            start_error: OnceLock::new(),
+        }
     }
 
     /// Notes a record from `partition`. The result is valid until the partition is revoked.
@@ -65,19 +84,30 @@ impl Callbacks {
     }
 
     fn record(&self, text: &str) {
-        // Remove the thread name and the timing, so that a repeated error is logged only once.
-        let text = text
-            .strip_prefix("[thrd:")
-            .and_then(|rest| rest.split_once("]: "))
-            .map_or(text, |(_, rest)| rest);
-        self.errors.record(text.split(" (after ").next().unwrap_or(text));
+        self.errors.record(stable_part(text));
     }
+}
+
+/// Removes the thread name and the timing, so that a repeated error is logged only once.
+fn stable_part(text: &str) -> &str {
+    let text = text
+        .strip_prefix("[thrd:")
+        .and_then(|rest| rest.split_once("]: "))
+        .map_or(text, |(_, rest)| rest);
+    text.split(" (after ").next().unwrap_or(text)
 }
 
 impl ClientContext for Callbacks {
     fn log(&self, _: RDKafkaLogLevel, facility: &str, text: &str) {
         if facility == "FAIL" {
             self.record(text);
+        } else if facility == "OFFSET" && text.contains("offset reset") {
+            self.errors.gaps.fetch_add(1, Relaxed);
+            (self.errors.notify)(&format!(
+                "warning: Kafka has deleted messages that the relay had not read, so they are \
+                 lost; check the topic's retention: {}",
+                stable_part(text)
+            ));
         }
     }
 
@@ -93,13 +123,62 @@ impl ClientContext for Callbacks {
 }
 
 impl ConsumerContext for Callbacks {
-    fn pre_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
-        if let Rebalance::Revoke(partitions) = rebalance {
-            for revoked in partitions.elements() {
-                ignore_poison(self.assignments.lock()).remove(&revoked.partition());
+    fn pre_rebalance(&self, consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
+        match rebalance {
+            Rebalance::Revoke(partitions) => {
+                for revoked in partitions.elements() {
+                    ignore_poison(self.assignments.lock()).remove(&revoked.partition());
+                }
             }
+            Rebalance::Assign(partitions) if self.starts_at_end && partitions.count() > 0 => {
+                if let Err(error) = commit_ends(consumer, partitions) {
+                    self.start_error.get_or_init(|| error);
+                }
+            }
+            _ => {}
         }
     }
+
+    fn commit_callback(&self, result: KafkaResult<()>, offsets: &TopicPartitionList) {
+        let partitions = offsets.elements();
+        match result.and_then(|()| partitions.iter().try_for_each(TopicPartitionListElem::error)) {
+            Err(error) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::NoOffset) => {}
+            Err(error) => {
+                self.errors.failed_commits.fetch_add(1, Relaxed);
+                if self.failed_commits.fetch_add(1, Relaxed) + 1 == LOGGED_COMMITS {
+                    (self.errors.notify)(&format!(
+                        "warning: Kafka rejects the relay's offset commits, so a restart will \
+                         repeat messages: {error}"
+                    ));
+                }
+            }
+            Ok(()) if self.failed_commits.swap(0, Relaxed) >= LOGGED_COMMITS => {
+                (self.errors.notify)("offset commits succeed again");
+            }
+            Ok(()) => {}
+        }
+    }
+}
+
+/// Commits the end of each partition that has no committed offset, so that a restart continues from
+/// there. librdkafka would skip to the new end instead. Blocks.
+fn commit_ends(
+    consumer: &BaseConsumer<Callbacks>,
+    assigned: &TopicPartitionList,
+) -> KafkaResult<()> {
+    let mut new = TopicPartitionList::new();
+    for one in consumer.committed_offsets(assigned.clone(), REQUEST_TIMEOUT)?.elements() {
+        one.error()?;
+        if one.offset() == Offset::Invalid {
+            new.add_partition_offset(one.topic(), one.partition(), Offset::End)?;
+        }
+    }
+    if new.count() == 0 {
+        return Ok(());
+    }
+    let ends = consumer.offsets_for_times(new, REQUEST_TIMEOUT)?;
+    ends.elements().iter().try_for_each(TopicPartitionListElem::error)?;
+    consumer.commit(&ends, CommitMode::Sync)
 }
 
 /// Returns the number of unread offsets in the assigned partitions, or `None` if there is no such

@@ -64,12 +64,19 @@ const TOPIC_PROPERTIES: [&str; 4] =
 pub struct Settings {
     pub producer: ClientConfig,
     pub consumer: ClientConfig,
+    /// Whether `auto.offset.reset` is `latest`, which the relay implements itself.
+    pub starts_at_end: bool,
 }
 
 impl Settings {
     /// Reads `--broker-config` and adds compatible defaults. Fails if librdkafka rejects the
     /// resulting configuration.
     pub fn read(route: &Route) -> Result<Self> {
+        ensure!(
+            !route.broker.contains('@'),
+            "a kafka:// URL has no credentials; set `sasl.username` and `sasl.password` in \
+             --broker-config"
+        );
         let mut shared = ClientConfig::new();
         shared
             // Some connection failures are logged only at this level.
@@ -111,9 +118,15 @@ impl Settings {
             );
         }
 
+        let reset = shared.get("auto.offset.reset").unwrap_or_default().to_ascii_lowercase();
+        let starts_at_end = matches!(reset.as_str(), "end" | "largest" | "latest");
+        if starts_at_end {
+            consumer.set("auto.offset.reset", "earliest");
+        }
+
         validate::<BaseProducer>(&producer)?;
         validate::<BaseConsumer>(&consumer)?;
-        Ok(Self { producer, consumer })
+        Ok(Self { producer, consumer, starts_at_end })
     }
 }
 
@@ -123,6 +136,8 @@ fn apply(file: &str, config: &mut ClientConfig) -> Result<()> {
     for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
         let (name, value) = line
             .split_once('=')
+            // An error quotes the name, which must not be the start of a secret.
+            .filter(|(name, _)| name.trim().bytes().all(is_name_byte))
             .with_context(|| format!("line {number} of --broker-config is not NAME=VALUE"))?;
         let (name, value) = (canonical(name.trim()), value.trim());
         if let Some((_, allowed)) = FIXED.iter().find(|(fixed, _)| *fixed == name) {
@@ -135,6 +150,10 @@ fn apply(file: &str, config: &mut ClientConfig) -> Result<()> {
         config.set(name, value);
     }
     Ok(())
+}
+
+fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"._".contains(&byte)
 }
 
 fn canonical(name: &str) -> &str {

@@ -5,7 +5,7 @@
 //! buffers all messages until the redelivery is complete. It also closes the connection if it
 //! detects a gap in the delivery sequence.
 
-use std::{collections::BTreeMap, error::Error as _, time::Duration};
+use std::{collections::BTreeMap, error::Error as _, fs, time::Duration};
 
 use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
 use async_nats::{
@@ -88,10 +88,8 @@ impl Broker for Nats {
             _ => {}
         }
         if let Some(file) = &route.broker_config {
-            options = options
-                .credentials_file(file)
-                .await
-                .with_context(|| format!("cannot read {}", file.display()))?;
+            let credentials = fs::read_to_string(file).context("cannot read --broker-config")?;
+            options = options.credentials(&credentials).context("invalid --broker-config")?;
         }
         Ok((options, servers))
     }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, MutexGuard},
+    sync::{Mutex, MutexGuard, atomic::Ordering::Relaxed},
 };
 
 use refrain_base::ignore_poison;
@@ -213,6 +213,13 @@ impl RelayStats {
             "Messages forwarded without a check because they match the condition",
             "condition",
             &counts.conditions,
+        );
+        let errors = &self.status.client_errors;
+        page.counters(
+            "offset_errors",
+            "Times that Kafka had deleted unread messages (`gap`) or rejected a commit (`commit`)",
+            "kind",
+            &[("gap", errors.gaps.load(Relaxed)), ("commit", errors.failed_commits.load(Relaxed))],
         );
         page.gauge(
             "held",

@@ -22,7 +22,6 @@ const STARVED_PROBES: u32 = 6;
 pub struct Status {
     state: Mutex<State>,
     pub client_errors: ClientErrors,
-    notify: Box<dyn Fn(&str) + Send + Sync>,
 }
 
 #[derive(Default)]
@@ -44,13 +43,12 @@ impl Status {
     pub fn new(notify: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Self {
             state: Mutex::new(State { busy_since: Some(Instant::now()), ..State::default() }),
-            client_errors: ClientErrors::default(),
-            notify: Box::new(notify),
+            client_errors: ClientErrors::new(notify),
         }
     }
 
     pub fn notify(&self, message: &str) {
-        (self.notify)(message);
+        (self.client_errors.notify)(message);
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
