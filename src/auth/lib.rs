@@ -29,8 +29,9 @@ pub use self::{
     caller::{Caller, PermissionDenied},
     entry::{PrincipalEntry, PrincipalEntryError, TokenHash},
     oidc::{
-        Claim, DiscoveryDocument, Issuer, IssuerKeyCache, IssuerKeys, IssuerKeysError, JwtError,
-        OIDC_CALLBACK_PATH, OidcIdentity, is_endpoint_url, is_issuer_url, parse_max_age,
+        Audiences, Claim, DiscoveryDocument, Issuer, IssuerKeyCache, IssuerKeys, IssuerKeysError,
+        JwtError, OIDC_CALLBACK_PATH, OidcIdentity, is_endpoint_url, is_issuer_url, parse_max_age,
+        unverified_claim,
     },
     permission::{Permission, Permissions},
     pool::{Pool, PoolSlot},

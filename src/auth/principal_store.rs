@@ -14,13 +14,18 @@ use refrain_base::{
     ignore_poison,
 };
 use refrain_domain::{Millis, Principal};
-use tokio::sync::watch;
+use serde_json::{Map, Value};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use super::{
     bearer::Bearer,
     caller::Caller,
-    oidc::{Issuer, IssuerKeyCache, JwtError, KeyLookupError, UnverifiedJwt},
-    principals::{AuthenticationError, PresentedCredentials, Principals},
+    limits::{ISSUER_TIMEOUT, MIN_ISSUER_FETCH_INTERVAL},
+    oidc::{Issuer, IssuerKeyCache, JwtError, KeyLookupError, UnverifiedJwt, VerifiedJwt},
+    principals::{AuthenticationError, PresentedCredentials, Principals, warn_once},
     rate_limit::{Allowance, PrincipalUsage, RateLimiter},
 };
 
@@ -83,7 +88,13 @@ impl PrincipalStore {
         let principals = self.current();
         match (principals.authenticate(presented, insecure), presented.bearer) {
             (Err(AuthenticationError::TokenUnknown), Bearer::Token(token)) => {
-                self.authenticate_jwt(&principals, token, None)
+                let verified = self.verify_jwt(&principals, token, self.clock.now());
+                let caller =
+                    verified.and_then(|(issuer, jwt)| principals.authenticate_jwt(issuer, &jwt));
+                if let Err(AuthenticationError::ClaimsUnknown { missed }) = &caller {
+                    warn_once(format!("a valid token matches no principal: {missed}"));
+                }
+                caller
             }
             (Err(proxied @ AuthenticationError::Proxied { .. }), _) => {
                 self.proxied.store(true, Relaxed);
@@ -97,22 +108,54 @@ impl PrincipalStore {
     }
 
     /// Authenticates a console session that was started with an OIDC token at `started_at`. The
-    /// session is valid until `until`, even if the token expires earlier.
+    /// session is valid until `until`, even if the token expires earlier. `user_info` adds the
+    /// claims that the token lacks, if it has the same subject.
     pub fn authenticate_session(
         &self,
         token: &[u8],
-        started_at: Millis,
-        until: Millis,
+        (started_at, until): (Millis, Millis),
+        user_info: &Map<String, Value>,
     ) -> Result<Caller, AuthenticationError> {
-        self.authenticate_jwt(&self.current(), token, Some((started_at, until)))
+        let principals = self.current();
+        let (issuer, mut jwt) = self.verify_jwt(&principals, token, started_at)?;
+        jwt.expires = until;
+        if user_info.get("sub") == jwt.claims.get("sub") {
+            for (name, value) in user_info {
+                jwt.claims.entry(name).or_insert_with(|| value.clone());
+            }
+        }
+        principals.authenticate_jwt(issuer, &jwt)
     }
 
-    fn authenticate_jwt(
+    /// Waits for the key of a token that the console has received from its issuer. After a key
+    /// rotation, that takes a fetch, which the rate limit can delay.
+    pub async fn wait_for_key(&self, token: &[u8]) {
+        let Some(Ok(jwt)) = UnverifiedJwt::parse(token) else {
+            return;
+        };
+        let principals = self.current();
+        let Some(issuer) = principals.issuers().iter().find(|one| one.url == jwt.issuer) else {
+            return;
+        };
+        let find = || self.key_cache.find(issuer, &jwt.key_id, jwt.algorithm).err();
+        let wait = async {
+            if find() == Some(KeyLookupError::Unknown) {
+                sleep(MIN_ISSUER_FETCH_INTERVAL).await;
+            }
+            if find() == Some(KeyLookupError::Fetching) {
+                self.key_cache.wait_for_fetch(&issuer.url).await;
+            }
+        };
+        // Without the key, authentication reports the error.
+        let _ = timeout(MIN_ISSUER_FETCH_INTERVAL + 2 * ISSUER_TIMEOUT, wait).await;
+    }
+
+    fn verify_jwt<'a>(
         &self,
-        principals: &Principals,
+        principals: &'a Principals,
         token: &[u8],
-        session: Option<(Millis, Millis)>,
-    ) -> Result<Caller, AuthenticationError> {
+        now: Millis,
+    ) -> Result<(&'a Issuer, VerifiedJwt), AuthenticationError> {
         let issuers = principals.issuers();
         if issuers.is_empty() {
             return Err(AuthenticationError::TokenUnknown);
@@ -127,12 +170,7 @@ impl PrincipalStore {
                 AuthenticationError::IssuerUnavailable { issuer: issuer.url.clone() }
             }
         })?;
-        let now = session.map_or_else(|| self.clock.now(), |(started_at, _)| started_at);
-        let mut verified = unverified.verify(issuer, &keys, now)?;
-        if let Some((_, until)) = session {
-            verified.expires = until;
-        }
-        principals.authenticate_jwt(issuer, &verified)
+        Ok((issuer, unverified.verify(issuer, &keys, now)?))
     }
 
     /// Returns the cache of the OIDC issuers' signing keys.

@@ -14,7 +14,7 @@ use super::{
     bearer::Bearer,
     caller::{AuthLevel, Caller},
     entry::{PrincipalEntry, PrincipalEntryError, TokenHash, certificate_credential},
-    oidc::{Claim, Issuer, JwtError, VerifiedJwt, has_claims},
+    oidc::{Claim, Issuer, JwtError, VerifiedJwt, has_claims, missed_claims},
     permission::{Permission, Permissions},
     requirement::Grant,
 };
@@ -81,7 +81,10 @@ pub enum AuthenticationError {
         "the JWT is valid, but its claims match no principal: ask a cluster administrator to add a \
          principal with matching `issuer` and `claims`"
     )]
-    ClaimsUnknown,
+    ClaimsUnknown {
+        /// The names of the claims that the closest rules have missed, for the log.
+        missed: String,
+    },
     /// The credentials match several principals, so the request is rejected as ambiguous.
     #[error(
         "the credentials match more than one principal on this node: ask a cluster administrator \
@@ -295,7 +298,12 @@ impl Principals {
                 Ok(self.authenticated_caller(entry, jwt.credential).with_expiry(jwt.expires))
             }
             Some((entry, Some(other))) => Err(ambiguous(entry, other)),
-            None => Err(AuthenticationError::ClaimsUnknown),
+            None => {
+                let rules = self.oidc_entries.iter().filter_map(|entry| entry.oidc.as_ref());
+                let rules: Vec<_> = rules.filter(|rule| *rule.issuer == *issuer).collect();
+                let missed = missed_claims(&jwt.claims, &rules);
+                Err(AuthenticationError::ClaimsUnknown { missed })
+            }
         }
     }
 
@@ -322,15 +330,22 @@ impl Principals {
 
 /// Logs each pair of overlapping principals once. The caller does not learn their names.
 fn ambiguous(first: &PrincipalEntry, second: &PrincipalEntry) -> AuthenticationError {
-    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let names = format!("`{}` and `{}`", first.name, second.name);
-    if ignore_poison(LOGGED.lock()).insert(names.clone()) {
-        tracing::warn!(
-            "rejected credentials that match the principals {names}: fix their overlapping \
-             `certificate` or `claims` settings"
-        );
-    }
+    let (first, second) = (&first.name, &second.name);
+    warn_once(format!(
+        "rejected credentials that match the principals `{first}` and `{second}`: fix their \
+         overlapping `certificate` or `claims` settings"
+    ));
     AuthenticationError::Ambiguous
+}
+
+/// Logs a warning about the configuration, unless it has been logged before.
+pub(super) fn warn_once(message: String) {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut logged = ignore_poison(LOGGED.lock());
+    if logged.len() < limits::MAX_PRINCIPALS && !logged.contains(&message) {
+        tracing::warn!("{message}");
+        logged.insert(message);
+    }
 }
 
 /// Returns `true` if `given` has no duplicates and none of its items is a key in `known`.

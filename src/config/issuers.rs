@@ -1,8 +1,9 @@
 //! Parsing of `[[issuer]]`, the OIDC identity providers whose tokens authenticate callers.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, slice, sync::Arc};
 
-use refrain_auth::{Issuer, OIDC_CALLBACK_PATH, is_endpoint_url, is_issuer_url};
+use refrain_auth::{Audiences, Issuer, OIDC_CALLBACK_PATH, is_endpoint_url, is_issuer_url};
+use refrain_base::redact;
 use toml::{Table, Value};
 
 use super::layers::{Layers, describe_invalid, scalar_text, suggestion, tables};
@@ -34,7 +35,7 @@ pub(super) fn read(layers: &mut Layers) -> BTreeMap<String, Arc<Issuer>> {
         };
         let url = issuer.url.clone();
         if issuers.insert(url, Arc::new(issuer)).is_some() {
-            let expected = "list each issuer URL only once; an issuer can have only one audience";
+            let expected = "list each issuer URL only once, with all its audiences in a list";
             layers.report_within(TABLE, &location, "duplicate issuer", expected);
         }
     }
@@ -56,16 +57,13 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
         let text = scalar_text(table.get(key)?);
         let accepted = text.clone().filter(|text| !text.trim().is_empty() && is_valid(text));
         if accepted.is_none() {
-            report(key, describe_invalid(text.as_deref().map(without_query)), expected);
+            report(key, describe_invalid(text.as_deref().map(redact::url).as_deref()), expected);
         }
         accepted
     };
     let expected_url = "expected the issuer's https URL as it appears in the `iss` claim, such as \
         \"https://login.example.org\" (http is allowed only for localhost)";
     let url = text("url", &is_issuer_url, expected_url);
-    let expected_audience = "expected the value of the `aud` claim in access tokens issued for \
-        Refrain";
-    let audience = text("audience", &|_| true, expected_audience);
     let ca_file =
         text("ca_file", &|_| true, "expected the path of a PEM file with CA certificates");
     let expected =
@@ -82,12 +80,15 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
         &|_| true,
         "expected the path of a file that contains the client secret",
     );
-    for (key, given, expected) in
-        [("url", &url, expected_url), ("audience", &audience, expected_audience)]
-    {
-        if given.is_none() && !table.contains_key(key) {
-            report(key, "missing".to_owned(), expected);
-        }
+    if !table.contains_key("url") {
+        report("url", "missing".to_owned(), expected_url);
+    }
+    let audience = table.get("audience").and_then(audiences);
+    if audience.is_none() {
+        let problem = if table.contains_key("audience") { "invalid value" } else { "missing" };
+        let expected = "expected the value of the `aud` claim in tokens issued for Refrain, or a \
+            list of values that starts with the console's client ID";
+        report("audience", problem.to_owned(), expected);
     }
     let scopes = table.get("scopes").and_then(scopes);
     if scopes.is_none() && table.contains_key("scopes") {
@@ -108,14 +109,16 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
     };
     if let Some(jwks_url) = issuer.jwks_url.as_deref().filter(|url| !issuer.allows_endpoint(url)) {
         let expected = "expected an https URL, because the issuer's `url` uses https";
-        report("jwks_url", describe_invalid(Some(without_query(jwks_url))), expected);
+        report("jwks_url", describe_invalid(Some(&redact::url(jwks_url))), expected);
     }
     valid.then_some(issuer)
 }
 
-/// Truncates a URL after its `?`, because the query may contain a credential.
-fn without_query(url: &str) -> &str {
-    url.find('?').map_or(url, |index| &url[..=index])
+fn audiences(value: &Value) -> Option<Audiences> {
+    let values = value.as_array().map_or(slice::from_ref(value), Vec::as_slice);
+    let mut names =
+        values.iter().map(|one| scalar_text(one).filter(|name| !name.trim().is_empty()));
+    Some(Audiences { client_id: names.next()??, others: names.collect::<Option<_>>()? })
 }
 
 /// Parses a list of scope tokens (RFC 6749, section 3.3).

@@ -57,6 +57,16 @@ impl Web {
         })?
     }
 
+    /// Fetches a JSON document with an access token.
+    pub fn get_with_token(&self, url: &str, token: &str) -> anyhow::Result<Vec<u8>> {
+        let request = self.client.get(url).header(header::ACCEPT, "application/json");
+        http::block_on(async {
+            let response = send(request.bearer_auth(token)).await;
+            let response = response.with_context(|| format!("cannot fetch {}", loggable(url)))?;
+            self.read(url, response, &[token]).await
+        })?
+    }
+
     /// Posts a form and returns the response body. The form's values are redacted from error
     /// messages.
     pub fn post(

@@ -7,7 +7,7 @@ use refrain_base::limits;
 use tokio::sync::Semaphore;
 
 use crate::{
-    console::{UploadSlots, session::SessionKey},
+    console::{UploadSlots, session::SessionKey, sso_session::UserInfoCache},
     preference_center::{PublicLimits, ScriptCache},
 };
 
@@ -22,6 +22,7 @@ pub struct Shared {
     pub session: SessionKey,
     /// Limits concurrent SSO logins.
     pub sso_logins: Arc<Semaphore>,
+    pub user_info: UserInfoCache,
     /// Limits the number of uploaded lists held in memory at once.
     pub uploads: UploadSlots,
     /// Limits the load that unauthenticated visitors can generate.
@@ -35,6 +36,7 @@ impl WebState {
         let shared = Arc::new(Shared {
             session: SessionKey::derive(peer_key),
             sso_logins: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_SSO_LOGINS)),
+            user_info: UserInfoCache::default(),
             uploads: UploadSlots::default(),
             public: PublicLimits::new(),
             script: ScriptCache::default(),

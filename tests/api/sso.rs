@@ -26,7 +26,7 @@ use super::{
 async fn node_for(provider: &MockIssuer, subject: &str) -> Node {
     let issuer = Arc::new(Issuer {
         url: provider.url.clone(),
-        audience: "refrain".to_owned(),
+        audience: "refrain".into(),
         ca_file: None,
         jwks_url: None,
         redirect_url: Some(REDIRECT_URI.to_owned()),

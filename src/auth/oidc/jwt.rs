@@ -6,7 +6,7 @@ use refrain_base::clock::Millis;
 use refrain_domain::Credential;
 use serde_json::{Map, Value};
 
-use super::{Issuer, keys::IssuerKey};
+use super::{Audiences, Issuer, keys::IssuerKey};
 use crate::{entry::TokenHash, limits::JWT_LEEWAY_SECONDS};
 
 /// The accepted signature algorithms. Only asymmetric algorithms are allowed. With a symmetric one,
@@ -48,7 +48,7 @@ pub enum JwtError {
     #[error("the token is not yet valid: check the clocks on this node and the issuer")]
     NotYetValid,
     #[error(
-        "the `aud` claim does not contain the configured audience: request a token for the \
+        "the `aud` claim does not contain a configured audience: request a token for an \
          `audience` that is set in the node's `[[issuer]]` section"
     )]
     Audience,
@@ -142,7 +142,9 @@ impl<'a> UnverifiedJwt<'a> {
         if claims.get("iss").and_then(Value::as_str) != Some(&issuer.url) {
             return Err(JwtError::Signature);
         }
-        let is_our_audience = |audience: &Value| audience.as_str() == Some(&issuer.audience);
+        let Audiences { client_id, others } = &issuer.audience;
+        let is_our_audience =
+            |audience: &Value| audience == client_id || others.iter().any(|one| audience == one);
         let audience_matches = match claims.get("aud") {
             Some(Value::Array(audiences)) => audiences.iter().any(is_our_audience),
             Some(audience) => is_our_audience(audience),
@@ -178,6 +180,12 @@ impl<'a> UnverifiedJwt<'a> {
             claims,
         })
     }
+}
+
+/// Returns a string claim of a JWT, which the caller must verify separately.
+pub fn unverified_claim(token: &[u8], name: &str) -> Option<String> {
+    let claims = decode_segment(std::str::from_utf8(token).ok()?.split('.').nth(1)?)?;
+    Some(claims.get(name)?.as_str()?.to_owned())
 }
 
 /// Derives a caller identity from the issuer and subject, so that all tokens for the same person or

@@ -5,13 +5,18 @@ mod keys;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    path::PathBuf,
+    sync::Arc,
+};
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 pub use self::{
-    jwt::JwtError,
+    jwt::{JwtError, unverified_claim},
     keys::{IssuerKeyCache, IssuerKeys, IssuerKeysError, parse_max_age},
 };
 pub(super) use self::{
@@ -27,8 +32,8 @@ pub(super) use self::{
 pub struct Issuer {
     /// The issuer URL, exactly as it appears in the `iss` claim.
     pub url: String,
-    /// The required `aud` claim. Tokens issued for other services are rejected.
-    pub audience: String,
+    /// The accepted `aud` claims. Tokens issued for other services are rejected.
+    pub audience: Audiences,
     /// CA certificates for TLS connections to the issuer. Defaults to the system's root
     /// certificates, or to the bundled roots if the system has none.
     pub ca_file: Option<PathBuf>,
@@ -43,6 +48,28 @@ pub struct Issuer {
     pub scopes: Option<Vec<String>>,
 }
 
+/// The audiences of an issuer's tokens.
+#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Audiences {
+    /// The first audience, which is also the console's client ID.
+    pub client_id: String,
+    pub others: Vec<String>,
+}
+
+impl From<&str> for Audiences {
+    fn from(client_id: &str) -> Self {
+        Self { client_id: client_id.to_owned(), others: Vec::new() }
+    }
+}
+
+/// A single audience prints as a string, so that all versions agree on the fingerprint.
+impl fmt::Debug for Audiences {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.client_id)?;
+        self.others.iter().try_for_each(|other| write!(f, " {other:?}"))
+    }
+}
+
 /// The path of the console's OIDC redirect endpoint.
 pub const OIDC_CALLBACK_PATH: &str = "/console/signed-on";
 
@@ -55,6 +82,8 @@ pub struct DiscoveryDocument {
     pub authorization_endpoint: Option<String>,
     /// The URL at which an authorization code is exchanged for a token.
     pub token_endpoint: Option<String>,
+    /// The URL that returns the claims of an access token's user.
+    pub userinfo_endpoint: Option<String>,
     /// The client authentication methods that the token endpoint supports. Defaults to
     /// `client_secret_basic`.
     #[serde(rename = "token_endpoint_auth_methods_supported")]
@@ -180,7 +209,17 @@ pub(super) fn has_claims(
     required: &BTreeMap<String, Claim>,
     split_scopes: bool,
 ) -> bool {
-    let matches = |(name, required): (&String, &Claim)| match (required, claims.get(name)) {
+    let matches = |(name, required)| has_claim(claims, name, required, split_scopes);
+    !required.is_empty() && required.iter().all(matches)
+}
+
+fn has_claim(
+    claims: &Map<String, Value>,
+    name: &String,
+    required: &Claim,
+    split_scopes: bool,
+) -> bool {
+    match (required, claims.get(name)) {
         (Claim::Text(required), Some(Value::String(text))) => {
             let is_list = split_scopes && matches!(name.as_str(), "scope" | "scp");
             text == required || is_list && text.split(' ').any(|scope| scope == required)
@@ -191,8 +230,23 @@ pub(super) fn has_claims(
         (Claim::Truth(required), Some(Value::Bool(actual))) => actual == required,
         (Claim::Nested(required), Some(Value::Object(inner))) => has_claims(inner, required, false),
         _ => false,
-    };
-    !required.is_empty() && required.iter().all(matches)
+    }
+}
+
+/// Names the claims that the closest of `rules` have missed, without their values.
+pub(super) fn missed_claims(claims: &Map<String, Value>, rules: &[&OidcIdentity]) -> String {
+    let is_met = |(name, required): &(&String, &Claim)| has_claim(claims, name, required, true);
+    let met = |rule: &OidcIdentity| rule.claims.iter().filter(is_met).count();
+    let most = rules.iter().map(|rule| met(rule)).max();
+    let closest = rules.iter().filter(|rule| Some(met(rule)) == most);
+    let missed = closest.flat_map(|rule| &rule.claims).filter(|claim| !is_met(claim));
+    let missed: BTreeSet<String> = missed
+        .map(|(name, _)| {
+            let problem = if claims.contains_key(name) { "differs" } else { "is missing" };
+            format!("`{name}` {problem}")
+        })
+        .collect();
+    Vec::from_iter(missed).join(", ")
 }
 
 impl OidcIdentity {

@@ -103,7 +103,7 @@ fn key_set() -> Vec<u8> {
 fn store(principals: &[(&str, &[(&str, Claim)])]) -> PrincipalStore {
     let issuer = Arc::new(Issuer {
         url: URL.to_owned(),
-        audience: "refrain".to_owned(),
+        audience: "refrain".into(),
         ca_file: None,
         jwks_url: None,
         redirect_url: None,
@@ -166,7 +166,9 @@ async fn valid_jwt_authenticates_matching_principal() {
         ("email_verified", json!(false)),
     ] {
         let claims = with(claims("grace"), name, value);
-        assert_eq!(identify(&claims).unwrap_err(), AuthenticationError::ClaimsUnknown);
+        let error = identify(&claims).unwrap_err();
+        let AuthenticationError::ClaimsUnknown { missed } = error else { panic!("{error}") };
+        assert!(missed.contains(&format!("`{name}` differs")), "{missed}");
     }
 }
 
@@ -326,7 +328,7 @@ fn issuer_urls_require_https_or_loopback() {
     }
     let issuer = |url: &str| Issuer {
         url: url.to_owned(),
-        audience: "refrain".to_owned(),
+        audience: "refrain".into(),
         ca_file: None,
         jwks_url: None,
         redirect_url: None,

@@ -9,7 +9,7 @@ use axum::{
 };
 use maud::{Markup, html};
 use refrain_api::status::Failure;
-use refrain_auth::{Bearer, Issuer, PresentedCredentials};
+use refrain_auth::{AuthenticationError, Bearer, Issuer, PresentedCredentials};
 use refrain_base::limits;
 use refrain_domain::Millis;
 use zeroize::Zeroizing;
@@ -112,11 +112,20 @@ pub async fn submit(State(web): State<WebState>, headers: HeaderMap, fields: Fie
         return with_cookie(redirect, session::DEMO_ROLE, name, is_encrypted(&headers));
     }
     let token = fields.get("token").as_bytes();
+    let credentials = PresentedCredentials::from_bearer(Bearer::Token(token));
+    if let Err(error) = web.parts().principals.authenticate(&credentials, false) {
+        return sign_in_failed(&web, error, fields.get("next"));
+    }
     start_session(&web, token, None, fields.get("next"), is_encrypted(&headers))
 }
 
-/// Authenticates `token` and starts a session. `sso_login_at` is set if the token was just issued
-/// by an SSO provider.
+pub fn sign_in_failed(web: &WebState, error: AuthenticationError, next: &str) -> Response {
+    let message = format!("Sign-in failed: {}.", Failure::from(error));
+    sign_in_page(web, Some(&message), landing_page(next))
+}
+
+/// Starts a session with an authenticated `token`. `sso_login_at` is set if the token was just
+/// issued by an SSO provider.
 pub fn start_session(
     web: &WebState,
     token: &[u8],
@@ -126,11 +135,6 @@ pub fn start_session(
 ) -> Response {
     let parts = web.parts();
     let next = landing_page(next);
-    let credentials = PresentedCredentials::from_bearer(Bearer::Token(token));
-    if let Err(reason) = parts.principals.authenticate(&credentials, false) {
-        let reason = Failure::from(reason).to_string();
-        return sign_in_page(web, Some(&format!("Sign-in failed: {reason}.")), next);
-    }
     let mut nonce = [0; 24];
     parts.entropy.fill(&mut nonce);
     let Millis(now) = parts.clock.now();

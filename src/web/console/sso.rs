@@ -9,8 +9,11 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use form_urlencoded::byte_serialize;
-use refrain_auth::{DiscoveryDocument, Issuer};
-use refrain_base::limits::{ISSUER_TIMEOUT, MAX_ISSUER_RESPONSE_BYTES, SSO_LOGIN_TTL_MS};
+use refrain_auth::{AuthenticationError, DiscoveryDocument, Issuer, unverified_claim};
+use refrain_base::{
+    limits::{ISSUER_TIMEOUT, MAX_ISSUER_RESPONSE_BYTES, SESSION_TTL_MS, SSO_LOGIN_TTL_MS},
+    redact,
+};
 use refrain_domain::Millis;
 use refrain_net::web::Web;
 use serde::{Deserialize, Serialize};
@@ -21,7 +24,8 @@ use zeroize::Zeroizing;
 use super::{
     components::{self, with_query},
     session::{self, CookieContents, SSO_LOGIN},
-    sign_in::{issuers, sign_in_page, start_session, with_cookie},
+    sign_in::{issuers, sign_in_failed, sign_in_page, start_session, with_cookie},
+    sso_session,
 };
 use crate::{WebState, fields::Fields};
 
@@ -33,6 +37,13 @@ struct PendingLogin {
     /// redeem the code.
     verifier: String,
     next: String,
+}
+
+impl PendingLogin {
+    /// Returns the value that ties an ID token to this login.
+    fn nonce(&self) -> String {
+        digest(&format!("nonce {}", self.verifier))
+    }
 }
 
 /// Starts a login by redirecting to the issuer's authorization endpoint.
@@ -72,10 +83,11 @@ async fn redirect_to_issuer(web: &WebState, issuer: &str, next: &str) -> anyhow:
     let cookie = cookie.context("the return URL is too long")?;
     let fields = [
         ("response_type", "code"),
-        ("client_id", &*issuer.audience),
+        ("client_id", &*issuer.audience.client_id),
         ("redirect_uri", &*redirect_url),
         ("scope", &*issuer.scope()),
         ("state", &*digest(&cookie)),
+        ("nonce", &*login.nonce()),
         ("code_challenge", &*digest(&login.verifier)),
         ("code_challenge_method", "S256"),
     ];
@@ -107,32 +119,48 @@ pub async fn callback(
         let message = format!("Your identity provider rejected the sign-in: {}", message.trim());
         return sign_in_page(&web, Some(&message), &login.next);
     }
-    match exchange_code(&web, &login, fields.get("code").to_owned()).await {
-        Ok((token, encrypted)) => {
-            let response = start_session(&web, token.as_bytes(), Some(now), &login.next, encrypted);
-            with_cookie(response, SSO_LOGIN, "", encrypted)
-        }
-        Err(error) => sso_unavailable(&web, &error, &login.next),
-    }
+    let (tokens, encrypted) = match exchange_code(&web, &login, fields.get("code").to_owned()).await
+    {
+        Ok(exchanged) => exchanged,
+        Err(error) => return sso_unavailable(&web, &error, &login.next),
+    };
+    let lifetime = (now, Millis(now.0 + SESSION_TTL_MS));
+    let response =
+        match sso_session::start(&web, &tokens.id_token, &tokens.access_token, lifetime).await {
+            Ok(token) => start_session(&web, &token, Some(now), &login.next, encrypted),
+            Err(error) => {
+                let why = match &error {
+                    AuthenticationError::ClaimsUnknown { missed } => {
+                        format!("the claims match no principal: {missed}")
+                    }
+                    error => error.to_string(),
+                };
+                tracing::warn!(why, "SSO login failed");
+                sign_in_failed(&web, error, &login.next)
+            }
+        };
+    with_cookie(response, SSO_LOGIN, "", encrypted)
 }
 
 /// The response of the token endpoint.
 #[derive(Deserialize)]
 struct TokenResponse {
     id_token: String,
+    #[serde(default)]
+    access_token: String,
 }
 
-/// Exchanges an authorization code for an ID token. Also returns whether the console's redirect URL
-/// uses HTTPS.
+/// Exchanges an authorization code for tokens. Also returns whether the console's redirect URL uses
+/// HTTPS.
 async fn exchange_code(
     web: &WebState,
     login: &PendingLogin,
     code: String,
-) -> anyhow::Result<(String, bool)> {
+) -> anyhow::Result<(TokenResponse, bool)> {
     let (issuer, redirect_url) = find_issuer(web, &login.issuer)?;
     let encrypted = is_encrypted(&redirect_url);
     let verifier = login.verifier.clone();
-    let token = call_issuer(web, move || {
+    let tokens = call_issuer(web, move || {
         let (http, configuration) = configuration(&issuer)?;
         let url = configuration.token_endpoint.as_deref();
         let url = url.context("the issuer's discovery document has no `token_endpoint`")?;
@@ -147,7 +175,9 @@ async fn exchange_code(
             None => None,
             Some(file) => {
                 let secret = fs::read_to_string(file).map(Zeroizing::new);
-                Some(secret.with_context(|| format!("cannot read {}", file.display()))?)
+                Some(secret.with_context(|| {
+                    format!("cannot read `client_secret_file` {}", redact::path(file))
+                })?)
             }
         };
         let secret = secret.as_ref().map(|secret| secret.trim());
@@ -157,11 +187,11 @@ async fn exchange_code(
             // second credential and rejects the request.
             Some(secret) if !configuration.requires_secret_in_form() => {
                 let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
-                let pair = format!("{}:{}", encoded(&issuer.audience), encoded(secret));
+                let pair = format!("{}:{}", encoded(&issuer.audience.client_id), encoded(secret));
                 basic = Some(Zeroizing::new(format!("Basic {}", STANDARD.encode(pair))));
             }
             _ => {
-                form.push(("client_id", &*issuer.audience));
+                form.push(("client_id", &*issuer.audience.client_id));
                 form.extend(secret.map(|secret| ("client_secret", secret)));
             }
         }
@@ -171,17 +201,21 @@ async fn exchange_code(
         let response = http.post_redacting(url, basic, &form, &secrets)?;
         // The parser's error could quote the body, which contains tokens.
         let response = serde_json::from_slice::<TokenResponse>(&response).ok();
-        let response = response.context(
+        response.context(
             "the token response has no `id_token`; enable the `openid` scope for this client in \
              the identity provider",
-        )?;
-        Ok(response.id_token)
+        )
     });
-    Ok((token.await?, encrypted))
+    let tokens = tokens.await?;
+    ensure!(
+        unverified_claim(tokens.id_token.as_bytes(), "nonce") == Some(login.nonce()),
+        "the ID token does not have the `nonce` of this login"
+    );
+    Ok((tokens, encrypted))
 }
 
 /// Returns the SSO issuer with the given URL, and its redirect URL.
-fn find_issuer(web: &WebState, url: &str) -> anyhow::Result<(Arc<Issuer>, String)> {
+pub fn find_issuer(web: &WebState, url: &str) -> anyhow::Result<(Arc<Issuer>, String)> {
     let mut issuers = issuers(web).into_iter();
     let issuer = issuers.find(|issuer| issuer.url == url);
     let issuer = issuer.context("the issuer is not configured for console SSO")?;
@@ -189,7 +223,7 @@ fn find_issuer(web: &WebState, url: &str) -> anyhow::Result<(Arc<Issuer>, String
     Ok((issuer, redirect_url))
 }
 
-fn configuration(issuer: &Issuer) -> anyhow::Result<(Web, DiscoveryDocument)> {
+pub fn configuration(issuer: &Issuer) -> anyhow::Result<(Web, DiscoveryDocument)> {
     let http = Web::new(
         issuer.ca_file.as_deref(),
         issuer.is_local(),
@@ -203,7 +237,7 @@ fn configuration(issuer: &Issuer) -> anyhow::Result<(Web, DiscoveryDocument)> {
 
 /// Runs a blocking request to an issuer on the blocking thread pool. Concurrency is limited because
 /// starting a login requires no authentication.
-async fn call_issuer<T: Send + 'static>(
+pub async fn call_issuer<T: Send + 'static>(
     web: &WebState,
     request: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {

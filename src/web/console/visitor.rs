@@ -15,7 +15,7 @@ use refrain_api::{
 use refrain_auth::{AccessScope, AuthenticationError, Bearer, Caller, Permission, Requirement};
 use refrain_base::limits;
 
-use super::{session, sign_in};
+use super::{session, sign_in, sso_session};
 use crate::{WebState, fields::Fields};
 
 /// The service name that the console uses in API calls.
@@ -144,7 +144,7 @@ impl FromRequestParts<WebState> for Visitor {
         let caller = if let Some(contents) = &session
             && let Some(login_at) = contents.sso_login_at
         {
-            principals.authenticate_session(&contents.token, login_at, contents.expires_at)
+            sso_session::resume(web, &contents.token, (login_at, contents.expires_at)).await
         } else {
             let credentials = access::credentials(&parts.headers, &parts.extensions, bearer);
             principals.authenticate(&credentials, insecure)
