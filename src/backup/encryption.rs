@@ -82,7 +82,7 @@ pub struct BackupKey(Vec<Identity>);
 impl BackupKey {
     /// Reads a key file created by `refrain backup key` or `age-keygen`.
     pub fn read(path: &Path) -> Result<Self, CommandError> {
-        let text = std::fs::read_to_string(path).map_err(CommandError::file("read", path))?;
+        let text = std::fs::read_to_string(path).map_err(CommandError::secret_file("key", path))?;
         let lines = text.lines().map(str::trim);
         let keys: Vec<Identity> = lines.filter_map(|line| line.parse().ok()).collect();
         if keys.is_empty() {

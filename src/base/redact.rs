@@ -36,6 +36,17 @@ pub fn url(url: &str) -> String {
     }
 }
 
+/// Formats a serde error message without the value that an `invalid type` error quotes.
+pub fn type_error(message: &str) -> String {
+    match message.rsplit_once(", expected ") {
+        Some((found, expected)) if found.starts_with("invalid type: ") => {
+            let found = found.split(['"', '`']).next().unwrap_or_default();
+            format!("{}, expected {expected}", found.trim_end())
+        }
+        _ => message.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

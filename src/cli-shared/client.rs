@@ -41,6 +41,7 @@ pub struct ClientArgs {
         long,
         global = true,
         env = "REFRAIN_ENDPOINT",
+        hide_env_values = true,
         value_delimiter = ',',
         value_name = "HOST:PORT"
     )]
@@ -111,6 +112,7 @@ pub struct ClientArgs {
         long,
         global = true,
         env = "REFRAIN_CERT_FILE",
+        hide_env_values = true,
         value_parser = maybe_empty(),
         value_name = "FILE"
     )]
@@ -294,7 +296,9 @@ impl ClientArgs {
         let non_empty =
             |file: &Option<PathBuf>| file.clone().filter(|path| !path.as_os_str().is_empty());
         let read = |file: &PathBuf| fs::read(file).map_err(CommandError::file("read", file));
-        let identity = non_empty(&self.cert_file).as_ref().map(read).transpose()?;
+        let identity = non_empty(&self.cert_file)
+            .map(|file| fs::read(&file).map_err(CommandError::secret_file("certificate", &file)))
+            .transpose()?;
         Ok(Trust {
             authorities: non_empty(&self.ca_file).as_ref().map_or(Ok(Vec::new()), read)?,
             // The certificate chain and the private key are in the same PEM file.

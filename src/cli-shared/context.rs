@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use refrain_base::redact;
 use refrain_domain::Namespace;
 use serde_json::json;
 
@@ -92,7 +93,8 @@ impl ContextCommand {
                     && certificates.any(|file| !file.as_os_str().is_empty())
                 {
                     let text = format!(
-                        "{node} does not use TLS, so the certificates are ignored; use https://"
+                        "{} does not use TLS, so the certificates are ignored; use https://",
+                        redact::url(node)
                     );
                     warn(output.format, &text);
                 }
@@ -152,7 +154,7 @@ impl Context {
         pairs
             .filter(|(_, (_, kept))| kept.is_none())
             .filter_map(|((flag, value), _)| Some(format!("{flag} {}", value?)))
-            .chain(nodes.map(|node| format!("--endpoint {node}")))
+            .chain(nodes.map(|node| format!("--endpoint {}", redact::url(node))))
             .collect()
     }
 
@@ -188,12 +190,12 @@ impl Context {
 /// not exist.
 fn absolute_existing(kind: &str, file: Option<&Path>) -> Result<Option<PathBuf>, CommandError> {
     let file = file.filter(|file| !file.as_os_str().is_empty());
-    let file = file.map(std::path::absolute).transpose()?;
-    match file.as_ref().filter(|file| !file.exists()) {
-        Some(missing) => {
-            Err(CommandError::usage(format!("{kind} file {} does not exist", missing.display())))
-        }
-        None => Ok(file),
+    match file.filter(|file| !file.exists()) {
+        Some(missing) => Err(CommandError::usage(format!(
+            "{kind} file {} does not exist",
+            redact::path(missing)
+        ))),
+        None => Ok(file.map(std::path::absolute).transpose()?),
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::{fs::File, io::Read as _, os::unix::fs::PermissionsExt as _, path::Path};
 
+use refrain_base::redact;
 use zeroize::Zeroizing;
 
 use super::CommandError;
@@ -39,8 +40,9 @@ fn from_environment(variable: &str) -> Result<Option<Zeroizing<String>>, Command
 }
 
 fn read(path: &Path) -> Result<Zeroizing<String>, CommandError> {
-    let invalid =
-        |problem: String| CommandError::usage(format!("token file {}: {problem}", path.display()));
+    let invalid = |problem: String| {
+        CommandError::usage(format!("token file {}: {problem}", redact::path(path)))
+    };
     let unreadable = |error: std::io::Error| invalid(format!("cannot be read: {error}"));
     let file = File::open(path).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;

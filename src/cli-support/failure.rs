@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, io, path::Path};
 
-use refrain_base::TLS_REQUIRED;
+use refrain_base::{TLS_REQUIRED, redact};
 use refrain_client::{Error, Outcome, reason};
 use refrain_domain::escaped;
 use refrain_formats::json::with;
@@ -68,6 +68,13 @@ impl CommandError {
     pub fn file(action: &str, path: &Path) -> impl Fn(io::Error) -> Self {
         let display_path = escaped(&path.display().to_string()).into_owned();
         move |error| Self::usage(format!("cannot {action} {display_path}: {error}"))
+    }
+
+    /// Returns a `map_err` closure for a failed read of a file that contains a secret. `kind` is a
+    /// noun such as `key`.
+    pub fn secret_file(kind: &str, path: &Path) -> impl Fn(io::Error) -> Self {
+        let file = format!("{kind} file {}", escaped(&redact::path(path)));
+        move |error| Self::usage(format!("cannot read the {file}: {error}"))
     }
 
     /// Appends a hint that suggests how to resolve the error.

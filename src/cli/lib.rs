@@ -376,6 +376,11 @@ fn handle_parse_error(error: &clap::Error) -> ExitCode {
         let _ = error.print();
         return ExitCode::from(exit::OK);
     }
+    // A PEM value starts with dashes, so clap quotes it as an unexpected argument.
+    let redacted = error.to_string().contains("-----BEGIN").then(|| {
+        clap::Error::raw(error.kind(), "an argument contains PEM data; pass the path of a file\n")
+    });
+    let error = redacted.as_ref().unwrap_or(error);
     if wants_json() {
         let message = error.to_string();
         let error = json!({ "status": exit::USAGE, "message": message.trim_end() });

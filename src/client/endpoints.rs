@@ -7,6 +7,7 @@ use std::{
 };
 
 use hyper_util::rt::TokioIo;
+use refrain_base::redact;
 use refrain_net::{Connector, tls::Trust};
 use tokio::time::{Instant, timeout};
 use tonic::{
@@ -190,6 +191,7 @@ impl Endpoint {
         let text =
             if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
         let invalid = |reason: &str| {
+            let address = redact::url(address);
             Error::invalid_setting(format!(
                 "invalid endpoint `{address}`: {reason}; expected http://HOST:PORT or \
                  https://HOST:PORT, such as http://127.0.0.1:7400"
@@ -224,6 +226,9 @@ impl Endpoint {
         }
         let plain =
             format!("http://{authority}").parse().map_err(|_| invalid("not a valid URL"))?;
+        // Drop any user information, because errors quote the address.
+        let text = format!("{}://{authority}", if encrypted { "https" } else { "http" });
+        let uri = text.parse().map_err(|_| invalid("not a valid URL"))?;
         let channel = connect(plain, uri, authority.clone(), options);
         Ok(Self {
             uri: text,

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use refrain_base::ignore_poison;
+use refrain_base::{ignore_poison, redact};
 use tokio::time::Instant;
 use tonic::{
     Request, Status,
@@ -34,7 +34,7 @@ struct TokenFile {
 impl TokenFile {
     fn read(path: &Path) -> Result<Headers, Error> {
         let text = std::fs::read_to_string(path).map_err(|error| {
-            let path = path.display();
+            let path = redact::path(path);
             Error::invalid_setting(format!("cannot read the token file {path}: {error}"))
         })?;
         Headers::with_token(text.trim())

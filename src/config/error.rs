@@ -2,6 +2,8 @@
 
 use std::{fmt::Display, path::Path};
 
+use refrain_base::redact;
+
 /// All problems found in a configuration, one per line in the form `location: problem; hint`.
 ///
 /// The messages never contain secrets. The process exits with [`ConfigError::EXIT_STATUS`].
@@ -22,7 +24,7 @@ impl ConfigError {
     }
 
     pub(super) fn key_file(path: &Path, problem: impl Display, hint: impl Display) -> Self {
-        Self::single(format!("key file {}", path.display()), problem, hint)
+        Self::single(format!("key file {}", redact::path(path)), problem, hint)
     }
 
     /// Returns the error for an existing data directory that is missing its automatically generated

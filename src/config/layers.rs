@@ -8,6 +8,7 @@ use std::{
     path::Path,
 };
 
+use refrain_base::redact;
 use toml::{Table, Value};
 
 use super::{Config, args::ServeArgs, error::ConfigError, settings::SettingSpec};
@@ -237,10 +238,10 @@ pub(super) fn scalar_text(value: &Value) -> Option<String> {
     }
 }
 
-/// Describes an invalid value for an error message.
+/// Describes an invalid value for an error message. The value may be a URL with credentials.
 pub(super) fn describe_invalid(text: Option<&str>) -> String {
     text.map_or("unexpected table, list or date".to_owned(), |text| {
-        format!("invalid value `{}`", text.escape_debug())
+        format!("invalid value `{}`", redact::url(text).escape_debug())
     })
 }
 

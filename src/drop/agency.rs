@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use ::http::Uri;
 use futures::TryStreamExt as _;
+use refrain_base::redact;
 use refrain_cli_support::{CommandError, exit};
 use refrain_domain::escaped;
 use refrain_net::{http, tls::Trust};
@@ -220,7 +221,8 @@ impl<'a> Agency<'a> {
                 Err(AttemptError::Retry(reason, delay)) => (reason, delay),
             };
             if started.elapsed().saturating_add(delay) > self.wait {
-                let message = format!("gave up waiting for {}: {reason}", self.address);
+                let message =
+                    format!("gave up waiting for {}: {reason}", redact::url(&self.address));
                 let advice =
                     "run the same command again later, or increase the timeout with --wait TIME";
                 return Err(CommandError::unavailable(message).advise(advice));

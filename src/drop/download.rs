@@ -10,6 +10,7 @@ use std::{
 
 use refrain_base::atomic_file::{AtomicFile, DEFAULT_MODE};
 use refrain_base::clock::Millis;
+use refrain_base::redact;
 use refrain_cli_support::CommandError;
 use reqwest::{Method, Response, StatusCode, header};
 use zip::ZipArchive;
@@ -87,6 +88,7 @@ pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, Co
 pub fn ensure_same_server(dir: &WorkDir, address: &str) -> Result<(), CommandError> {
     match dir.history.server() {
         Some(other) if other != address => {
+            let other = redact::url(other);
             let message =
                 format!("{} contains lists from a different server ({other})", dir.path.display());
             let advice = "pass --folder DIR to use a separate directory for this server";

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use refrain_base::redact;
 use serde::Deserialize;
 use toml::de::{DeTable, Deserializer};
 
@@ -134,7 +135,7 @@ impl Config {
         let invalid = |error: toml::de::Error| {
             let before = error.span().and_then(|span| text.get(..span.start));
             let line = before.map_or(0, |before| before.matches('\n').count()) + 1;
-            anyhow!("line {line}: {}", error.message())
+            anyhow!("line {line}: {}", redact::type_error(error.message()))
         };
         let table = DeTable::parse(text).map_err(invalid)?;
         let omits_namespace = omits_namespace(table.get_ref());
@@ -143,17 +144,25 @@ impl Config {
         config.check_names()?;
         config.check_providers()?;
         let cluster = &mut config.cluster;
-        let mut paths = vec![&mut cluster.token_file, &mut cluster.ca_file, &mut cluster.cert_file];
+        let mut paths = vec![&mut cluster.ca_file];
+        let mut secrets = vec![&mut cluster.token_file, &mut cluster.cert_file];
         for (name, postgres) in &mut config.postgres {
             postgres.validate().with_context(|| format!("[postgres.{name}]"))?;
             paths.extend(postgres.paths());
         }
         if let Some(webhooks) = &mut config.webhooks {
             webhooks.validate().context("[webhooks]")?;
-            paths.extend([&mut webhooks.cert_file, &mut webhooks.key_file]);
+            secrets.extend([&mut webhooks.cert_file, &mut webhooks.key_file]);
         }
         for path in paths.into_iter().flatten() {
             *path = directory.join(&*path);
+        }
+        for path in secrets.into_iter().flatten() {
+            // A value that may be the secret itself stays unresolved, so that errors redact it.
+            let resolved = directory.join(&*path);
+            if resolved.exists() || redact::path(path) == path.to_string_lossy() {
+                *path = resolved;
+            }
         }
         for (name, postfix) in &config.postfix {
             postfix.validate().with_context(|| format!("[postfix.{name}]"))?;

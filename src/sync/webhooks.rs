@@ -90,6 +90,7 @@ pub async fn serve(
     let files = config.cert_file.clone().zip(config.key_file.clone());
     let certificate = files.map(|(certificate, key)| {
         Certificate::load(Files { certificate, key, client_authorities: None })
+            .context("cannot load the TLS certificate")
     });
     let respond = async |request| handle(config, connectors, statuses, request).await;
     listen("webhooks", config.listen, certificate.transpose()?, log, respond).await

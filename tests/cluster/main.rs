@@ -16,4 +16,5 @@ mod privacy;
 mod recovery;
 #[cfg(target_os = "linux")]
 mod runtimes;
+mod secrets;
 mod startup_errors;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use futures::StreamExt as _;
+use refrain_base::redact;
 use refrain_cli_shared::{
     CommandError, CommandResult, Good, Session, exit, group_digits, json, print_stderr,
     sanitize_line, spinner,
@@ -239,7 +240,7 @@ impl InitArgs {
             let client = verified::client_for(endpoint, session.flags.timeout, session)?;
             let cluster = client.cluster_status().await.map(|status| status.cluster_id);
             if index > 0 {
-                check(endpoint, cluster)?;
+                check(&redact::url(endpoint), cluster)?;
             } else if !cluster?.is_empty() {
                 return Ok(());
             }

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Instant};
 
 use futures::future::join_all;
+use refrain_base::redact;
 use refrain_cli_shared::{ClientArgs, CommandError, Session};
 use refrain_client::{Client, identifier};
 use refrain_domain::Namespace;
@@ -65,7 +66,8 @@ pub async fn discover(session: &Session) -> Result<Vec<ProbeNode>, CommandError>
             ..args.clone()
         };
         Ok(ProbeNode {
-            address,
+            // Reports quote the address, and requests do not use its user information.
+            address: redact::url(&address).replace("[redacted]@", ""),
             client: node_args
                 .builder()?
                 .service("refrain-probe")

@@ -17,7 +17,7 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use refrain_auth::is_issuer_url;
-use refrain_base::limits;
+use refrain_base::{limits, redact};
 use refrain_domain::{Namespace, PurposeName};
 use serde::Deserialize;
 use zeroize::Zeroizing;
@@ -128,7 +128,7 @@ impl Pages {
                 // The error's `Display` output quotes the line, which may contain a secret.
                 let before = error.span().and_then(|span| text.get(..span.start));
                 let line = 1 + before.unwrap_or_default().matches('\n').count();
-                format!("line {line}: {}", error.message())
+                format!("line {line}: {}", redact::type_error(error.message()))
             })?;
             pages.resolve(path.parent().unwrap_or(path)).map(|()| pages)
         };

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use refrain_base::ignore_poison;
+use refrain_base::{ignore_poison, redact};
 use rustls::{ServerConfig, pki_types::UnixTime, server::WebPkiClientVerifier};
 use tokio_rustls::TlsAcceptor;
 use x509_parser::{extensions::GeneralName, prelude::FromDer as _, prelude::X509Certificate};
@@ -28,7 +28,7 @@ pub struct Files {
 
 /// The error returned when a certificate or key file is unreadable or invalid.
 #[derive(Debug, thiserror::Error)]
-#[error("{}: {why}", .file.display())]
+#[error("{}: {why}", redact::path(.file))]
 pub struct BadFile {
     pub file: PathBuf,
     pub why: String,

@@ -117,7 +117,9 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore, Unusable> {
 
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|error| Unusable::Other(error.to_string()))?;
+    // The parser's error quotes the line, which may contain a private key.
+    let invalid = "invalid PEM data: check the BEGIN and END lines and the line breaks";
+    let found = found.map_err(|_| Unusable::Other(invalid.to_owned()))?;
     if found.is_empty() {
         return Err(Unusable::NoCertificate);
     }

@@ -111,7 +111,9 @@ impl Database {
             fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
         };
         if let Some(path) = &self.password_file {
-            config.password(read(path)?.trim_end_matches(['\r', '\n']));
+            // The path is omitted, because it may end with the password itself.
+            let password = fs::read_to_string(path).context("cannot read `password_file`")?;
+            config.password(password.trim_end_matches(['\r', '\n']));
         }
         let is_local = config.get_hosts().iter().all(is_local)
             && config.get_hostaddrs().iter().all(IpAddr::is_loopback);

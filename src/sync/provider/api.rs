@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderValue, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use refrain_base::redact;
 use refrain_net::{http as net, tls::Trust};
 use reqwest::{Client, Request, Url};
 use serde_json::Value;
@@ -100,7 +101,7 @@ impl Api {
     }
 
     pub fn secret(&self, file: &Path) -> Result<String> {
-        read_secret(&self.settings.directory.join(file))
+        read_secret(&self.settings.directory, file)
     }
 
     pub fn key(&self) -> Result<String> {
@@ -234,9 +235,11 @@ async fn receive(response: reqwest::Response, max_bytes: u64) -> Result<Response
 }
 
 /// Reads a secret anew, so that it can be rotated.
-pub fn read_secret(path: &Path) -> Result<String> {
-    let text =
-        fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+pub fn read_secret(directory: &Path, file: &Path) -> Result<String> {
+    let path = directory.join(file);
+    // Redact the configured value, because the joined path always looks like a real path.
+    let text = fs::read_to_string(&path)
+        .with_context(|| format!("cannot read the secret file {}", redact::path(file)))?;
     ensure!(!text.trim().is_empty(), "{} is empty", path.display());
     Ok(text.trim().to_owned())
 }

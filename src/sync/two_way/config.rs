@@ -224,7 +224,7 @@ impl ProviderConfig {
         // One AWS account can have any number of keys. Its quota applies per region.
         let has_own_quota = !matches!(self.profile.auth, Auth::Aws { .. });
         let file = self.settings.api_key_file.as_ref().filter(|_| has_own_quota);
-        let key = file.map(|file| read_secret(&self.directory.join(file)));
+        let key = file.map(|file| read_secret(&self.directory, file));
         let key = key.transpose()?.unwrap_or_default();
         Ok(digest(&[api.url.as_str().as_bytes(), key.as_bytes()]))
     }
@@ -240,7 +240,8 @@ impl ProviderConfig {
 
     /// Returns the settings of the HTTP client. Fails if a secret cannot be read.
     pub fn api(&self) -> Result<api::Settings> {
-        let (settings, read) = (&self.settings, |file| read_secret(&self.directory.join(file)));
+        let settings = &self.settings;
+        let read = |file: &PathBuf| read_secret(&self.directory, file);
         let key = settings.api_key_file.as_ref().map(read).transpose()?;
         for file in self.profile.files.iter().flatten() {
             read(file)?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use refrain_base::limits;
+use refrain_base::{limits, redact};
 use refrain_cli_shared::{ClientArgs, CommandError};
 use refrain_proof::path;
 use zeroize::Zeroizing;
@@ -74,6 +74,7 @@ impl TileClient {
     /// Creates a client for a URL of the form `http[s]://HOST:PORT[/PATH]`.
     pub fn new(url: &str, client: &ClientArgs) -> Result<Self, CommandError> {
         let server = HttpEndpoint::parse(url).map_err(|error| {
+            let url = redact::url(url);
             CommandError::usage(format!(
                 "invalid log URL `{url}`: {error}; expected http://HOST:PORT or https://HOST:PORT"
             ))
