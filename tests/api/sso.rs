@@ -100,17 +100,19 @@ async fn console_sso_login_succeeds_and_rejects_forged_callbacks() {
         redirect.head
     );
     let state = after(&redirect.head, "state=");
-    let code = after(&redirect.head, "code_challenge=");
+    let challenge = after(&redirect.head, "code_challenge=");
+    let code = format!("{challenge}~{}", after(&redirect.head, "nonce="));
     let login_cookie =
         format!("refrain_signing_on={}", after(&redirect.head, "refrain_signing_on="));
     let callback = format!("/console/signed-on?code={code}&state={state}");
 
-    // The callback is rejected if the login cookie is missing, the state or code is wrong, or the
-    // issuer reports an error.
+    // The callback is rejected if the login cookie is missing, the state, code or nonce is wrong,
+    // or the issuer reports an error.
     for (path, cookies) in [
         (&*callback, ""),
         (&format!("/console/signed-on?code={code}&state=other"), &login_cookie),
         (&format!("/console/signed-on?code=other&state={state}"), &login_cookie),
+        (&format!("/console/signed-on?code={challenge}~other&state={state}"), &login_cookie),
         (&format!("/console/signed-on?error=access_denied&state={state}"), &login_cookie),
     ] {
         let rejected = get(path, cookies).await;
@@ -118,10 +120,6 @@ async fn console_sso_login_succeeds_and_rejects_forged_callbacks() {
         assert!(!rejected.head.contains("refrain_session"), "{path}");
     }
 
-    // Make an API call first, because it waits until the node has fetched the issuer's keys. The
-    // sign-in page does not wait for the keys.
-    let check = with_token(&provider.token(SUBJECT), check_request("ada@example.com", "sale"));
-    node.decisions().check(check).await.expect("known");
     let welcome = get(&callback, &login_cookie).await;
     welcome.assert_header("location", "/console/person");
     let session = format!("refrain_session={}", after(&welcome.head, "refrain_session="));

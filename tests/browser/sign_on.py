@@ -18,7 +18,7 @@ KEY = ec.generate_private_key(ec.SECP256R1())
 
 
 class Issuer(BaseHTTPRequestHandler):
-    """A mock OIDC issuer. Its authorization code contains the PKCE challenge and the user name."""
+    """A mock OIDC issuer. Its authorization code contains the PKCE challenge, the nonce and the user name."""
 
     def do_GET(self):
         address = urlsplit(self.path)
@@ -35,7 +35,8 @@ class Issuer(BaseHTTPRequestHandler):
             )
 
     def choices(self, query):
-        responses = {person: {"code": f"{query['code_challenge']} {person}"} for person in ("una", "stranger")}
+        login = f"{query['code_challenge']} {query['nonce']}"
+        responses = {person: {"code": f"{login} {person}"} for person in ("una", "stranger")}
         responses["cancel"] = {"error": "access_denied", "error_description": XSS_PAYLOAD}
         redirects = {
             name: query["redirect_uri"] + "?" + urlencode(params | {"state": query["state"]})
@@ -45,11 +46,11 @@ class Issuer(BaseHTTPRequestHandler):
 
     def do_POST(self):
         form = dict(parse_qsl(self.rfile.read(int(self.headers["content-length"])).decode()))
-        challenge, person = form["code"].split()
+        challenge, nonce, person = form["code"].split()
         assert challenge == base64.urlsafe_b64encode(
             hashlib.sha256(form["code_verifier"].encode()).digest()
         ).decode().rstrip("=")
-        claims = {"iss": ISSUER, "aud": "refrain", "sub": person, "exp": int(time.time()) + 600}
+        claims = {"iss": ISSUER, "aud": "refrain", "sub": person, "nonce": nonce, "exp": int(time.time()) + 600}
         self.respond(
             "application/json", json.dumps({"id_token": jwt.encode(claims, KEY, "ES256", headers={"kid": "one"})})
         )

@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod backup;
+mod bucket;
 mod demo;
 mod failover;
 mod golden;

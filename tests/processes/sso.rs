@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fs};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use reqwest::{Method, header, redirect::Policy};
+use serde_json::json;
 use tempfile::TempDir;
 use test_support::{
     Node, assert_contains, eventually, http_client,
@@ -43,7 +44,7 @@ impl Browser {
         let config = format!(
             "[[issuer]]\n\
              url = '{url}'\n\
-             audience = 'refrain'\n\
+             audience = ['refrain', 'api://refrain']\n\
              redirect_url = '{REDIRECT_URI}'\n\
              {settings}\n\
              [[principal]]\n\
@@ -61,10 +62,6 @@ impl Browser {
             &["--config", file.to_str().unwrap()],
         )
         .await;
-        // Make an API call first, to ensure that the node has loaded the provider's keys. API calls
-        // wait for the keys, but the sign-in page does not.
-        let request = http_client().get(format!("http://{}/metrics", node.client));
-        request.bearer_auth(provider.token("x")).send().await.unwrap();
         Self { provider, node, cookies: BTreeMap::new(), _directory: directory }
     }
 
@@ -128,8 +125,13 @@ impl Browser {
     }
 }
 
-const PUBLIC_CLIENT: Options =
-    Options { public_client: true, query: "", groups: 0, groups_need_scope: false };
+const PUBLIC_CLIENT: Options = Options {
+    public_client: true,
+    query: "",
+    groups: 0,
+    groups_need_scope: false,
+    user_info: None,
+};
 
 fn secret_file(provider: &MockIssuer) -> String {
     let path = provider.secret.path().display();
@@ -163,6 +165,59 @@ async fn configured_scopes_are_requested() {
     let options = Options { groups: 1, groups_need_scope: true, ..PUBLIC_CLIENT };
     let mut browser = Browser::start(options, |_| "scopes = ['groups']".to_owned()).await;
     browser.assert_signs_in().await;
+}
+
+#[tokio::test]
+async fn first_sign_in_after_a_key_rotation_succeeds() {
+    let mut browser = member_of(0).await;
+    browser.assert_signs_in().await;
+    browser.provider.rotate("second");
+    browser.assert_signs_in().await;
+}
+
+#[tokio::test]
+async fn user_info_supplies_claims_also_after_a_restart() {
+    let options = Options { groups: 2, user_info: Some(SUBJECT), ..PUBLIC_CLIENT };
+    let mut browser = Browser::start(options, |_| String::new()).await;
+    browser.assert_signs_in().await;
+    browser.node.kill();
+    browser.node.restart().await;
+    browser.node.until_ready().await;
+    assert!(browser.is_signed_in().await);
+}
+
+#[tokio::test]
+async fn user_info_of_another_subject_is_rejected_and_the_missed_claim_is_logged() {
+    let options = Options { groups: 1, user_info: Some("other"), ..PUBLIC_CLIENT };
+    let mut browser = Browser::start(options, |_| String::new()).await;
+    assert_eq!(browser.sign_in().await.status, 401);
+    let log = eventually("the failure is logged", || async {
+        Some(browser.node.log()).filter(|log| log.contains("`groups` is missing"))
+    })
+    .await;
+    assert!(log.contains("another `sub`") && !log.contains(&group(0)), "{log}");
+}
+
+#[tokio::test]
+async fn every_configured_audience_is_accepted() {
+    let browser = member_of(0).await;
+    for (audience, status) in [("refrain", 200), ("api://refrain", 200), ("other", 401)] {
+        let token = browser.provider.token_with(SUBJECT, &json!({ "aud": audience }));
+        let request = http_client().get(format!("http://{}/v1/purposes", browser.node.client));
+        assert_eq!(request.bearer_auth(token).send().await.unwrap().status(), status);
+    }
+}
+
+#[tokio::test]
+async fn client_secret_in_place_of_its_path_is_not_logged() {
+    let settings = |_: &_| "client_secret_file = 'hunter2'".to_owned();
+    let mut browser = Browser::start(Options::default(), settings).await;
+    assert_eq!(browser.sign_in().await.status, 401);
+    let log = eventually("the failure is logged", || async {
+        Some(browser.node.log()).filter(|log| log.contains("client_secret_file"))
+    })
+    .await;
+    assert!(!log.contains("hunter2"), "{log}");
 }
 
 #[tokio::test]

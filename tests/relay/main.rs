@@ -14,6 +14,8 @@ mod guide;
 #[cfg(feature = "kafka")]
 mod kafka;
 #[cfg(feature = "kafka")]
+mod kafka_offsets;
+#[cfg(feature = "kafka")]
 mod kafka_records;
 #[cfg(feature = "kafka")]
 mod kafka_settings;
@@ -47,6 +49,7 @@ async fn invalid_flags_are_rejected_with_hint() {
     ];
     if cfg!(feature = "nats") {
         cases.push(("nats", "--from a.> --to a.b --drop", 64, "would consume its own output"));
+        cases.push(("nats", "--from a --to b --drop --broker-config secret", 64, "cannot read"));
         cases.push(("nats", "--from a --to b --drop", 65, "did you mean `analytics`"));
     } else {
         test_support::skip(
@@ -58,6 +61,9 @@ async fn invalid_flags_are_rejected_with_hint() {
     if cfg!(feature = "rabbitmq") {
         cases.push(("amqp", "--from a --to /a --drop", 64, "three different"));
         cases.push(("amqp", "--from a --to b --aside /b", 64, "three different"));
+    }
+    if cfg!(feature = "kafka") {
+        cases.push(("kafka", "--from a --to b --drop", 64, "sasl.password"));
     }
     for (scheme, flags, status, expected) in cases {
         let line = format!(

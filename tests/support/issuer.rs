@@ -42,6 +42,8 @@ pub struct Options {
     pub groups: usize,
     /// Whether groups are only included if the `groups` scope is requested, as in Dex.
     pub groups_need_scope: bool,
+    /// The `sub` of the `UserInfo` response, which then has the groups instead of the ID token.
+    pub user_info: Option<&'static str>,
 }
 
 /// A mock OIDC provider that signs tokens with its newest key.
@@ -86,6 +88,7 @@ impl MockIssuer {
             .route("/keys", get(keys))
             .route("/sign-in", get(sign_in))
             .route("/token", post(redeem))
+            .route("/user", get(user_info))
             .layer(from_fn(require_query))
             .route("/.well-known/openid-configuration", get(configuration))
             .with_state(issuer.clone());
@@ -101,25 +104,18 @@ impl MockIssuer {
     }
 
     pub fn token(&self, subject: &str) -> String {
-        self.token_with_groups(subject, 0)
+        self.token_with(subject, &json!({}))
     }
 
-    fn token_with_groups(&self, subject: &str, groups: usize) -> String {
-        let groups: Vec<String> = (0..groups).map(group).collect();
+    /// Returns a token with additional or different claims.
+    pub fn token_with(&self, subject: &str, others: &Value) -> String {
         let (id, pair) = self.keys.lock().expect("keys").last().cloned().expect("a key");
         let part = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let in_a_minute = uuid::Timestamp::now(uuid::NoContext).to_unix().0 + 60;
-        let message = format!(
-            "{}.{}",
-            part(json!({ "alg": "ES256", "kid": id })),
-            part(json!({
-                "iss": self.url,
-                "aud": "refrain",
-                "sub": subject,
-                "exp": in_a_minute,
-                "groups": groups
-            })),
-        );
+        let mut claims =
+            json!({ "iss": self.url, "aud": "refrain", "sub": subject, "exp": in_a_minute });
+        claims.as_object_mut().expect("claims").extend(others.as_object().expect("claims").clone());
+        let message = format!("{}.{}", part(json!({ "alg": "ES256", "kid": id })), part(claims));
         let signature = key_pair(&pair).sign(&SystemRandom::new(), message.as_bytes());
         let signature = signature.expect("a signature");
         format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
@@ -149,19 +145,20 @@ async fn configuration(State(issuer): State<MockIssuer>) -> String {
         "jwks_uri": keys,
         "authorization_endpoint": at("sign-in"),
         "token_endpoint": at("token"),
+        "userinfo_endpoint": at("user"),
     })
     .to_string()
 }
 
-/// Redirects back with an authorization code that consists of the PKCE challenge, followed by
-/// `.groups` if that scope was requested.
+/// Redirects back with an authorization code that consists of the PKCE challenge, `.groups` if that
+/// scope was requested, `~` and the nonce.
 async fn sign_in(uri: Uri) -> Redirect {
     let query = fields(uri.query().expect("a query"));
     let requested = |scope| query["scope"].split(' ').any(|name| name == scope);
     assert!(requested("openid") && query["response_type"] == "code");
     let groups = if requested("groups") { ".groups" } else { "" };
-    let (challenge, state) = (&query["code_challenge"], &query["state"]);
-    Redirect::to(&format!("{REDIRECT_URI}?code={challenge}{groups}&state={state}"))
+    let (challenge, state, nonce) = (&query["code_challenge"], &query["state"], &query["nonce"]);
+    Redirect::to(&format!("{REDIRECT_URI}?code={challenge}{groups}~{nonce}&state={state}"))
 }
 
 /// Exchanges a code for an ID token. Errors echo the request's credentials.
@@ -190,13 +187,24 @@ async fn redeem(
     }
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&form["code_verifier"]));
     let valid = form["grant_type"] == "authorization_code" && form["redirect_uri"] == REDIRECT_URI;
-    let groups = match form["code"].strip_prefix(&challenge) {
+    let (code, nonce) = form["code"].split_once('~').unwrap_or_default();
+    let groups = match code.strip_prefix(&challenge) {
         Some("") if valid && issuer.options.groups_need_scope => 0,
         Some("" | ".groups") if valid => issuer.options.groups,
         _ => return reject("invalid_grant", "unknown code"),
     };
-    let token = issuer.token_with_groups(SUBJECT, groups);
-    (StatusCode::OK, json!({ "id_token": token }).to_string())
+    let mut claims = json!({ "nonce": nonce });
+    if issuer.options.user_info.is_none() {
+        claims["groups"] = (0..groups).map(group).collect();
+    }
+    let token = issuer.token_with(SUBJECT, &claims);
+    (StatusCode::OK, json!({ "id_token": token, "access_token": "an.access.token" }).to_string())
+}
+
+async fn user_info(State(issuer): State<MockIssuer>, headers: HeaderMap) -> String {
+    assert_eq!(headers["authorization"], "Bearer an.access.token");
+    let groups: Value = (0..issuer.options.groups).map(group).collect();
+    json!({ "sub": issuer.options.user_info, "groups": groups }).to_string()
 }
 
 async fn keys(State(issuer): State<MockIssuer>, headers: HeaderMap) -> Result<String, StatusCode> {
