@@ -180,9 +180,7 @@ async fn user_info_supplies_claims_also_after_a_restart() {
     let options = Options { groups: 2, user_info: Some(SUBJECT), ..PUBLIC_CLIENT };
     let mut browser = Browser::start(options, |_| String::new()).await;
     browser.assert_signs_in().await;
-    browser.node.kill();
     browser.node.restart().await;
-    browser.node.until_ready().await;
     assert!(browser.is_signed_in().await);
 }
 
@@ -201,10 +199,12 @@ async fn user_info_of_another_subject_is_rejected_and_the_missed_claim_is_logged
 #[tokio::test]
 async fn every_configured_audience_is_accepted() {
     let browser = member_of(0).await;
-    for (audience, status) in [("refrain", 200), ("api://refrain", 200), ("other", 401)] {
+    for (audience, is_accepted) in [("refrain", true), ("api://refrain", true), ("other", false)] {
         let token = browser.provider.token_with(SUBJECT, &json!({ "aud": audience }));
-        let request = http_client().get(format!("http://{}/v1/purposes", browser.node.client));
-        assert_eq!(request.bearer_auth(token).send().await.unwrap().status(), status);
+        let url = format!("http://{}/v1/default/imports", browser.node.client);
+        let response = http_client().get(url).bearer_auth(token).send().await.unwrap();
+        // The principal is known, but may not list imports.
+        assert_eq!(response.status(), if is_accepted { 403 } else { 401 }, "{audience}");
     }
 }
 
