@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(rules cluster connectors browser site-audit upgrade image clients migration kubernetes release relay alerts valgrind faults seeds fuzz mutations-model mutations-gates mutations-scenarios mutations-seeds mutations-processes install features msrv advisories rustdoc)
+sections=(rules cluster connectors browser site-audit upgrade image clients migration services kubernetes release relay alerts valgrind faults seeds fuzz mutations-model mutations-gates mutations-scenarios mutations-seeds mutations-processes install features msrv advisories rustdoc)
 
 # Selects the ignored tests, except measurements and tools.
 slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
@@ -136,6 +136,16 @@ full_migration() {
 java_style() {
     checkstyle -c /google_checks.xml examples/java | tee "$scratch/style.txt"
     ! grep -q WARN "$scratch/style.txt"
+}
+
+# Backups with MinIO, and SSO with Canaille.
+full_services() {
+    local tool venv=$target/python-services
+    for tool in minio browser; do require "$tool"; done
+    pip_install -r tests/services/requirements.txt
+    step "build" cargo build --locked --bin refrain
+    step "services" env REFRAIN_BIN="$target/debug/refrain" PATH="$venv/bin:$PATH" \
+        pytest -q -rs -p no:cacheprovider tests/services
 }
 
 deployment() {

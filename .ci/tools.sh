@@ -88,6 +88,8 @@ conda_install() {
 
 have_traefik() { conda_install traefik traefik && traefik version >/dev/null; }
 
+have_minio() { conda_install minio minio-server && minio --version >/dev/null; }
+
 have_linters() {
     conda_install linters actionlint=1.7 cargo-deny=0.19 shellcheck=0.11
     actionlint -version >/dev/null && cargo-deny --version && shellcheck --version >/dev/null
