@@ -563,7 +563,7 @@ groups:
           unless refrain_relay_offset_errors_total{job="refrain-relay",kind="gap"} offset 1h)
         labels: {severity: critical}
         annotations:
-          summary: Kafka deleted messages before the relay {{ $labels.instance }} read them
+          summary: Kafka may have deleted messages before {{ $labels.instance }} read them
           description: The relay's log has the offsets. Resend the messages, and raise the retention.
 
       - alert: RefrainRelayCommitsFailing

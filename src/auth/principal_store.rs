@@ -121,7 +121,13 @@ impl PrincipalStore {
         jwt.expires = until;
         if user_info.get("sub") == jwt.claims.get("sub") {
             for (name, value) in user_info {
-                jwt.claims.entry(name).or_insert_with(|| value.clone());
+                // `email_verified` must not vouch for another address than the token's.
+                let verified = name.strip_suffix("_verified");
+                if verified.is_none_or(|claim| {
+                    jwt.claims.get(claim).is_none_or(|own| user_info.get(claim) == Some(own))
+                }) {
+                    jwt.claims.entry(name).or_insert_with(|| value.clone());
+                }
             }
         }
         principals.authenticate_jwt(issuer, &jwt)

@@ -82,7 +82,7 @@ pub enum AuthenticationError {
          principal with matching `issuer` and `claims`"
     )]
     ClaimsUnknown {
-        /// The names of the claims that the closest rules have missed, for the log.
+        /// The names of the claims that the issuer's rules have missed, for the log.
         missed: String,
     },
     /// The credentials match several principals, so the request is rejected as ambiguous.
@@ -91,10 +91,7 @@ pub enum AuthenticationError {
          to fix the overlapping `certificate` or `claims` settings"
     )]
     Ambiguous,
-    #[error(
-        "cannot verify the JWT: the signing keys of {issuer} are temporarily unavailable; try \
-         again shortly"
-    )]
+    #[error("cannot verify the JWT: {issuer} is temporarily unavailable; try again shortly")]
     IssuerUnavailable { issuer: String },
     #[error("{0}")]
     Name(#[from] Rejection),
@@ -300,8 +297,8 @@ impl Principals {
             Some((entry, Some(other))) => Err(ambiguous(entry, other)),
             None => {
                 let rules = self.oidc_entries.iter().filter_map(|entry| entry.oidc.as_ref());
-                let rules: Vec<_> = rules.filter(|rule| *rule.issuer == *issuer).collect();
-                let missed = missed_claims(&jwt.claims, &rules);
+                let rules = rules.filter(|rule| *rule.issuer == *issuer);
+                let missed = missed_claims(&jwt.claims, rules);
                 Err(AuthenticationError::ClaimsUnknown { missed })
             }
         }

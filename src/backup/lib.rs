@@ -21,5 +21,5 @@ pub use self::{
     reader::BackupSource,
     restore::{RestoreOptions, RestorePoint, RestoreSummary, restore},
     verify::{VerifiedBackup, verify},
-    writer::{Destination, Progress, back_up},
+    writer::{Destination, Follow, Progress, back_up},
 };

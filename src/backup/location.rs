@@ -137,6 +137,9 @@ impl BackupLocation {
 
 /// Distinguishes a URL from a directory, and rejects a mistyped URL such as `s3:/bucket`.
 fn is_url(location: &str) -> Result<bool, CommandError> {
+    if location.is_empty() {
+        return Err(CommandError::usage("the backup location is empty"));
+    }
     let (scheme, rest) = location.split_once(':').unwrap_or_default();
     let is_scheme = ["s3", "gs", "az"].contains(&scheme.to_ascii_lowercase().as_str())
         || rest.starts_with('/') && scheme.chars().all(char::is_alphanumeric);

@@ -11,14 +11,28 @@ use refrain_net::error_body;
 use url::Url;
 
 /// Parts of the names of the variables whose values are secret.
-const SECRET_NAMES: [&str; 6] =
-    ["_key", "_secret", "_token", "credentials", "proxy_url", "service_account"];
+const SECRET_NAMES: [&str; 4] = ["_key", "_secret", "_token", "proxy_url"];
 
-/// Parts of the URLs from which a machine fetches the credentials of its role.
-const ROLE_URLS: [&str; 4] =
-    ["/latest/api/token", "/latest/meta-data/", "/computeMetadata/", "/metadata/identity/"];
+/// Parts of the errors from requests for the credentials of a role.
+const NO_ROLE: [&str; 6] = [
+    "/latest/api/token",
+    "/latest/meta-data/",
+    "/v1/credentials",
+    "/v2/credentials",
+    "AssumeRoleWithWebIdentity",
+    "token request",
+];
 
-const NO_BUCKET: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
+const NO_BUCKET: [&str; 3] = ["NoSuchBucket", "InvalidBucketName", "ContainerNotFound"];
+
+const WRONG_CREDENTIALS: [&str; 6] = [
+    "401 Unauthorized",
+    "AuthenticationFailed",
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidToken",
+    "SignatureDoesNotMatch",
+];
 
 #[derive(Default)]
 pub struct Settings {
@@ -74,8 +88,12 @@ impl Settings {
     /// Formats an error without the secrets that a store or a parser may have echoed.
     fn describe(&self, error: &Error) -> String {
         let secrets = self.values.iter().filter(|(name, value)| {
+            // Google's key is never sent, and has ordinary words that messages need.
             let is_secret = SECRET_NAMES.iter().any(|part| name.contains(part));
-            is_secret && !name.ends_with("_id") && !Path::new(value).exists()
+            is_secret
+                && !name.ends_with("_id")
+                && !name.ends_with("_file")
+                && !value.starts_with('{')
         });
         let secrets: Vec<&str> = secrets.map(|(_, value)| value.as_str()).collect();
         error_body::summary(with_causes(error).as_bytes(), &secrets)
@@ -83,6 +101,13 @@ impl Settings {
 
     /// Explains why the client could not be created.
     pub fn rejected(&self, error: &Error) -> CommandError {
+        // The parser's error can quote the key.
+        if with_causes(error).contains("GCP credential") {
+            return CommandError::usage("Google's credentials are invalid").advise(
+                "set GOOGLE_SERVICE_ACCOUNT to the unmodified JSON key, or to the path of a \
+                 readable file with it",
+            );
+        }
         let text = self.describe(error);
         let quoted = self.values.iter().find(|(_, value)| text.contains(&format!("\"{value}\"")));
         let variables =
@@ -98,15 +123,17 @@ impl Settings {
         if has(&NO_BUCKET) {
             CommandError::usage(failed("the bucket does not exist"))
                 .advise("create the bucket, or check its name, the region and the endpoint")
-        } else if has(&ROLE_URLS) {
-            CommandError::unavailable(failed("no credentials are set, and the machine has no role"))
-                .advise(format!("set {credentials}"))
+        } else if has(&NO_ROLE) {
+            CommandError::unavailable(failed("cannot get credentials"))
+                .advise(format!("set {credentials}, or check the role of the machine or pod"))
         } else if has(&["InvalidObjectState", "BlobArchived"]) {
             CommandError::rejected(failed("an object is in an archive tier"))
                 .advise("restore the objects, and exempt the backup from that lifecycle rule")
-        } else if has(&["401 Unauthorized", "403 Forbidden", "ExpiredToken"]) {
-            CommandError::rejected(failed(&format!("permission to {action} objects was denied")))
+        } else if has(&WRONG_CREDENTIALS) {
+            CommandError::rejected(failed("access was denied, because the credentials are invalid"))
                 .advise(format!("check {credentials}"))
+        } else if has(&["403 Forbidden"]) {
+            CommandError::rejected(failed(&format!("permission to {action} objects was denied")))
                 .advise(
                     "a backup needs to read, list, write and delete objects, and a restore to \
                      read and list them",
@@ -121,17 +148,18 @@ impl Settings {
 pub fn is_object_missing(error: &Error) -> bool {
     let cause = with_causes(error);
     matches!(error, Error::NotFound { .. })
-        && !NO_BUCKET.iter().chain(&ROLE_URLS).any(|part| cause.contains(part))
+        && !NO_BUCKET.iter().chain(&NO_ROLE).any(|part| cause.contains(part))
 }
 
 /// Checks a value that the client would print or panic on. Returns the name under which to pass it.
 fn validate(name: &str, value: &str) -> Result<String, String> {
-    let is_url =
-        ["endpoint", "base_url", "_host", "full_uri"].iter().any(|part| name.contains(part));
+    let is_url = ["endpoint", "base_url", "authority_host", "full_uri"]
+        .iter()
+        .any(|part| name.contains(part));
     if name.starts_with("google_service_account") || name == "google_application_credentials" {
         return match (value.starts_with('{'), name.ends_with("_key")) {
             (true, _) => Ok("google_service_account_key".to_owned()),
-            _ if !Path::new(value).is_file() => Err(format!(
+            _ if !Path::new(value).exists() => Err(format!(
                 "is neither a JSON key nor the path of a file: {}",
                 redact::path(Path::new(value))
             )),
@@ -142,7 +170,8 @@ fn validate(name: &str, value: &str) -> Result<String, String> {
     if value.contains(char::is_control) && !name.ends_with("_certificate") {
         Err("contains a line break or another control character".to_owned())
     } else if is_url && !name.contains("fabric") && !is_endpoint(value) {
-        Err("must be a URL such as https://storage.example.org, without credentials".to_owned())
+        Err("must be a URL such as https://storage.example.org, without credentials or a query"
+            .to_owned())
     } else if name.ends_with("_region") && !value.bytes().all(is_name_byte) {
         Err("must be a name such as eu-west-1".to_owned())
     } else {
@@ -156,6 +185,7 @@ fn is_endpoint(text: &str) -> bool {
             matches!(url.scheme(), "http" | "https")
                 && text.contains("://")
                 && url.password().is_none()
+                && url.query().is_none()
         })
 }
 

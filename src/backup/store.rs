@@ -41,14 +41,16 @@ impl RemoteStore {
         // The client ignores these parts, but prints them.
         let _ = parsed.set_password(None);
         parsed.set_query(None);
-        let (scheme, prefix) = ObjectStoreScheme::parse(&parsed)
-            .map_err(|_| failed("the scheme or the path is not supported"))?;
-        if scheme == ObjectStoreScheme::Memory {
+        if parsed.scheme() == "memory" {
             return Err(failed(
                 "an in-memory store cannot be used for backups because it is lost when the \
                  process exits",
             ));
         }
+        let (scheme, prefix) = ObjectStoreScheme::parse(&parsed)
+            .ok()
+            .filter(|(scheme, _)| *scheme != ObjectStoreScheme::Http)
+            .ok_or_else(|| failed("the scheme or the path is not supported"))?;
         let settings = Settings::read(&scheme)?;
         let objects =
             open(&parsed, &scheme, &settings).map_err(|error| settings.rejected(&error))?;

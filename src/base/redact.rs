@@ -3,7 +3,7 @@
 use std::path::{Component, Path};
 
 /// Formats the path of a file with a secret. Operators sometimes pass the secret itself, so the
-/// value is shown only if it has an existing directory or a file extension.
+/// value is shown only if it looks like a path.
 pub fn path(path: &Path) -> String {
     let text = path.to_string_lossy();
     let mut directories = path.ancestors().skip(1);
@@ -15,10 +15,12 @@ pub fn path(path: &Path) -> String {
             && extension.bytes().all(|byte| byte.is_ascii_lowercase())
             && stem.chars().all(|c| c.is_alphanumeric() || "/.~_-".contains(c))
     });
-    if has_directory || has_extension || path.exists() {
+    let has_plain_names = text.contains('/')
+        && text.bytes().all(|byte| byte.is_ascii_lowercase() || b"/.~_-".contains(&byte));
+    if has_directory || has_extension || has_plain_names || path.exists() {
         text.into_owned()
     } else {
-        "[redacted: expected a path, not the secret itself]".to_owned()
+        "[redacted, in case it is the secret instead of a path]".to_owned()
     }
 }
 
@@ -54,7 +56,8 @@ mod tests {
     #[test]
     fn only_plausible_paths_are_shown() {
         let in_directory = std::env::temp_dir().join("missing/token").display().to_string();
-        for shown in ["backup.key", "/missing/node.pem", "./token", &in_directory] {
+        for shown in ["backup.key", "/missing/node.pem", "./token", "/secrets/token", &in_directory]
+        {
             assert_eq!(path(Path::new(shown)), shown);
         }
         for secret in ["hunter2", "/9j4AAQ/c2Vj+w==", "SG.a1B2.c3D4e5F6", "{\"a\": \"b@c.com\"}"] {

@@ -3,13 +3,17 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use refrain_backup::{BackupSource, Destination, Progress, RestoreOptions, RestorePoint};
+use refrain_backup::{BackupSource, Destination, Follow, Progress, RestoreOptions, RestorePoint};
 use refrain_base::clock::{Millis, duration_ms};
 use refrain_cli_shared::{
     ClientArgs, CommandError, CommandResult, Output, Session, exit, group_digits, pluralize,
-    revision, time,
+    revision, shutdown_signal, time,
 };
 use serde_json::json;
+use tokio::{sync::oneshot, time::sleep};
+
+/// Time limit for the last update of a continuous backup, within Kubernetes' default grace period.
+const LAST_UPDATE_TIMEOUT: Duration = Duration::from_secs(20);
 
 const ABOUT: &str = "Back up a running cluster\n\nA backup contains every event and the state at \
     the latest revision. The backup is encrypted with the recipients' public keys and verified as \
@@ -58,8 +62,8 @@ pub struct BackupArgs {
     #[arg(long)]
     follow: bool,
 
-    /// Minimum time between two updates, and thus the most that a continuous backup lags behind
-    /// [default: 1s for a directory, 30s for a bucket]
+    /// Minimum time between two updates, from 1s to 10m [default: 1s for a directory, 30s for a
+    /// bucket]
     #[arg(long, value_name = "DURATION", requires = "follow", value_parser = interval)]
     interval: Option<Duration>,
 }
@@ -85,10 +89,23 @@ impl BackupArgs {
             None => {}
         }
         let destination = Destination::open(&self.to.unwrap_or_default(), &self.recipient)?;
-        let follow = self.follow.then(|| self.interval.unwrap_or(destination.default_interval()));
+        let interval = self.interval.unwrap_or(destination.default_interval());
+        let (stop, stopped) = oneshot::channel();
+        let follow = self.follow.then_some(Follow { interval, stopped });
+        let signal = self.follow.then(shutdown_signal).transpose()?;
+        let give_up = async {
+            signal?.await;
+            let _ = stop.send(());
+            sleep(LAST_UPDATE_TIMEOUT).await;
+            Some(CommandError::unavailable("stopped before the latest writes were backed up"))
+        };
         let session = Session::new(client, output)?;
         let report = |progress| show_progress(progress, &session.output);
-        match refrain_backup::back_up(&session.client, destination, follow, report).await {
+        let result = tokio::select! {
+            result = refrain_backup::back_up(&session.client, destination, follow, report) => result,
+            Some(failure) = give_up => Err(failure),
+        };
+        match result {
             Ok(()) => Ok(exit::OK),
             Err(failure) => Err(session.advise(failure).await),
         }

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, slice, sync::Arc};
 
 use refrain_auth::{Audiences, Issuer, OIDC_CALLBACK_PATH, is_endpoint_url, is_issuer_url};
-use refrain_base::redact;
 use toml::{Table, Value};
 
 use super::layers::{Layers, describe_invalid, scalar_text, suggestion, tables};
@@ -57,7 +56,7 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
         let text = scalar_text(table.get(key)?);
         let accepted = text.clone().filter(|text| !text.trim().is_empty() && is_valid(text));
         if accepted.is_none() {
-            report(key, describe_invalid(text.as_deref().map(redact::url).as_deref()), expected);
+            report(key, describe_invalid(text.as_deref()), expected);
         }
         accepted
     };
@@ -109,7 +108,7 @@ fn issuer(layers: &mut Layers, location: &str, table: &Table) -> Option<Issuer> 
     };
     if let Some(jwks_url) = issuer.jwks_url.as_deref().filter(|url| !issuer.allows_endpoint(url)) {
         let expected = "expected an https URL, because the issuer's `url` uses https";
-        report("jwks_url", describe_invalid(Some(&redact::url(jwks_url))), expected);
+        report("jwks_url", describe_invalid(Some(jwks_url)), expected);
     }
     valid.then_some(issuer)
 }

@@ -57,13 +57,21 @@ impl Web {
         })?
     }
 
-    /// Fetches a JSON document with an access token.
-    pub fn get_with_token(&self, url: &str, token: &str) -> anyhow::Result<Vec<u8>> {
+    /// Fetches a JSON document with an access token. The inner error is a rejection by the server,
+    /// which a retry cannot fix.
+    pub fn get_with_token(
+        &self,
+        url: &str,
+        token: &str,
+    ) -> anyhow::Result<anyhow::Result<Vec<u8>>> {
         let request = self.client.get(url).header(header::ACCEPT, "application/json");
         http::block_on(async {
             let response = send(request.bearer_auth(token)).await;
             let response = response.with_context(|| format!("cannot fetch {}", loggable(url)))?;
-            self.read(url, response, &[token]).await
+            let status = response.status();
+            let is_rejected = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
+            let body = self.read(url, response, &[token]).await;
+            if is_rejected { Ok(body) } else { body.map(Ok) }
         })?
     }
 

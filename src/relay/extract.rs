@@ -38,6 +38,8 @@ pub struct Extracted {
     pub identifiers: Vec<Identifier>,
     /// Distinct hashes of the ordering keys. A hash collision only reduces concurrency.
     pub keys: Vec<u64>,
+    /// Whether a key is a Kafka key or an `--order-by` value, and not only an identifier.
+    pub has_row_key: bool,
     pub bypass: Option<Bypass>,
     /// The reason code if the message is unreadable. `identifiers` is then possibly incomplete.
     pub problem: Option<&'static str>,
@@ -95,10 +97,7 @@ impl IdentifierExtractor {
         let condition = extracted.conditions.iter().position(|result| *result == Some(true));
         let tombstone = message.is_tombstone().then_some(Bypass::Tombstone);
         extracted.bypass = tombstone.or(condition.map(Bypass::Condition));
-        // The identifier in a delete can be a placeholder, which does not lead to the row's updates.
-        if extracted.bypass.is_some() && extracted.keys.len() == people {
-            extracted.keys.clear();
-        }
+        extracted.has_row_key = extracted.keys.len() > people;
         extracted.keys.sort_unstable();
         extracted.keys.dedup();
         extracted
@@ -461,13 +460,13 @@ mod tests {
     }
 
     #[test]
-    fn delete_is_not_ordered_by_its_identifier_alone() {
+    fn identifier_is_not_a_row_key() {
         let mut extractor = extractor("account=json:customer");
         extractor.pass_through = vec![parse_condition("json:op=d").unwrap()];
         let delete = (r#"{"op":"d","customer":0,"id":7}"#, &[][..]);
-        assert!(extractor.extract(&delete).keys.is_empty());
+        assert!(!extractor.extract(&delete).has_row_key);
         extractor.order_by = Some(parse_selector("json:id").unwrap());
-        assert_eq!(extractor.extract(&delete).keys.len(), 2);
+        assert!(extractor.extract(&delete).has_row_key);
     }
 
     #[test]

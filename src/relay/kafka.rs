@@ -24,7 +24,7 @@ use super::{
         BacklogProbe, Broker, BrokerRejection, ClientErrors, Message, Outgoing, Route,
         is_reserved_header,
     },
-    kafka_group::{Callbacks, REQUEST_TIMEOUT, backlog},
+    kafka_group::{Callbacks, REQUEST_TIMEOUT, backlog, commit_starts},
     kafka_settings::Settings,
 };
 
@@ -72,8 +72,14 @@ impl Broker for Kafka {
             partitions.insert(topic.clone(), count.try_into()?);
         }
         let mut callbacks = Callbacks::new(errors);
-        callbacks.starts_at_end = settings.starts_at_end;
+        callbacks.starts_at_end = settings.start == Some(Offset::End);
         let consumer: StreamConsumer<_> = settings.consumer.create_with_context(callbacks)?;
+        if let Some(start) = settings.start {
+            let mut all = TopicPartitionList::new();
+            all.add_partition_range(&route.from, 0, partitions[&route.from] - 1);
+            // This fails if the group has other members. An assignment then tries again if needed.
+            let _ = block_in_place(|| commit_starts(&consumer, &all, start));
+        }
         consumer.subscribe(&[&route.from])?;
         Ok(Self {
             producer,

@@ -13,9 +13,7 @@ use anyhow::{Context as _, Result};
 use rdkafka::{
     ClientContext, Offset, TopicPartitionList,
     config::RDKafkaLogLevel,
-    consumer::{
-        BaseConsumer, CommitMode, Consumer as _, ConsumerContext, Rebalance, StreamConsumer,
-    },
+    consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance, StreamConsumer},
     error::{KafkaError, KafkaResult, RDKafkaErrorCode},
     topic_partition_list::TopicPartitionListElem,
 };
@@ -28,7 +26,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests to the group coordinator wait during a rebalance, so this many may time out.
 const REBALANCE_TIMEOUTS: u32 = 4;
 
-/// Number of consecutive failed commits that are logged. Fewer are normal during a rebalance.
+/// A warning is logged after this many consecutive failed commits. Fewer are normal in a rebalance.
 const LOGGED_COMMITS: u32 = 3;
 
 /// Receives librdkafka's callbacks.
@@ -101,11 +99,11 @@ impl ClientContext for Callbacks {
     fn log(&self, _: RDKafkaLogLevel, facility: &str, text: &str) {
         if facility == "FAIL" {
             self.record(text);
-        } else if facility == "OFFSET" && text.contains("offset reset") {
+        } else if facility == "OFFSET" && text.contains("Offset out of range") {
             self.errors.gaps.fetch_add(1, Relaxed);
             (self.errors.notify)(&format!(
-                "warning: Kafka has deleted messages that the relay had not read, so they are \
-                 lost; check the topic's retention: {}",
+                "warning: Kafka no longer has the relay's offset, so unread messages may be lost; \
+                 check the topic's retention: {}",
                 stable_part(text)
             ));
         }
@@ -131,7 +129,7 @@ impl ConsumerContext for Callbacks {
                 }
             }
             Rebalance::Assign(partitions) if self.starts_at_end && partitions.count() > 0 => {
-                if let Err(error) = commit_ends(consumer, partitions) {
+                if let Err(error) = commit_starts(consumer, partitions, Offset::End) {
                     self.start_error.get_or_init(|| error);
                 }
             }
@@ -160,25 +158,26 @@ impl ConsumerContext for Callbacks {
     }
 }
 
-/// Commits the end of each partition that has no committed offset, so that a restart continues from
-/// there. librdkafka would skip to the new end instead. Blocks.
-fn commit_ends(
-    consumer: &BaseConsumer<Callbacks>,
-    assigned: &TopicPartitionList,
+/// Commits the beginning or the end of each partition that has no committed offset. A restart then
+/// continues from there, and notices if messages were deleted meanwhile. Blocks.
+pub fn commit_starts(
+    consumer: &impl Consumer<Callbacks>,
+    partitions: &TopicPartitionList,
+    start: Offset,
 ) -> KafkaResult<()> {
     let mut new = TopicPartitionList::new();
-    for one in consumer.committed_offsets(assigned.clone(), REQUEST_TIMEOUT)?.elements() {
+    for one in consumer.committed_offsets(partitions.clone(), REQUEST_TIMEOUT)?.elements() {
         one.error()?;
         if one.offset() == Offset::Invalid {
-            new.add_partition_offset(one.topic(), one.partition(), Offset::End)?;
+            new.add_partition_offset(one.topic(), one.partition(), start)?;
         }
     }
     if new.count() == 0 {
         return Ok(());
     }
-    let ends = consumer.offsets_for_times(new, REQUEST_TIMEOUT)?;
-    ends.elements().iter().try_for_each(TopicPartitionListElem::error)?;
-    consumer.commit(&ends, CommitMode::Sync)
+    let starts = consumer.offsets_for_times(new, REQUEST_TIMEOUT)?;
+    starts.elements().iter().try_for_each(TopicPartitionListElem::error)?;
+    consumer.commit(&starts, CommitMode::Sync)
 }
 
 /// Returns the number of unread offsets in the assigned partitions, or `None` if there is no such

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use rdkafka::{
-    ClientConfig,
+    ClientConfig, Offset,
     config::{FromClientConfig, RDKafkaLogLevel},
     consumer::BaseConsumer,
     error::KafkaError,
@@ -64,8 +64,9 @@ const TOPIC_PROPERTIES: [&str; 4] =
 pub struct Settings {
     pub producer: ClientConfig,
     pub consumer: ClientConfig,
-    /// Whether `auto.offset.reset` is `latest`, which the relay implements itself.
-    pub starts_at_end: bool,
+    /// The first offset of a new group. The relay implements `auto.offset.reset=latest` itself,
+    /// because librdkafka skips to the end whenever it has no valid offset.
+    pub start: Option<Offset>,
 }
 
 impl Settings {
@@ -74,8 +75,8 @@ impl Settings {
     pub fn read(route: &Route) -> Result<Self> {
         ensure!(
             !route.broker.contains('@'),
-            "a kafka:// URL has no credentials; set `sasl.username` and `sasl.password` in \
-             --broker-config"
+            "a kafka:// URL must not contain credentials; set `sasl.username` and \
+             `sasl.password` in --broker-config"
         );
         let mut shared = ClientConfig::new();
         shared
@@ -119,14 +120,18 @@ impl Settings {
         }
 
         let reset = shared.get("auto.offset.reset").unwrap_or_default().to_ascii_lowercase();
-        let starts_at_end = matches!(reset.as_str(), "end" | "largest" | "latest");
-        if starts_at_end {
+        let start = match reset.as_str() {
+            "beginning" | "earliest" | "smallest" => Some(Offset::Beginning),
+            "end" | "largest" | "latest" => Some(Offset::End),
+            _ => None,
+        };
+        if start.is_some() {
             consumer.set("auto.offset.reset", "earliest");
         }
 
         validate::<BaseProducer>(&producer)?;
         validate::<BaseConsumer>(&consumer)?;
-        Ok(Self { producer, consumer, starts_at_end })
+        Ok(Self { producer, consumer, start })
     }
 }
 

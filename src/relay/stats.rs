@@ -217,7 +217,7 @@ impl RelayStats {
         let errors = &self.status.client_errors;
         page.counters(
             "offset_errors",
-            "Times that Kafka had deleted unread messages (`gap`) or rejected a commit (`commit`)",
+            "Times that Kafka no longer had the offset (`gap`) or rejected a commit (`commit`)",
             "kind",
             &[("gap", errors.gaps.load(Relaxed)), ("commit", errors.failed_commits.load(Relaxed))],
         );

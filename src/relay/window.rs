@@ -52,10 +52,12 @@ impl<M: Message> Window<M> {
     /// first.
     pub fn ready(&self, limit: usize) -> Vec<usize> {
         let (mut ready, mut busy) = (Vec::new(), HashSet::<u64>::new());
-        let entries = self.entries.iter().enumerate();
-        for (index, Entry { extracted, .. }) in entries.filter(|(_, entry)| !entry.done) {
-            // A delete without a key may refer to any other message, so it keeps its place.
-            if extracted.bypass.is_some() && extracted.keys.is_empty() {
+        let pending = self.entries.iter().enumerate().filter(|(_, entry)| !entry.done);
+        let have_row_keys = pending.clone().all(|(_, entry)| entry.extracted.has_row_key);
+        for (index, Entry { extracted, .. }) in pending {
+            // A delete's identifier may be a placeholder. Unless row keys tell which messages it
+            // refers to, it keeps its place.
+            if extracted.bypass.is_some() && !have_row_keys {
                 return if ready.is_empty() { vec![index] } else { ready };
             }
             let before = busy.len();
@@ -104,14 +106,15 @@ mod tests {
     use crate::extract::Bypass;
 
     /// Returns the batches in which messages with these keys are published. A message without keys
-    /// represents a delete.
+    /// or with the key 0 represents a delete, and the keys from 10 are row keys.
     fn batches(keys: &[&[u64]]) -> Vec<Vec<usize>> {
         let mut window = Window::<(&str, &[(&str, &str)])>::new();
         for keys in keys {
-            let bypass = keys.is_empty().then_some(Bypass::Condition(0));
+            let bypass = keys.first().is_none_or(|key| *key == 0).then_some(Bypass::Condition(0));
+            let has_row_key = keys.iter().any(|key| *key >= 10);
             window.push(
                 ("body", &[]),
-                Extracted { keys: keys.to_vec(), bypass, ..Extracted::default() },
+                Extracted { keys: keys.to_vec(), has_row_key, bypass, ..Extracted::default() },
             );
         }
         let (mut batches, mut acknowledged) = (Vec::new(), 0);
@@ -140,5 +143,12 @@ mod tests {
     #[test]
     fn delete_without_keys_keeps_its_place() {
         assert_eq!(batches(&[&[1], &[1], &[], &[2]]), [[0], [1], [2], [3]]);
+    }
+
+    #[test]
+    fn delete_overtakes_only_if_all_messages_have_row_keys() {
+        assert_eq!(batches(&[&[1], &[1], &[0]]), [[0], [1], [2]]);
+        assert_eq!(batches(&[&[1], &[1], &[0, 10]]), [[0], [1], [2]]);
+        assert_eq!(batches(&[&[11], &[11], &[0, 10], &[0, 11]]), [&[0, 2][..], &[1], &[3]]);
     }
 }

@@ -12,8 +12,10 @@ use axum::{
     http::{Method, StatusCode, Uri},
     response::IntoResponse,
 };
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 use tempfile::TempDir;
-use test_support::{Node, assert_contains, binary, expect, refrain};
+use test_support::{Node, assert_contains, binary, eventually, expect, refrain};
 use tokio::{process::Command, sync::oneshot};
 
 #[derive(Default)]
@@ -94,7 +96,7 @@ impl Fixture {
         Self { bucket, url, recipient, node: Node::start_single(&dir).await, dir }
     }
 
-    async fn run(&self, line: &str, settings: &[(&str, &str)]) -> Output {
+    fn command(&self, line: &str) -> Command {
         let mut command = Command::new(binary());
         command.args(line.split(' ')).current_dir(self.dir.path()).env_clear().envs([
             ("REFRAIN_ENDPOINT", &*self.node.client),
@@ -104,7 +106,11 @@ impl Fixture {
             ("AWS_ACCESS_KEY_ID", "id"),
             ("AWS_SECRET_ACCESS_KEY", "hunter2"),
         ]);
-        command.envs(settings.iter().copied()).output().await.unwrap()
+        command
+    }
+
+    async fn run(&self, line: &str, settings: &[(&str, &str)]) -> Output {
+        self.command(line).envs(settings.iter().copied()).output().await.unwrap()
     }
 
     /// Records an opt-out, and backs it up.
@@ -118,11 +124,13 @@ impl Fixture {
 async fn settings_are_trimmed_or_rejected_by_name() {
     let fixture = Fixture::start().await;
     let url = format!("{}\n", fixture.url);
+    expect(&fixture.back_up(1, &[("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "false")]).await, 0);
     let padded = [("AWS_ENDPOINT_URL", &*url), ("AWS_ACCESS_KEY_ID", "id\n"), ("AWS_REGION", "")];
     expect(&fixture.back_up(1, &padded).await, 0);
     for (name, value) in [
         ("AWS_ENDPOINT_URL", fixture.url.trim_start_matches("http://")),
         ("AWS_ENDPOINT_URL", &format!("{}/a b", fixture.url)),
+        ("AWS_ENDPOINT_URL", &format!("{}?sig=a", fixture.url)),
         ("AWS_ACCESS_KEY_ID", "a\nb"),
         ("AWS_REGION", "US East"),
         ("AWS_UNSIGNED_PAYLOAD", "maybe"),
@@ -138,6 +146,7 @@ async fn store_errors_have_their_own_message_and_status() {
     let errors = [
         (Method::GET, StatusCode::NOT_FOUND, "NoSuchBucket", 64, "bucket does not exist"),
         (Method::GET, StatusCode::FORBIDDEN, "InvalidObjectState", 77, "archive tier"),
+        (Method::GET, StatusCode::BAD_REQUEST, "InvalidToken", 77, "credentials are invalid"),
         (Method::PUT, StatusCode::FORBIDDEN, "hunter2", 77, "permission to write"),
         (Method::DELETE, StatusCode::FORBIDDEN, "AccessDenied", 77, "permission to delete"),
     ];
@@ -166,4 +175,28 @@ async fn verification_survives_a_run_that_replaces_the_state() {
     expect(&tokio::join!(verify(), replace).0, 0);
     fixture.bucket.lock().unwrap().objects.retain(|key, _| !key.contains("state/"));
     assert_contains(&expect(&verify().await, 65), &["is damaged"]);
+}
+
+#[tokio::test]
+async fn stopped_continuous_backup_uploads_its_pending_update() {
+    let fixture = Fixture::start().await;
+    let line = format!("backup s3://backups/a --recipient {} --follow", fixture.recipient);
+    let mut backup = fixture.command(&line).kill_on_drop(true).spawn().unwrap();
+    let backed_up = || {
+        let manifest = fixture.bucket.lock().unwrap().objects.get("a/manifest.json").cloned()?;
+        serde_json::from_slice::<Value>(&manifest).unwrap()["journal"]["revision"].as_u64()
+    };
+    let opt_out = async |account: u32| {
+        let output =
+            fixture.run(&format!("opt-out --id account:{account} --all -o json"), &[]).await;
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()["revision"].as_u64()
+    };
+    eventually("the first pass ends", || async { backed_up() }).await;
+    let first = opt_out(1).await;
+    eventually("the backup is updated", || async { (backed_up() >= first).then_some(()) }).await;
+    let last = opt_out(2).await;
+    let pid = Pid::from_raw(backup.id().unwrap().try_into().unwrap()).unwrap();
+    kill_process(pid, Signal::TERM).unwrap();
+    assert!(backup.wait().await.unwrap().success());
+    assert!(last > first && backed_up() >= last);
 }

@@ -193,7 +193,7 @@ async fn user_info_of_another_subject_is_rejected_and_the_missed_claim_is_logged
         Some(browser.node.log()).filter(|log| log.contains("`groups` is missing"))
     })
     .await;
-    assert!(log.contains("another `sub`") && !log.contains(&group(0)), "{log}");
+    assert!(log.contains("different `sub`") && !log.contains(&group(0)), "{log}");
 }
 
 #[tokio::test]

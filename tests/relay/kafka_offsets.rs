@@ -3,8 +3,7 @@
 use std::fs;
 
 use rdkafka::{
-    Message as _, Offset, TopicPartitionList,
-    consumer::{BaseConsumer, CommitMode, Consumer as _},
+    Message as _,
     producer::{FutureProducer, FutureRecord},
     types::{
         RDKafkaApiKey::OffsetCommit,
@@ -37,6 +36,14 @@ fn relay(kafka: &Kafka, node: &Node, properties: &str) -> Process {
     start_relay(&kafka.url(), node, &format!("{flags} {}", file.display()))
 }
 
+/// Stops a relay as soon as it has connected, before it is assigned a partition.
+async fn start_and_stop(kafka: &Kafka, node: &Node, properties: &str) {
+    let mut relay = relay(kafka, node, properties);
+    relay.wait_for_log(0, "reading").await;
+    relay.signal(Signal::TERM);
+    assert_eq!(relay.exit_code().await, Some(0));
+}
+
 async fn publish(kafka: &Kafka, body: &str) {
     let producer: FutureProducer = kafka.config().create().unwrap();
     let record = FutureRecord::to("source").key("4712").payload(body);
@@ -47,15 +54,12 @@ async fn publish(kafka: &Kafka, body: &str) {
 async fn deleted_unread_messages_are_reported() {
     let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let (kafka, node) = start(&dir).await;
-    let group: BaseConsumer = kafka.config().set("group.id", "relay").create().unwrap();
-    let mut offsets = TopicPartitionList::new();
-    offsets.add_partition_offset("source", 0, Offset::Offset(0)).unwrap();
-    group.commit(&offsets, CommitMode::Sync).unwrap();
+    start_and_stop(&kafka, &node, "").await;
     for _ in 0..8 {
         publish(&kafka, &"x".repeat(900_000)).await;
     }
     let relay = relay(&kafka, &node, "auto.offset.reset=latest");
-    relay.wait_for_log(0, "deleted messages that the relay had not read").await;
+    relay.wait_for_log(0, "unread messages may be lost").await;
     relay.wait_for_metric(r#"offset_errors_total{kind="gap"}"#, 1..=1).await;
     // The remaining messages are not skipped.
     kafka.read("out", 1).await;
@@ -80,10 +84,7 @@ async fn restart_before_the_first_message_skips_nothing() {
     let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let (kafka, node) = start(&dir).await;
     publish(&kafka, "before the first start").await;
-    let mut first = relay(&kafka, &node, "auto.offset.reset=latest");
-    first.wait_for_metric("lag_messages", 0..=0).await;
-    first.signal(Signal::TERM);
-    assert_eq!(first.exit_code().await, Some(0));
+    start_and_stop(&kafka, &node, "auto.offset.reset=latest").await;
     publish(&kafka, "while stopped").await;
     let second = relay(&kafka, &node, "auto.offset.reset=latest");
     assert_eq!(kafka.read("out", 1).await[0].payload(), Some(&b"while stopped"[..]));

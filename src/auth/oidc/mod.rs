@@ -233,13 +233,13 @@ fn has_claim(
     }
 }
 
-/// Names the claims that the closest of `rules` have missed, without their values.
-pub(super) fn missed_claims(claims: &Map<String, Value>, rules: &[&OidcIdentity]) -> String {
-    let is_met = |(name, required): &(&String, &Claim)| has_claim(claims, name, required, true);
-    let met = |rule: &OidcIdentity| rule.claims.iter().filter(is_met).count();
-    let most = rules.iter().map(|rule| met(rule)).max();
-    let closest = rules.iter().filter(|rule| Some(met(rule)) == most);
-    let missed = closest.flat_map(|rule| &rule.claims).filter(|claim| !is_met(claim));
+/// Names the claims that `rules` have missed, without their values.
+pub(super) fn missed_claims<'a>(
+    claims: &Map<String, Value>,
+    rules: impl Iterator<Item = &'a OidcIdentity>,
+) -> String {
+    let required = rules.flat_map(|rule| &rule.claims);
+    let missed = required.filter(|(name, required)| !has_claim(claims, name, required, true));
     let missed: BTreeSet<String> = missed
         .map(|(name, _)| {
             let problem = if claims.contains_key(name) { "differs" } else { "is missing" };

@@ -137,6 +137,22 @@ fn authenticate(store: &PrincipalStore, token: &str) -> Result<Caller, Authentic
 }
 
 #[tokio::test]
+async fn user_info_verifies_only_the_address_in_the_token() {
+    let rule = [("email", text("ada@example.com")), ("email_verified", Claim::Truth(true))];
+    let store = store(&[("ada", &rule)]);
+    let mut claims = with(claims("ada"), "email", json!("ada@example.com"));
+    claims.as_object_mut().unwrap().remove("email_verified");
+    let token = signed(&header(), &claims);
+    let now = FixedClock.now();
+    for (email, is_accepted) in [("ada@example.com", true), ("eve@example.com", false)] {
+        let info = json!({ "sub": "ada", "email": email, "email_verified": true });
+        let caller =
+            store.authenticate_session(token.as_bytes(), (now, now), info.as_object().unwrap());
+        assert_eq!(caller.is_ok(), is_accepted, "{email}");
+    }
+}
+
+#[tokio::test]
 async fn valid_jwt_authenticates_matching_principal() {
     let store = store(&[
         ("ada", &[("sub", text("ada"))]),
@@ -168,7 +184,7 @@ async fn valid_jwt_authenticates_matching_principal() {
         let claims = with(claims("grace"), name, value);
         let error = identify(&claims).unwrap_err();
         let AuthenticationError::ClaimsUnknown { missed } = error else { panic!("{error}") };
-        assert!(missed.contains(&format!("`{name}` differs")), "{missed}");
+        assert_eq!(missed, format!("`{name}` differs, `sub` differs"));
     }
 }
 

@@ -15,7 +15,10 @@ use refrain_domain::Event;
 use refrain_formats::labels::group_digits;
 use refrain_proof::tiles::is_marker;
 use refrain_proto::v1::{StateHead, StoredEvent};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 
 use self::reporter::Reporter;
 use super::{
@@ -93,14 +96,22 @@ pub enum Progress {
     NotReported(CommandError),
 }
 
-/// Takes an incremental backup. With `follow`, keeps the backup up to date until a permanent
-/// failure occurs, and waits that long after each update.
+/// The settings of a continuous backup.
+pub struct Follow {
+    /// Minimum time between two updates.
+    pub interval: Duration,
+    /// Ends the backup, after a last update.
+    pub stopped: oneshot::Receiver<()>,
+}
+
+/// Takes an incremental backup. With `follow`, keeps the backup up to date until it is shut down or
+/// a permanent failure occurs.
 ///
 /// An error from `report` stops the backup.
 pub async fn back_up(
     client: &Client,
     destination: Destination,
-    follow: Option<Duration>,
+    follow: Option<Follow>,
     report: impl FnMut(Progress) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let backup = BackupWriter::begin(client, destination).await?;
@@ -176,7 +187,7 @@ impl<'a> BackupWriter<'a> {
 
     async fn run(
         mut self,
-        follow: Option<Duration>,
+        follow: Option<Follow>,
         mut report: impl FnMut(Progress) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         let before = self.backed_up_revision();
@@ -205,7 +216,7 @@ impl<'a> BackupWriter<'a> {
         report_erasures(&self, &mut report)?;
         let mut success = Reporter::default();
         success.report(&self).await.map_or(Ok(()), &mut report)?;
-        let Some(interval) = follow else {
+        let Some(Follow { interval, mut stopped }) = follow else {
             return Ok(());
         };
         let (mut next_state, mut next_check) =
@@ -217,7 +228,10 @@ impl<'a> BackupWriter<'a> {
         let mut polled = revision;
         loop {
             let has_updated = mem::replace(&mut polled, self.journal.revision) != polled;
-            sleep(if has_updated { interval } else { POLL_INTERVAL }).await;
+            let pause = if has_updated { interval } else { POLL_INTERVAL };
+            if timeout(pause, &mut stopped).await.is_ok() {
+                return self.pass(&head, &mut state).await;
+            }
             let result = async {
                 if Instant::now() >= next_check {
                     next_check = Instant::now() + CHECK_INTERVAL;

@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use refrain_auth::{AuthenticationError, Caller, unverified_claim};
 use refrain_base::ignore_poison;
@@ -70,41 +70,52 @@ pub async fn resume(
         return result;
     };
     let (cache, key) = (&web.shared.user_info, Sha256::digest(tokens).into());
-    let claims = match cache.get(&key) {
-        Some(claims) => claims,
-        None => match fetch(web, id_token, access_token).await {
+    let issuer = unverified_claim(id_token, "iss").unwrap_or_default();
+    let claims = if let Some(claims) = cache.get(&key) {
+        claims
+    } else {
+        let warn = |error: &anyhow::Error| {
+            tracing::warn!(why = format!("{error:#}"), "cannot read the user's claims");
+        };
+        let response = fetch(web, &issuer, access_token).await.inspect_err(warn);
+        let response = response.map_err(|_| AuthenticationError::IssuerUnavailable { issuer })?;
+        match response.and_then(|body| parse(&body, id_token)).inspect_err(warn) {
             Ok(claims) => claims,
-            Err(error) => {
-                tracing::warn!(why = format!("{error:#}"), "cannot read the user's claims");
-                return result;
-            }
-        },
+            Err(_) => return result,
+        }
     };
     let caller = principals.authenticate_session(id_token, lifetime, &claims)?;
     cache.insert(key, claims, lifetime.1);
     Ok(caller)
 }
 
-/// Fetches the claims of the user of a verified ID token.
-async fn fetch(web: &WebState, id_token: &[u8], access_token: &[u8]) -> anyhow::Result<Claims> {
-    let (issuer, _) = find_issuer(web, &unverified_claim(id_token, "iss").unwrap_or_default())?;
+/// Requests a user's claims. The outer error is an outage, and the inner one is permanent.
+async fn fetch(
+    web: &WebState,
+    issuer: &str,
+    access_token: &[u8],
+) -> anyhow::Result<anyhow::Result<Vec<u8>>> {
+    let (issuer, _) = find_issuer(web, issuer)?;
     let access_token = Zeroizing::new(String::from_utf8(URL_SAFE_NO_PAD.decode(access_token)?)?);
     let response = call_issuer(web, move || {
         let (http, configuration) = configuration(&issuer)?;
-        let url = configuration.userinfo_endpoint;
-        let url = url.context("the issuer's discovery document has no `userinfo_endpoint`")?;
-        ensure!(issuer.allows_endpoint(&url), "the issuer's `userinfo_endpoint` must use HTTPS");
-        http.get_with_token(&url, &access_token)
+        match configuration.userinfo_endpoint.filter(|url| issuer.allows_endpoint(url)) {
+            Some(url) => http.get_with_token(&url, &access_token),
+            None => Ok(Err(anyhow!("the issuer has no `userinfo_endpoint` that uses HTTPS"))),
+        }
     });
-    let response = response.await?;
+    response.await
+}
+
+fn parse(response: &[u8], id_token: &[u8]) -> anyhow::Result<Claims> {
     ensure!(response.len() <= MAX_CLAIMS_BYTES, "the UserInfo response is too large");
     // The parser's error could quote a claim.
-    let claims: Option<Map<String, Value>> = serde_json::from_slice(&response).ok();
+    let claims: Option<Map<String, Value>> = serde_json::from_slice(response).ok();
     let claims =
         claims.context("the UserInfo response is not a JSON object; turn off its signing")?;
     ensure!(
         claims.get("sub").and_then(Value::as_str) == unverified_claim(id_token, "sub").as_deref(),
-        "the UserInfo response has another `sub` than the ID token"
+        "the UserInfo response has a different `sub` from the ID token"
     );
     Ok(Arc::new(claims))
 }

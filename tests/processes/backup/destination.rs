@@ -77,6 +77,8 @@ async fn unusable_store_is_rejected_with_its_cause() {
     let drill = Drill::of(0).await;
     for (location, cause) in [
         ("s3:/backups/refrain", "start it with `s3://`"),
+        ("", "is empty"),
+        ("http://127.0.0.1:1/backups", "use a directory, s3://"),
         ("memory://backup", "cannot be used for backups"),
         ("s3://backups/refrain", "set AWS_ALLOW_HTTP=true"),
     ] {
