@@ -101,18 +101,19 @@ impl Settings {
 
     /// Explains why the client could not be created.
     pub fn rejected(&self, error: &Error) -> CommandError {
-        // The parser's error can quote the key.
-        if with_causes(error).contains("GCP credential") {
-            return CommandError::usage("Google's credentials are invalid").advise(
+        let cause = with_causes(error);
+        let is_quoted = |value: &str| cause.contains(&format!("parse \"{value}\""));
+        if let Some((name, _)) = self.values.iter().find(|(_, value)| is_quoted(value)) {
+            CommandError::usage(format!("{} has an invalid value", name.to_ascii_uppercase()))
+        } else if self.credentials.starts_with("GOOGLE") {
+            // The parsers' errors quote parts of the key.
+            CommandError::usage("Google's credentials are invalid").advise(
                 "set GOOGLE_SERVICE_ACCOUNT to the unmodified JSON key, or to the path of a \
                  readable file with it",
-            );
+            )
+        } else {
+            CommandError::usage(self.describe(error)).advise(format!("check {}", self.credentials))
         }
-        let text = self.describe(error);
-        let quoted = self.values.iter().find(|(_, value)| text.contains(&format!("\"{value}\"")));
-        let variables =
-            quoted.map_or(self.credentials.to_owned(), |(name, _)| name.to_ascii_uppercase());
-        CommandError::usage(text).advise(format!("check {variables}"))
     }
 
     /// Explains a failed request. `action` is a verb such as `read`.

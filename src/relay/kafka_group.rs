@@ -140,7 +140,11 @@ impl ConsumerContext for Callbacks {
     fn commit_callback(&self, result: KafkaResult<()>, offsets: &TopicPartitionList) {
         let partitions = offsets.elements();
         match result.and_then(|()| partitions.iter().try_for_each(TopicPartitionListElem::error)) {
-            Err(error) if error.rdkafka_error_code() == Some(RDKafkaErrorCode::NoOffset) => {}
+            Err(error)
+                if matches!(
+                    error.rdkafka_error_code(),
+                    Some(RDKafkaErrorCode::NoOffset | RDKafkaErrorCode::RebalanceInProgress)
+                ) => {}
             Err(error) => {
                 self.errors.failed_commits.fetch_add(1, Relaxed);
                 if self.failed_commits.fetch_add(1, Relaxed) + 1 == LOGGED_COMMITS {

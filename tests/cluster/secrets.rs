@@ -90,6 +90,12 @@ const CASES: &[(&str, &str, &str)] = &[
     ("AWS_ENDPOINT_URL=http://u:SECRET@127.0.0.1:1 $VERIFY s3://bucket/a", "", "AWS_ENDPOINT_URL"),
     ("GOOGLE_SERVICE_ACCOUNT=SECRET $VERIFY gs://bucket/a", "", "GOOGLE_"),
     ("GOOGLE_SERVICE_ACCOUNT=$JSON $VERIFY gs://bucket/a", "", "GOOGLE_"),
+    (
+        "GOOGLE_SERVICE_ACCOUNT=$CONFIG $VERIFY gs://bucket/a",
+        r#"{"private_key_id": "1", "client_email": "a@example.org",
+            "private_key": "-----BEGIN PRIVATE KEY----- SECRET -----END PRIVATE KEY-----"}"#,
+        "credentials are invalid",
+    ),
     ("GOOGLE_SERVICE_ACCOUNT_KEY=SECRET $VERIFY gs://bucket/a", "", "GOOGLE_"),
     ("GOOGLE_SERVICE_ACCOUNT_KEY=$JSON $VERIFY gs://bucket/a", "", "GOOGLE_"),
     ("GOOGLE_APPLICATION_CREDENTIALS=SECRET $VERIFY gs://bucket/a", "", "GOOGLE_"),

@@ -181,10 +181,11 @@ async fn valid_jwt_authenticates_matching_principal() {
         ("email_verified", json!("true")),
         ("email_verified", json!(false)),
     ] {
+        let problem = if value.is_null() { "is missing" } else { "differs" };
         let claims = with(claims("grace"), name, value);
         let error = identify(&claims).unwrap_err();
         let AuthenticationError::ClaimsUnknown { missed } = error else { panic!("{error}") };
-        assert_eq!(missed, format!("`{name}` differs, `sub` differs"));
+        assert_eq!(missed, format!("`{name}` {problem}, `sub` differs"));
     }
 }
 

@@ -230,7 +230,8 @@ impl<'a> BackupWriter<'a> {
             let has_updated = mem::replace(&mut polled, self.journal.revision) != polled;
             let pause = if has_updated { interval } else { POLL_INTERVAL };
             if timeout(pause, &mut stopped).await.is_ok() {
-                return self.pass(&head, &mut state).await;
+                let passed = self.pass(&head, &mut state).await;
+                return passed.map_err(|error| error.advise("the latest writes may be missing"));
             }
             let result = async {
                 if Instant::now() >= next_check {
