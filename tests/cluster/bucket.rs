@@ -72,7 +72,7 @@ fn list(bucket: &Bucket, uri: &Uri) -> String {
             object.len()
         )
     });
-    format!("<ListBucketResult>{}</ListBucketResult>", Vec::from_iter(found).concat())
+    format!("<ListBucketResult>{}</ListBucketResult>", found.collect::<Vec<_>>().concat())
 }
 
 struct Fixture {
