@@ -31,6 +31,7 @@ pub mod session;
 mod sign_in;
 mod site_audits;
 mod sso;
+mod sso_issuer;
 pub mod sso_session;
 mod titles;
 mod visitor;

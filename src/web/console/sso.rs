@@ -9,22 +9,21 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use form_urlencoded::byte_serialize;
-use refrain_auth::{AuthenticationError, DiscoveryDocument, Issuer, unverified_claim};
+use refrain_auth::{AuthenticationError, unverified_claim};
 use refrain_base::{
-    limits::{ISSUER_TIMEOUT, MAX_ISSUER_RESPONSE_BYTES, SESSION_TTL_MS, SSO_LOGIN_TTL_MS},
+    limits::{SESSION_TTL_MS, SSO_LOGIN_TTL_MS},
     redact,
 };
 use refrain_domain::Millis;
-use refrain_net::web::Web;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
 use super::{
     components::{self, with_query},
     session::{self, CookieContents, SSO_LOGIN},
-    sign_in::{issuers, sign_in_failed, sign_in_page, start_session, with_cookie},
+    sign_in::{sign_in_failed, sign_in_page, start_session, with_cookie},
+    sso_issuer::{call_issuer, configuration, find_issuer},
     sso_session,
 };
 use crate::{WebState, fields::Fields};
@@ -212,42 +211,6 @@ async fn exchange_code(
         "the ID token does not have the `nonce` of this login"
     );
     Ok((tokens, encrypted))
-}
-
-/// Returns the SSO issuer with the given URL, and its redirect URL.
-pub fn find_issuer(web: &WebState, url: &str) -> anyhow::Result<(Arc<Issuer>, String)> {
-    let mut issuers = issuers(web).into_iter();
-    let issuer = issuers.find(|issuer| issuer.url == url);
-    let issuer = issuer.context("the issuer is not configured for console SSO")?;
-    let redirect_url = issuer.redirect_url.clone().unwrap_or_default();
-    Ok((issuer, redirect_url))
-}
-
-pub fn configuration(issuer: &Issuer) -> anyhow::Result<(Web, DiscoveryDocument)> {
-    let http = Web::new(
-        issuer.ca_file.as_deref(),
-        issuer.is_local(),
-        ISSUER_TIMEOUT,
-        MAX_ISSUER_RESPONSE_BYTES,
-    )?;
-    let (text, _) = http.get(&issuer.discovery_url())?;
-    let configuration = DiscoveryDocument::read(issuer, &text)?;
-    Ok((http, configuration))
-}
-
-/// Runs a blocking request to an issuer on the blocking thread pool. Concurrency is limited because
-/// starting a login requires no authentication.
-pub async fn call_issuer<T: Send + 'static>(
-    web: &WebState,
-    request: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
-) -> anyhow::Result<T> {
-    let permit = Arc::clone(&web.shared.sso_logins).try_acquire_owned();
-    let permit = permit.context("too many concurrent SSO logins")?;
-    let response = spawn_blocking(move || {
-        let _permit = permit;
-        request()
-    });
-    response.await?
 }
 
 /// Logs an SSO error and shows a generic message. The details are not displayed because the user is

@@ -18,7 +18,7 @@ use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-use super::sso::{call_issuer, configuration, find_issuer};
+use super::sso_issuer::{call_issuer, configuration, find_issuer};
 use crate::WebState;
 
 /// Maximum number of sessions whose claims a node caches.
