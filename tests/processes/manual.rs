@@ -26,7 +26,17 @@ fn pages() -> Vec<(PathBuf, String)> {
     pages.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 
-/// Returns whether `printed` matches `expected`, in which `...` matches any number of lines.
+/// Returns whether `line` matches `expected`, in which `...` matches any text.
+fn line_matches(expected: &str, line: &str) -> bool {
+    let Some((start, expected)) = expected.split_once("...") else {
+        return expected == line;
+    };
+    line.strip_prefix(start).is_some_and(|rest| {
+        (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|rest| line_matches(expected, rest))
+    })
+}
+
+/// Returns whether `printed` matches `expected`, in which a line `...` matches any number of lines.
 fn output_matches(expected: &[&str], printed: &[&str]) -> bool {
     match (expected.split_first(), printed.split_first()) {
         (None, None) => true,
@@ -34,36 +44,41 @@ fn output_matches(expected: &[&str], printed: &[&str]) -> bool {
             (0..=printed.len()).any(|skipped| output_matches(rest, &printed[skipped..]))
         }
         (Some((line, expected)), Some((same, printed))) => {
-            line == same && output_matches(expected, printed)
+            line_matches(line, same) && output_matches(expected, printed)
         }
         _ => false,
     }
 }
 
+/// Runs the `console` blocks of each page in order, against a new node.
 #[tokio::test]
-async fn quick_start_output_matches_readme() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start_single(&dir).await;
+async fn shown_output_matches_the_binary() {
     let programs = binary().parent().unwrap().display();
     let path = format!("{programs}:{}", env::var("PATH").unwrap_or_default());
-    let readme = fs::read_to_string(root().join("README.md")).unwrap();
     let mut commands = 0;
-    for block in blocks(&readme, "console") {
-        for step in block.chunk_by(|_, next| !next.starts_with("$ ")) {
+    for (page, text) in pages() {
+        let blocks = blocks(&text, "console");
+        if blocks.is_empty() {
+            continue;
+        }
+        let (data, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let node = Node::start_single(&data).await;
+        for step in blocks.concat().chunk_by(|_, next| !next.starts_with("$ ")) {
             let (command, expected) = step.split_first().unwrap();
             let output = Command::new("sh")
                 .args(["-c", command.trim_start_matches("$ ")])
+                .current_dir(&dir)
                 .env("PATH", &path)
                 .env("REFRAIN_ENDPOINT", format!("http://{}", node.client))
                 .output()
                 .unwrap();
             let printed = String::from_utf8(output.stdout).unwrap();
-            let printed: Vec<&str> = printed.lines().collect();
-            assert!(output_matches(expected, &printed), "{command}\n{}", printed.join("\n"));
+            let lines: Vec<&str> = printed.lines().collect();
+            assert!(output_matches(expected, &lines), "{}: {command}\n{printed}", page.display());
             commands += 1;
         }
     }
-    assert!(commands > 0, "the README contains no commands");
+    assert!(commands > 0, "the manual shows no output");
 }
 
 #[test]
