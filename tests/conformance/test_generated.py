@@ -4,7 +4,7 @@ from harness import ROOT, code_blocks, run
 
 
 def test_generated_client_checks_and_opts_out(cluster, tmp_path):
-    section = (ROOT / "docs/guides/integrate.md").read_text().split("### Other languages")[1]
+    section = (ROOT / "docs/guides/integrate.md").read_text().split("### Generated REST clients")[1]
     section = section.replace("127.0.0.1:7400", cluster.leader_first()[0].address)
     # Other tests share the cluster, and expect that Ada has not opted out.
     section = section.replace("ada@", "generated@")
