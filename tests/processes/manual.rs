@@ -12,6 +12,7 @@ use test_support::{
     script::{
         DEFAULT_ADDRESSES, REQUIRES, assert_contains_in_order, blocks, run_script, shell_blocks,
     },
+    shown::output_matches,
     skip,
 };
 
@@ -24,30 +25,6 @@ fn pages() -> Vec<(PathBuf, String)> {
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     let pages = docs.chain([root().join("README.md")]);
     pages.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
-}
-
-/// Returns whether `line` matches `expected`, in which `...` matches any text.
-fn line_matches(expected: &str, line: &str) -> bool {
-    let Some((start, expected)) = expected.split_once("...") else {
-        return expected == line;
-    };
-    line.strip_prefix(start).is_some_and(|rest| {
-        (0..=rest.len()).filter_map(|at| rest.get(at..)).any(|rest| line_matches(expected, rest))
-    })
-}
-
-/// Returns whether `printed` matches `expected`, in which a line `...` matches any number of lines.
-fn output_matches(expected: &[&str], printed: &[&str]) -> bool {
-    match (expected.split_first(), printed.split_first()) {
-        (None, None) => true,
-        (Some((&"...", rest)), _) => {
-            (0..=printed.len()).any(|skipped| output_matches(rest, &printed[skipped..]))
-        }
-        (Some((line, expected)), Some((same, printed))) => {
-            line_matches(line, same) && output_matches(expected, printed)
-        }
-        _ => false,
-    }
 }
 
 /// Runs the `console` blocks of each page in order, against a new node.
@@ -73,8 +50,7 @@ async fn shown_output_matches_the_binary() {
                 .output()
                 .unwrap();
             let printed = String::from_utf8(output.stdout).unwrap();
-            let lines: Vec<&str> = printed.lines().collect();
-            assert!(output_matches(expected, &lines), "{}: {command}\n{printed}", page.display());
+            assert!(output_matches(expected, &printed), "{}: {command}\n{printed}", page.display());
             commands += 1;
         }
     }

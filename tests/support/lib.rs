@@ -24,6 +24,7 @@ pub mod proxy;
 pub mod python;
 mod runtime;
 pub mod script;
+pub mod shown;
 mod skip;
 mod wait;
 pub mod workload;

@@ -2,8 +2,7 @@
 
 use std::{env, fs, net::TcpListener, process::Command};
 
-use crate::binary;
-use crate::root;
+use crate::{binary, root, shown::output_matches};
 
 /// Sets the default addresses explicitly, so that `run_script` can replace their ports.
 pub const DEFAULT_ADDRESSES: &str = "export REFRAIN_ENDPOINT=127.0.0.1:7400 \
@@ -12,9 +11,8 @@ pub const DEFAULT_ADDRESSES: &str = "export REFRAIN_ENDPOINT=127.0.0.1:7400 \
 /// The start of a shell block that needs an outside service or tool.
 pub const REQUIRES: &str = "# Requires ";
 
-/// Returns the lines of each fenced code block tagged with `language`, including the indented
-/// blocks in lists.
-pub fn blocks<'a>(text: &'a str, language: &str) -> Vec<Vec<&'a str>> {
+/// Returns the tag and the lines of each fenced code block, including the indented blocks in lists.
+fn fenced(text: &str) -> Vec<(&str, Vec<&str>)> {
     let mut blocks = Vec::new();
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
@@ -23,24 +21,70 @@ pub fn blocks<'a>(text: &'a str, language: &str) -> Vec<Vec<&'a str>> {
         };
         if indent.trim().is_empty() {
             let inside = lines.by_ref().map(|line| line.strip_prefix(indent).unwrap_or(line));
-            let inside = inside.take_while(|line| *line != "```").collect();
-            if tag == language {
-                blocks.push(inside);
-            }
+            blocks.push((tag, inside.take_while(|line| *line != "```").collect()));
         }
     }
     blocks
 }
 
+/// Returns the lines of each fenced code block tagged with `language`.
+pub fn blocks<'a>(text: &'a str, language: &str) -> Vec<Vec<&'a str>> {
+    let blocks = fenced(text).into_iter().filter(|(tag, _)| *tag == language);
+    blocks.map(|(_, lines)| lines).collect()
+}
+
+/// A shell block of the manual.
+struct Example<'a> {
+    script: String,
+    /// The lines of the next block, if its tag is `text output` or `json output`.
+    output: Option<Vec<&'a str>>,
+}
+
+/// Precedes and follows the output of each example whose output is checked.
+const DELIMITER: &str = "=== example ===";
+
+impl Example<'_> {
+    /// Returns the script. If the page shows its output, the script delimits that output, includes
+    /// standard error in it, and continues after the exit status of a DENY.
+    fn instrumented(&self) -> String {
+        let script = &self.script;
+        if self.output.is_none() {
+            return script.clone();
+        }
+        format!(
+            "printf '{DELIMITER}'; set +e; trap 'test $? = 3 || exit 1' ERR\n\
+             {{\n{script}}} 2>&1\n\
+             trap - ERR; set -e; printf '{DELIMITER}'\n"
+        )
+    }
+}
+
+fn examples(text: &str) -> Vec<Example<'_>> {
+    let mut examples: Vec<Example> = Vec::new();
+    let mut previous = "";
+    for (tag, lines) in fenced(text) {
+        if tag == "sh" {
+            examples.push(Example { script: lines.join("\n") + "\n", output: None });
+        } else if tag.ends_with(" output") {
+            assert_eq!(previous, "sh", "this output follows no shell block: {lines:?}");
+            examples.last_mut().unwrap().output = Some(lines);
+        }
+        previous = tag;
+    }
+    examples
+}
+
+fn read_page(page: &str) -> String {
+    fs::read_to_string(root().join("docs").join(page)).unwrap()
+}
+
 /// Returns the shell blocks of a page in `docs`.
 pub fn shell_blocks(page: &str) -> Vec<String> {
-    let text = fs::read_to_string(root().join("docs").join(page)).unwrap();
-    let blocks = blocks(&text, "sh").into_iter();
-    blocks.map(|block| block.join("\n") + "\n").collect()
+    examples(&read_page(page)).into_iter().map(|example| example.script).collect()
 }
 
 /// Runs a Bash script in an empty directory, with each of `PORTS` replaced by a free port. Returns
-/// its standard output, and panics if a command fails.
+/// its standard output with the documented ports, and panics if a command fails.
 pub fn run_script(script: &str, variables: &[(&str, &str)]) -> String {
     let mut script = format!("set -e\ntrap 'kill $(jobs -p) || true' EXIT\n{script}");
     // Replace the ports with placeholders first. Otherwise, a later replacement could match part of
@@ -50,8 +94,9 @@ pub fn run_script(script: &str, variables: &[(&str, &str)]) -> String {
     }
     let bind = |_| TcpListener::bind("127.0.0.1:0").unwrap();
     let listeners: Vec<TcpListener> = PORTS.iter().map(bind).collect();
-    for (index, listener) in listeners.into_iter().enumerate() {
-        let port = listener.local_addr().unwrap().port();
+    let port = |listener: TcpListener| listener.local_addr().unwrap().port();
+    let ports: Vec<u16> = listeners.into_iter().map(port).collect();
+    for (index, port) in ports.iter().enumerate() {
         script = script.replace(&format!("<port {index}>"), &port.to_string());
     }
     let dir = tempfile::tempdir().unwrap();
@@ -70,7 +115,10 @@ pub fn run_script(script: &str, variables: &[(&str, &str)]) -> String {
         .envs(variables.iter().copied())
         .output()
         .unwrap();
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let mut printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    for (port, documented) in ports.iter().zip(PORTS) {
+        printed = printed.replace(&format!(":{port}"), &format!(":{documented}"));
+    }
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{printed}{errors}");
     printed
@@ -101,8 +149,8 @@ start() {
 retry() { until "$@" > /dev/null 2>&1; do sleep 0.1; done; }
 "#;
 
-/// A test that runs the shell blocks of one guide. The test fails if a search string in `only`,
-/// `skip` or `replace` matches no block.
+/// A test that runs the shell blocks of one guide, and checks the output that the guide shows for
+/// them. The test fails if a search string in `only`, `skip` or `replace` matches no block.
 #[derive(Default)]
 pub struct Guide<'a> {
     /// File name in `docs/guides`.
@@ -126,28 +174,49 @@ pub struct Guide<'a> {
 
 impl Guide<'_> {
     pub fn run(&self) {
-        let mut blocks = shell_blocks(&format!("guides/{}", self.page));
-        for text in self.only {
-            assert!(blocks.concat().contains(text), "no block has `{text}`");
-        }
-        if !self.only.is_empty() {
-            blocks.retain(|block| self.only.iter().any(|text| block.contains(text)));
-        }
-        for &(text, reason) in self.skip {
-            let before = blocks.len();
-            for block in blocks.iter().filter(|block| block.contains(text)) {
-                assert!(block.starts_with(REQUIRES), "skipped, but not marked:\n{block}");
-            }
-            blocks.retain(|block| !block.contains(text));
-            assert!(blocks.len() < before, "no block has `{text}` ({reason})");
-        }
-        let mut steps = blocks.concat();
+        let text = read_page(&format!("guides/{}", self.page));
+        let examples = self.select(examples(&text));
+        let mut steps: String = examples.iter().map(Example::instrumented).collect();
         for &(text, replacement) in self.replace {
             assert!(steps.contains(text), "no block has `{text}`");
             steps = steps.replace(text, replacement);
         }
         let parts = [DEFAULT_ADDRESSES, FUNCTIONS, self.setup, steps.as_str(), self.finish];
         let printed = run_script(&parts.join("\n"), self.variables);
+
+        let mut outputs = printed.split(DELIMITER).skip(1).step_by(2);
+        let mut mismatches = Vec::new();
+        for Example { script, output } in &examples {
+            let Some(shown) = output else { continue };
+            let output = outputs.next().expect("the script ended early");
+            if !output_matches(shown, output) {
+                mismatches.push(format!("{script}prints:\n{output}"));
+            }
+        }
+        assert!(mismatches.is_empty(), "{} differs:\n{}", self.page, mismatches.join("\n"));
         assert_contains_in_order(&printed, self.expect);
+    }
+
+    /// Applies `only` and `skip`.
+    fn select<'e>(&self, mut examples: Vec<Example<'e>>) -> Vec<Example<'e>> {
+        for text in self.only {
+            let found = examples.iter().any(|example| example.script.contains(text));
+            assert!(found, "no block has `{text}`");
+        }
+        if !self.only.is_empty() {
+            examples.retain(|example| self.only.iter().any(|text| example.script.contains(text)));
+        }
+        for &(text, reason) in self.skip {
+            let before = examples.len();
+            for Example { script, output } in &examples {
+                if script.contains(text) {
+                    assert!(script.starts_with(REQUIRES), "skipped, but not marked:\n{script}");
+                    assert!(output.is_none(), "skipped, but its output is shown:\n{script}");
+                }
+            }
+            examples.retain(|example| !example.script.contains(text));
+            assert!(examples.len() < before, "no block has `{text}` ({reason})");
+        }
+        examples
     }
 }
