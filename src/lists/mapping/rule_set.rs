@@ -147,13 +147,22 @@ impl RuleBuilder<'_> {
         });
         let has_subscribers = skipping.clone().next().is_some();
         let is_named = |rule: &Rule| roles::classify(&rule.column).0 != Role::Unknown;
-        let has_channel = skipping.into_iter().any(|(rule, _)| {
-            is_named(rule)
-                && rule.purpose.as_ref().is_some_and(|scope| scope.starts_with("marketing."))
-        });
+        // The channels for which a column names subscribers.
+        let channels: Vec<String> = skipping
+            .filter(|(rule, _)| is_named(rule))
+            .filter_map(|(rule, _)| channel(rule).cloned())
+            .collect();
         let mut doubtful = Vec::new();
-        for (mut rule, confidence) in candidates {
+        for (mut rule, mut confidence) in candidates {
             let column = self.column(&rule);
+            // Next to the subscribers of another channel, a `yes` in every row is current too.
+            if confidence == Confidence::Doubtful
+                && rule.words == Some(Words::ConsentFlag)
+                && !channels.is_empty()
+                && channel(&rule).is_some_and(|own| !channels.contains(own))
+            {
+                confidence = Confidence::Certain;
+            }
             let ask = |rule: &Rule| question(Cause::UnknownValue, rule, column);
             // Accepting one purpose does not exempt a person from an opt-out of everything.
             let is_partial = rule.purpose.is_some()
@@ -179,7 +188,7 @@ impl RuleBuilder<'_> {
                 || rule.purpose.as_deref() == Some(scope::MARKETING)
                     && self.has_type("email")
                     && !scope::may_need("email", &self.mapping.purposes);
-            if has_channel && may_be_foreign {
+            if !channels.is_empty() && may_be_foreign {
                 set.rules.push(only_subscriptions(&rule, column));
                 set.withheld.push(rule);
                 continue;
@@ -358,6 +367,11 @@ fn skips_rows(rule: &Rule, column: &ColumnSurvey) -> bool {
     let (matcher, blank) = (Matcher::new(rule), column.has(Word::Blank).then_some(""));
     let mut values = column.values().into_iter().map(|value| value.0).chain(blank);
     values.any(|value| matcher.effect(value) == RowEffect::NotOptedOut)
+}
+
+/// Returns the rule's purpose if it is one channel of marketing.
+fn channel(rule: &Rule) -> Option<&String> {
+    rule.purpose.as_ref().filter(|scope| scope.starts_with("marketing."))
 }
 
 /// Returns whether `rule` has an effect on some row.

@@ -125,6 +125,25 @@ fn question_never_shows_identifiers() {
     );
 }
 
+/// Returns the purposes that each row opts out of.
+fn row_purposes(text: &str, requested: &[&str]) -> Vec<String> {
+    let of_row = |line| match line {
+        Line::Row(_, row, _) => row.purposes.join(" "),
+        _ => String::new(),
+    };
+    let mapping = Mapping { purposes: options(requested).purposes, ..mapping(SMS, BY_EMAIL) };
+    read_all(open(text, &mapping).unwrap()).into_iter().map(of_row).collect()
+}
+
+#[test]
+fn channel_that_everyone_accepts_is_kept_next_to_another_channel() {
+    let subscribers = list("email_opt_in,sms_opt_in", &["yes,no", "yes,yes"]);
+    assert_eq!(row_purposes(&subscribers, &["marketing"]), [SMS, ""]);
+    assert_eq!(row_purposes(&subscribers, &[EMAIL, SMS]), [SMS, ""]);
+    // Without the other channel, this could be a list of former subscribers.
+    assert!(question(&subscribers, &options(&[EMAIL])).contains("--all-rows"));
+}
+
 #[test]
 fn columns_apply_only_to_their_own_purpose() {
     let shop = list(
@@ -135,16 +154,8 @@ fn columns_apply_only_to_their_own_purpose() {
     {
         assert_eq!(initials(&shop, &mapping(purpose, BY_EMAIL)), expected, "{purpose}");
     }
-    let purposes = |requested: &[&str]| {
-        let of_row = |line| match line {
-            Line::Row(_, row, _) => row.purposes.join(" "),
-            _ => String::new(),
-        };
-        let mapping = Mapping { purposes: options(requested).purposes, ..mapping(SMS, BY_EMAIL) };
-        read_all(open(&shop, &mapping).unwrap()).into_iter().map(of_row).collect::<Vec<_>>()
-    };
-    assert_eq!(purposes(&["marketing"]), [SMS, EMAIL, "", "marketing"]);
-    assert_eq!(purposes(&["sale", SMS])[..2], ["sale marketing.sms", "sale"]);
+    assert_eq!(row_purposes(&shop, &["marketing"]), [SMS, EMAIL, "", "marketing"]);
+    assert_eq!(row_purposes(&shop, &["sale", SMS])[..2], ["sale marketing.sms", "sale"]);
     assert!(question(&shop, &options(&["*"])).contains("--all-rows"));
 
     for header in ["Opt In", "Do Not Contact", "Blacklisted"] {
