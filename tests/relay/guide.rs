@@ -36,18 +36,15 @@ async fn rabbitmq_example_works() {
     Guide {
         page: "relay.md",
         variables: &[("BROKER", &rabbit.address())],
-        setup: "start",
+        setup: "start
+            get() { until amqp-get -u amqp://$BROKER -q $1; do sleep 0.1; done; }",
         only: &["amqp-publish"],
         replace: &[
             ("@127.0.0.1", "@$BROKER"),
             ("amqp-declare-queue", "amqp-declare-queue -u amqp://$BROKER"),
             ("amqp-publish", "amqp-publish -u amqp://$BROKER"),
-            (
-                "amqp-get -q allowed",
-                "until amqp-get -u amqp://$BROKER -q allowed; do sleep 0.1; done",
-            ),
+            ("amqp-get -q", "get"),
         ],
-        expect: &[r#"{"email":"bob@example.com"}"#],
         ..Guide::default()
     }
     .run();

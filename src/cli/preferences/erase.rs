@@ -13,8 +13,8 @@ use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
 /// Permanently erase a person, and keep only an opt-out of all purposes
 ///
 /// Removes the person's opt-ins, links, region, evidence, list memberships and processing reports.
-/// Their earlier events are hidden at once, and are deleted from every node within the erasure
-/// period. The command shows what the erasure covers, and asks for confirmation.
+/// Their earlier events disappear from their history at once, and are deleted from every node
+/// within the erasure period. The command shows what the erasure covers, and asks for confirmation.
 #[derive(Debug, Args)]
 #[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct EraseArgs {

@@ -1,6 +1,14 @@
 //! Deletes the events of erased people from this node's files, once their removal is authorized.
 //! See `docs/design/erasure.md`.
 //!
+//! 1. The node writes a snapshot, which makes the authorization durable, and purges the Raft log.
+//! 2. It copies the remaining log to a new sled database, because sled keeps deleted records in its
+//!    file. It also clears `log.ring` and the copy in `log.mark`. Writes wait during this step.
+//! 3. It replaces each affected bundle of the journal atomically. It accepts a peer's markers only
+//!    if their authorization is durable.
+//! 4. It rewrites its processing reports and `replaced/` entries, and records completion in the
+//!    file `removal`.
+//!
 //! Every step can be repeated, so a node that is interrupted starts over.
 
 use std::{

@@ -8,18 +8,11 @@ use super::START_WITH_PRINCIPALS;
 fn import_and_scrub_guide_works() {
     Guide {
         page: "import-and-scrub.md",
-        // Imports only the first rows of the sample list and the row for grace@example.com.
         setup: &[
             START_WITH_PRINCIPALS,
-            r#"printf 'email,status\nlin@example.com,paused\n' > contacts.csv
-            mkdir examples
-            grace=$(printf grace@example.com | sha256sum | cut -c1-64)
-            sed -n "1,20p; /$grace/p" "$root/examples/suppression-list.csv" \
-              > examples/suppression-list.csv
-            printf 'email\nada@example.com\n' > newsletter.csv
+            r#"printf 'email\nada@example.com\n' > newsletter.csv
             refrain import newsletter.csv --list newsletter --purpose marketing.email
             printf 'email\nlin@example.com\n' > suppressed.csv
-            printf 'email\nada@example.com\ngrace@example.com\n' > customers.csv
             consume() { printf '{"email":"%s@example.com"}\n' grace ada; }
             send() { sed 's/^/sent /'; }"#,
         ]

@@ -98,7 +98,7 @@ fn preference_center_guide_works() {
     Guide {
         page: "preference-center.md",
         setup: "start",
-        replace: &[(":7400", ":7400 > link")],
+        replace: &[("--base http://127.0.0.1:7400", "--base http://127.0.0.1:7400 > link")],
         finish: r#"curl -fsS "$(grep -o 'http://[^ ]*' link)""#,
         expect: &["<html", "<form"],
         ..Guide::default()

@@ -57,8 +57,9 @@ fn identifiers_guide_works() {
             REFRAIN_TOKEN=approver-token refrain changes approve $(after 'changes approve' proposed)",
         )],
         finish: "refrain opt-out --email ada@example.com --all
+            echo finished
             refrain check --id account_id:42 --purpose sale || true",
-        expect: &["DENY"],
+        expect: &["finished\nDENY"],
         ..Guide::default()
     }
     .run();

@@ -126,6 +126,7 @@ PYTHON
         finish: r#"path=$(sed -n 's|^List-Unsubscribe: <https://[^/]*\(.*\)>|\1|p' headers)
             body=$(sed -n 's/^List-Unsubscribe-Post: //p' headers)
             curl --fail -sS -o /dev/null -d "$body" "http://127.0.0.1:7400$path"
+            echo unsubscribed
             refrain check --email ada@example.com --purpose marketing.email || test $? = 3
             retry grep grace received
             cat received
@@ -133,7 +134,7 @@ PYTHON
         expect: &[
             "List-Unsubscribe: <https://optout.example.com/u/",
             "List-Unsubscribe-Post: List-Unsubscribe=One-Click",
-            "DENY",
+            "unsubscribed\nDENY",
             r#""identifier":"grace@example.com""#,
             r#""purpose":"sale""#,
         ],

@@ -142,7 +142,7 @@ fn postgres_guide_works() {
         replace: &[
             ("127.0.0.1:5432", "127.0.0.1:$PGPORT"),
             ("sleep 3", "retry sh -c 'refrain sync status | grep -w ok'"),
-            ("sleep 1", "retry sh -c \"psql shop -tc 'SELECT reason FROM refrain_internal.people_decisions' | grep OPTED_OUT\""),
+            ("sleep 1", "retry sh -c \"psql shop -tc 'SELECT reason FROM refrain_internal.people_decisions' | grep -c OPTED_OUT | grep -x 2\""),
         ],
         expect: &["would write 4 allowed", "ada@example.com", "grace@example.com", "(1 row)"],
         ..Guide::default()
