@@ -51,6 +51,9 @@ async fn shown_output_matches_the_binary() {
                 .unwrap();
             let printed = String::from_utf8(output.stdout).unwrap();
             assert!(output_matches(expected, &printed), "{}: {command}\n{printed}", page.display());
+            // Wildcards match a failed command too.
+            let is_hidden = expected.iter().all(|line| *line == "...");
+            assert!(output.status.success() || !is_hidden, "{}: {command} failed", page.display());
             commands += 1;
         }
     }
