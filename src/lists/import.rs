@@ -251,7 +251,11 @@ impl Table {
 
     /// Describes for the user how the list is interpreted, including every column that matters.
     pub fn notes(&self) -> Vec<String> {
-        self.notes_with(&[], &[])
+        let mut notes = self.notes_with(&[], &[]);
+        if let Some(question) = self.resolved.channel_dates(&self.layout.names, self.survey()) {
+            notes.push(format!("{question}; {}", question.flags().concat()));
+        }
+        notes
     }
 
     /// Returns the notes that may show a mistake in a filter, as after a list is renamed.

@@ -39,6 +39,9 @@ pub enum Question {
         /// False if the columns also select rows.
         can_ignore: bool,
     },
+    /// The dates in these columns are each about only one of the import's purposes, such as
+    /// `purpose`.
+    ChannelDates { columns: Vec<String>, purpose: &'static str },
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
     /// The dates in the time column cannot be read.
@@ -219,6 +222,11 @@ impl Question {
                 "the dates in {} are not read, although they may say when each person opted out",
                 quoted_list(columns)
             ),
+            Self::ChannelDates { columns, .. } => format!(
+                "the dates in {} cannot be used, because they are not about all of the import's \
+                 purposes",
+                quoted_list(columns)
+            ),
             Self::Channel { column, .. } => format!(
                 "according to {}, some rows may be about another channel or purpose",
                 name(column)
@@ -295,6 +303,9 @@ impl Question {
                     can_ignore.then(|| format!("otherwise, pass {}", each(columns, &ignore, " ")));
                 [read].into_iter().chain(skip).collect()
             }
+            Self::ChannelDates { purpose, .. } => vec![format!(
+                "import the file once for each purpose, starting with only --purpose {purpose}"
+            )],
             Self::Channel { column, channels } => vec![
                 format!(
                     "to skip those rows, pass --only-if {}",

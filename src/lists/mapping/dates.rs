@@ -176,10 +176,29 @@ impl Resolved {
     /// Returns the question about columns that could have the time of each opt-out.
     pub fn date_question(&self, names: &[String], survey: &Survey) -> Option<Question> {
         let found = self.time_candidates(names, survey);
-        (self.time_column.is_none() && !found.is_empty()).then(|| Question::UnreadDates {
+        if self.time_column.is_some() || found.is_empty() {
+            return self.channel_dates(names, survey);
+        }
+        Some(Question::UnreadDates {
             columns: found.iter().map(|entry| names[entry.1].clone()).collect(),
             can_ignore: found.iter().all(|entry| self.unread.contains(&entry.1)),
         })
+    }
+
+    /// Returns the question about columns that date the opt-outs of only one of the purposes. A row
+    /// has a single date, so those opt-outs would get none, or that of another channel.
+    pub fn channel_dates(&self, names: &[String], survey: &Survey) -> Option<Question> {
+        if self.time_column.is_some_and(|index| specific_topics(&names[index]).is_empty()) {
+            return None;
+        }
+        let dated = self.dated_rules(names, survey).into_iter().chain(self.time_column);
+        let columns: Vec<String> = dated
+            .map(|index| names[index].clone())
+            .filter(|name| !specific_topics(name).is_empty())
+            .filter(|name| !self.dates_this_choice(name, names))
+            .collect();
+        let purpose = specific_topics(columns.first()?)[0];
+        (self.mapping.purposes != [purpose]).then_some(Question::ChannelDates { columns, purpose })
     }
 
     /// Returns the question about a time column that cannot be read reliably.

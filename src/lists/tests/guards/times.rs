@@ -127,6 +127,31 @@ fn only_dates_of_the_opt_out_are_read_or_suggested() {
 }
 
 #[test]
+fn dates_of_several_channels_need_separate_imports() {
+    let text = list(
+        "Email Opt Out,Email Opt Out Date,SMS Opt Out,SMS Opt Out Date",
+        &["true,2026-03-02,false,", "true,2026-03-02,true,2026-11-02"],
+    );
+    let table = |purposes: &[&str], settings: &str| {
+        let settings = mapping(SMS, &format!("{BY_EMAIL}\n{settings}"));
+        open(&text, &Mapping { purposes: options(purposes).purposes, ..settings }).unwrap()
+    };
+    for settings in ["", "time_column = 'SMS Opt Out Date'"] {
+        for purposes in [&["marketing"][..], &[EMAIL, SMS]] {
+            let table = table(purposes, settings);
+            let advice = table.date_question().expect("no question").flags().concat();
+            assert!(advice.contains("--purpose marketing.email"), "{advice}");
+            assert!(table.notes().concat().contains(&advice));
+        }
+    }
+    for (purpose, column) in [(EMAIL, "Email Opt Out Date"), (SMS, "SMS Opt Out Date")] {
+        let table = table(&[purpose], "");
+        assert_eq!(table.mapping().time_column.as_deref(), Some(column));
+        assert_eq!(table.date_question(), None);
+    }
+}
+
+#[test]
 fn creation_time_next_to_an_id_needs_an_answer() {
     let table = open(list("id,created_at", &["7,2026-03-02"]), &options(&[EMAIL])).unwrap();
     assert!(table.date_question().is_some());

@@ -154,6 +154,9 @@ fn choices(question: &Question) -> Markup {
                 }
                 @if *can_ignore { (choice("radio", "time_column", "", &html! { "None of these" })) }
             }
+            Question::ChannelDates { .. } => {
+                p.soft { "Import the file once for each purpose, such as email and then texts." }
+            }
             Question::DateOrder { .. } => {
                 p.soft { "What does 03/04/2026 mean in this file?" }
                 (choice("radio", "date_format", "day-first", &html! { "3 April 2026" }))
