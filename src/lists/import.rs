@@ -207,7 +207,8 @@ impl Table {
         });
         let order = mapping.time_column.clone().filter(|_| self.reader.doubts_dates);
         let order = order.map(|column| Question::DateOrder { column });
-        let time = self.resolved.time_question().or(order);
+        let channels = self.resolved.channel_dates(&self.layout.names, self.survey());
+        let time = channels.or(self.resolved.time_question()).or(order);
         let mut questions = Vec::new();
         let all = self.questions.iter().cloned().chain(unknown);
         for question in all.chain(self.reader.conflicts()).chain(time) {
@@ -251,11 +252,7 @@ impl Table {
 
     /// Describes for the user how the list is interpreted, including every column that matters.
     pub fn notes(&self) -> Vec<String> {
-        let mut notes = self.notes_with(&[], &[]);
-        if let Some(question) = self.resolved.channel_dates(&self.layout.names, self.survey()) {
-            notes.push(format!("{question}; {}", question.flags().concat()));
-        }
-        notes
+        self.notes_with(&[], &[])
     }
 
     /// Returns the notes that may show a mistake in a filter, as after a list is renamed.

@@ -304,7 +304,8 @@ impl Question {
                 [read].into_iter().chain(skip).collect()
             }
             Self::ChannelDates { purpose, .. } => vec![format!(
-                "import the file once for each purpose, starting with only --purpose {purpose}"
+                "import the file once for each purpose, starting with only --purpose {purpose}; if \
+                 you have imported it for several at once, undo that import first"
             )],
             Self::Channel { column, channels } => vec![
                 format!(

@@ -119,7 +119,12 @@ impl LinkFileArgs {
         summary.show(self.dry_run, output)?;
         if let Some(TableError::Ambiguous(questions)) = &mut end {
             questions.retain(|question| {
-                !matches!(question, Question::DateOrder { .. } | Question::Dates { .. })
+                !matches!(
+                    question,
+                    Question::ChannelDates { .. }
+                        | Question::DateOrder { .. }
+                        | Question::Dates { .. }
+                )
             });
             if questions.is_empty() {
                 end = None;

@@ -176,10 +176,7 @@ impl Resolved {
     /// Returns the question about columns that could have the time of each opt-out.
     pub fn date_question(&self, names: &[String], survey: &Survey) -> Option<Question> {
         let found = self.time_candidates(names, survey);
-        if self.time_column.is_some() || found.is_empty() {
-            return self.channel_dates(names, survey);
-        }
-        Some(Question::UnreadDates {
+        (self.time_column.is_none() && !found.is_empty()).then(|| Question::UnreadDates {
             columns: found.iter().map(|entry| names[entry.1].clone()).collect(),
             can_ignore: found.iter().all(|entry| self.unread.contains(&entry.1)),
         })

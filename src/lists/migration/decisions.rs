@@ -63,7 +63,10 @@ impl Decisions {
         questions.retain(|question| match question {
             // A filter on consents shows that the file has a status.
             Question::Purpose { .. } => !mapping.subscribers || !mapping.consent.only_if.is_empty(),
-            Question::Country | Question::DateOrder { .. } | Question::Dates { .. } => false,
+            Question::Country
+            | Question::ChannelDates { .. }
+            | Question::DateOrder { .. }
+            | Question::Dates { .. } => false,
             _ => true,
         });
         if questions.is_empty() { Ok(()) } else { Err(TableError::Ambiguous(questions)) }

@@ -142,6 +142,12 @@ fn channel_that_everyone_accepts_is_kept_next_to_another_channel() {
     assert_eq!(row_purposes(&subscribers, &[EMAIL, SMS]), [SMS, ""]);
     // Without the other channel, this could be a list of former subscribers.
     assert!(question(&subscribers, &options(&[EMAIL])).contains("--all-rows"));
+    // So could a list in which nobody accepts the other channel.
+    let ambiguous = list("email_opt_in,sms_opt_in", &["yes,no", "yes,no"]);
+    for purposes in [&["marketing"][..], &[EMAIL, SMS]] {
+        let mapping = Mapping { purposes: options(purposes).purposes, ..mapping(SMS, BY_EMAIL) };
+        assert!(question(&ambiguous, &mapping).contains("`email_opt_in`"));
+    }
 }
 
 #[test]

@@ -132,22 +132,20 @@ fn dates_of_several_channels_need_separate_imports() {
         "Email Opt Out,Email Opt Out Date,SMS Opt Out,SMS Opt Out Date",
         &["true,2026-03-02,false,", "true,2026-03-02,true,2026-11-02"],
     );
-    let table = |purposes: &[&str], settings: &str| {
-        let settings = mapping(SMS, &format!("{BY_EMAIL}\n{settings}"));
-        open(&text, &Mapping { purposes: options(purposes).purposes, ..settings }).unwrap()
+    let requested = |purposes: &[&str], settings: &str| Mapping {
+        purposes: options(purposes).purposes,
+        ..mapping(SMS, &format!("{BY_EMAIL}\n{settings}"))
     };
     for settings in ["", "time_column = 'SMS Opt Out Date'"] {
         for purposes in [&["marketing"][..], &[EMAIL, SMS]] {
-            let table = table(purposes, settings);
-            let advice = table.date_question().expect("no question").flags().concat();
-            assert!(advice.contains("--purpose marketing.email"), "{advice}");
-            assert!(table.notes().concat().contains(&advice));
+            let question = question(&text, &requested(purposes, settings));
+            assert!(question.contains("only --purpose marketing."), "{question}");
         }
     }
     for (purpose, column) in [(EMAIL, "Email Opt Out Date"), (SMS, "SMS Opt Out Date")] {
-        let table = table(&[purpose], "");
+        let table = open(&text, &requested(&[purpose], "")).unwrap();
         assert_eq!(table.mapping().time_column.as_deref(), Some(column));
-        assert_eq!(table.date_question(), None);
+        assert_eq!(read_all(table).len(), 2);
     }
 }
 

@@ -373,9 +373,8 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
         }
         @if let Some(dates) = dates {
             div.notice.bad role="alert" { p {
-                "The result may depend on dates that were not read. Answer the question below, \
-                 and import the file again. If a consent was revoked by mistake, undo this import \
-                 first."
+                "The result may depend on dates that were not read. Select their column and import \
+                 the file again. If a consent was revoked by mistake, undo this import first."
             } }
             (question::inputs(std::slice::from_ref(dates), &batches.summary.mapping))
         }
