@@ -217,6 +217,12 @@ impl Table {
         questions
     }
 
+    /// Returns the question that requires a separate import for each channel, if there is one.
+    pub fn channel_question(&self) -> Option<Question> {
+        let mut questions = self.questions().into_iter();
+        questions.find(|question| matches!(question, Question::SeveralChannels { .. }))
+    }
+
     /// Returns the question about date columns that are not read. It matters only if a row meets a
     /// consent, so [`Self::next`] does not raise it.
     pub fn date_question(&self) -> Option<Question> {

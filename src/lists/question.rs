@@ -39,9 +39,9 @@ pub enum Question {
         /// False if the columns also select rows.
         can_ignore: bool,
     },
-    /// The dates in these columns are each about only one of the import's purposes, such as
-    /// `purpose`.
-    ChannelDates { columns: Vec<String>, purpose: &'static str },
+    /// The import is for several channels, but `columns` can be read only in an import for their
+    /// own channel, such as `purpose`.
+    SeveralChannels { columns: Vec<String>, purpose: String },
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
     /// The dates in the time column cannot be read.
@@ -222,9 +222,8 @@ impl Question {
                 "the dates in {} are not read, although they may say when each person opted out",
                 quoted_list(columns)
             ),
-            Self::ChannelDates { columns, .. } => format!(
-                "the dates in {} cannot be used, because they are not about all of the import's \
-                 purposes",
+            Self::SeveralChannels { columns, .. } => format!(
+                "cannot read {} correctly in an import for several purposes",
                 quoted_list(columns)
             ),
             Self::Channel { column, .. } => format!(
@@ -303,10 +302,10 @@ impl Question {
                     can_ignore.then(|| format!("otherwise, pass {}", each(columns, &ignore, " ")));
                 [read].into_iter().chain(skip).collect()
             }
-            Self::ChannelDates { purpose, .. } => vec![format!(
-                "import the file once for each purpose, starting with only --purpose {purpose}; if \
-                 you have imported it for several at once, undo that import first"
-            )],
+            Self::SeveralChannels { purpose, .. } => vec![
+                format!("import the file once for each purpose, as with only --purpose {purpose}"),
+                "include every purpose that a general opt-out in the file covers".to_owned(),
+            ],
             Self::Channel { column, channels } => vec![
                 format!(
                     "to skip those rows, pass --only-if {}",

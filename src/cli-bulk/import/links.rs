@@ -121,7 +121,7 @@ impl LinkFileArgs {
             questions.retain(|question| {
                 !matches!(
                     question,
-                    Question::ChannelDates { .. }
+                    Question::SeveralChannels { .. }
                         | Question::DateOrder { .. }
                         | Question::Dates { .. }
                 )

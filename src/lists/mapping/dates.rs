@@ -192,10 +192,12 @@ impl Resolved {
         let columns: Vec<String> = dated
             .map(|index| names[index].clone())
             .filter(|name| !specific_topics(name).is_empty())
+            .filter(|name| roles::may_concern(name, &self.mapping.purposes))
             .filter(|name| !self.dates_this_choice(name, names))
             .collect();
-        let purpose = specific_topics(columns.first()?)[0];
-        (self.mapping.purposes != [purpose]).then_some(Question::ChannelDates { columns, purpose })
+        let purpose = specific_topics(columns.first()?).first()?.to_string();
+        let has_others = self.mapping.purposes.iter().any(|other| *other != purpose);
+        has_others.then_some(Question::SeveralChannels { columns, purpose })
     }
 
     /// Returns the question about a time column that cannot be read reliably.

@@ -99,9 +99,8 @@ impl RuleBuilder<'_> {
         if !has_selection {
             set.doubts_unmarked |= !doubtful.is_empty();
             set.questions.extend(doubtful);
-        } else if let Some(rule) = self.undecided_channel(&set.rules) {
-            set.questions.push(question(Cause::UnknownValue, rule, self.column(rule)));
-            set.doubts_unmarked = true;
+        } else {
+            set.questions.extend(self.undecided_channel(&set.rules));
         }
         let is_uncovered = |purpose: &&String| {
             scope::is_marketing(purpose)
@@ -307,22 +306,24 @@ impl RuleBuilder<'_> {
             && (marks_all || (Matcher::new(rule).can_skip() && !column.is_blank()))
     }
 
-    /// Returns the rule for a channel that every row accepts, if the rule has no effect and no other
-    /// rule decides about that channel. Every row would then be opted out of it.
-    fn undecided_channel<'r>(&self, rules: &'r [Rule]) -> Option<&'r Rule> {
+    /// Returns the question about a channel that every row accepts, if its rule has no effect and no
+    /// other rule decides about that channel. Every row would then be opted out of it.
+    fn undecided_channel(&self, rules: &[Rule]) -> Option<Question> {
         let is_decided = |channel: &String| {
             rules.iter().any(|rule| {
                 scope::applies(rule.purpose.as_deref(), channel) && self.distinguishes_rows(rule)
             })
         };
-        rules.iter().find(|rule| {
+        let rule = rules.iter().find(|rule| {
             let column = self.column(rule);
             rule.words == Some(Words::ConsentFlag)
                 && column.has(Word::Yes)
                 && column.has_only(&[Word::Yes])
                 && !self.is_side_channel(rule)
                 && channel(rule).is_some_and(|channel| !is_decided(channel))
-        })
+        })?;
+        let columns = vec![rule.column.clone()];
+        Some(Question::SeveralChannels { columns, purpose: rule.purpose.clone()? })
     }
 
     /// Returns a status that mixes the progress of a request with other values.

@@ -64,7 +64,7 @@ impl Decisions {
             // A filter on consents shows that the file has a status.
             Question::Purpose { .. } => !mapping.subscribers || !mapping.consent.only_if.is_empty(),
             Question::Country
-            | Question::ChannelDates { .. }
+            | Question::SeveralChannels { .. }
             | Question::DateOrder { .. }
             | Question::Dates { .. } => false,
             _ => true,

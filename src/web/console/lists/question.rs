@@ -154,7 +154,7 @@ fn choices(question: &Question) -> Markup {
                 }
                 @if *can_ignore { (choice("radio", "time_column", "", &html! { "None of these" })) }
             }
-            Question::ChannelDates { .. } => {
+            Question::SeveralChannels { .. } => {
                 p.soft { "Import the file once for each purpose, such as email and then texts." }
             }
             Question::DateOrder { .. } => {
