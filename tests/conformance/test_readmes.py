@@ -16,7 +16,8 @@ def project(request, tmp_path, cluster, packages):
     text = (ROOT / "clients" / request.param / "README.md").read_text()
     # The port comes last, because it can contain the account ID's digits.
     text = text.replace("4711", tmp_path.name).replace("8000", str(port))
-    install, *blocks = code_blocks(text)
+    # The Gin example needs a module from the network.
+    install, *blocks = (block for block in code_blocks(text) if "gin.Context" not in block)
     shutil.copytree(packages, tmp_path, dirs_exist_ok=True)
     environment = ENVIRONMENT | {
         "PATH": f"{binary().parent}:{ENVIRONMENT['PATH']}",
