@@ -145,3 +145,19 @@ fn explanations_match_decisions_and_remedies_reverse_them() {
     println!("{rules:?}");
     assert!(rules.len() >= 8, "the histories cover too little: {rules:?}");
 }
+
+#[test]
+fn remedy_revokes_a_suspended_opt_out_of_a_descendant() {
+    use super::steps::{Action, Check, Id::Email, Purpose, Space::Brand, Step};
+
+    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
+    for step in [
+        Step::ByValue(Brand, vec![Email], Action::AskToConfirm(Purpose::All)),
+        Step::ByValue(Brand, vec![Email], Action::OptOut(Purpose::Mail, None)),
+        Step::Override(Brand, 7),
+    ] {
+        cluster.apply(&step).unwrap();
+    }
+    let check = Check { space: Brand, ids: vec![Email], purpose: Purpose::Marketing, region: None };
+    assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::Unconfirmed));
+}

@@ -20,7 +20,9 @@ impl Explainer<'_> {
             return Some(Remedy { end_overrides: true, ..Default::default() });
         }
         if verdict.decision == Decision::Deny {
-            return self.opt_in(evaluation);
+            // An override hides a descendant's opt-out, which needs a consent of its own.
+            let without_overrides = Evaluation { has_overrides: false, ..*evaluation };
+            return self.opt_in(evaluation).or_else(|| self.opt_in(&without_overrides));
         }
         self.opt_out(evaluation).or_else(|| {
             let remedy = self.opt_out(&Evaluation { has_overrides: false, ..*evaluation })?;
