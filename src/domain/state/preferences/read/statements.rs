@@ -306,8 +306,12 @@ fn stated(
     let mut requested = None;
     if change == Change::OptIn {
         statement.record.set_extra_time(event.valid_until.unwrap_or_default());
-        if let Some(all) = state.named_by_opt_in(key.namespace(), event) {
-            statement.record.set_companions(Companions::beside(&all, named));
+        // A companion may have become a placeholder since, so the stored opt-in is more exact.
+        let is_same = |record: &&Record| record.opts_in() && record.event_id() == event.id;
+        let stored = state.records.get(&key).all().find(is_same).and_then(Record::companions);
+        let all = state.named_by_opt_in(key.namespace(), event);
+        if let Some(companions) = stored.or(all.map(|all| Companions::beside(&all, named))) {
+            statement.record.set_companions(companions);
         }
         statement.record = with_current_text(state, statement.record);
         let loaded_at = event.expressed_at.filter(|_| event.signal == Signal::Operator);
