@@ -40,7 +40,7 @@ pub enum Question {
         can_ignore: bool,
     },
     /// The import is for several channels, but `columns` can be read only in an import for their
-    /// own channel, such as `purpose`.
+    /// own channel. `purpose` is a channel to start with.
     SeveralChannels { columns: Vec<String>, purpose: String },
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
@@ -304,7 +304,8 @@ impl Question {
             }
             Self::SeveralChannels { purpose, .. } => vec![
                 format!("import the file once for each purpose, as with only --purpose {purpose}"),
-                "include every purpose that a general opt-out in the file covers".to_owned(),
+                "a column such as `Do Not Contact` also needs an import for marketing.phone"
+                    .to_owned(),
             ],
             Self::Channel { column, channels } => vec![
                 format!(

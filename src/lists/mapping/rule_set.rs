@@ -96,11 +96,11 @@ impl RuleBuilder<'_> {
             set.questions.push(question);
             set.doubts_unmarked = true;
         }
-        if !has_selection {
+        if has_selection {
+            set.questions.extend(self.undecided_channel(&set.rules));
+        } else {
             set.doubts_unmarked |= !doubtful.is_empty();
             set.questions.extend(doubtful);
-        } else {
-            set.questions.extend(self.undecided_channel(&set.rules));
         }
         let is_uncovered = |purpose: &&String| {
             scope::is_marketing(purpose)
@@ -306,8 +306,8 @@ impl RuleBuilder<'_> {
             && (marks_all || (Matcher::new(rule).can_skip() && !column.is_blank()))
     }
 
-    /// Returns the question about a channel that every row accepts, if its rule has no effect and no
-    /// other rule decides about that channel. Every row would then be opted out of it.
+    /// Returns the question about a channel that every row accepts, if its rule has no effect and
+    /// no other rule decides about that channel. Every row would then be opted out of it.
     fn undecided_channel(&self, rules: &[Rule]) -> Option<Question> {
         let is_decided = |channel: &String| {
             rules.iter().any(|rule| {
@@ -322,8 +322,10 @@ impl RuleBuilder<'_> {
                 && !self.is_side_channel(rule)
                 && channel(rule).is_some_and(|channel| !is_decided(channel))
         })?;
-        let columns = vec![rule.column.clone()];
-        Some(Question::SeveralChannels { columns, purpose: rule.purpose.clone()? })
+        // That channel has no opt-outs to import, so suggest one that has.
+        let purpose = rules.iter().filter_map(channel).find(|channel| is_decided(channel));
+        let purpose = purpose.or(channel(rule))?.clone();
+        Some(Question::SeveralChannels { columns: vec![rule.column.clone()], purpose })
     }
 
     /// Returns a status that mixes the progress of a request with other values.

@@ -146,7 +146,20 @@ fn channel_that_everyone_accepts_is_kept_next_to_another_channel() {
     let ambiguous = list("email_opt_in,sms_opt_in", &["yes,no", "yes,no"]);
     for purposes in [&["marketing"][..], &[EMAIL, SMS]] {
         let mapping = Mapping { purposes: options(purposes).purposes, ..mapping(SMS, BY_EMAIL) };
-        assert!(question(&ambiguous, &mapping).contains("`email_opt_in`"));
+        let question = question(&ambiguous, &mapping);
+        assert!(question.contains("`email_opt_in`") && question.contains(SMS), "{question}");
+    }
+}
+
+#[test]
+fn general_flag_keeps_the_channels_that_a_person_did_not_leave() {
+    for (header, rows) in [
+        ("Accepts Marketing,Accepts SMS Marketing", ["yes,no", "no,no"]),
+        ("do_not_contact,email_opt_in,sms_opt_in", ["false,yes,no", "true,yes,no"]),
+        ("unsubscribed,sms_opt_out", ["false,true", "true,true"]),
+    ] {
+        let purposes = row_purposes(&list(header, &rows), &["marketing"]);
+        assert_eq!(purposes, [SMS, "marketing"], "{header}");
     }
 }
 
