@@ -108,7 +108,7 @@ pub struct BenchArgs {
 
 impl BenchArgs {
     /// Runs the benchmark. Do not call this on a worker thread that sends requests, because
-    /// [`load::wait`] blocks the current thread.
+    /// `load::wait` blocks the current thread.
     pub fn run(self, session: &Session) -> CommandFuture<'_> {
         Box::pin(self.execute(session))
     }
