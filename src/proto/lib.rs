@@ -2,7 +2,6 @@
 
 #[cfg(feature = "server")]
 mod codec;
-#[cfg(feature = "server")]
 mod conversions;
 #[cfg(feature = "server")]
 pub mod descriptors;
