@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use refrain_base::purpose_tree::is_within;
 
 use super::{
-    Mapping, RowEffect, Words, markers,
+    Mapping, RowEffect, markers,
     rule::{ANY_VALUE, Matcher},
     scope,
     words::{Word, key},
@@ -62,8 +62,6 @@ struct BoundRule {
     column: usize,
     purpose: Option<String>,
     matcher: Matcher,
-    /// Whether the column is a yes or no to marketing as a whole, such as `Do Not Contact`.
-    is_general_flag: bool,
 }
 
 impl Selection {
@@ -75,8 +73,6 @@ impl Selection {
             column: index(&rule.column),
             purpose: rule.purpose.clone(),
             matcher: Matcher::new(rule),
-            is_general_flag: matches!(rule.words, Some(Words::ConsentFlag | Words::OptOutFlag))
-                && rule.purpose.as_deref().is_none_or(|purpose| purpose == scope::MARKETING),
         });
         Self {
             conditions: conditions
@@ -144,9 +140,7 @@ impl Selection {
             let scopes: HashSet<&String> = left.iter().flatten().copied().collect();
             let is_other =
                 |index: &usize| channel(*index).is_some_and(|scope| !scopes.contains(scope));
-            let keeps_channel = with(RowEffect::NotOptedOut).any(|index| {
-                is_other(&index) || purpose == scope::MARKETING && self.rules[index].is_general_flag
-            });
+            let keeps_channel = with(RowEffect::NotOptedOut).any(|index| is_other(&index));
             let is_blank = |index: &usize| {
                 let rule = &self.rules[*index];
                 !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))

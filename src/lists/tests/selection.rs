@@ -152,18 +152,6 @@ fn channel_that_everyone_accepts_is_kept_next_to_another_channel() {
 }
 
 #[test]
-fn general_flag_keeps_the_channels_that_a_person_did_not_leave() {
-    for (header, rows) in [
-        ("Accepts Marketing,Accepts SMS Marketing", ["yes,no", "no,no"]),
-        ("do_not_contact,email_opt_in,sms_opt_in", ["false,yes,no", "true,yes,no"]),
-        ("unsubscribed,sms_opt_out", ["false,true", "true,true"]),
-    ] {
-        let purposes = row_purposes(&list(header, &rows), &["marketing"]);
-        assert_eq!(purposes, [SMS, "marketing"], "{header}");
-    }
-}
-
-#[test]
 fn columns_apply_only_to_their_own_purpose() {
     let shop = list(
         "Accepts Email Marketing,Accepts SMS Marketing",
