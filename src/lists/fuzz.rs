@@ -32,7 +32,7 @@ pub fn tables(data: &[u8]) {
         let mut previous = 0;
         loop {
             let number = match table.next() {
-                Ok(Some(Line::Row(_, _, remarks))) if remarks == [Remark::Unlinked] => continue,
+                Ok(Some(Line::Row(_, _, remarks))) if Remark::is_repeat(&remarks) => continue,
                 Ok(Some(Line::Row(number, row, _))) => {
                     assert!(!row.identifiers.is_empty() && !row.purposes.is_empty());
                     number

@@ -14,7 +14,10 @@ use super::{
     identifiers::may_be_identifier,
     import_row::{Outcome, RowReader},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name, no_identifier_column},
-    mapping::{Resolved, RowEffect, Survey, dates::specific_topics, resolve, words::key},
+    mapping::{
+        Resolved, RowEffect, Survey, dates::specific_topics, resolve, scope::is_extra_channel,
+        words::key,
+    },
     records::{Record, Records},
     source::{Cancellation, Source, has_only_opt_outs},
 };
@@ -56,6 +59,8 @@ pub enum Remark {
     /// The row repeats a line, for a possible placeholder or the second reading of a phone number.
     /// The identifier is imported on its own, because linking it could join different people.
     Unlinked,
+    /// The row repeats a line, for a channel that the cluster may not have.
+    ExtraChannel,
     /// The row reports a bounce, and no wish of the person.
     Bounce,
     /// A phone number is in no known range of its country, but fits the country's general pattern.
@@ -67,6 +72,13 @@ pub enum Remark {
     /// Like [`Self::UnusableIdentifier`], but the list must be corrected, because the identifier is
     /// probably real and was not opted out as intended.
     MissedIdentifier(&'static str),
+}
+
+impl Remark {
+    /// Returns whether a row with these remarks is a further row of the previous line.
+    pub fn is_repeat(remarks: &[Self]) -> bool {
+        matches!(remarks, [Self::Unlinked | Self::ExtraChannel])
+    }
 }
 
 /// A list to import. Each line is accepted as a row, rejected, or skipped with an explanation.
@@ -209,8 +221,10 @@ impl Table {
         let order = order.map(|column| Question::DateOrder { column });
         let channels = self.resolved.channel_dates(&self.layout.names, self.survey());
         let time = channels.or(self.resolved.time_question()).or(order);
+        let general = self.reader.general_rule.map(|rule| &mapping.rules[rule]);
+        let general = general.map(|rule| self.resolved.other_channels_question(rule));
         let mut questions = Vec::new();
-        let all = self.questions.iter().cloned().chain(unknown);
+        let all = self.questions.iter().cloned().chain(unknown).chain(general);
         for question in all.chain(self.reader.conflicts()).chain(time) {
             add_question(&mut questions, question);
         }
@@ -356,6 +370,28 @@ impl Table {
     /// Returns the next non-empty line, or `None` at the end of the input. If questions are open at
     /// that point, fails with them instead.
     pub fn next(&mut self) -> Result<Option<Line>, TableError> {
+        let mut line = self.next_line()?;
+        if let Some(Line::Row(number, row, _)) = &mut line {
+            self.split_extra_channels(*number, row);
+        }
+        Ok(line)
+    }
+
+    /// Moves each channel that only a column implies, and that may not be registered, to a further
+    /// row. The cluster rejects a whole row if one of its purposes is unknown.
+    fn split_extra_channels(&mut self, line: u64, row: &mut ImportRow) {
+        let requested = &self.resolved.mapping.purposes;
+        let is_implied = |name: &String| is_extra_channel(name) && !requested.contains(name);
+        while row.purposes.len() > 1
+            && let Some(index) = row.purposes.iter().position(is_implied)
+        {
+            let purposes = vec![row.purposes.remove(index)];
+            let further = ImportRow { purposes, ..row.clone() };
+            self.pending.push(Line::Row(line, further, vec![Remark::ExtraChannel]));
+        }
+    }
+
+    fn next_line(&mut self) -> Result<Option<Line>, TableError> {
         self.cancellation.check()?;
         if let Some(line) = self.pending.pop() {
             return Ok(Some(line));

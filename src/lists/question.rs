@@ -42,6 +42,9 @@ pub enum Question {
     /// The import is for several channels, but `columns` can be read only in an import for their
     /// own channel. `purpose` is a channel to start with.
     SeveralChannels { columns: Vec<String>, purpose: String },
+    /// Rows opt out of a channel, while the column `general` shows no opt-out. `columns` are about
+    /// single channels, which are `purposes`.
+    OtherChannels { general: String, columns: Vec<String>, purposes: Vec<String> },
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
     /// The dates in the time column cannot be read.
@@ -167,6 +170,17 @@ impl Question {
         }
     }
 
+    /// Returns whether the answer affects only the times or the channels of the opt-outs.
+    pub fn is_about_details(&self) -> bool {
+        matches!(
+            self,
+            Self::SeveralChannels { .. }
+                | Self::OtherChannels { .. }
+                | Self::DateOrder { .. }
+                | Self::Dates { .. }
+        )
+    }
+
     /// Returns whether the column is understood except for some values, and shows subscribers.
     /// Importing every row or ignoring the column would opt them out.
     pub fn has_subscribers(&self) -> bool {
@@ -225,6 +239,11 @@ impl Question {
             Self::SeveralChannels { columns, .. } => format!(
                 "cannot read {} correctly in an import for several purposes",
                 quoted_list(columns)
+            ),
+            Self::OtherChannels { general, .. } => format!(
+                "cannot tell whether an opt-out of one channel covers the others, because {} shows \
+                 no opt-out in the same row",
+                name(general)
             ),
             Self::Channel { column, .. } => format!(
                 "according to {}, some rows may be about another channel or purpose",
@@ -307,6 +326,17 @@ impl Question {
                 "a column such as `Do Not Contact` also needs an import for marketing.phone"
                     .to_owned(),
             ],
+            Self::OtherChannels { columns, purposes, .. } => vec![
+                format!(
+                    "if it does not, import the file with only {}, and finally as now but with {}",
+                    each(purposes, &|name| format!("--purpose {name}"), ", then with only "),
+                    each(columns, &ignore, " ")
+                ),
+                format!(
+                    "if it does, pass {} with the values that mean an opt-out",
+                    each(columns, &|column| selection(column, "VALUE"), " ")
+                ),
+            ],
             Self::Channel { column, channels } => vec![
                 format!(
                     "to skip those rows, pass --only-if {}",
@@ -352,8 +382,11 @@ fn selection_flag(column: &str, values: &[ValueCount]) -> String {
         [] => ("VALUE".to_owned(), "list the values that mean an opt-out, separated by commas"),
         _ => (known.join(","), "add any other values that mean an opt-out"),
     };
-    let condition = shell_word(&format!("{column}={listed}"));
-    format!("to select rows, pass --opted-out-if {condition} ({advice})")
+    format!("to select rows, pass {} ({advice})", selection(column, &listed))
+}
+
+fn selection(column: &str, values: &str) -> String {
+    format!("--opted-out-if {}", shell_word(&format!("{column}={values}")))
 }
 
 /// Quotes `text` for a POSIX shell if necessary.

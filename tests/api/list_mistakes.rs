@@ -216,6 +216,22 @@ async fn console_import_with_wrong_type_warns_once() {
 }
 
 #[tokio::test]
+async fn unregistered_channel_is_reported_and_loses_no_other_opt_out() {
+    let list =
+        |name| format!("email,Do Not Email,Do Not Post,Do Not Text\n{name}@example.com,1,1,0\n");
+    let fixture = Fixture::start(&list("bob")).await;
+    let output = fixture.run("import list --purpose marketing", 65).await;
+    fixture.write("list", &list("cy"));
+    let page = fixture.upload("import", &[("purpose", "marketing"), ("what", "import")]).await;
+    for (name, report) in [("bob", output), ("cy", page)] {
+        assert_contains(&report, &["marketing.post", "is not registered"]);
+        let check = format!("check --email {name}@example.com --purpose marketing");
+        fixture.run(&format!("{check}.email"), 3).await;
+        fixture.run(&format!("{check}.sms"), 0).await;
+    }
+}
+
+#[tokio::test]
 async fn scrub_matches_other_spellings_and_ignores_zeros_beside_address() {
     let upper = "0A1B2C3D-0000-4000-8000-00000000000F";
     let fixture =

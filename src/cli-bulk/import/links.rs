@@ -13,7 +13,7 @@ use refrain_cli_shared::{
     list_failure, open_list, pluralize,
 };
 use refrain_client::Written;
-use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
+use refrain_lists::{Line, Mapping, Remark, Table, TableError};
 use refrain_proto::v1::{BatchWriteItem, LinkIdentifiersRequest, identifier::Form};
 use serde_json::{Value, json};
 
@@ -118,14 +118,7 @@ impl LinkFileArgs {
         }
         summary.show(self.dry_run, output)?;
         if let Some(TableError::Ambiguous(questions)) = &mut end {
-            questions.retain(|question| {
-                !matches!(
-                    question,
-                    Question::SeveralChannels { .. }
-                        | Question::DateOrder { .. }
-                        | Question::Dates { .. }
-                )
-            });
+            questions.retain(|question| !question.is_about_details());
             if questions.is_empty() {
                 end = None;
             }
@@ -279,6 +272,7 @@ async fn link(line: Line, writer: Option<&BatchWriter>) -> Result<LineResult, Co
             Remark::Bounce
             | Remark::Comment
             | Remark::Contradicted
+            | Remark::ExtraChannel
             | Remark::NewRange
             | Remark::UnusableTime(_) => {}
             Remark::NotOptedOut | Remark::Held | Remark::Superseded => {

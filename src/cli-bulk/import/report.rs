@@ -128,8 +128,7 @@ impl RowReport {
     /// Counts a parsed line and records its warnings. Returns the row to import, if any, and
     /// whether to send it as a bounce.
     pub fn record_line(&mut self, line: Line) -> Option<(TaggedRow, bool)> {
-        let is_repeated =
-            matches!(&line, Line::Row(_, _, remarks) if *remarks == [Remark::Unlinked]);
+        let is_repeated = matches!(&line, Line::Row(_, _, remarks) if Remark::is_repeat(remarks));
         self.rows += u64::from(!is_repeated && !matches!(line, Line::Remark(_, Remark::Comment)));
         match line {
             Line::Row(line, mut row, remarks) => {
@@ -159,6 +158,7 @@ impl RowReport {
         match remark {
             Remark::Comment => self.comments += 1,
             Remark::Bounce => self.bounces += 1,
+            Remark::ExtraChannel => {}
             Remark::Unlinked => self.unlinked += 1,
             Remark::NotOptedOut => self.subscribed += 1,
             Remark::NewRange => self.new_ranges.add(line, "check that the country is right"),

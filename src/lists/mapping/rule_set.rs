@@ -161,7 +161,7 @@ impl RuleBuilder<'_> {
             if confidence == Confidence::Doubtful
                 && rule.words == Some(Words::ConsentFlag)
                 && !channels.is_empty()
-                && channel(&rule).is_some_and(|own| !channels.contains(own))
+                && channel(&rule).is_none_or(|own| !channels.contains(own))
             {
                 confidence = Confidence::Certain;
             }

@@ -126,6 +126,11 @@ pub fn is_sent_to(kind: &str, purpose: &str) -> bool {
     }
 }
 
+/// Returns whether `purpose` is a channel that a new cluster lacks, such as `marketing.post`.
+pub fn is_extra_channel(purpose: &str) -> bool {
+    matches!(purpose, "marketing.fax" | "marketing.post" | "marketing.push" | "marketing.whatsapp")
+}
+
 pub fn is_marketing(purpose: &str) -> bool {
     is_within(standard_purpose(purpose), MARKETING)
 }

@@ -39,6 +39,8 @@ pub enum Doubt {
     UnknownValue(usize),
     /// No cell marks an opt-out, and being on the list may not be one.
     Unmarked,
+    /// The row opts out of some channels, but the general rule at this index shows no opt-out.
+    OtherChannels(usize),
 }
 
 #[allow(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -139,8 +141,10 @@ impl Selection {
             let left: Option<Vec<&String>> = with(RowEffect::OptedOut).map(channel).collect();
             let scopes: HashSet<&String> = left.iter().flatten().copied().collect();
             let is_other =
-                |index: &usize| channel(*index).is_some_and(|scope| !scopes.contains(scope));
-            let keeps_channel = with(RowEffect::NotOptedOut).any(|index| is_other(&index));
+                |index: &usize| channel(*index).is_none_or(|scope| !scopes.contains(scope));
+            // The rule for another channel takes precedence over a general one.
+            let kept = with(RowEffect::NotOptedOut).filter(is_other);
+            let kept = kept.min_by_key(|index| channel(*index).is_none());
             let is_blank = |index: &usize| {
                 let rule = &self.rules[*index];
                 !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))
@@ -157,8 +161,10 @@ impl Selection {
                     },
                 },
                 // The person left some channels and stayed in others.
-                Some(left) if keeps_channel => {
-                    doubt = with(RowEffect::Stop).find(is_other).map(Doubt::UnknownValue).or(doubt);
+                Some(left) if kept.is_some() => {
+                    let unknown = with(RowEffect::Stop).find(is_other).map(Doubt::UnknownValue);
+                    let general = kept.filter(|index| channel(*index).is_none());
+                    doubt = unknown.or(doubt).or(general.map(Doubt::OtherChannels));
                     opted_out.extend(left.iter().map(|scope| (*scope).clone()));
                 }
                 _ => opted_out.push(purpose),

@@ -63,11 +63,8 @@ impl Decisions {
         questions.retain(|question| match question {
             // A filter on consents shows that the file has a status.
             Question::Purpose { .. } => !mapping.subscribers || !mapping.consent.only_if.is_empty(),
-            Question::Country
-            | Question::SeveralChannels { .. }
-            | Question::DateOrder { .. }
-            | Question::Dates { .. } => false,
-            _ => true,
+            Question::Country => false,
+            question => !question.is_about_details(),
         });
         if questions.is_empty() { Ok(()) } else { Err(TableError::Ambiguous(questions)) }
     }

@@ -125,14 +125,18 @@ fn question_never_shows_identifiers() {
     );
 }
 
-/// Returns the purposes that each row opts out of.
-fn row_purposes(text: &str, requested: &[&str]) -> Vec<String> {
+fn purposes_of(lines: Vec<Line>) -> Vec<String> {
     let of_row = |line| match line {
         Line::Row(_, row, _) => row.purposes.join(" "),
         _ => String::new(),
     };
+    lines.into_iter().map(of_row).collect()
+}
+
+/// Returns the purposes that each row opts out of.
+fn row_purposes(text: &str, requested: &[&str]) -> Vec<String> {
     let mapping = Mapping { purposes: options(requested).purposes, ..mapping(SMS, BY_EMAIL) };
-    read_all(open(text, &mapping).unwrap()).into_iter().map(of_row).collect()
+    purposes_of(read_all(open(text, &mapping).unwrap()))
 }
 
 #[test]
@@ -149,6 +153,54 @@ fn channel_that_everyone_accepts_is_kept_next_to_another_channel() {
         let question = question(&ambiguous, &mapping);
         assert!(question.contains("`email_opt_in`") && question.contains(SMS), "{question}");
     }
+}
+
+#[test]
+fn opt_out_of_one_channel_does_not_silently_override_a_general_column() {
+    let marketing = mapping("marketing", BY_EMAIL);
+    for (header, rows) in [
+        ("Accepts Marketing,Accepts SMS Marketing", ["yes,no", "no,no"]),
+        ("status,sms_opt_out", ["subscribed,true", "unsubscribed,true"]),
+        ("Do Not Contact,sms_opt_out", [",true", "x,true"]),
+        ("do_not_contact,sms_opt_in,email_opt_in", ["false,no,yes", "true,no,yes"]),
+    ] {
+        let text = list(header, &rows);
+        let (lines, questions) = examine(input(&text), &marketing);
+        assert_eq!(purposes_of(lines), [SMS, "marketing"], "{header}");
+        let [question] = &questions[..] else { panic!("{header}: {questions:?}") };
+        let (general, flags) = (header.split(',').next().unwrap(), question.flags().join("\n"));
+        assert!(question.to_string().contains(general), "{question}");
+        assert!(flags.contains("--purpose marketing.sms") && flags.contains("ignore="), "{flags}");
+
+        // The two imports that the question suggests record the same opt-outs.
+        assert_eq!(row_purposes(&text, &[SMS]), [SMS, SMS], "{header}");
+        let mut general = marketing.clone();
+        header.split(',').skip(1).for_each(|column| general.set_column(column, "ignore"));
+        assert_eq!(initials(&text, &general), "b", "{header}");
+    }
+    let everyone = list("marketing_opt_in,sms_opt_in", &["yes,no", "yes,yes"]);
+    assert_eq!(purposes_of(examine(input(&everyone), &marketing).0), [SMS, ""]);
+    assert_eq!(row_purposes(&everyone, &[EMAIL, SMS]), [SMS, ""]);
+
+    let text = list("Accepts Marketing,Accepts SMS Marketing", &["yes,no", "no,yes", "yes,yes"]);
+    let mut every_channel = marketing;
+    every_channel.set_rules(vec![Rule::opted_out_if("Accepts SMS Marketing=no").unwrap()]);
+    let lines = read_all(open(text, &every_channel).unwrap());
+    assert_eq!(purposes_of(lines), ["marketing", "marketing", ""]);
+}
+
+#[test]
+fn unknown_general_status_is_not_ignored_next_to_a_kept_channel() {
+    let text = list("status,email_opt_out,sms_opt_out", &["frozen,no,yes", "subscribed,no,no"]);
+    assert!(question(text, &mapping("marketing", BY_EMAIL)).contains("`frozen`"));
+}
+
+#[test]
+fn channel_that_may_not_be_registered_has_a_row_of_its_own() {
+    let text = list("Email Opt Out,Postal Opt Out,SMS Opt Out", &["yes,yes,no", "no,yes,no"]);
+    assert_eq!(row_purposes(&text, &["marketing"]), [EMAIL, "marketing.post", "marketing.post"]);
+    let requested = row_purposes(&text, &[EMAIL, "marketing.post"]);
+    assert_eq!(requested, ["marketing.email marketing.post", "marketing.post"]);
 }
 
 #[test]

@@ -202,7 +202,7 @@ fn summarize(
                 }
                 summary.warnings.predict(&row, types, table.mapping().region);
                 summary.rows += 1;
-                summary.usable += u64::from(remarks != [Remark::Unlinked]);
+                summary.usable += u64::from(!Remark::is_repeat(&remarks));
                 if summary.preview.len() < PREVIEW_ROWS {
                     summary.preview.push((line, row));
                 }
@@ -240,6 +240,10 @@ fn describe(remark: Remark) -> String {
         Remark::Unlinked => "an identifier may belong to someone else, so it is imported \
             separately from the rest of the row"
             .to_owned(),
+        Remark::ExtraChannel => {
+            "a channel such as postal mail is imported separately from the rest of the row"
+                .to_owned()
+        }
         Remark::NotOptedOut | Remark::Held => {
             "skipped because the row is not an opt-out".to_owned()
         }
@@ -278,6 +282,8 @@ struct Batches {
     accepted: u64,
     /// The line number of the last row before the current batch.
     last_line: u64,
+    /// A line that is sent as several rows is reported once.
+    last_rejected_line: u64,
     tally: Tally,
 }
 
@@ -290,7 +296,8 @@ impl Batches {
         for (line, cells) in self.lines.drain(..) {
             let is_first = std::mem::replace(&mut self.last_line, line) != line;
             match rejections.next_if(|rejection| rejection.row == self.sent) {
-                Some(ImportRefusal { reason, message, .. }) if is_first => {
+                Some(ImportRefusal { reason, message, .. }) if line != self.last_rejected_line => {
+                    self.last_rejected_line = line;
                     self.summary.reject(RejectedRow { line, reason, message }, &cells);
                 }
                 Some(_) => {}
@@ -345,6 +352,7 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
             sent: 0,
             accepted: 0,
             last_line: 0,
+            last_rejected_line: 0,
             tally: Tally::default(),
         };
         batches.advance(ImportOptOutsResponse::default())

@@ -157,6 +157,15 @@ fn choices(question: &Question) -> Markup {
             Question::SeveralChannels { .. } => {
                 p.soft { "Import the file once for each purpose, such as email and then texts." }
             }
+            Question::OtherChannels { general, columns, .. } => {
+                p.soft {
+                    "Import the file once for each channel, such as email and then texts. To import \
+                     only the general opt-outs in " code { (general) } " now, select:"
+                }
+                @for column in columns {
+                    (typed("ignore", column, &html! { "Ignore " code { (column) } }))
+                }
+            }
             Question::DateOrder { .. } => {
                 p.soft { "What does 03/04/2026 mean in this file?" }
                 (choice("radio", "date_format", "day-first", &html! { "3 April 2026" }))
