@@ -259,7 +259,7 @@ rejections! {
             "overrides are disabled; configure at least two principals with the `override` \
              permission to enable them",
         SECOND_PRINCIPAL_REQUIRED SecondPrincipalRequired
-            "the proposer cannot approve this change; two-person approval requires two different \
+            "one principal must propose this change and another must approve it; configure two \
              principals, each with their own access token",
         CHANGE_OUTDATED ChangeOutdated
             "the proposal is out of date because the affected settings have changed since it was \

@@ -109,7 +109,7 @@ pub async fn two_person_approval(fixture: &Fixture) {
     let approve = change_approval(&ids[0]);
     let alone = ada.approve_change(approve.clone()).await;
     let alone = alone.unwrap_err();
-    assert!(alone.message().contains("the proposer cannot approve"), "{alone}");
+    assert!(alone.message().contains("another must approve it"), "{alone}");
     bob.approve_change(approve).await.unwrap();
     let withdraw =
         WithdrawChangeRequest { change_id: ids[1].clone(), ..WithdrawChangeRequest::default() };
