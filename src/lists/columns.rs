@@ -105,7 +105,12 @@ pub fn name_words(name: &str) -> Vec<String> {
         let previous = index.checked_sub(1).map(|index| chars[index]);
         let ends_acronym = previous.is_some_and(char::is_uppercase)
             && chars.get(index + 1).is_some_and(|next| next.is_lowercase());
-        if c.is_uppercase() && (previous.is_some_and(char::is_lowercase) || ends_acronym) {
+        let starts_word = previous.is_some_and(char::is_lowercase) || ends_acronym;
+        // `WhatsApp` is one word.
+        if c.is_uppercase()
+            && starts_word
+            && !["Whats", "whats"].iter().any(|start| spaced.ends_with(start))
+        {
             spaced.push(' ');
         }
         spaced.push(if c.is_alphabetic() { *c } else { ' ' });

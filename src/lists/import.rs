@@ -221,8 +221,11 @@ impl Table {
         let order = order.map(|column| Question::DateOrder { column });
         let channels = self.resolved.channel_dates(&self.layout.names, self.survey());
         let time = channels.or(self.resolved.time_question()).or(order);
-        let general = self.reader.general_rule.map(|rule| &mapping.rules[rule]);
-        let general = general.map(|rule| self.resolved.other_channels_question(rule));
+        let general = self.reader.channel_conflict.map(|rules| {
+            let [channel, general] = rules.map(|index| mapping.rules[index].clone());
+            let purpose = channel.purpose.unwrap_or_default();
+            Question::OtherChannels { column: channel.column, purpose, general: general.column }
+        });
         let mut questions = Vec::new();
         let all = self.questions.iter().cloned().chain(unknown).chain(general);
         for question in all.chain(self.reader.conflicts()).chain(time) {

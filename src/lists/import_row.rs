@@ -84,8 +84,8 @@ pub struct RowReader {
     stray_columns: Vec<usize>,
     /// The values that each rule did not understand, by the index of the rule.
     pub unknown_values: BTreeMap<usize, SeenValues>,
-    /// The index of a general rule that showed no opt-out in a row that left a channel.
-    pub general_rule: Option<usize>,
+    /// The rules of the first row with [`Doubt::OtherChannels`]: the channel's and the general one.
+    pub channel_conflict: Option<[usize; 2]>,
     /// Whether the order or format of the dates is in question.
     pub doubts_dates: bool,
 }
@@ -114,7 +114,7 @@ impl RowReader {
             stray_columns: resolved.stray_columns(&layout.names),
             other_time_columns: resolved.dated_rules(&layout.names, &resolved.survey),
             unknown_values: BTreeMap::new(),
-            general_rule: None,
+            channel_conflict: None,
             doubts_dates: resolved.time_question().is_some(),
         }
     }
@@ -226,8 +226,8 @@ impl RowReader {
                 self.unknown_values.entry(rule).or_default().add(value);
             }
         }
-        if !is_misaligned && let Some(Doubt::OtherChannels(rule)) = verdict.doubt {
-            self.general_rule.get_or_insert(rule);
+        if let Some(Doubt::OtherChannels { channel, general }) = verdict.doubt {
+            self.channel_conflict.get_or_insert([channel, general]);
         }
         let purposes = match (verdict.purposes.is_empty(), is_misaligned) {
             (_, true) if self.selection.accepts_misaligned(fields) => purposes,

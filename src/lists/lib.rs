@@ -53,8 +53,8 @@ pub use self::{
     error::TableError,
     import::{Line, Remark, Table},
     mapping::{
-        Conditions, ConsentMapping, Mapping, RowEffect, Rule, Words, parse_condition,
-        words::opt_out_statuses,
+        Conditions, ConsentMapping, Mapping, OtherChannels, RowEffect, Rule, Words,
+        parse_condition, words::opt_out_statuses,
     },
     question::{Cause, Part, Question, ValueCount, shell_word},
     scrub::{Person, RawRow, RowFormat, ScrubReader, ScrubRow, UncheckedColumn},

@@ -42,9 +42,8 @@ pub enum Question {
     /// The import is for several channels, but `columns` can be read only in an import for their
     /// own channel. `purpose` is a channel to start with.
     SeveralChannels { columns: Vec<String>, purpose: String },
-    /// Rows opt out of a channel, while the column `general` shows no opt-out. `columns` are about
-    /// single channels, which are `purposes`.
-    OtherChannels { general: String, columns: Vec<String>, purposes: Vec<String> },
+    /// A row opts out of the channel `purpose` in `column`, while `general` shows no opt-out.
+    OtherChannels { column: String, purpose: String, general: String },
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
     /// The dates in the time column cannot be read.
@@ -240,9 +239,10 @@ impl Question {
                 "cannot read {} correctly in an import for several purposes",
                 quoted_list(columns)
             ),
-            Self::OtherChannels { general, .. } => format!(
-                "cannot tell whether an opt-out of one channel covers the others, because {} shows \
-                 no opt-out in the same row",
+            Self::OtherChannels { column, purpose, general } => format!(
+                "a row opts out of {} in {}, but {} shows no opt-out",
+                escaped(purpose),
+                name(column),
                 name(general)
             ),
             Self::Channel { column, .. } => format!(
@@ -326,16 +326,10 @@ impl Question {
                 "a column such as `Do Not Contact` also needs an import for marketing.phone"
                     .to_owned(),
             ],
-            Self::OtherChannels { columns, purposes, .. } => vec![
-                format!(
-                    "if it does not, import the file with only {}, and finally as now but with {}",
-                    each(purposes, &|name| format!("--purpose {name}"), ", then with only "),
-                    each(columns, &ignore, " ")
-                ),
-                format!(
-                    "if it does, pass {} with the values that mean an opt-out",
-                    each(columns, &|column| selection(column, "VALUE"), " ")
-                ),
+            Self::OtherChannels { .. } => vec![
+                "to opt such rows out of only their own channels, pass --other-channels keep"
+                    .to_owned(),
+                "to opt them out of every channel, pass --other-channels opt-out".to_owned(),
             ],
             Self::Channel { column, channels } => vec![
                 format!(
@@ -382,11 +376,8 @@ fn selection_flag(column: &str, values: &[ValueCount]) -> String {
         [] => ("VALUE".to_owned(), "list the values that mean an opt-out, separated by commas"),
         _ => (known.join(","), "add any other values that mean an opt-out"),
     };
-    format!("to select rows, pass {} ({advice})", selection(column, &listed))
-}
-
-fn selection(column: &str, values: &str) -> String {
-    format!("--opted-out-if {}", shell_word(&format!("{column}={values}")))
+    let condition = shell_word(&format!("{column}={listed}"));
+    format!("to select rows, pass --opted-out-if {condition} ({advice})")
 }
 
 /// Quotes `text` for a POSIX shell if necessary.

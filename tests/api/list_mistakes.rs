@@ -232,6 +232,32 @@ async fn unregistered_channel_is_reported_and_loses_no_other_opt_out() {
 }
 
 #[tokio::test]
+async fn question_about_other_channels_has_both_answers() {
+    let fixture = Fixture::start("").await;
+    let import = "import list --purpose marketing";
+    for (answer, email_status) in [("keep", 0), ("opt-out", 3)] {
+        for interface in ["cli", "console"] {
+            let email = format!("{interface}-{answer}@example.com");
+            let header = "email,Accepts Marketing,Accepts SMS Marketing";
+            fixture.write("list", &format!("{header}\n{email},yes,no\n"));
+            if interface == "cli" {
+                assert_contains(&fixture.run(import, 65).await, &["--other-channels"]);
+                fixture.run(&format!("{import} --other-channels {answer}"), 0).await;
+            } else {
+                let fields =
+                    [("purpose", "marketing"), ("what", "import"), ("other_channels", answer)];
+                let page = fixture.upload("import", &fields[..2]).await;
+                assert_contains(&page, &[&format!(r#"name="other_channels" value="{answer}""#)]);
+                assert_contains(&fixture.upload("import", &fields).await, &["Imported 1 row"]);
+            }
+            let check = format!("check --email {email} --purpose marketing");
+            fixture.run(&format!("{check}.email"), email_status).await;
+            fixture.run(&format!("{check}.sms"), 3).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn scrub_matches_other_spellings_and_ignores_zeros_beside_address() {
     let upper = "0A1B2C3D-0000-4000-8000-00000000000F";
     let fixture =

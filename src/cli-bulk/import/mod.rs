@@ -27,7 +27,7 @@ use refrain_cli_shared::{
 use refrain_client::{Import, ImportStep, TaggedResult};
 use refrain_domain::Region;
 use refrain_drop::{FileName, List};
-use refrain_lists::{Mapping, Question, Table, TableError, list_name};
+use refrain_lists::{Mapping, OtherChannels, Question, Table, TableError, list_name};
 use refrain_proto::v1::ImportHeader;
 use sha2::{Digest as _, Sha256};
 
@@ -136,6 +136,15 @@ pub struct ImportArgs {
     /// Purpose for rows that do not specify one; may be repeated
     #[arg(long, value_name = "PURPOSE", help_heading = "Mapping")]
     purpose: Vec<String>,
+
+    /// What to do with the other channels of a row that leaves only some: `keep` or `opt-out`
+    /// [default: ask]
+    ///
+    /// Applies if a general column such as `Accepts Marketing` shows no opt-out in a row that opts
+    /// out of a channel such as texts. With `opt-out`, the row opts out of the whole purpose.
+    #[arg(long, value_name = "ACTION", value_parser = OtherChannels::parse)]
+    #[arg(help_heading = "Mapping")]
+    other_channels: Option<OtherChannels>,
 
     #[command(flatten)]
     rows: RowArgs,
@@ -330,6 +339,7 @@ impl ImportArgs {
         if !self.purpose.is_empty() {
             set_purposes(&mut mapping, self.purpose.clone())?;
         }
+        mapping.other_channels = self.other_channels.or(mapping.other_channels);
         self.rows.apply(&mut mapping);
         self.opt_outs.apply(&mut mapping);
         if let Some(list) = self.drop_list().filter(|_| mapping.columns.is_empty()) {

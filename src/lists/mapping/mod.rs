@@ -36,7 +36,7 @@ pub use self::{
     roles::{is_choice, names_opt_out},
     rule::{RowEffect, Rule, Words, parse_condition},
     scope::{has_topic, needs_phone},
-    selection::{Doubt, Selection, Verdict, accepted_keys, is_accepted},
+    selection::{Doubt, OtherChannels, Selection, Verdict, accepted_keys, is_accepted},
     survey::{ColumnSurvey, Survey},
     unread::{Watch, missing_phone},
 };
@@ -73,6 +73,7 @@ pub struct Mapping {
     pub bounces: bool,
     /// Whether a row is an opt-out only if a rule says so.
     pub subscribers: bool,
+    pub other_channels: Option<OtherChannels>,
     /// The columns of the file for which the mapping was saved. Any other column needs a role.
     pub known_columns: Option<Vec<String>>,
     /// The kind of each column, by column name, as accepted by `ColumnKind::parse`.
@@ -237,6 +238,7 @@ impl fmt::Display for Mapping {
         ] {
             write_value(f, name, value.as_deref())?;
         }
+        write_value(f, "other_channels", self.other_channels.map(OtherChannels::name))?;
         write_flag(f, "all_rows", self.all_rows)?;
         write_flag(f, "bounces", self.bounces)?;
         write_flag(f, "subscribers", self.subscribers)?;

@@ -221,22 +221,6 @@ impl Resolved {
         if has_own { &[] } else { &self.mapping.purposes }
     }
 
-    /// Builds the question about rows that left a channel, although `general` shows no opt-out.
-    pub fn other_channels_question(&self, general: &Rule) -> Question {
-        let (mut columns, mut purposes) = (Vec::new(), Vec::new());
-        for rule in &self.mapping.rules {
-            let Some(channel) = rule.purpose.as_ref().filter(|scope| scope.contains('.')) else {
-                continue;
-            };
-            for (all, name) in [(&mut columns, &rule.column), (&mut purposes, channel)] {
-                if !all.contains(name) {
-                    all.push(name.clone());
-                }
-            }
-        }
-        Question::OtherChannels { general: general.column.clone(), columns, purposes }
-    }
-
     /// Builds the question that asks which values of the rule's column are opt-outs.
     pub fn question(&self, names: &[String], rule: &Rule) -> Question {
         rule_set::question(Cause::UnknownValue, rule, self.column(names, rule))

@@ -30,9 +30,9 @@ pub enum Role {
 
 /// Words that do not change the meaning of a name.
 const QUALIFIERS: &str = "all and any attributes bulk channels commercial communication \
-    communications contact current customer data e flag for from global globally has is list \
-    marketing member messages my of offers or personal portal promotional promotions properties \
-    receive recipient subscriber to user";
+    communications contact current customer data direct e flag for from global globally has is \
+    list marketing member messages my of offers or personal portal promotional promotions \
+    properties receive recipient subscriber to user";
 
 const UNRELATED: &str = "before count default double former id initial ip link method name number \
     old original page prev previous previously prior rate score soft source title token total url \

@@ -154,6 +154,10 @@ impl RuleBuilder<'_> {
             .filter(|(rule, _)| is_named(rule))
             .filter_map(|(rule, _)| channel(rule).cloned())
             .collect();
+        let has_further_purpose = self.mapping.purposes.iter().any(|purpose| {
+            scope::is_marketing(purpose)
+                && !channels.iter().any(|channel| scope::is_about_channel(purpose, channel))
+        });
         let mut doubtful = Vec::new();
         for (mut rule, mut confidence) in candidates {
             let column = self.column(&rule);
@@ -161,7 +165,7 @@ impl RuleBuilder<'_> {
             if confidence == Confidence::Doubtful
                 && rule.words == Some(Words::ConsentFlag)
                 && !channels.is_empty()
-                && channel(&rule).is_none_or(|own| !channels.contains(own))
+                && channel(&rule).map_or(has_further_purpose, |own| !channels.contains(own))
             {
                 confidence = Confidence::Certain;
             }

@@ -44,6 +44,9 @@ pub fn topics(words: &[String]) -> Vec<&'static str> {
     };
     let named = TOPICS.iter().filter(|(_, keys)| keys.iter().any(is_named));
     let mut topics: Vec<&str> = named.map(|topic| topic.0).collect();
+    if words.concat().contains("directmail") && !topics.contains(&"marketing.post") {
+        topics.push("marketing.post");
+    }
     // In `postal mail` and `email tracking`, the channel is only a qualifier. In `sale emails`, it
     // is the subject.
     if words.iter().any(|word| word == "emails") && !is_named(&"sell") {
@@ -129,6 +132,11 @@ pub fn is_sent_to(kind: &str, purpose: &str) -> bool {
 /// Returns whether `purpose` is a channel that a new cluster lacks, such as `marketing.post`.
 pub fn is_extra_channel(purpose: &str) -> bool {
     matches!(purpose, "marketing.fax" | "marketing.post" | "marketing.push" | "marketing.whatsapp")
+}
+
+/// Returns whether `purpose` is `channel`, or a custom purpose that resembles it.
+pub fn is_about_channel(purpose: &str, channel: &str) -> bool {
+    standard_purpose(purpose) == channel
 }
 
 pub fn is_marketing(purpose: &str) -> bool {

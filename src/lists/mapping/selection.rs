@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use refrain_base::purpose_tree::is_within;
+use serde::Deserialize;
 
 use super::{
     Mapping, RowEffect, markers,
@@ -39,8 +40,38 @@ pub enum Doubt {
     UnknownValue(usize),
     /// No cell marks an opt-out, and being on the list may not be one.
     Unmarked,
-    /// The row opts out of some channels, but the general rule at this index shows no opt-out.
-    OtherChannels(usize),
+    /// The rule at `channel` opts out of one channel, but the one at `general` shows no opt-out.
+    OtherChannels { channel: usize, general: usize },
+}
+
+/// The effect of one channel's opt-out on the others, if a general column shows no opt-out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub enum OtherChannels {
+    Keep,
+    OptOut,
+}
+
+impl OtherChannels {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Keep => "keep",
+            Self::OptOut => "opt-out",
+        }
+    }
+
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let mut all = [Self::Keep, Self::OptOut].into_iter();
+        all.find(|one| one.name() == text).ok_or("expected `keep` or `opt-out`")
+    }
+}
+
+impl TryFrom<String> for OtherChannels {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Self::parse(&text)
+    }
 }
 
 #[allow(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -58,6 +89,7 @@ pub struct Selection {
     pub is_known_list: bool,
     /// Whether a row is an opt-out only if a rule says so.
     skips_unmarked: bool,
+    other_channels: Option<OtherChannels>,
 }
 
 struct BoundRule {
@@ -86,6 +118,7 @@ impl Selection {
             doubts_unmarked: false,
             is_known_list: false,
             skips_unmarked: mapping.subscribers && !mapping.all_rows,
+            other_channels: mapping.other_channels,
         }
     }
 
@@ -142,9 +175,11 @@ impl Selection {
             let scopes: HashSet<&String> = left.iter().flatten().copied().collect();
             let is_other =
                 |index: &usize| channel(*index).is_none_or(|scope| !scopes.contains(scope));
-            // The rule for another channel takes precedence over a general one.
-            let kept = with(RowEffect::NotOptedOut).filter(is_other);
-            let kept = kept.min_by_key(|index| channel(*index).is_none());
+            let kept = || with(RowEffect::NotOptedOut).filter(is_other);
+            let keeps_channel = kept().any(|index| channel(index).is_some());
+            let general = kept().next().filter(|_| !keeps_channel);
+            let keeps_rest =
+                general.is_some() && self.other_channels != Some(OtherChannels::OptOut);
             let is_blank = |index: &usize| {
                 let rule = &self.rules[*index];
                 !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))
@@ -161,10 +196,13 @@ impl Selection {
                     },
                 },
                 // The person left some channels and stayed in others.
-                Some(left) if kept.is_some() => {
+                Some(left) if keeps_channel || keeps_rest => {
                     let unknown = with(RowEffect::Stop).find(is_other).map(Doubt::UnknownValue);
-                    let general = kept.filter(|index| channel(*index).is_none());
-                    doubt = unknown.or(doubt).or(general.map(Doubt::OtherChannels));
+                    let rules = with(RowEffect::OptedOut).next().zip(general);
+                    let rest = rules
+                        .filter(|_| self.other_channels.is_none())
+                        .map(|(channel, general)| Doubt::OtherChannels { channel, general });
+                    doubt = unknown.or(doubt).or(rest);
                     opted_out.extend(left.iter().map(|scope| (*scope).clone()));
                 }
                 _ => opted_out.push(purpose),

@@ -157,36 +157,67 @@ fn channel_that_everyone_accepts_is_kept_next_to_another_channel() {
 
 #[test]
 fn opt_out_of_one_channel_does_not_silently_override_a_general_column() {
-    let marketing = mapping("marketing", BY_EMAIL);
-    for (header, rows) in [
-        ("Accepts Marketing,Accepts SMS Marketing", ["yes,no", "no,no"]),
-        ("status,sms_opt_out", ["subscribed,true", "unsubscribed,true"]),
-        ("Do Not Contact,sms_opt_out", [",true", "x,true"]),
-        ("do_not_contact,sms_opt_in,email_opt_in", ["false,no,yes", "true,no,yes"]),
+    for (header, rows, last) in [
+        ("Accepts Marketing,Accepts SMS Marketing", ["yes,no", "no,no"], "marketing"),
+        ("Accepts Marketing,Accepts SMS Marketing", ["yes,no,stray", "no,yes"], "marketing"),
+        ("status,sms_opt_out", ["subscribed,true", "unsubscribed,true"], "marketing"),
+        ("Do Not Contact,sms_opt_out", [",true", "x,true"], "marketing"),
+        ("do_not_contact,sms_opt_in,email_opt_in", ["false,no,yes", "true,no,yes"], "marketing"),
+        ("do_not_contact,sms_opt_out,email_status", ["0,1,", "0,1,subscribed"], SMS),
+        ("marketing_opt_in,sms_opt_in", ["yes,no", "yes,yes"], ""),
     ] {
         let text = list(header, &rows);
-        let (lines, questions) = examine(input(&text), &marketing);
-        assert_eq!(purposes_of(lines), [SMS, "marketing"], "{header}");
+        let (lines, questions) = examine(input(&text), &mapping("marketing", BY_EMAIL));
+        assert_eq!(purposes_of(lines), [SMS, last], "{header}");
         let [question] = &questions[..] else { panic!("{header}: {questions:?}") };
-        let (general, flags) = (header.split(',').next().unwrap(), question.flags().join("\n"));
-        assert!(question.to_string().contains(general), "{question}");
-        assert!(flags.contains("--purpose marketing.sms") && flags.contains("ignore="), "{flags}");
-
-        // The two imports that the question suggests record the same opt-outs.
-        assert_eq!(row_purposes(&text, &[SMS]), [SMS, SMS], "{header}");
-        let mut general = marketing.clone();
-        header.split(',').skip(1).for_each(|column| general.set_column(column, "ignore"));
-        assert_eq!(initials(&text, &general), "b", "{header}");
+        for name in header.split(',').take(2).chain([SMS]) {
+            assert!(question.to_string().contains(name), "{question}");
+        }
+        for (answer, first) in [("keep", SMS), ("opt-out", "marketing")] {
+            assert!(question.flags().concat().contains(&format!("--other-channels {answer}")));
+            let answered = mapping("marketing", &format!("other_channels = '{answer}'"));
+            let saved = open(&text, &answered).unwrap().saved_mapping().to_string();
+            let lines = read_all(open(&text, &Mapping::parse(&saved).unwrap()).unwrap());
+            assert_eq!(purposes_of(lines), [first, last], "{saved}");
+        }
     }
-    let everyone = list("marketing_opt_in,sms_opt_in", &["yes,no", "yes,yes"]);
-    assert_eq!(purposes_of(examine(input(&everyone), &marketing).0), [SMS, ""]);
-    assert_eq!(row_purposes(&everyone, &[EMAIL, SMS]), [SMS, ""]);
+}
 
-    let text = list("Accepts Marketing,Accepts SMS Marketing", &["yes,no", "no,yes", "yes,yes"]);
-    let mut every_channel = marketing;
-    every_channel.set_rules(vec![Rule::opted_out_if("Accepts SMS Marketing=no").unwrap()]);
-    let lines = read_all(open(text, &every_channel).unwrap());
-    assert_eq!(purposes_of(lines), ["marketing", "marketing", ""]);
+#[test]
+fn general_consent_of_everyone_counts_only_for_channels_without_a_column() {
+    let text = list("marketing_opt_in,sms_opt_in", &["yes,no", "yes,yes"]);
+    assert_eq!(row_purposes(&text, &[EMAIL, SMS]), [SMS, ""]);
+    let text = list("opt_in,email_status", &["yes,subscribed", "yes,unsubscribed", "yes,"]);
+    assert!(question(text, &options(&[EMAIL])).contains("blank"));
+}
+
+#[test]
+fn channels_are_recognized_by_their_usual_names() {
+    for (name, rows, channel) in [
+        ("Direct Mail Opt Out", ["0,1", "0,0"], "marketing.post"),
+        ("Direct Mail Opt In", ["0,no", "0,yes"], "marketing.post"),
+        ("WhatsApp Opt Out", ["0,1", "0,0"], "marketing.whatsapp"),
+        ("Accepts WhatsApp Marketing", ["0,no", "0,yes"], "marketing.whatsapp"),
+    ] {
+        let text = list(&format!("Do Not Email,{name}"), &rows);
+        assert_eq!(row_purposes(&text, &["marketing"]), [channel, ""], "{name}");
+    }
+}
+
+#[test]
+fn flags_for_other_channels_do_not_opt_out_everyone() {
+    for (header, rows) in [
+        ("Do Not Call", ["true", "false"]),
+        ("Do Not Call,Postal Opt Out", ["x,", ","]),
+        ("Push Opt In", ["no", "yes"]),
+    ] {
+        let text = list(header, &rows);
+        let (lines, questions) = examine(input(&text), &options(&["marketing"]));
+        assert!(matches!(lines[..], [Line::Row(..), Line::Remark(_, Remark::Held)]), "{header}");
+        assert!(questions[0].flags().concat().contains("--all-rows"), "{questions:?}");
+    }
+    let text = list("Do Not Call,reason", &["true,unsubscribe", "false,complaint"]);
+    assert_eq!(initials(text, &options(&["marketing"])), "ab");
 }
 
 #[test]
@@ -221,7 +252,7 @@ fn columns_apply_only_to_their_own_purpose() {
         assert_eq!(initials(list(header, &["yes", "no"]), &options(&["sale"])), "ab", "{header}");
     }
     assert_eq!(initials(list("Opted Out", &["yes", "no"]), &options(&["sale"])), "a");
-    assert_eq!(initials(list("Push Opt In", &["yes", "no"]), &options(&["marketing"])), "ab");
+    assert_eq!(initials(list("Push Opt In", &["yes", "no"]), &options(&[EMAIL])), "ab");
     let channels = list("Channel,Status", &["sms,unsubscribed", "email,unsubscribed"]);
     assert!(question(&channels, &options(&[EMAIL])).contains("--only-if Channel=email"));
     assert_eq!(initials(&channels, &mapping(EMAIL, "only_if = { Channel = ['email'] }")), "b");

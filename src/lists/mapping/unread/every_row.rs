@@ -80,14 +80,16 @@ impl Resolved {
             rule_set::question(Cause::EveryRow, &rule, column)
         };
         let unread = self.unread.iter().filter(divides).map(question);
-        // A reason or a complaint flag decides only if nothing else is about opt-outs.
+        // A reason, a complaint or one channel's flag decides only if nothing else is about
+        // opt-outs.
         let partial = self.mapping.rules.iter().map(|rule| {
             let column = &survey.columns[position(names, &rule.column)?];
             let is_marker = matches!(roles::classify(&rule.column).0, Role::Cause | Role::Detail);
-            (is_marker
-                && column.has_any(&[Word::No, Word::Blank])
-                && !roles::is_opt_out_time(&rule.column))
-            .then(|| rule_set::question(Cause::EveryRow, rule, column))
+            let is_channel = rule.purpose.as_ref().is_some_and(|scope| scope.contains('.'));
+            let is_unset = (is_marker && column.has_any(&[Word::No, Word::Blank]))
+                || (is_channel && (column.has(Word::Blank) || !rule.no_effect.is_empty()));
+            (is_unset && !roles::is_opt_out_time(&rule.column))
+                .then(|| rule_set::question(Cause::EveryRow, rule, column))
         });
         let partial: Option<Vec<Question>> = partial.collect();
         let mut questions: Vec<_> = unread.chain(partial.into_iter().flatten()).collect();

@@ -3,7 +3,8 @@
 use maud::{Markup, html};
 use refrain_formats::labels::pluralize;
 use refrain_lists::{
-    Cause, DateOrder, Mapping, Part, Question, RowEffect, Rule, UncheckedColumn, parse_condition,
+    Cause, DateOrder, Mapping, OtherChannels, Part, Question, RowEffect, Rule, UncheckedColumn,
+    parse_condition,
 };
 
 use crate::{
@@ -157,14 +158,10 @@ fn choices(question: &Question) -> Markup {
             Question::SeveralChannels { .. } => {
                 p.soft { "Import the file once for each purpose, such as email and then texts." }
             }
-            Question::OtherChannels { general, columns, .. } => {
-                p.soft {
-                    "Import the file once for each channel, such as email and then texts. To import \
-                     only the general opt-outs in " code { (general) } " now, select:"
-                }
-                @for column in columns {
-                    (typed("ignore", column, &html! { "Ignore " code { (column) } }))
-                }
+            Question::OtherChannels { .. } => {
+                p.soft { "Opt such rows out of:" }
+                (choice("radio", "other_channels", "keep", &html! { "Only their own channels" }))
+                (choice("radio", "other_channels", "opt-out", &html! { "Every channel" }))
             }
             Question::DateOrder { .. } => {
                 p.soft { "What does 03/04/2026 mean in this file?" }
@@ -219,6 +216,9 @@ pub fn apply_answers(fields: &Fields, mapping: &mut Mapping) -> Result<(), &'sta
     }
     if fields.has("date_format") {
         mapping.date_format = Some(DateOrder::try_from(fields.get("date_format").to_owned())?);
+    }
+    if fields.has("other_channels") {
+        mapping.other_channels = Some(OtherChannels::parse(fields.get("other_channels"))?);
     }
     for (part, selected) in [
         (Part::Member, &mut mapping.member),
