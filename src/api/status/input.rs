@@ -80,7 +80,7 @@ failures! {
                  the header");
         IfMatchInvalid "IF_MATCH_INVALID"
             ("invalid `If-Match` header; send the subject's last revision in double quotes, \
-                exactly as returned in the `ETag` header");
+                as in the `ETag` header");
         LastEventIdInvalid "LAST_EVENT_ID_INVALID"
             ("the `Last-Event-ID` header must be an event ID from this feed");
         GpcRequired "GPC_REQUIRED"
