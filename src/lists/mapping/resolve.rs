@@ -44,6 +44,8 @@ pub struct Resolved {
     /// Omits those that are ignored on purpose.
     pub(super) unread: Vec<usize>,
     withheld: Vec<Rule>,
+    /// The rules about other purposes.
+    pub(super) foreign: Vec<Rule>,
 }
 
 /// Resolves `user` for a list whose columns are `names`. `take_survey` summarizes the rows, given
@@ -139,6 +141,7 @@ pub fn resolve(
         selects_all: set.selects_all && !is_known_list && !user.subscribers,
         unread: (0..names.len()).filter(|index| !taken.contains(index)).collect(),
         withheld: set.withheld,
+        foreign: set.foreign,
     })
 }
 

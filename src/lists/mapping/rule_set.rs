@@ -97,10 +97,11 @@ impl RuleBuilder<'_> {
             set.doubts_unmarked = true;
         }
         if has_selection {
-            set.questions.extend(self.undecided_channel(&set.rules));
+            set.questions.extend(self.undecided_channel(&set.rules, &doubtful));
         } else {
             set.doubts_unmarked |= !doubtful.is_empty();
-            set.questions.extend(doubtful);
+            let ask = |rule: &Rule| question(Cause::UnknownValue, rule, self.column(rule));
+            set.questions.extend(doubtful.iter().map(ask));
         }
         let is_uncovered = |purpose: &&String| {
             scope::is_marketing(purpose)
@@ -125,14 +126,14 @@ impl RuleBuilder<'_> {
         Ok(set)
     }
 
-    /// Adds the candidates that can be trusted to the user's rules. Returns the questions about the
-    /// others, which matter only if no rule tells the rows apart.
+    /// Adds the candidates that can be trusted to the user's rules. Returns the others, which
+    /// raise a question only if no rule tells the rows apart.
     fn add_candidates(
         &self,
         set: &mut RuleSet,
         candidates: Vec<(Rule, Confidence)>,
         has_user_rules: bool,
-    ) -> Vec<Question> {
+    ) -> Vec<Rule> {
         // An answer about a stage or a tag says nothing about the unknown values of a status.
         let has_only_hints = set.rules.iter().all(|rule| {
             let mut values = rule.opted_out.iter();
@@ -140,8 +141,9 @@ impl RuleBuilder<'_> {
                 || (matches!(roles::classify(&rule.column).0, Role::Unknown | Role::Annotation)
                     && values.all(|value| markers::find(value, &[]).is_some()))
         });
-        let covers_email = candidates.iter().any(|(rule, _)| {
-            scope::applies(rule.purpose.as_deref(), "marketing.email")
+        let has_main_channel = candidates.iter().any(|(rule, _)| {
+            let applies = |channel| scope::applies(rule.purpose.as_deref(), channel);
+            (applies("marketing.email") || applies("marketing.sms"))
                 && self.distinguishes_rows(rule)
         });
         let skipping = candidates.iter().filter(|(rule, confidence)| {
@@ -169,15 +171,14 @@ impl RuleBuilder<'_> {
             {
                 confidence = Confidence::Certain;
             }
-            let ask = |rule: &Rule| question(Cause::UnknownValue, rule, column);
             // Accepting one purpose does not exempt a person from an opt-out of everything.
             let is_partial = rule.purpose.is_some()
                 && self.mapping.purposes.iter().any(|purpose| purpose == "*");
             if !has_user_rules && is_partial && skips_rows(&rule, column) {
-                set.questions.push(ask(&rule));
+                set.questions.push(question(Cause::UnknownValue, &rule, column));
             }
             if matches!(confidence, Confidence::Doubtful | Confidence::Guess) {
-                doubtful.push(ask(&rule));
+                doubtful.push(rule.clone());
             }
             if confidence == Confidence::Guess {
                 continue;
@@ -203,7 +204,7 @@ impl RuleBuilder<'_> {
                 has_only_hints && confidence == Confidence::Certain && skips_rows(&rule, column);
             if (has_user_rules && !asks_further)
                 || confidence == Confidence::Doubtful
-                || (!covers_email && self.is_side_channel(&rule))
+                || (!has_main_channel && self.is_side_channel(&rule))
             {
                 keep_only_opt_outs(&mut rule, column);
             }
@@ -310,23 +311,18 @@ impl RuleBuilder<'_> {
             && (marks_all || (Matcher::new(rule).can_skip() && !column.is_blank()))
     }
 
-    /// Returns the question about a channel that every row accepts, if its rule has no effect and
-    /// no other rule decides about that channel. Every row would then be opted out of it.
-    fn undecided_channel(&self, rules: &[Rule]) -> Option<Question> {
+    /// Returns the question about a channel that has only a `doubtful` rule. The rules of the other
+    /// channels would otherwise decide about it.
+    fn undecided_channel(&self, rules: &[Rule], doubtful: &[Rule]) -> Option<Question> {
         let is_decided = |channel: &String| {
             rules.iter().any(|rule| {
                 scope::applies(rule.purpose.as_deref(), channel) && self.distinguishes_rows(rule)
             })
         };
-        let rule = rules.iter().find(|rule| {
-            let column = self.column(rule);
-            rule.words == Some(Words::ConsentFlag)
-                && column.has(Word::Yes)
-                && column.has_only(&[Word::Yes])
-                && !self.is_side_channel(rule)
-                && channel(rule).is_some_and(|channel| !is_decided(channel))
+        let rule = doubtful.iter().find(|rule| {
+            !self.is_side_channel(rule) && channel(rule).is_some_and(|channel| !is_decided(channel))
         })?;
-        // That channel has no opt-outs to import, so suggest one that has.
+        // Suggest a channel whose import raises no question.
         let purpose = rules.iter().filter_map(channel).find(|channel| is_decided(channel));
         let purpose = purpose.or(channel(rule))?.clone();
         Some(Question::SeveralChannels { columns: vec![rule.column.clone()], purpose })
@@ -391,14 +387,14 @@ impl RuleBuilder<'_> {
 }
 
 /// Returns whether `rule` says of some row that it is not an opt-out.
-fn skips_rows(rule: &Rule, column: &ColumnSurvey) -> bool {
+pub fn skips_rows(rule: &Rule, column: &ColumnSurvey) -> bool {
     let (matcher, blank) = (Matcher::new(rule), column.has(Word::Blank).then_some(""));
     let mut values = column.values().into_iter().map(|value| value.0).chain(blank);
     values.any(|value| matcher.effect(value) == RowEffect::NotOptedOut)
 }
 
 /// Returns the rule's purpose if it is one channel of marketing.
-fn channel(rule: &Rule) -> Option<&String> {
+pub fn channel(rule: &Rule) -> Option<&String> {
     rule.purpose.as_ref().filter(|scope| scope.starts_with("marketing."))
 }
 

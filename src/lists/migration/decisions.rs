@@ -4,8 +4,10 @@ use refrain_base::purpose_tree::is_within;
 
 use super::{Export, Identifiers, Row, Rows};
 use crate::{
-    Input, Line, Mapping, Question, Remark, TableError, bounces::address_type, columns::position,
-    mapping::Selection,
+    Input, Line, Mapping, Question, Remark, TableError,
+    bounces::address_type,
+    columns::position,
+    mapping::{Selection, scope::MARKETING},
 };
 
 /// The export's decision about a person.
@@ -52,6 +54,11 @@ impl Decisions {
         if mapping.rules.is_empty() && !mapping.subscribers && !mapping.all_rows {
             let note = "every row counts as an opt-out, as in an import; otherwise, pass \
                 --opted-out-if or --subscribers";
+            notes.push(note.to_owned());
+        }
+        if mapping.purposes == [MARKETING] {
+            let note = "an opt-out of any one channel denies `marketing`, so also compare each \
+                channel, as with --purpose marketing.email";
             notes.push(note.to_owned());
         }
         notes

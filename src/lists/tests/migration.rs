@@ -152,6 +152,15 @@ fn mapping_of_a_load_answers_no_question_of_a_comparison() {
 }
 
 #[test]
+fn comparison_of_all_marketing_recommends_one_for_each_channel() {
+    let text = list("status", &["unsubscribed", "subscribed"]);
+    for (purpose, has_note) in [("marketing", true), (EMAIL, false)] {
+        let notes = Decisions::open(input(&text), options(&[purpose])).unwrap().notes();
+        assert_eq!(notes.concat().contains("compare each channel"), has_note, "{notes:?}");
+    }
+}
+
+#[test]
 fn comparison_asks_about_numbers_that_it_does_not_read() {
     let text = list("Reach at,sms_opt_out", &["2025550100,1", "2025550101,0"]);
     let error = Decisions::open(input(&text), options(&[SMS])).err().unwrap();

@@ -63,7 +63,8 @@ fn unambiguous_columns_select_rows() {
             &["opted_in,unsubscribed", "unsubscribed,opted_in"],
             "b",
         ),
-        ("Accepts SMS Marketing", &["yes", "no"], "ab"),
+        ("Accepts SMS Marketing", &["no", "no"], "ab"),
+        ("SMS Opt In,reason", &["yes,unsubscribe", "no,complaint"], "ab"),
         ("Financial Status,State,Order Status", &["paid,CA,cancelled", "refunded,NY,active"], "ab"),
         ("Reason,Message", &["too many,Please remove me", "never signed up,"], "ab"),
         ("Accepted Terms,Subscription Plan,CONFIRM_TIME", &["yes,pro,2020-01-01"], "a"),
@@ -192,6 +193,18 @@ fn general_consent_of_everyone_counts_only_for_channels_without_a_column() {
 }
 
 #[test]
+fn uncertain_flag_of_a_channel_is_not_ignored_next_to_another_channel() {
+    let text = list("Newsletter,SMS Opt In", &["yes,no", "no,yes"]);
+    assert!(question(text, &mapping("marketing", BY_EMAIL)).contains("`Newsletter`"));
+}
+
+#[test]
+fn calls_are_kept_next_to_an_opt_out_of_texts() {
+    let text = list("Do Not Text,Do Not Call", &["1,0", "0,1", "0,0"]);
+    assert_eq!(row_purposes(&text, &["marketing"]), [SMS, "marketing.phone", ""]);
+}
+
+#[test]
 fn channels_are_recognized_by_their_usual_names() {
     for (name, rows, channel) in [
         ("Direct Mail Opt Out", ["0,1", "0,0"], "marketing.post"),
@@ -215,7 +228,10 @@ fn flags_for_other_channels_do_not_opt_out_everyone() {
         let (lines, questions) = examine(input(&text), &options(&["marketing"]));
         assert!(matches!(lines[..], [Line::Row(..), Line::Remark(_, Remark::Held)]), "{header}");
         assert!(questions[0].flags().concat().contains("--all-rows"), "{questions:?}");
+        assert!(question(&text, &mapping(SMS, BY_EMAIL)).contains("--all-rows"));
     }
+    let text = list("WhatsApp Opt In", &["yes", "no"]);
+    assert!(question(text, &options(&[EMAIL])).contains("--all-rows"));
     let text = list("Do Not Call,reason", &["true,unsubscribe", "false,complaint"]);
     assert_eq!(initials(text, &options(&["marketing"])), "ab");
 }
@@ -252,7 +268,6 @@ fn columns_apply_only_to_their_own_purpose() {
         assert_eq!(initials(list(header, &["yes", "no"]), &options(&["sale"])), "ab", "{header}");
     }
     assert_eq!(initials(list("Opted Out", &["yes", "no"]), &options(&["sale"])), "a");
-    assert_eq!(initials(list("Push Opt In", &["yes", "no"]), &options(&[EMAIL])), "ab");
     let channels = list("Channel,Status", &["sms,unsubscribed", "email,unsubscribed"]);
     assert!(question(&channels, &options(&[EMAIL])).contains("--only-if Channel=email"));
     assert_eq!(initials(&channels, &mapping(EMAIL, "only_if = { Channel = ['email'] }")), "b");

@@ -10,7 +10,7 @@ use crate::{
         markers,
         roles::{self, Role},
         rule::ANY_VALUE,
-        rule_set,
+        rule_set, scope,
         survey::ColumnSurvey,
         words::{self, Word, key},
     },
@@ -85,7 +85,7 @@ impl Resolved {
         let partial = self.mapping.rules.iter().map(|rule| {
             let column = &survey.columns[position(names, &rule.column)?];
             let is_marker = matches!(roles::classify(&rule.column).0, Role::Cause | Role::Detail);
-            let is_channel = rule.purpose.as_ref().is_some_and(|scope| scope.contains('.'));
+            let is_channel = rule_set::channel(rule).is_some();
             let is_unset = (is_marker && column.has_any(&[Word::No, Word::Blank]))
                 || (is_channel && (column.has(Word::Blank) || !rule.no_effect.is_empty()));
             (is_unset && !roles::is_opt_out_time(&rule.column))
@@ -93,6 +93,9 @@ impl Resolved {
         });
         let partial: Option<Vec<Question>> = partial.collect();
         let mut questions: Vec<_> = unread.chain(partial.into_iter().flatten()).collect();
+        if questions.is_empty() {
+            questions.extend(self.other_channel_question(names, survey));
+        }
         let mut columns = names.iter().zip(&survey.columns);
         if questions.is_empty() && !columns.any(|(name, column)| has_withdrawals(name, column)) {
             let mut dated = self.unread.iter().chain(&self.time_column);
@@ -103,6 +106,23 @@ impl Resolved {
             questions.extend(consents.map(question));
         }
         questions
+    }
+
+    /// Returns the question about a column that shows subscribers of a channel other than the
+    /// imported one, as in an export of all contacts.
+    fn other_channel_question(&self, names: &[String], survey: &Survey) -> Option<Question> {
+        let purposes = &self.mapping.purposes;
+        if !purposes.iter().any(|purpose| scope::is_marketing(purpose)) || self.doubts_unmarked {
+            return None;
+        }
+        self.foreign.iter().find_map(|rule| {
+            let column = &survey.columns[position(names, &rule.column)?];
+            // Lists of opted-out addresses often have a `Do Not Call` column.
+            let is_incidental = rule_set::channel(rule)? == "marketing.phone"
+                && !scope::may_need("phone", purposes);
+            (!is_incidental && rule_set::skips_rows(rule, column))
+                .then(|| rule_set::question(Cause::EveryRow, rule, column))
+        })
     }
 }
 
