@@ -323,7 +323,7 @@ impl Question {
             }
             Self::SeveralChannels { purpose, .. } => vec![
                 format!("import the file once for each purpose, as with only --purpose {purpose}"),
-                "a column such as `Do Not Contact` also needs an import for marketing.phone"
+                "if it has a column such as `Do Not Contact`, also import it for marketing.phone"
                     .to_owned(),
             ],
             Self::OtherChannels { .. } => vec![

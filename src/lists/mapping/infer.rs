@@ -267,10 +267,11 @@ impl<'a> Context<'a> {
             |text: &str| ["optout", "optedout"].iter().any(|stem| simplified(text).contains(stem));
         // `Phone Blacklisted` is about the number, so it covers texts. `Do Not Phone` is about
         // calls, and so is `Phone Opt Out` next to a choice about texts.
-        let is_about_number = topics == ["marketing.phone"]
-            && roles::names_opt_out(name)
-            && is_phone_name(name)
-            && !simplified(name).contains("donot");
+        let is_about_number =
+            matches!(topics[..], ["marketing.phone"] | ["marketing.whatsapp", "marketing.phone"])
+                && roles::names_opt_out(name)
+                && is_phone_name(name)
+                && !simplified(name).contains("donot");
         let is_about_texts = |other: &String| {
             roles::is_choice(other) && scope::topics(&name_words(other)) == ["marketing.sms"]
         };

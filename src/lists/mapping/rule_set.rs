@@ -107,12 +107,11 @@ impl RuleBuilder<'_> {
             scope::is_marketing(purpose)
                 && !set.rules.iter().any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
         };
-        let mut statuses = set.rules.iter().chain(&set.foreign);
         // Unlike `Do Not Call` in a list of addresses, a status for email suggests a full export.
-        let status = statuses.find(|rule| {
-            rule.purpose.as_deref() == Some("marketing.email")
-                && skips_rows(rule, self.column(rule))
-        });
+        let is_email = |rule: &&Rule| rule.purpose.as_deref() == Some("marketing.email");
+        let own = set.rules.iter().filter(|rule| channel(rule).is_some());
+        let mut statuses = own.chain(set.foreign.iter().filter(is_email));
+        let status = statuses.find(|rule| skips_rows(rule, self.column(rule)));
         let export = match self.export {
             Some(export) => export.lists_everyone.then(|| export.name.clone()),
             None => status.map(|rule| format!("see `{}`", escaped(&rule.column))),
@@ -126,8 +125,7 @@ impl RuleBuilder<'_> {
         Ok(set)
     }
 
-    /// Adds the candidates that can be trusted to the user's rules. Returns the others, which
-    /// raise a question only if no rule tells the rows apart.
+    /// Adds the candidates that can be trusted to the user's rules. Returns the uncertain ones.
     fn add_candidates(
         &self,
         set: &mut RuleSet,
@@ -322,9 +320,9 @@ impl RuleBuilder<'_> {
         let rule = doubtful.iter().find(|rule| {
             !self.is_side_channel(rule) && channel(rule).is_some_and(|channel| !is_decided(channel))
         })?;
-        // Suggest a channel whose import raises no question.
-        let purpose = rules.iter().filter_map(channel).find(|channel| is_decided(channel));
-        let purpose = purpose.or(channel(rule))?.clone();
+        // If that channel has no opt-outs to import, suggest one that has.
+        let other = rules.iter().filter_map(channel).find(|channel| is_decided(channel));
+        let purpose = other.filter(|_| !self.column(rule).has(Word::No)).or(channel(rule))?.clone();
         Some(Question::SeveralChannels { columns: vec![rule.column.clone()], purpose })
     }
 

@@ -195,7 +195,8 @@ fn general_consent_of_everyone_counts_only_for_channels_without_a_column() {
 #[test]
 fn uncertain_flag_of_a_channel_is_not_ignored_next_to_another_channel() {
     let text = list("Newsletter,SMS Opt In", &["yes,no", "no,yes"]);
-    assert!(question(text, &mapping("marketing", BY_EMAIL)).contains("`Newsletter`"));
+    let question = question(text, &mapping("marketing", BY_EMAIL));
+    assert!(question.contains("`Newsletter`") && question.contains(EMAIL), "{question}");
 }
 
 #[test]
@@ -215,6 +216,8 @@ fn channels_are_recognized_by_their_usual_names() {
         let text = list(&format!("Do Not Email,{name}"), &rows);
         assert_eq!(row_purposes(&text, &["marketing"]), [channel, ""], "{name}");
     }
+    let text = list("Status,Phone/WhatsApp Opt Out", &["subscribed,1", "subscribed,0"]);
+    assert_eq!(row_purposes(&text, &[SMS]), [SMS, ""]);
 }
 
 #[test]
@@ -231,7 +234,15 @@ fn flags_for_other_channels_do_not_opt_out_everyone() {
         assert!(question(&text, &mapping(SMS, BY_EMAIL)).contains("--all-rows"));
     }
     let text = list("WhatsApp Opt In", &["yes", "no"]);
-    assert!(question(text, &options(&[EMAIL])).contains("--all-rows"));
+    assert!(question(&text, &options(&[EMAIL])).contains("no column about marketing.email"));
+    // A scheduled import keeps working.
+    assert_eq!(
+        initials(text, &mapping(EMAIL, "known_columns = ['email', 'WhatsApp Opt In']")),
+        "ab"
+    );
+    let text = list("SMS Opt In", &["yes", "no"]);
+    let both = Mapping { purposes: options(&[EMAIL, SMS]).purposes, ..mapping(SMS, BY_EMAIL) };
+    assert!(question(text, &both).contains("no column about marketing.email"));
     let text = list("Do Not Call,reason", &["true,unsubscribe", "false,complaint"]);
     assert_eq!(initials(text, &options(&["marketing"])), "ab");
 }

@@ -1,5 +1,7 @@
 //! Tells a list of everyone from a list of opt-outs if no rule selects its rows.
 
+use refrain_domain::escaped;
+
 use crate::{
     Cause, Question, Rule,
     columns::{has_word, name_words, position},
@@ -108,11 +110,12 @@ impl Resolved {
         questions
     }
 
-    /// Returns the question about a column that shows subscribers of a channel other than the
-    /// imported one, as in an export of all contacts.
+    /// Returns a question if a column shows subscribers of a channel other than the imported one, as
+    /// in an export of all contacts. Saving a mapping has confirmed that the column is unrelated.
     fn other_channel_question(&self, names: &[String], survey: &Survey) -> Option<Question> {
         let purposes = &self.mapping.purposes;
-        if !purposes.iter().any(|purpose| scope::is_marketing(purpose)) || self.doubts_unmarked {
+        let purpose = purposes.iter().find(|purpose| scope::is_marketing(purpose))?.clone();
+        if self.mapping.known_columns.is_some() {
             return None;
         }
         self.foreign.iter().find_map(|rule| {
@@ -120,8 +123,9 @@ impl Resolved {
             // Lists of opted-out addresses often have a `Do Not Call` column.
             let is_incidental = rule_set::channel(rule)? == "marketing.phone"
                 && !scope::may_need("phone", purposes);
+            let export = format!("see `{}`", escaped(&rule.column));
             (!is_incidental && rule_set::skips_rows(rule, column))
-                .then(|| rule_set::question(Cause::EveryRow, rule, column))
+                .then(|| Question::Purpose { export, purpose: purpose.clone() })
         })
     }
 }
