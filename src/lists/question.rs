@@ -338,7 +338,8 @@ impl Question {
                 ),
                 format!("to import them too, pass {}", ignore(column)),
             ],
-            Self::Purpose { .. } => vec![
+            Self::Purpose { purpose, .. } => vec![
+                format!("if the file is not about {}, change --purpose", escaped(purpose)),
                 "to select rows, pass --opted-out-if 'COLUMN=VALUE'".to_owned(),
                 ALL_ROWS.to_owned(),
             ],

@@ -242,7 +242,7 @@ fn flags_for_other_channels_do_not_opt_out_everyone() {
     );
     let text = list("SMS Opt In", &["yes", "no"]);
     let both = Mapping { purposes: options(&[EMAIL, SMS]).purposes, ..mapping(SMS, BY_EMAIL) };
-    assert!(question(text, &both).contains("no column about marketing.email"));
+    assert!(question(text, &both).contains("not about marketing.email, change --purpose"));
     let text = list("Do Not Call,reason", &["true,unsubscribe", "false,complaint"]);
     assert_eq!(initials(text, &options(&["marketing"])), "ab");
 }

@@ -110,8 +110,8 @@ impl Resolved {
         questions
     }
 
-    /// Returns a question if a column shows subscribers of a channel other than the imported one, as
-    /// in an export of all contacts. Saving a mapping has confirmed that the column is unrelated.
+    /// Returns a question if a column shows subscribers of a channel other than the imported one,
+    /// as in an export of all contacts. A saved mapping confirms that the column is unrelated.
     fn other_channel_question(&self, names: &[String], survey: &Survey) -> Option<Question> {
         let purposes = &self.mapping.purposes;
         let purpose = purposes.iter().find(|purpose| scope::is_marketing(purpose))?.clone();
