@@ -214,13 +214,10 @@ impl RowReader {
         }
         let mut verdict = verdict.filter(|_| !is_shifted).unwrap_or_default();
         if !is_misaligned && let Some(Doubt::UnknownValue(rule)) = verdict.doubt {
-            let column = self.selection.column(rule);
+            let (column, all) = (self.selection.column(rule), identifiers.iter().chain(&unlinked));
             let value = cell(fields, column);
-            // A contact with only a phone number has no email status.
-            let mut kinds = identifiers.iter().chain(&unlinked).map(|one| one.r#type.as_str());
-            let is_unused = |kind| matches!(kind, "email" | "phone") && !may_need(kind, &purposes);
-            let names_channel = || !specific_topics(&self.header[column]).is_empty();
-            if value.is_empty() && remarks.is_empty() && kinds.all(is_unused) && names_channel() {
+            if value.is_empty() && remarks.is_empty() && self.lacks_channel(column, all, &purposes)
+            {
                 verdict.doubt = None;
             } else {
                 self.unknown_values.entry(rule).or_default().add(value);
@@ -263,6 +260,19 @@ impl RowReader {
             remarks.push(Remark::Bounce);
         }
         Outcome::Row(row, remarks, unlinked)
+    }
+
+    /// Returns whether `column` is about a channel, and `purposes` use none of a row's identifiers.
+    /// A contact with only a phone number has no email status.
+    fn lacks_channel<'a>(
+        &self,
+        column: usize,
+        mut identifiers: impl Iterator<Item = &'a Identifier>,
+        purposes: &[String],
+    ) -> bool {
+        let is_unused = |kind| matches!(kind, "email" | "phone") && !may_need(kind, purposes);
+        identifiers.all(|one| is_unused(one.r#type.as_str()))
+            && !specific_topics(&self.header[column]).is_empty()
     }
 
     /// Returns the latest time in a row, or `None` if its main time column has no usable value.
