@@ -175,23 +175,7 @@ impl RowReader {
         if identifiers.is_empty() {
             identifiers.extend(unlinked.pop());
         }
-        let is_read = |index: usize| self.columns.iter().any(|column| column.0 == index);
-        let extra = fields.iter().enumerate().skip(self.header.len());
-        let mut extra =
-            extra.filter(|(index, text)| !text.is_empty() && !is_read(*index)).peekable();
-        let mut is_misaligned = extra.peek().is_some();
-        let is_lacking = |kind: &str| identifiers.iter().all(|read| read.r#type != kind);
-        let found = extra.find_map(|(_, text)| detect_cell_type(text, self.countries.default));
-        let mut strays = self.stray_columns.iter().take_while(|index| **index < fields.len());
-        match found {
-            _ if identifiers.is_empty() => {}
-            Some(kind) if is_lacking(kind) => remarks.push(Remark::MissedIdentifier(EXTRA_FIELD)),
-            Some(_) => remarks.push(Remark::UnusableIdentifier(EXTRA_FIELD)),
-            None if is_lacking("email") && strays.any(|index| is_address(cell(fields, *index))) => {
-                remarks.push(Remark::MissedIdentifier(MISPLACED_ADDRESS));
-            }
-            None => {}
-        }
+        let mut is_misaligned = self.check_unread_fields(fields, &identifiers, &mut remarks);
         let is_shifted = identifiers.is_empty() && fields.len() != self.header.len();
         if is_shifted && (fields.len() > self.header.len() || fields.len() == 1) {
             // An unquoted separator in a name has probably shifted the fields. If the row contains
@@ -260,6 +244,34 @@ impl RowReader {
             remarks.push(Remark::Bounce);
         }
         Outcome::Row(row, remarks, unlinked)
+    }
+
+    /// Adds a remark if a field that is not read has an identifier. Returns whether the row has
+    /// unread values beyond the header.
+    fn check_unread_fields(
+        &self,
+        fields: &[String],
+        identifiers: &[Identifier],
+        remarks: &mut Vec<Remark>,
+    ) -> bool {
+        let is_read = |index: usize| self.columns.iter().any(|column| column.0 == index);
+        let extra = fields.iter().enumerate().skip(self.header.len());
+        let mut extra =
+            extra.filter(|(index, text)| !text.is_empty() && !is_read(*index)).peekable();
+        let is_misaligned = extra.peek().is_some();
+        let is_lacking = |kind: &str| identifiers.iter().all(|read| read.r#type != kind);
+        let found = extra.find_map(|(_, text)| detect_cell_type(text, self.countries.default));
+        let mut strays = self.stray_columns.iter().take_while(|index| **index < fields.len());
+        match found {
+            _ if identifiers.is_empty() => {}
+            Some(kind) if is_lacking(kind) => remarks.push(Remark::MissedIdentifier(EXTRA_FIELD)),
+            Some(_) => remarks.push(Remark::UnusableIdentifier(EXTRA_FIELD)),
+            None if is_lacking("email") && strays.any(|index| is_address(cell(fields, *index))) => {
+                remarks.push(Remark::MissedIdentifier(MISPLACED_ADDRESS));
+            }
+            None => {}
+        }
+        is_misaligned
     }
 
     /// Returns whether `column` is about a channel, and `purposes` use none of a row's identifiers.
