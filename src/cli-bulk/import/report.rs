@@ -59,7 +59,7 @@ pub struct RowReport {
     conflicts: LineWarnings,
     /// Whether one of the `unusable` identifiers requires a correction of the list.
     has_missed_identifier: bool,
-    has_extra_channels: bool,
+    extra_channels: u64,
     /// Identifiers that were imported without a link because they may belong to someone else.
     unlinked: u64,
     bounces: u64,
@@ -159,7 +159,7 @@ impl RowReport {
         match remark {
             Remark::Comment => self.comments += 1,
             Remark::Bounce => self.bounces += 1,
-            Remark::ExtraChannel => self.has_extra_channels = true,
+            Remark::ExtraChannel => self.extra_channels += 1,
             Remark::Unlinked => self.unlinked += 1,
             Remark::NotOptedOut => self.subscribed += 1,
             Remark::NewRange => self.new_ranges.add(line, "check that the country is right"),
@@ -249,7 +249,7 @@ impl RowReport {
                         the list has only bounces, undo this import and repeat it with --bounces";
             self.is_named_bounces.then(|| hint.to_owned())
         });
-        let partial = (self.has_extra_channels && self.count > 0).then(|| {
+        let partial = (self.extra_channels > 0 && self.count > 0).then(|| {
             "if a row is rejected for one channel, its other channels are still recorded".to_owned()
         });
         skipped
