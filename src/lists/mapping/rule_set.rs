@@ -292,13 +292,14 @@ impl RuleBuilder<'_> {
             scope.starts_with("marketing.")
                 && !matches!(&**scope, "marketing.email" | "marketing.sms")
         };
+        self.covers_email() && rule.purpose.as_ref().is_some_and(is_channel)
+    }
+
+    /// Returns whether the import can stop email to the addresses in the list.
+    fn covers_email(&self) -> bool {
+        let mut purposes = self.mapping.purposes.iter();
         self.has_type("email")
-            && self
-                .mapping
-                .purposes
-                .iter()
-                .any(|purpose| scope::applies(Some("marketing.email"), purpose))
-            && rule.purpose.as_ref().is_some_and(is_channel)
+            && purposes.any(|purpose| scope::applies(Some("marketing.email"), purpose))
     }
 
     /// Returns whether `rule` states each row's status, as opposed to marking some rows.
