@@ -311,19 +311,24 @@ impl RuleBuilder<'_> {
     }
 
     /// Returns the question about a channel that has only a `doubtful` rule. The rules of the other
-    /// channels would otherwise decide about it.
+    /// channels would otherwise decide about it. A rule for all of marketing stands for email.
     fn undecided_channel(&self, rules: &[Rule], doubtful: &[Rule]) -> Option<Question> {
-        let is_decided = |channel: &String| {
+        let is_decided = |channel: &str| {
             rules.iter().any(|rule| {
                 scope::applies(rule.purpose.as_deref(), channel) && self.distinguishes_rows(rule)
             })
         };
-        let rule = doubtful.iter().find(|rule| {
-            !self.is_side_channel(rule) && channel(rule).is_some_and(|channel| !is_decided(channel))
+        let (rule, undecided) = doubtful.iter().find_map(|rule| {
+            let channel = match rule.purpose.as_deref() {
+                Some(scope::MARKETING) if self.covers_email() => "marketing.email",
+                _ => channel(rule)?,
+            };
+            (!self.is_side_channel(rule) && !is_decided(channel)).then_some((rule, channel))
         })?;
         // If that channel has no opt-outs to import, suggest one that has.
         let other = rules.iter().filter_map(channel).find(|channel| is_decided(channel));
-        let purpose = other.filter(|_| !self.column(rule).has(Word::No)).or(channel(rule))?.clone();
+        let other = other.filter(|_| !self.column(rule).has(Word::No));
+        let purpose = other.map_or(undecided, String::as_str).to_owned();
         Some(Question::SeveralChannels { columns: vec![rule.column.clone()], purpose })
     }
 

@@ -148,12 +148,24 @@ fn channel_that_everyone_accepts_is_kept_next_to_another_channel() {
     // Without the other channel, this could be a list of former subscribers.
     assert!(question(&subscribers, &options(&[EMAIL])).contains("--all-rows"));
     // So could a list in which nobody accepts the other channel.
-    let ambiguous = list("email_opt_in,sms_opt_in", &["yes,no", "yes,no"]);
     for purposes in [&["marketing"][..], &[EMAIL, SMS]] {
         let mapping = Mapping { purposes: options(purposes).purposes, ..mapping(SMS, BY_EMAIL) };
-        let question = question(&ambiguous, &mapping);
-        assert!(question.contains("`email_opt_in`") && question.contains(SMS), "{question}");
+        for name in ["email_opt_in", "marketing_opt_in"] {
+            let ambiguous = list(&format!("{name},sms_opt_in"), &["yes,no", "yes,no"]);
+            let question = question(&ambiguous, &mapping);
+            assert!(question.contains(name) && question.contains(SMS), "{question}");
+        }
     }
+}
+
+#[test]
+fn past_general_consent_raises_no_question_in_a_list_of_opt_outs() {
+    for header in ["opt_in,email_opt_out", "opt_in,unsubscribed"] {
+        let text = list(header, &["yes,yes", "yes,yes"]);
+        assert_eq!(initials(text, &options(&["marketing"])), "ab", "{header}");
+    }
+    let text = list("opt_in,sms_opt_out", &["yes,yes", "yes,yes"]);
+    assert_eq!(row_purposes(&text, &[SMS]), [SMS, SMS]);
 }
 
 #[test]
