@@ -216,6 +216,14 @@ async fn console_import_with_wrong_type_warns_once() {
 }
 
 #[tokio::test]
+async fn dry_run_previews_no_row_of_an_import_that_would_be_rejected() {
+    let fixture = Fixture::start("email,email_opt_in,sms_opt_in\nbob@example.com,yes,no\n").await;
+    let output = fixture.run("import list --purpose marketing --dry-run", 65).await;
+    assert_contains(&output, &["once for each purpose", "nothing was imported"]);
+    assert!(!output.contains("would be opted out"), "{output}");
+}
+
+#[tokio::test]
 async fn unregistered_channel_is_reported_and_loses_no_other_opt_out() {
     let list =
         |name| format!("email,Do Not Email,Do Not Post,Do Not Text\n{name}@example.com,1,1,0\n");

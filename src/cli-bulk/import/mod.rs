@@ -189,18 +189,18 @@ impl ImportArgs {
         if output.format == Format::Json {
             table.filter_notes().iter().for_each(|message| warn(output.format, message));
         }
+        // These rows could revoke consents, and an undo needs two people. A scheduled import must
+        // still record its opt-outs, so with a saved mapping, the question comes at the end.
+        if mapping.known_columns.is_none() {
+            self.check_answered(table.channel_question().into_iter().collect())
+                .map_err(|failure| failure.advise("nothing was imported"))?;
+        }
         let saved = table.saved_mapping();
         bar.reset_eta();
         if self.dry_run {
             let status = self.preview(table, report, &bar, session).await?;
             self.mapping.save(&saved)?;
             return Ok(status);
-        }
-        // These rows could revoke consents, and an undo needs two people. A scheduled import must
-        // still record its opt-outs, so with a saved mapping, the question comes at the end.
-        if mapping.known_columns.is_none() {
-            self.check_answered(table.channel_question().into_iter().collect())
-                .map_err(|failure| failure.advise("nothing was imported"))?;
         }
         // `plan` may create the resume file, so call it only after the input's header has been
         // read. This prevents invalid input from leaving a resume file behind.
