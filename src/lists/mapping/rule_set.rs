@@ -76,7 +76,7 @@ impl RuleBuilder<'_> {
         }
         let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
         let candidates = self.candidates(&mut set, export_rules, notes)?;
-        let doubtful = self.add_candidates(&mut set, candidates, has_user_rules);
+        let mut doubtful = self.add_candidates(&mut set, candidates, has_user_rules);
         let has_filter = self.mapping.status_filters().next().is_some();
         let has_selection =
             has_filter || set.rules.iter().any(|rule| self.distinguishes_rows(rule));
@@ -98,14 +98,15 @@ impl RuleBuilder<'_> {
         }
         if has_selection {
             set.questions.extend(self.undecided_channel(&set.rules, &doubtful));
-        } else {
-            set.doubts_unmarked |= !doubtful.is_empty();
-            let ask = |rule: &Rule| question(Cause::UnknownValue, rule, self.column(rule));
-            set.questions.extend(doubtful.iter().map(ask));
+            // A general column still matters to a channel that has no column of its own.
+            let is_open = self.channels().any(|channel| !self.is_decided(&set.rules, channel));
+            doubtful.retain(|rule| is_open && rule.purpose.as_deref() == Some(scope::MARKETING));
         }
-        let is_uncovered = |purpose: &&String| {
-            scope::is_marketing(purpose)
-                && !set.rules.iter().any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
+        set.doubts_unmarked |= !doubtful.is_empty();
+        let ask = |rule: &Rule| question(Cause::UnknownValue, rule, self.column(rule));
+        set.questions.extend(doubtful.iter().map(ask));
+        let is_uncovered = |purpose: &&str| {
+            !set.rules.iter().any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
         };
         // Unlike `Do Not Call` in a list of addresses, a status for email suggests a full export.
         let is_email = |rule: &&Rule| rule.purpose.as_deref() == Some("marketing.email");
@@ -117,9 +118,9 @@ impl RuleBuilder<'_> {
             None => status.map(|rule| format!("see `{}`", escaped(&rule.column))),
         };
         if let Some(export) = export
-            && let Some(purpose) = self.mapping.purposes.iter().find(is_uncovered)
+            && let Some(purpose) = self.channels().find(is_uncovered)
         {
-            set.questions.push(Question::Purpose { export, purpose: purpose.clone() });
+            set.questions.push(Question::Purpose { export, purpose: purpose.to_owned() });
             set.doubts_unmarked = true;
         }
         Ok(set)
@@ -302,6 +303,22 @@ impl RuleBuilder<'_> {
             && purposes.any(|purpose| scope::applies(Some("marketing.email"), purpose))
     }
 
+    /// Returns the requested purposes within marketing. For a list of addresses, `marketing` itself
+    /// stands for email.
+    fn channels(&self) -> impl Iterator<Item = &str> {
+        let purposes = self.mapping.purposes.iter().filter(|purpose| scope::is_marketing(purpose));
+        purposes.map(|purpose| match purpose.as_str() {
+            scope::MARKETING if self.has_type("email") => "marketing.email",
+            purpose => purpose,
+        })
+    }
+
+    fn is_decided(&self, rules: &[Rule], channel: &str) -> bool {
+        rules.iter().any(|rule| {
+            scope::applies(rule.purpose.as_deref(), channel) && self.distinguishes_rows(rule)
+        })
+    }
+
     /// Returns whether `rule` states each row's status, as opposed to marking some rows.
     fn distinguishes_rows(&self, rule: &Rule) -> bool {
         let column = self.column(rule);
@@ -311,24 +328,15 @@ impl RuleBuilder<'_> {
     }
 
     /// Returns the question about a channel that has only a `doubtful` rule. The rules of the other
-    /// channels would otherwise decide about it. A rule for all of marketing stands for email.
+    /// channels would otherwise decide about it.
     fn undecided_channel(&self, rules: &[Rule], doubtful: &[Rule]) -> Option<Question> {
-        let is_decided = |channel: &str| {
-            rules.iter().any(|rule| {
-                scope::applies(rule.purpose.as_deref(), channel) && self.distinguishes_rows(rule)
-            })
-        };
-        let (rule, undecided) = doubtful.iter().find_map(|rule| {
-            let channel = match rule.purpose.as_deref() {
-                Some(scope::MARKETING) if self.covers_email() => "marketing.email",
-                _ => channel(rule)?,
-            };
-            (!self.is_side_channel(rule) && !is_decided(channel)).then_some((rule, channel))
+        let is_decided = |channel: &String| self.is_decided(rules, channel);
+        let rule = doubtful.iter().find(|rule| {
+            !self.is_side_channel(rule) && channel(rule).is_some_and(|channel| !is_decided(channel))
         })?;
         // If that channel has no opt-outs to import, suggest one that has.
         let other = rules.iter().filter_map(channel).find(|channel| is_decided(channel));
-        let other = other.filter(|_| !self.column(rule).has(Word::No));
-        let purpose = other.map_or(undecided, String::as_str).to_owned();
+        let purpose = other.filter(|_| !self.column(rule).has(Word::No)).or(channel(rule))?.clone();
         Some(Question::SeveralChannels { columns: vec![rule.column.clone()], purpose })
     }
 

@@ -180,6 +180,8 @@ impl Selection {
             let general = kept().next().filter(|_| !keeps_channel);
             let keeps_rest =
                 general.is_some() && self.other_channels != Some(OtherChannels::OptOut);
+            let unknown = with(RowEffect::Stop).find(is_other).map(Doubt::UnknownValue);
+            let is_rest_open = unknown.is_some() || self.doubts_unmarked;
             let is_blank = |index: &usize| {
                 let rule = &self.rules[*index];
                 !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))
@@ -195,9 +197,8 @@ impl Selection {
                         None => opted_out.push(purpose),
                     },
                 },
-                // The person left some channels and stayed in others.
-                Some(left) if keeps_channel || keeps_rest => {
-                    let unknown = with(RowEffect::Stop).find(is_other).map(Doubt::UnknownValue);
+                // The person left some channels, and stayed or may have stayed in others.
+                Some(left) if keeps_channel || keeps_rest || is_rest_open => {
                     let rules = with(RowEffect::OptedOut).next().zip(general);
                     let rest = rules
                         .filter(|_| self.other_channels.is_none())

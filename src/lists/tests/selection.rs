@@ -148,14 +148,43 @@ fn channel_that_everyone_accepts_is_kept_next_to_another_channel() {
     // Without the other channel, this could be a list of former subscribers.
     assert!(question(&subscribers, &options(&[EMAIL])).contains("--all-rows"));
     // So could a list in which nobody accepts the other channel.
+    let ambiguous = list("email_opt_in,sms_opt_in", &["yes,no", "yes,no"]);
     for purposes in [&["marketing"][..], &[EMAIL, SMS]] {
         let mapping = Mapping { purposes: options(purposes).purposes, ..mapping(SMS, BY_EMAIL) };
-        for name in ["email_opt_in", "marketing_opt_in"] {
-            let ambiguous = list(&format!("{name},sms_opt_in"), &["yes,no", "yes,no"]);
-            let question = question(&ambiguous, &mapping);
-            assert!(question.contains(name) && question.contains(SMS), "{question}");
+        let question = question(&ambiguous, &mapping);
+        assert!(question.contains("`email_opt_in`") && question.contains(SMS), "{question}");
+    }
+}
+
+#[test]
+fn column_about_texts_does_not_silently_decide_about_other_channels() {
+    for (header, rows, last, named) in [
+        ("marketing_opt_in,sms_opt_in", ["yes,no", "yes,no"], SMS, "`marketing_opt_in`"),
+        ("gdpr_consent,sms_opt_in", ["t,f", "f,t"], "", "`gdpr_consent`"),
+        ("status,sms_opt_in", ["active,0", "active,0"], SMS, "`active`"),
+        ("mailing_list,sms_opt_in", ["t,f", "f,t"], "", "no column about marketing.email"),
+    ] {
+        let text = list(header, &rows);
+        for purposes in [&["marketing"][..], &[EMAIL, SMS]] {
+            let mapping =
+                Mapping { purposes: options(purposes).purposes, ..mapping(SMS, BY_EMAIL) };
+            assert_eq!(purposes_of(examine(input(&text), &mapping).0), [SMS, last], "{header}");
+            let question = question(&text, &mapping);
+            assert!(question.contains(named) && question.contains("--opted-out-if"), "{question}");
         }
     }
+    let text = list("marketing_opt_in,sms_opt_in", &["yes,no"]);
+    let purposes = options(&[SMS, "marketing.phone"]).purposes;
+    assert!(question(text, &Mapping { purposes, ..mapping(SMS, BY_EMAIL) }).contains("`yes`"));
+}
+
+#[test]
+fn answer_about_a_general_column_applies_to_every_channel() {
+    let text = list("gdpr_consent,sms_opt_in", &["t,f", "t,t", "f,f", "f,t"]);
+    let mut answered = mapping("marketing", "other_channels = 'keep'");
+    answered.set_rules(vec![Rule::opted_out_if("gdpr_consent=f").unwrap()]);
+    let lines = read_all(open(&text, &answered).unwrap());
+    assert_eq!(purposes_of(lines), [SMS, "", "marketing", "marketing"]);
 }
 
 #[test]
@@ -214,7 +243,13 @@ fn uncertain_flag_of_a_channel_is_not_ignored_next_to_another_channel() {
 #[test]
 fn calls_are_kept_next_to_an_opt_out_of_texts() {
     let text = list("Do Not Text,Do Not Call", &["1,0", "0,1", "0,0"]);
-    assert_eq!(row_purposes(&text, &["marketing"]), [SMS, "marketing.phone", ""]);
+    let (lines, questions) = examine(input(&text), &mapping("marketing", BY_EMAIL));
+    assert_eq!(purposes_of(lines), [SMS, "marketing.phone", ""]);
+    assert!(matches!(&questions[..], [Question::Purpose { purpose, .. }] if purpose == EMAIL));
+
+    let text = "phone,Do Not Text,Do Not Call\n+12025550100,1,0\n+12025550101,0,1\n";
+    let lines = read_all(open(text, &options(&["marketing"])).unwrap());
+    assert_eq!(purposes_of(lines), [SMS, "marketing.phone"]);
 }
 
 #[test]
