@@ -15,8 +15,8 @@ use super::{
     import_row::{Outcome, RowReader},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name, no_identifier_column},
     mapping::{
-        Resolved, RowEffect, Survey, dates::specific_topics, resolve, scope::is_extra_channel,
-        words::key,
+        Resolved, RowEffect, Rule, Survey, dates::specific_topics, resolve,
+        scope::is_extra_channel, words::key,
     },
     records::{Record, Records},
     source::{Cancellation, Source, has_only_opt_outs},
@@ -150,6 +150,7 @@ impl Table {
         resolved.set_time_column(&layout.names);
         let mut reader = RowReader::new(&resolved, &layout);
         reader.selection.doubts_unmarked = resolved.doubts_unmarked;
+        reader.selection.lacks_email_status = resolved.lacks_email_status;
         reader.selection.is_known_list =
             resolved.export.is_some_and(|export| !export.lists_everyone);
         if reader.selection.can_skip() {
@@ -221,10 +222,10 @@ impl Table {
         let order = order.map(|column| Question::DateOrder { column });
         let channels = self.resolved.channel_dates(&self.layout.names, self.survey());
         let time = channels.or(self.resolved.time_question()).or(order);
-        let general = self.reader.channel_conflict.map(|rules| {
-            let [channel, general] = rules.map(|index| mapping.rules[index].clone());
-            let purpose = channel.purpose.unwrap_or_default();
-            Question::OtherChannels { column: channel.column, purpose, general: general.column }
+        let general = self.reader.channel_conflict.map(|(channel, general)| {
+            let Rule { column, purpose, .. } = mapping.rules[channel].clone();
+            let general = general.map(|index| mapping.rules[index].column.clone());
+            Question::OtherChannels { column, purpose: purpose.unwrap_or_default(), general }
         });
         let mut questions = Vec::new();
         let all = self.questions.iter().cloned().chain(unknown).chain(general);

@@ -85,7 +85,7 @@ pub struct RowReader {
     /// The values that each rule did not understand, by the index of the rule.
     pub unknown_values: BTreeMap<usize, SeenValues>,
     /// The rules of the first row with [`Doubt::OtherChannels`]: the channel's and the general one.
-    pub channel_conflict: Option<[usize; 2]>,
+    pub channel_conflict: Option<(usize, Option<usize>)>,
     /// Whether the order or format of the dates is in question.
     pub doubts_dates: bool,
 }
@@ -208,10 +208,13 @@ impl RowReader {
             }
         }
         if let Some(Doubt::OtherChannels { channel, general }) = verdict.doubt {
-            self.channel_conflict.get_or_insert([channel, general]);
+            self.channel_conflict.get_or_insert((channel, general));
         }
+        let is_unknown = matches!(verdict.doubt, Some(Doubt::UnknownValue(_)));
         let purposes = match (verdict.purposes.is_empty(), is_misaligned) {
             (_, true) if self.selection.accepts_misaligned(fields) => purposes,
+            // No question covers the value, which may hide an opt-out of another channel.
+            (false, true) if is_unknown => return Outcome::Rejected(MISALIGNED),
             (false, _) => verdict.purposes,
             (true, true) => return Outcome::Rejected(MISALIGNED),
             // The row is an opt-out both if the hint counts and if every row does.

@@ -43,7 +43,8 @@ pub enum Question {
     /// own channel. `purpose` is a channel to start with.
     SeveralChannels { columns: Vec<String>, purpose: String },
     /// A row opts out of the channel `purpose` in `column`, while `general` shows no opt-out.
-    OtherChannels { column: String, purpose: String, general: String },
+    /// Without such a column, the list has no status for email.
+    OtherChannels { column: String, purpose: String, general: Option<String> },
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
     /// The dates in the time column cannot be read.
@@ -239,7 +240,12 @@ impl Question {
                 "cannot read {} correctly in an import for several purposes",
                 quoted_list(columns)
             ),
-            Self::OtherChannels { column, purpose, general } => format!(
+            Self::OtherChannels { column, purpose, general: None } => format!(
+                "a row opts out of {} in {}, but no column has a choice about email",
+                escaped(purpose),
+                name(column)
+            ),
+            Self::OtherChannels { column, purpose, general: Some(general) } => format!(
                 "a row opts out of {} in {}, but {} shows no opt-out",
                 escaped(purpose),
                 name(column),

@@ -140,9 +140,10 @@ pub struct ImportArgs {
     /// What to do with the other channels of a row that leaves only some: `keep` or `opt-out`
     /// [default: ask]
     ///
-    /// Applies if a general column such as `Accepts Marketing` shows no opt-out in a row that opts
-    /// out of a channel such as texts. With `opt-out`, the row opts out of the whole purpose,
-    /// unless the column for another channel shows that the person stayed in it.
+    /// Applies to a row that opts out of a channel such as texts, if a general column such as
+    /// `Accepts Marketing` shows no opt-out or no column has a choice about email. With `opt-out`,
+    /// the row opts out of the whole purpose, unless the column for another channel shows that the
+    /// person stayed in it.
     #[arg(long, value_name = "ACTION", value_parser = OtherChannels::parse)]
     #[arg(help_heading = "Mapping")]
     other_channels: Option<OtherChannels>,

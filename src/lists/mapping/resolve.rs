@@ -38,6 +38,8 @@ pub struct Resolved {
     pub questions: Vec<Question>,
     /// Whether a row that no cell marks as an opt-out must wait for the answers.
     pub doubts_unmarked: bool,
+    /// Whether the import covers email, but the rows have a status only for other channels.
+    pub lacks_email_status: bool,
     /// Whether every row is an opt-out only because it is in a list of unknown contents.
     pub selects_all: bool,
     /// The indexes of the columns that have no effect, or only through explicit opt-outs in text.
@@ -138,6 +140,7 @@ pub fn resolve(
         filter_notes,
         questions: set.questions,
         doubts_unmarked: set.doubts_unmarked,
+        lacks_email_status: set.lacks_email_status,
         selects_all: set.selects_all && !is_known_list && !user.subscribers,
         unread: (0..names.len()).filter(|index| !taken.contains(index)).collect(),
         withheld: set.withheld,

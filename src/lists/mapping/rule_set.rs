@@ -47,6 +47,8 @@ pub struct RuleSet {
     pub questions: Vec<Question>,
     /// Whether a row that no cell marks as an opt-out must wait for the answers.
     pub doubts_unmarked: bool,
+    /// Whether the import covers email, but the rows have a status only for other channels.
+    pub lacks_email_status: bool,
     /// Whether neither the user nor a rule tells the rows apart.
     pub selects_all: bool,
 }
@@ -84,6 +86,10 @@ impl RuleBuilder<'_> {
         let decides =
             |rule: &Rule| self.distinguishes_rows(rule) && has_effect(rule, self.column(rule));
         set.selects_all = !has_user_rules && !has_filter && !set.rules.iter().any(decides);
+        set.lacks_email_status = self.covers_email()
+            && !has_filter
+            && self.is_decided(&set.rules, "marketing.sms")
+            && !self.is_decided(&set.rules, "marketing.email");
         if has_user_rules {
             return Ok(set);
         }
@@ -99,13 +105,14 @@ impl RuleBuilder<'_> {
         if has_selection {
             set.questions.extend(self.undecided_channel(&set.rules, &doubtful));
             // A general column still matters to a channel that has no column of its own.
-            let is_open = self.channels().any(|channel| !self.is_decided(&set.rules, channel));
+            let is_open = set.lacks_email_status
+                || self.marketing_purposes().any(|purpose| !self.is_decided(&set.rules, purpose));
             doubtful.retain(|rule| is_open && rule.purpose.as_deref() == Some(scope::MARKETING));
         }
         set.doubts_unmarked |= !doubtful.is_empty();
         let ask = |rule: &Rule| question(Cause::UnknownValue, rule, self.column(rule));
         set.questions.extend(doubtful.iter().map(ask));
-        let is_uncovered = |purpose: &&str| {
+        let is_uncovered = |purpose: &&String| {
             !set.rules.iter().any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
         };
         // Unlike `Do Not Call` in a list of addresses, a status for email suggests a full export.
@@ -118,9 +125,9 @@ impl RuleBuilder<'_> {
             None => status.map(|rule| format!("see `{}`", escaped(&rule.column))),
         };
         if let Some(export) = export
-            && let Some(purpose) = self.channels().find(is_uncovered)
+            && let Some(purpose) = self.marketing_purposes().find(is_uncovered)
         {
-            set.questions.push(Question::Purpose { export, purpose: purpose.to_owned() });
+            set.questions.push(Question::Purpose { export, purpose: purpose.clone() });
             set.doubts_unmarked = true;
         }
         Ok(set)
@@ -303,16 +310,11 @@ impl RuleBuilder<'_> {
             && purposes.any(|purpose| scope::applies(Some("marketing.email"), purpose))
     }
 
-    /// Returns the requested purposes within marketing. For a list of addresses, `marketing` itself
-    /// stands for email.
-    fn channels(&self) -> impl Iterator<Item = &str> {
-        let purposes = self.mapping.purposes.iter().filter(|purpose| scope::is_marketing(purpose));
-        purposes.map(|purpose| match purpose.as_str() {
-            scope::MARKETING if self.has_type("email") => "marketing.email",
-            purpose => purpose,
-        })
+    fn marketing_purposes(&self) -> impl Iterator<Item = &String> {
+        self.mapping.purposes.iter().filter(|purpose| scope::is_marketing(purpose))
     }
 
+    /// Returns whether one of `rules` states each row's status for `channel`.
     fn is_decided(&self, rules: &[Rule], channel: &str) -> bool {
         rules.iter().any(|rule| {
             scope::applies(rule.purpose.as_deref(), channel) && self.distinguishes_rows(rule)

@@ -41,10 +41,11 @@ pub enum Doubt {
     /// No cell marks an opt-out, and being on the list may not be one.
     Unmarked,
     /// The rule at `channel` opts out of one channel, but the one at `general` shows no opt-out.
-    OtherChannels { channel: usize, general: usize },
+    /// Without such a rule, the list has no status for email.
+    OtherChannels { channel: usize, general: Option<usize> },
 }
 
-/// The effect of one channel's opt-out on the others, if a general column shows no opt-out.
+/// The effect of one channel's opt-out on the others, if the row does not opt out of them too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum OtherChannels {
@@ -85,6 +86,8 @@ pub struct Selection {
     applicable: HashMap<String, Vec<usize>>,
     /// Whether the list may include people who have not opted out, although no rule says so.
     pub doubts_unmarked: bool,
+    /// Whether the import covers email, but the rows have a status only for other channels.
+    pub lacks_email_status: bool,
     /// Whether the format has only opt-outs, so that a blank cell raises no doubt.
     pub is_known_list: bool,
     /// Whether a row is an opt-out only if a rule says so.
@@ -116,6 +119,7 @@ impl Selection {
             rules: rules.collect(),
             applicable: HashMap::new(),
             doubts_unmarked: false,
+            lacks_email_status: false,
             is_known_list: false,
             skips_unmarked: mapping.subscribers && !mapping.all_rows,
             other_channels: mapping.other_channels,
@@ -177,11 +181,11 @@ impl Selection {
                 |index: &usize| channel(*index).is_none_or(|scope| !scopes.contains(scope));
             let kept = || with(RowEffect::NotOptedOut).filter(is_other);
             let keeps_channel = kept().any(|index| channel(index).is_some());
-            let general = kept().next().filter(|_| !keeps_channel);
-            let keeps_rest =
-                general.is_some() && self.other_channels != Some(OtherChannels::OptOut);
+            let general = kept().next();
+            let is_rest_unclear = !keeps_channel && (general.is_some() || self.lacks_email_status);
             let unknown = with(RowEffect::Stop).find(is_other).map(Doubt::UnknownValue);
-            let is_rest_open = unknown.is_some() || self.doubts_unmarked;
+            let keeps_rest = (is_rest_unclear || unknown.is_some() || self.doubts_unmarked)
+                && self.other_channels != Some(OtherChannels::OptOut);
             let is_blank = |index: &usize| {
                 let rule = &self.rules[*index];
                 !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))
@@ -198,11 +202,11 @@ impl Selection {
                     },
                 },
                 // The person left some channels, and stayed or may have stayed in others.
-                Some(left) if keeps_channel || keeps_rest || is_rest_open => {
-                    let rules = with(RowEffect::OptedOut).next().zip(general);
-                    let rest = rules
-                        .filter(|_| self.other_channels.is_none())
-                        .map(|(channel, general)| Doubt::OtherChannels { channel, general });
+                Some(left) if keeps_channel || keeps_rest => {
+                    let rest = with(RowEffect::OptedOut)
+                        .next()
+                        .filter(|_| is_rest_unclear && self.other_channels.is_none())
+                        .map(|channel| Doubt::OtherChannels { channel, general });
                     doubt = unknown.or(doubt).or(rest);
                     opted_out.extend(left.iter().map(|scope| (*scope).clone()));
                 }

@@ -162,7 +162,6 @@ fn column_about_texts_does_not_silently_decide_about_other_channels() {
         ("marketing_opt_in,sms_opt_in", ["yes,no", "yes,no"], SMS, "`marketing_opt_in`"),
         ("gdpr_consent,sms_opt_in", ["t,f", "f,t"], "", "`gdpr_consent`"),
         ("status,sms_opt_in", ["active,0", "active,0"], SMS, "`active`"),
-        ("mailing_list,sms_opt_in", ["t,f", "f,t"], "", "no column about marketing.email"),
     ] {
         let text = list(header, &rows);
         for purposes in [&["marketing"][..], &[EMAIL, SMS]] {
@@ -176,6 +175,36 @@ fn column_about_texts_does_not_silently_decide_about_other_channels() {
     let text = list("marketing_opt_in,sms_opt_in", &["yes,no"]);
     let purposes = options(&[SMS, "marketing.phone"]).purposes;
     assert!(question(text, &Mapping { purposes, ..mapping(SMS, BY_EMAIL) }).contains("`yes`"));
+}
+
+#[test]
+fn opt_out_of_texts_raises_a_question_if_no_column_is_about_email() {
+    for (header, rows) in [
+        ("sms_opt_in", ["no", "yes"]),
+        ("mailing_list,sms_opt_in", ["t,f", "t,t"]),
+        ("email_opt_in,sms_opt_in", [",no", ",yes"]),
+    ] {
+        let text = list(header, &rows);
+        let (lines, questions) = examine(input(&text), &mapping("marketing", BY_EMAIL));
+        assert_eq!(purposes_of(lines), [SMS, ""], "{header}");
+        assert!(matches!(questions[..], [Question::OtherChannels { .. }]), "{questions:?}");
+        for (answer, first) in [("keep", SMS), ("opt-out", "marketing")] {
+            let answered = mapping("marketing", &format!("other_channels = '{answer}'"));
+            let saved = open(&text, &answered).unwrap().saved_mapping();
+            assert_eq!(purposes_of(read_all(open(&text, &saved).unwrap())), [first, ""]);
+        }
+    }
+    let declined = list("sms_opt_in", &["no", "no"]);
+    assert!(
+        question(declined, &options(&["marketing"])).contains("no column has a choice about email")
+    );
+}
+
+#[test]
+fn misaligned_row_is_not_narrowed_to_the_channel_that_was_read() {
+    let text = list("sms_opt_in,name,email_opt_in", &["yes,Al,no", "no,Bo,yes", "no,Doe, Jane,no"]);
+    let lines = read_all(open(text, &options(&["marketing"])).unwrap());
+    assert!(matches!(lines[..], [_, _, Line::Rejected(..)]), "{lines:?}");
 }
 
 #[test]
@@ -243,13 +272,7 @@ fn uncertain_flag_of_a_channel_is_not_ignored_next_to_another_channel() {
 #[test]
 fn calls_are_kept_next_to_an_opt_out_of_texts() {
     let text = list("Do Not Text,Do Not Call", &["1,0", "0,1", "0,0"]);
-    let (lines, questions) = examine(input(&text), &mapping("marketing", BY_EMAIL));
-    assert_eq!(purposes_of(lines), [SMS, "marketing.phone", ""]);
-    assert!(matches!(&questions[..], [Question::Purpose { purpose, .. }] if purpose == EMAIL));
-
-    let text = "phone,Do Not Text,Do Not Call\n+12025550100,1,0\n+12025550101,0,1\n";
-    let lines = read_all(open(text, &options(&["marketing"])).unwrap());
-    assert_eq!(purposes_of(lines), [SMS, "marketing.phone"]);
+    assert_eq!(row_purposes(&text, &["marketing"]), [SMS, "marketing.phone", ""]);
 }
 
 #[test]
