@@ -150,7 +150,9 @@ impl Table {
         resolved.set_time_column(&layout.names);
         let mut reader = RowReader::new(&resolved, &layout);
         reader.selection.doubts_unmarked = resolved.doubts_unmarked;
-        reader.selection.lacks_email_status = resolved.lacks_email_status;
+        reader.selection.lacks_email_status = resolved.lacks_email_status
+            && !is_titled_opt_outs
+            && !resolved.survey.shows_suppression_list(&layout.names);
         reader.selection.is_known_list =
             resolved.export.is_some_and(|export| !export.lists_everyone);
         if reader.selection.can_skip() {

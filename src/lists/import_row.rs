@@ -215,7 +215,12 @@ impl RowReader {
             (_, true) if self.selection.accepts_misaligned(fields) => purposes,
             // No question covers the value, which may hide an opt-out of another channel.
             (false, true) if is_unknown => return Outcome::Rejected(MISALIGNED),
-            (false, _) => verdict.purposes,
+            (false, _) => {
+                if self.selection.lacks_email_status && verdict.purposes != purposes {
+                    self.watch(fields, &["marketing.email".to_owned()]);
+                }
+                verdict.purposes
+            }
             (true, true) => return Outcome::Rejected(MISALIGNED),
             // The row is an opt-out both if the hint counts and if every row does.
             (true, false)
@@ -326,16 +331,21 @@ impl RowReader {
 
     /// Skips a row that is not an opt-out, or holds it back if another cell disagrees.
     fn skip(&mut self, fields: &[String], purposes: &[String], reason: Remark) -> Outcome {
-        let mut is_held = false;
+        Outcome::Skipped(if self.watch(fields, purposes) { Remark::Held } else { reason })
+    }
+
+    /// Raises a question and returns true if an unread cell suggests an opt-out of `purposes`.
+    fn watch(&mut self, fields: &[String], purposes: &[String]) -> bool {
+        let mut is_found = false;
         if !self.watches.is_empty() && self.selection.meets_conditions(fields) {
             let watches = self.watches.iter_mut();
             for watch in watches.take_while(|watch| watch.index < fields.len()) {
                 let is_revoked = Some(watch.index) == self.time_column
                     && self.opt_ins.is_resubscribed(fields, &self.selection);
-                is_held |= !is_revoked && watch.check(fields, purposes);
+                is_found |= !is_revoked && watch.check(fields, purposes);
             }
         }
-        Outcome::Skipped(if is_held { Remark::Held } else { reason })
+        is_found
     }
 
     /// Parses the time of an opt-out.

@@ -201,6 +201,23 @@ fn opt_out_of_texts_raises_a_question_if_no_column_is_about_email() {
 }
 
 #[test]
+fn kept_email_loses_no_refusal_that_another_column_shows() {
+    let keep = mapping("marketing", "other_channels = 'keep'");
+    let tagged = list("sms_opt_in,tags", &["no,do not email", "no,vip", "yes,vip"]);
+    assert!(question(tagged, &keep).contains("tags=do not email"));
+    let about_texts = list("sms_opt_in,tags", &["no,do not text", "no,vip", "yes,vip"]);
+    assert_eq!(purposes_of(read_all(open(about_texts, &keep).unwrap())), [SMS, SMS, ""]);
+
+    // These files are suppression lists, so they need no status for email.
+    let reasons = list("sms_opt_in,reason", &["no,hard bounce", "no,user request"]);
+    let titled = format!("Global suppression list\n{}", list("sms_opt_in", &["no", "no"]));
+    for text in [reasons, titled] {
+        let purposes = purposes_of(read_all(open(&text, &keep).unwrap()));
+        assert!(purposes.ends_with(&["marketing".to_owned(), "marketing".to_owned()]), "{text}");
+    }
+}
+
+#[test]
 fn misaligned_row_is_not_narrowed_to_the_channel_that_was_read() {
     let text = list("sms_opt_in,name,email_opt_in", &["yes,Al,no", "no,Bo,yes", "no,Doe, Jane,no"]);
     let lines = read_all(open(text, &options(&["marketing"])).unwrap());

@@ -42,9 +42,7 @@ impl Resolved {
     /// on the list, although a column divides the rows.
     pub fn selection_questions(&self, names: &[String], survey: &Survey) -> Vec<Question> {
         let purposes = &self.mapping.purposes;
-        let mut columns = names.iter().zip(&survey.columns);
-        if !self.selects_all || columns.any(|(name, column)| is_evidence(name, column, survey.rows))
-        {
+        if !self.selects_all || survey.shows_suppression_list(names) {
             return Vec::new();
         }
         let divides = |index: &&usize| {
@@ -127,6 +125,14 @@ impl Resolved {
             (!is_incidental && rule_set::skips_rows(rule, column))
                 .then(|| Question::Purpose { export, purpose: purpose.clone() })
         })
+    }
+}
+
+impl Survey {
+    /// Returns whether some column shows that the list has only opt-outs.
+    pub fn shows_suppression_list(&self, names: &[String]) -> bool {
+        let mut columns = names.iter().zip(&self.columns);
+        columns.any(|(name, column)| is_evidence(name, column, self.rows))
     }
 }
 
