@@ -20,7 +20,7 @@ use super::{
     mapping::{
         Doubt, Resolved, Selection, Verdict, Watch,
         dates::specific_topics,
-        scope::{is_sent_to, may_need},
+        scope::{is_sent_to, kept_purposes, may_need},
     },
     opt_ins::OptIns,
     phones::{self, Countries, UNKNOWN_COUNTRY},
@@ -216,8 +216,9 @@ impl RowReader {
             // No question covers the value, which may hide an opt-out of another channel.
             (false, true) if is_unknown => return Outcome::Rejected(MISALIGNED),
             (false, _) => {
-                if self.selection.lacks_email_status && verdict.purposes != purposes {
-                    self.watch(fields, &["marketing.email".to_owned()]);
+                let kept = kept_purposes(&purposes, &verdict.purposes);
+                if !kept.is_empty() {
+                    self.watch(fields, &kept);
                 }
                 verdict.purposes
             }

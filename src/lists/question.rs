@@ -64,7 +64,7 @@ pub enum Cause {
     UnknownValue,
     /// Every row would be an opt-out, although the column divides the rows.
     EveryRow,
-    /// The column suggests an opt-out in rows that would be skipped.
+    /// The column suggests an opt-out that would not be recorded.
     Conflict,
 }
 
@@ -216,7 +216,7 @@ impl Question {
                     name(column)
                 ),
                 Cause::Conflict => {
-                    format!("{} suggests an opt-out in rows that would be skipped", name(column))
+                    format!("{} suggests an opt-out that would not be recorded", name(column))
                 }
             },
             Self::MissingPhone { purpose, columns } => {

@@ -201,18 +201,37 @@ fn opt_out_of_texts_raises_a_question_if_no_column_is_about_email() {
 }
 
 #[test]
-fn kept_email_loses_no_refusal_that_another_column_shows() {
+fn kept_channel_loses_no_refusal_that_a_tag_shows() {
     let keep = mapping("marketing", "other_channels = 'keep'");
-    let tagged = list("sms_opt_in,tags", &["no,do not email", "no,vip", "yes,vip"]);
-    assert!(question(tagged, &keep).contains("tags=do not email"));
-    let about_texts = list("sms_opt_in,tags", &["no,do not text", "no,vip", "yes,vip"]);
-    assert_eq!(purposes_of(read_all(open(about_texts, &keep).unwrap())), [SMS, SMS, ""]);
+    for other in ["accepts_marketing", "email_opt_in", "vip"] {
+        let tagged = |tag| {
+            let first = format!("no,yes,{tag}");
+            list(&format!("sms_opt_in,{other},tags"), &[&first, "no,yes,new", "yes,yes,new"])
+        };
+        for tag in ["do not email", "do not call"] {
+            assert!(question(tagged(tag), &keep).contains(&format!("tags={tag}")), "{other}");
+        }
+        let lines = read_all(open(tagged("do not text"), &keep).unwrap());
+        assert_eq!(purposes_of(lines), [SMS, SMS, ""], "{other}");
+    }
+}
 
-    // These files are suppression lists, so they need no status for email.
+#[test]
+fn uncertain_column_about_the_channel_that_a_row_left_raises_no_question() {
+    let text = list("sms_opt_in,email_opt_in,sms_opt_out_date", &["no,yes,2026-03-02", "yes,yes,"]);
+    let mut answered = mapping("marketing", "other_channels = 'keep'");
+    answered.set_rules(vec![Rule::opted_out_if("email_opt_in=no").unwrap()]);
+    let (lines, questions) = examine(input(text), &answered);
+    assert_eq!(purposes_of(lines), [SMS, ""]);
+    assert!(questions.iter().all(Question::is_about_details), "{questions:?}");
+}
+
+#[test]
+fn suppression_list_needs_no_status_for_email() {
     let reasons = list("sms_opt_in,reason", &["no,hard bounce", "no,user request"]);
     let titled = format!("Global suppression list\n{}", list("sms_opt_in", &["no", "no"]));
     for text in [reasons, titled] {
-        let purposes = purposes_of(read_all(open(&text, &keep).unwrap()));
+        let purposes = purposes_of(read_all(open(&text, &options(&["marketing"])).unwrap()));
         assert!(purposes.ends_with(&["marketing".to_owned(), "marketing".to_owned()]), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! Finds skipped rows in which a cell that no rule reads suggests an opt-out.
+//! Finds cells that no rule reads, but that suggest an opt-out that would not be recorded.
 
 use refrain_domain::escaped;
 
@@ -9,17 +9,20 @@ use crate::{
         markers,
         roles::{self, Role},
         rule::Matcher,
+        scope,
         survey::ColumnSurvey,
     },
     question::SeenValues,
 };
 
-/// A column that is examined in every skipped row.
+/// A column that is examined in every row that keeps one of the requested purposes.
 pub struct Watch {
     pub index: usize,
     name: String,
     /// The rule that the column might follow. Without one, only its text is searched.
     matcher: Option<Matcher>,
+    /// The purpose of that rule.
+    purpose: Option<String>,
     /// Whether the rule is part of the mapping, so that only values it does not list matter.
     is_applied: bool,
     /// The opt-outs of a saved rule. An answer replaces the rule, so it must repeat them.
@@ -36,6 +39,7 @@ impl Watch {
             index,
             name: rule.column.clone(),
             matcher: Some(Matcher::new(rule)),
+            purpose: rule.purpose.clone(),
             is_applied: rule.ask_about_new,
             saved: saved
                 .map(|value| ValueCount {
@@ -75,6 +79,7 @@ impl Watch {
             index,
             name: name.to_owned(),
             matcher: None,
+            purpose: None,
             is_applied: false,
             saved: Vec::new(),
             seen: SeenValues::default(),
@@ -93,8 +98,11 @@ impl Watch {
         }
     }
 
-    /// Examines a row that would be skipped, and returns whether it may be an opt-out.
+    /// Examines a row that would keep `purposes`, and returns whether it may opt out of them.
     pub fn check(&mut self, fields: &[String], purposes: &[String]) -> bool {
+        if !purposes.iter().any(|purpose| scope::applies(self.purpose.as_deref(), purpose)) {
+            return false;
+        }
         let found = self.find(fields, purposes);
         found.map(|value| self.seen.add(value)).is_some()
     }
