@@ -119,7 +119,7 @@ impl RowReader {
         }
     }
 
-    /// Returns the questions about the rows that were held back instead of being skipped.
+    /// Returns the questions about the unread cells that suggest an opt-out.
     pub fn conflicts(&self) -> impl Iterator<Item = Question> {
         self.watches.iter().filter_map(Watch::question)
     }
@@ -218,7 +218,7 @@ impl RowReader {
             (false, _) => {
                 let kept = kept_purposes(&purposes, &verdict.purposes);
                 if !kept.is_empty() {
-                    self.watch(fields, &kept);
+                    self.watch(fields, &kept, |watch| watch.concerns(&kept));
                 }
                 verdict.purposes
             }
@@ -332,18 +332,24 @@ impl RowReader {
 
     /// Skips a row that is not an opt-out, or holds it back if another cell disagrees.
     fn skip(&mut self, fields: &[String], purposes: &[String], reason: Remark) -> Outcome {
-        Outcome::Skipped(if self.watch(fields, purposes) { Remark::Held } else { reason })
+        let is_held = self.watch(fields, purposes, |_| true);
+        Outcome::Skipped(if is_held { Remark::Held } else { reason })
     }
 
     /// Raises a question and returns true if an unread cell suggests an opt-out of `purposes`.
-    fn watch(&mut self, fields: &[String], purposes: &[String]) -> bool {
+    fn watch(
+        &mut self,
+        fields: &[String],
+        purposes: &[String],
+        is_relevant: impl Fn(&Watch) -> bool,
+    ) -> bool {
         let mut is_found = false;
         if !self.watches.is_empty() && self.selection.meets_conditions(fields) {
             let watches = self.watches.iter_mut();
             for watch in watches.take_while(|watch| watch.index < fields.len()) {
                 let is_revoked = Some(watch.index) == self.time_column
                     && self.opt_ins.is_resubscribed(fields, &self.selection);
-                is_found |= !is_revoked && watch.check(fields, purposes);
+                is_found |= !is_revoked && is_relevant(watch) && watch.check(fields, purposes);
             }
         }
         is_found

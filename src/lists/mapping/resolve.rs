@@ -204,7 +204,7 @@ impl Resolved {
         !self.unread.is_empty()
     }
 
-    /// Returns the columns to examine in each row that is not an opt-out, in ascending order.
+    /// Returns the columns to examine in each row that keeps a purpose, in ascending order.
     pub fn watches(&self, names: &[String]) -> Vec<Watch> {
         let saved = self.user.rules.iter().filter(|rule| rule.ask_about_new);
         let is_applied = |rule: &&Rule| self.mapping.rules.contains(rule);

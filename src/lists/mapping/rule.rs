@@ -30,7 +30,7 @@ pub struct Rule {
     pub words: Option<Words>,
     #[serde(default)]
     pub other: RowEffect,
-    /// Whether a skipped row raises a question if its value is not listed but suggests an opt-out.
+    /// Whether a value that is not listed raises a question if it suggests a further opt-out.
     #[serde(default)]
     pub ask_about_new: bool,
     /// Whether the user has just given the rule, and so has seen the list's values.

@@ -102,15 +102,16 @@ pub fn concerns(words: &[String], is_general: bool, purposes: &[String]) -> bool
         }
 }
 
-/// Returns the parts of `requested` that a row has not `left`. If it has left only some of
-/// marketing, the standard channels stand for the rest.
+/// Returns the parts of `requested` that a row has not `left`. `marketing` is replaced by its
+/// known channels.
 pub fn kept_purposes(requested: &[String], left: &[String]) -> Vec<String> {
     let is_kept = |purpose: &&str| !left.iter().any(|left| is_within(purpose, left));
     let mut kept = Vec::new();
     for purpose in requested.iter().map(String::as_str).filter(is_kept) {
         if purpose == MARKETING {
-            let channels = ["marketing.email", "marketing.phone", "marketing.sms"];
-            kept.extend(channels.into_iter().filter(is_kept).map(str::to_owned));
+            let channels =
+                TOPICS.iter().map(|topic| topic.0).filter(|topic| is_within(topic, MARKETING));
+            kept.extend(channels.filter(is_kept).map(str::to_owned));
         } else {
             kept.push(purpose.to_owned());
         }

@@ -208,7 +208,7 @@ fn kept_channel_loses_no_refusal_that_a_tag_shows() {
             let first = format!("no,yes,{tag}");
             list(&format!("sms_opt_in,{other},tags"), &[&first, "no,yes,new", "yes,yes,new"])
         };
-        for tag in ["do not email", "do not call"] {
+        for tag in ["do not email", "do not call", "do not fax"] {
             assert!(question(tagged(tag), &keep).contains(&format!("tags={tag}")), "{other}");
         }
         let lines = read_all(open(tagged("do not text"), &keep).unwrap());
@@ -224,6 +224,12 @@ fn uncertain_column_about_the_channel_that_a_row_left_raises_no_question() {
     let (lines, questions) = examine(input(text), &answered);
     assert_eq!(purposes_of(lines), [SMS, ""]);
     assert!(questions.iter().all(Question::is_about_details), "{questions:?}");
+
+    for (name, value) in [("last_sms_keyword", "STOP"), ("sms_dnd", "yes")] {
+        let header = format!("email_opt_in,sms_opt_in,{name}");
+        let text = list(&header, &[&format!("yes,no,{value}"), "yes,yes,", "no,yes,"]);
+        assert_eq!(row_purposes(&text, &["marketing"]), [SMS, "", EMAIL], "{name}");
+    }
 }
 
 #[test]

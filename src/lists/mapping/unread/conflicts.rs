@@ -5,6 +5,7 @@ use refrain_domain::escaped;
 use crate::{
     Cause, Question, RowEffect, Rule, ValueCount, Words,
     cell::cell,
+    columns::name_words,
     mapping::{
         markers,
         roles::{self, Role},
@@ -21,8 +22,6 @@ pub struct Watch {
     name: String,
     /// The rule that the column might follow. Without one, only its text is searched.
     matcher: Option<Matcher>,
-    /// The purpose of that rule.
-    purpose: Option<String>,
     /// Whether the rule is part of the mapping, so that only values it does not list matter.
     is_applied: bool,
     /// The opt-outs of a saved rule. An answer replaces the rule, so it must repeat them.
@@ -39,7 +38,6 @@ impl Watch {
             index,
             name: rule.column.clone(),
             matcher: Some(Matcher::new(rule)),
-            purpose: rule.purpose.clone(),
             is_applied: rule.ask_about_new,
             saved: saved
                 .map(|value| ValueCount {
@@ -79,11 +77,15 @@ impl Watch {
             index,
             name: name.to_owned(),
             matcher: None,
-            purpose: None,
             is_applied: false,
             saved: Vec::new(),
             seen: SeenValues::default(),
         })
+    }
+
+    /// Returns whether the column's name is general, or is about one of `purposes`.
+    pub fn concerns(&self, purposes: &[String]) -> bool {
+        scope::concerns(&name_words(&self.name), true, purposes)
     }
 
     /// Returns the part of the row's cell that suggests an opt-out.
@@ -100,9 +102,6 @@ impl Watch {
 
     /// Examines a row that would keep `purposes`, and returns whether it may opt out of them.
     pub fn check(&mut self, fields: &[String], purposes: &[String]) -> bool {
-        if !purposes.iter().any(|purpose| scope::applies(self.purpose.as_deref(), purpose)) {
-            return false;
-        }
         let found = self.find(fields, purposes);
         found.map(|value| self.seen.add(value)).is_some()
     }
