@@ -218,7 +218,7 @@ impl RowReader {
             (false, _) => {
                 let kept = kept_purposes(&purposes, &verdict.purposes);
                 if !kept.is_empty() {
-                    self.watch(fields, &kept, |watch| watch.concerns(&kept));
+                    self.watch(fields, &kept, |watch| watch.concerns(fields, &kept));
                 }
                 verdict.purposes
             }

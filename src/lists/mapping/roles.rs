@@ -3,6 +3,9 @@
 use super::{markers, scope, words::Word};
 use crate::columns::{is_in, name_words, simplified};
 
+/// Words in the names of columns that say how a choice was made.
+pub const ORIGINS: &str = "method origin source via";
+
 /// The meaning of a column's values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Role {

@@ -30,7 +30,7 @@ pub struct Rule {
     pub words: Option<Words>,
     #[serde(default)]
     pub other: RowEffect,
-    /// Whether a value that is not listed raises a question if it suggests a further opt-out.
+    /// Whether an unlisted value raises a question if it suggests an opt-out that would be lost.
     #[serde(default)]
     pub ask_about_new: bool,
     /// Whether the user has just given the rule, and so has seen the list's values.

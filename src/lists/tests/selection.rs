@@ -214,6 +214,8 @@ fn kept_channel_loses_no_refusal_that_a_tag_shows() {
         let lines = read_all(open(tagged("do not text"), &keep).unwrap());
         assert_eq!(purposes_of(lines), [SMS, SMS, ""], "{other}");
     }
+    let notes = list("sms_opt_in,email_opt_in,note_text", &["no,yes,do not email", "yes,no,"]);
+    assert!(question(notes, &keep).contains("`note_text`"));
 }
 
 #[test]
@@ -225,7 +227,12 @@ fn uncertain_column_about_the_channel_that_a_row_left_raises_no_question() {
     assert_eq!(purposes_of(lines), [SMS, ""]);
     assert!(questions.iter().all(Question::is_about_details), "{questions:?}");
 
-    for (name, value) in [("last_sms_keyword", "STOP"), ("sms_dnd", "yes")] {
+    for (name, value) in [
+        ("last_sms_keyword", "STOP"),
+        ("sms_dnd", "yes"),
+        ("last_sms_event", "unsubscribe"),
+        ("consent_method", "one-click unsubscribe"),
+    ] {
         let header = format!("email_opt_in,sms_opt_in,{name}");
         let text = list(&header, &[&format!("yes,no,{value}"), "yes,yes,", "no,yes,"]);
         assert_eq!(row_purposes(&text, &["marketing"]), [SMS, "", EMAIL], "{name}");

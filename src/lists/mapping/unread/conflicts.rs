@@ -5,7 +5,7 @@ use refrain_domain::escaped;
 use crate::{
     Cause, Question, RowEffect, Rule, ValueCount, Words,
     cell::cell,
-    columns::name_words,
+    columns::{has_word, name_words},
     mapping::{
         markers,
         roles::{self, Role},
@@ -83,9 +83,13 @@ impl Watch {
         })
     }
 
-    /// Returns whether the column's name is general, or is about one of `purposes`.
-    pub fn concerns(&self, purposes: &[String]) -> bool {
-        scope::concerns(&name_words(&self.name), true, purposes)
+    /// Returns whether the cell may be about a `kept` purpose, and not about the row's opt-out of
+    /// another. A channel in the cell takes precedence over the column's name.
+    pub fn concerns(&self, fields: &[String], kept: &[String]) -> bool {
+        let marker = markers::find(cell(fields, self.index), kept).unwrap_or_default();
+        scope::topics(&name_words(marker)).iter().any(|topic| *topic != scope::MARKETING)
+            || (scope::concerns(&name_words(&self.name), true, kept)
+                && !has_word(&self.name, roles::ORIGINS))
     }
 
     /// Returns the part of the row's cell that suggests an opt-out.

@@ -240,7 +240,7 @@ fn has_some_markers(name: &str, column: &ColumnSurvey, purposes: &[String]) -> b
     // The notes of a suppression list mention the opt-out only now and then.
     marked > 0
         && marked < column.total()
-        && !has_word(name, "method origin source via")
+        && !has_word(name, roles::ORIGINS)
         && !has_word(name, PROSE)
         && !roles::names_opt_out(name)
 }
