@@ -19,6 +19,7 @@ use crate::{
 };
 
 /// A complete mapping for one list.
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Resolved {
     pub mapping: Mapping,
     /// The settings that the user chose.
