@@ -69,6 +69,26 @@ impl State {
         orphans
     }
 
+    /// Returns the inheritances that the next write derives. It first keeps the orphans, which
+    /// then spread like other statements.
+    pub fn due_inheritances(&self, graph: &Graph) -> Vec<Inheritance> {
+        let orphans = self.orphans(graph);
+        let keep = |(key, record): (Key, Record)| {
+            let mut copies = orphans.iter().map(|(.., copy)| copy);
+            let is_orphan =
+                copies.any(|copy| copy.key == key && copy.record.selector() == record.selector());
+            let kind = match record.kind() {
+                RecordKind::Inherited if is_orphan => RecordKind::Kept,
+                RecordKind::InheritedSignal if is_orphan => RecordKind::KeptSignal,
+                RecordKind::InheritedPart if is_orphan => RecordKind::KeptPart,
+                other => other,
+            };
+            (key, record.with_kind(kind))
+        };
+        let records = |at: usize| graph.members[at].records(self).into_iter().map(keep).collect();
+        graph.inheritances_from(self, &records)
+    }
+
     /// Returns whether an identifier lacks an opt-out. If it lacks only the time of a repeat that
     /// changes no decision, stores that time instead, so that repeats do not fill the journal.
     fn needs_event(&mut self, id: NamespaceId, heir: &SubjectToken, source: &Source) -> bool {

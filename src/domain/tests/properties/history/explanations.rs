@@ -161,3 +161,23 @@ fn remedy_revokes_a_suspended_opt_out_of_a_descendant() {
     let check = Check { space: Brand, ids: vec![Email], purpose: Purpose::Marketing, region: None };
     assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::Unconfirmed));
 }
+
+#[test]
+fn remedy_revokes_an_opt_out_that_spreads_once_it_is_kept() {
+    use super::steps::{Action, Check, Id::*, Purpose, Space::*, Step, Terms};
+
+    let terms = Terms { expressed: None, valid_for_a_day: false, region: None };
+    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
+    for step in [
+        Step::Attach(Shop),
+        Step::ByValue(Shop, vec![Device, Phone], Action::OptIn(Purpose::All, terms)),
+        Step::ByValue(Brand, vec![Phone], Action::OptOut(Purpose::Sms, None)),
+        Step::ByValue(Company, vec![Device], Action::Erase { linked: false, related: false }),
+        Step::Detach(Shop),
+    ] {
+        cluster.apply(&step).unwrap();
+    }
+    let check =
+        Check { space: Company, ids: vec![Device], purpose: Purpose::Marketing, region: None };
+    assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::OptOut));
+}

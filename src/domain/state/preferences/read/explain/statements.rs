@@ -34,6 +34,8 @@ pub(super) struct Statements<'a> {
     audience: Audience<'a>,
     graph: Graph,
     inheritances: Vec<Inheritance>,
+    /// The inheritances after the person's next write.
+    due: Vec<Inheritance>,
     named: Vec<Named>,
     held: Vec<Held>,
     /// The number of accounts among the linked identifiers.
@@ -70,7 +72,8 @@ impl<'a> Statements<'a> {
             held.extend(records.map(|(key, record)| Held { key, record, member }));
         }
         let inheritances = graph.inheritances(state);
-        Self { state, namespace, audience, graph, inheritances, named, held, accounts }
+        let due = state.due_inheritances(&graph);
+        Self { state, namespace, audience, graph, inheritances, due, named, held, accounts }
     }
 
     /// Describes a record that applies to the identifier at `position`. Returns `None` if the
@@ -121,14 +124,7 @@ impl<'a> Statements<'a> {
                 record.last_stated(),
             )
         };
-        self.sources(self.namespace, tokens[0].token).iter().map(copy).collect()
-    }
-
-    /// Returns the statements from which a token inherits in a namespace.
-    fn sources(&self, namespace: NamespaceId, token: Token) -> &[Source] {
-        let mut persons = self.inheritances.iter().filter(|one| one.namespace == namespace);
-        let person = persons.find(|one| one.heirs.iter().any(|heir| heir.token == token));
-        person.map_or(&[], |person| &person.sources)
+        sources(&self.due, self.namespace, tokens[0].token).iter().map(copy).collect()
     }
 
     /// Returns the best token through which the request names a member.
@@ -160,7 +156,7 @@ impl<'a> Statements<'a> {
 
     /// Returns the statement from which an opt-out was inherited.
     fn source(&self, copy: &Held) -> Option<Held> {
-        let sources = self.sources(self.owner(copy), copy.key.token()).iter();
+        let sources = sources(&self.inheritances, self.owner(copy), copy.key.token()).iter();
         let copy = Source::new(self.state, copy.key, copy.record);
         let sources = sources.filter(|one| one.topic == copy.topic);
         let Source { key, record, .. } = *sources
@@ -258,4 +254,11 @@ impl<'a> Statements<'a> {
             StatementKind::OptOut
         }
     }
+}
+
+/// Returns the statements from which a token inherits in a namespace.
+fn sources(inheritances: &[Inheritance], namespace: NamespaceId, token: Token) -> &[Source] {
+    let mut persons = inheritances.iter().filter(|one| one.namespace == namespace);
+    let person = persons.find(|one| one.heirs.iter().any(|heir| heir.token == token));
+    person.map_or(&[], |person| &person.sources)
 }
