@@ -276,7 +276,7 @@ impl PartialReplica {
         if query.tokens.len() > 1 {
             let subject = exact.merge_subject(namespace, query.tokens);
             let purpose = exact.registry.id(query.purpose)?;
-            if exact.extension_needs_node(&subject, purpose, verdict.decision == Decision::Allow) {
+            if exact.extension_needs_node(&subject, purpose, &verdict) {
                 return None;
             }
         }

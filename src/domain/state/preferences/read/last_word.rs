@@ -1,12 +1,13 @@
 //! Extends the consent of the address that receives a message to the other identifiers in a check.
 //! See "The address has the last word" in `docs/design/decisions.md`.
 
+use super::decide::{Reason, Verdict};
 use super::merge::{MergedRecords, MergedSubject, RecordView};
 use super::precedence::Denial;
 use crate::state::State;
 use crate::state::preferences::store::record::{Companions, Record};
 use crate::state::registry::NamespaceId;
-use crate::{Mark, Millis, SubjectToken, registry::PurposeId};
+use crate::{Decision, Mark, Millis, SubjectToken, registry::PurposeId};
 
 /// The kinds of identifiers that say whose consent an opt-in is, even if a check lacks them.
 pub(super) const OWNERS: Companions = Companions::ACCOUNT.union(Companions::EMAIL);
@@ -189,7 +190,7 @@ impl State {
         &self,
         subject: &MergedSubject<'_>,
         purpose: PurposeId,
-        allows: bool,
+        verdict: &Verdict,
     ) -> bool {
         let Some(deciding) = self.registry.deciding_type(purpose) else {
             return false;
@@ -198,8 +199,11 @@ impl State {
         !subject.others.is_empty()
             && subject.identifiers().any(|(tokens, merged)| {
                 let view = self.identifier_view(subject.namespace, tokens, merged, Millis(0));
-                if allows {
-                    return view.is_opted_out_of_all(&self.registry);
+                if verdict.reason != Reason::OptedOut && view.is_opted_out_of_all(&self.registry) {
+                    return true;
+                }
+                if verdict.decision == Decision::Allow {
+                    return false;
                 }
                 let is_address = tokens.iter().any(|one| one.identifier_type == *deciding);
                 view.own.iter().any(is_old)

@@ -11,10 +11,10 @@ use super::steps::Step::{Attach, ByToken, ByValue, Detach, Undo, Wait};
 use super::steps::{Action, Ago, Check, Id, Space, Step, Terms};
 use crate::Reason::{self, DefaultAllow, OptedIn, OptedOut};
 
-const PLAIN: Terms = Terms { expressed: None, valid_for_a_day: false, region: None };
+pub const PLAIN: Terms = Terms { expressed: None, valid_for_a_day: false, region: None };
 const ERASE: Action = Erase { linked: false, related: false };
 const UNLINK: Action = Unlink { keep_opt_outs: false, together: false };
-const EXPIRING: Terms = Terms { valid_for_a_day: true, ..PLAIN };
+pub const EXPIRING: Terms = Terms { valid_for_a_day: true, ..PLAIN };
 const BACKDATED: Terms = Terms { expressed: Some(Ago(2)), ..PLAIN };
 
 /// Returns the expected reason for `Mail` after each history.

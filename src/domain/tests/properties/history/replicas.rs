@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::super::gates;
 use super::cluster::{Cluster, namespace, purpose_name, token};
+use super::examples::PLAIN;
 use super::steps::{self, Action, Id, SPACES, Space, Step};
 use super::{assert_all, checks, seeds};
 use crate::{fixtures::*, *};
@@ -86,6 +87,20 @@ fn backup_matches_node_after_erasure_of_repeated_opt_out() {
     let erase = Action::Erase { linked: false, related: false };
     let history =
         [opt_out, opt_out, erase].map(|action| Step::ByValue(Space::Shop, vec![Id::Email], action));
+    assert_eq!(replicas_agree(Cluster::at_level(FEATURE_LEVEL), &history), Ok(()));
+}
+
+#[test]
+fn gate_does_not_extend_a_consent_to_an_erased_identifier() {
+    let opt_in = Action::OptIn(steps::Purpose::Sms, PLAIN);
+    let unlink = Action::Unlink { keep_opt_outs: false, together: false };
+    let history = [
+        (Space::Brand, vec![Id::Email], Action::Erase { linked: false, related: true }),
+        (Space::Brand, vec![Id::WorkEmail, Id::Phone], opt_in),
+        (Space::Company, vec![Id::Phone, Id::Account], unlink),
+        (Space::Company, vec![Id::Phone, Id::WorkEmail], opt_in),
+    ];
+    let history = history.map(|(space, ids, action)| Step::ByValue(space, ids, action));
     assert_eq!(replicas_agree(Cluster::at_level(FEATURE_LEVEL), &history), Ok(()));
 }
 
