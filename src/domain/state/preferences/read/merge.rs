@@ -1,7 +1,7 @@
 //! Merges an identifier's records from all of its tokens and from imported lists.
 
 use crate::state::State;
-use crate::state::preferences::store::record::{Key, Record, RecordKind, Selector};
+use crate::state::preferences::store::record::{Companions, Key, Record, RecordKind, Selector};
 use crate::state::preferences::store::records::{Records, SubjectRecords};
 use crate::state::registry::NamespaceId;
 use crate::{
@@ -204,6 +204,13 @@ impl MergedRecords {
         self.own.retain(|record| !is_omitted(record));
         self.listed.retain(|record| !is_omitted(record));
         self
+    }
+
+    /// Treats the opt-ins as those of an identifier that two people have used.
+    pub(super) fn contest_consents(&mut self) {
+        for record in self.own.iter_mut().filter(|record| record.opts_in()) {
+            record.set_companions(Companions::ALL);
+        }
     }
 
     /// Returns the records as if the identifier had made these statements.

@@ -6,6 +6,10 @@ use refrain_proto::v1::{self, DecisionRule as Rule, Explanation, StatementKind a
 
 use super::after_each_history;
 use super::cluster::{Cluster, Query};
+use super::examples::{EXPIRING, PLAIN};
+use super::steps::Id::{Account, Device, Email, OtherAccount, Phone, WorkEmail};
+use super::steps::Space::{Brand, Company, Shop};
+use super::steps::{self, Action, Check, List, Purpose, Step};
 use crate::{fixtures::*, *};
 
 fn explain(cluster: &Cluster, query: &Query, visibility: Visibility) -> (Verdict, Explanation) {
@@ -148,8 +152,6 @@ fn explanations_match_decisions_and_remedies_reverse_them() {
 
 #[test]
 fn remedy_revokes_a_suspended_opt_out_of_a_descendant() {
-    use super::steps::{Action, Check, Id::Email, Purpose, Space::Brand, Step};
-
     let mut cluster = Cluster::at_level(FEATURE_LEVEL);
     for step in [
         Step::ByValue(Brand, vec![Email], Action::AskToConfirm(Purpose::All)),
@@ -164,13 +166,10 @@ fn remedy_revokes_a_suspended_opt_out_of_a_descendant() {
 
 #[test]
 fn remedy_revokes_an_opt_out_that_spreads_once_it_is_kept() {
-    use super::steps::{Action, Check, Id::*, Purpose, Space::*, Step, Terms};
-
-    let terms = Terms { expressed: None, valid_for_a_day: false, region: None };
     let mut cluster = Cluster::at_level(FEATURE_LEVEL);
     for step in [
         Step::Attach(Shop),
-        Step::ByValue(Shop, vec![Device, Phone], Action::OptIn(Purpose::All, terms)),
+        Step::ByValue(Shop, vec![Device, Phone], Action::OptIn(Purpose::All, PLAIN)),
         Step::ByValue(Brand, vec![Phone], Action::OptOut(Purpose::Sms, None)),
         Step::ByValue(Company, vec![Device], Action::Erase { linked: false, related: false }),
         Step::Detach(Shop),
@@ -179,5 +178,37 @@ fn remedy_revokes_an_opt_out_that_spreads_once_it_is_kept() {
     }
     let check =
         Check { space: Company, ids: vec![Device], purpose: Purpose::Marketing, region: None };
+    assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::OptOut));
+}
+
+#[test]
+fn placeholder_with_an_ended_consent_does_not_decide() {
+    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
+    for step in [
+        Step::ByValue(Company, vec![Email], Action::Mark { is_placeholder: true }),
+        Step::ByValue(Company, vec![Email], Action::OptIn(Purpose::Mail, EXPIRING)),
+        Step::Wait(24),
+    ] {
+        cluster.apply(&step).unwrap();
+    }
+    let ids = vec![Email, WorkEmail];
+    let check = Check { space: Company, ids, purpose: Purpose::Mail, region: None };
+    assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::AddressDecides));
+}
+
+#[test]
+fn remedy_does_not_rely_on_the_earlier_consent_of_a_shared_number() {
+    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
+    for (ids, action) in [
+        (vec![WorkEmail, Account, Phone], Action::OptIn(Purpose::Profiling, PLAIN)),
+        (vec![OtherAccount, WorkEmail, Email, Phone], Action::OptIn(Purpose::Marketing, EXPIRING)),
+        (vec![Device, Phone], Action::OptIn(Purpose::Marketing, EXPIRING)),
+        (vec![Phone], Action::Import(List::Bounces, Purpose::Marketing, None)),
+    ] {
+        cluster.apply(&Step::ByValue(Shop, ids, action)).unwrap();
+    }
+    cluster.harness.now += 1;
+    let (ids, region) = (vec![Email, Account, Phone], Some(steps::Region::Germany));
+    let check = Check { space: Shop, ids, purpose: Purpose::Sms, region };
     assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::OptOut));
 }

@@ -13,7 +13,7 @@ use super::decide::{DecisionQuery, Evaluation, Finding, Verdict};
 use super::last_word::Checked;
 use super::merge::{MergedRecords, MergedSubject};
 use crate::state::{State, preferences::Record};
-use crate::{IdentifierType, Namespace, PurposeName, Region, Rejection, SubjectToken};
+use crate::{IdentifierType, Mark, Namespace, PurposeName, Region, Rejection, SubjectToken};
 
 /// Maximum length of each list of statements in an explanation.
 const MAX_LISTED: usize = 2;
@@ -221,7 +221,8 @@ impl Explainer<'_> {
             .subject
             .identifiers()
             .filter(|(tokens, _)| tokens.iter().any(|one| Some(&one.identifier_type) == deciding));
-        for (tokens, merged) in addresses {
+        let is_real = |tokens: &[SubjectToken]| state.mark(id, tokens) != Mark::Placeholder;
+        for (tokens, merged) in addresses.filter(|(tokens, _)| is_real(tokens)) {
             let view = state.identifier_view(id, tokens, merged, evaluation.at);
             let identifier = self.position(tokens);
             let earlier = state.earlier_consent(id, &Checked { tokens, view }, evaluation.id);
@@ -229,7 +230,7 @@ impl Explainer<'_> {
                 Some(earlier) => Some(&earlier.opt_in),
                 None => view.deciding_record(&state.registry, evaluation.id),
             };
-            // A placeholder's opt-out does not count, so another address decided.
+            // An address without a consent has not decided.
             if record.is_some_and(|record| !record.opts_in()) {
                 continue;
             }

@@ -80,6 +80,7 @@ impl Explainer<'_> {
             if !purposes.is_empty() {
                 added = self.statements.due_inheritance(tokens);
             }
+            let mut records = MergedRecords::of(view);
             for purpose in purposes.iter().filter(|_| changed.contains(tokens)) {
                 let (id, at) = (EventId(Uuid::nil()), Millis(evaluation.at.0 + 1));
                 let mut record = Record::new(*purpose, kind, id, state.revision + 1, at);
@@ -89,8 +90,11 @@ impl Explainer<'_> {
                     || is_number && self.statements.accounts > 1;
                 record.set_companions(if is_shared { Companions::ALL } else { Companions::NONE });
                 added.push(record);
+                if is_shared && kind.opts_in() {
+                    records.contest_consents();
+                }
             }
-            (*tokens, MergedRecords::of(view).extended(added.iter()))
+            (*tokens, records.extended(added.iter()))
         });
         let first = all.next();
         evaluation.evaluate(&MergedSubject {
