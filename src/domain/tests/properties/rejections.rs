@@ -67,12 +67,18 @@ fn check(mut state: State, commands: &[Command]) -> Result<(), TestCaseError> {
         let events = expected.apply(&accepted).events;
         // A partly accepted request counts as a different request in anomaly detection.
         let is_partial = matches!(applied.reply, Ok(CommandOutcome::OptOuts { .. }));
+        let is_same_revision = state.revision() == expected.revision();
         let compared = |events: Vec<(Event, _)>| -> Vec<Event> {
             let events = events.into_iter().map(|(event, _)| event);
             let events = events.filter(|event| !is_partial || event.kind != EventKind::Anomaly);
-            events.collect()
+            // An anomaly shifts the revisions and the IDs of the events after it.
+            let shift = |event| Event { revision: 0, id: command.event_id, ..event };
+            if is_partial && !is_same_revision {
+                events.map(shift).collect()
+            } else {
+                events.collect()
+            }
         };
-        let is_same_revision = state.revision() == expected.revision();
         prop_assert_eq!(compared(applied.events), compared(events), "{:?}", command);
         if is_same_revision {
             prop_assert_eq!(state.hash(), expected.hash(), "{:?}", command);

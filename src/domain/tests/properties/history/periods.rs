@@ -28,8 +28,22 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Option<bool>, String> {
         (Reason::ConsentEnded, _) => Ok(None),
         (Reason::OptedOut, false) if has_bounce || has_new_text => Ok(None),
         (reason, _) if is_open == (reason == Reason::OptedOut) => Ok(Some(is_open)),
+        (_, true) if is_opt_out_due(cluster, &query) => Ok(None),
         _ => Err(format!("{verdict:?}, {periods:?}")),
     }
+}
+
+/// Returns whether a check finds an opt-out after the subject's next write. An audit follows today's
+/// links at once, but a change of parent reaches a person only with that write.
+fn is_opt_out_due(cluster: &Cluster, query: &DecisionQuery<'_>) -> bool {
+    let mut harness = cluster.harness.clone();
+    for tokens in SubjectToken::identifiers(query.tokens) {
+        let (id, namespace) = (harness.next_request_id(), query.namespace.clone());
+        let (tokens, unrelated) = (tokens[..1].to_vec(), names(&["analytics"]));
+        let set = SetPreference::new_opt_out(id, namespace, tokens, unrelated, Signal::User);
+        harness.send(Body::SetPreference(set)).unwrap();
+    }
+    harness.state.decide(query).unwrap().reason == Reason::OptedOut
 }
 
 #[test]

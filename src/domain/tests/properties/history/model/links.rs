@@ -163,6 +163,14 @@ impl Model {
             .any(|one| one.id == holder.id && self.is_within(holder.space, one.space))
     }
 
+    /// "Subject tokens cannot be converted": an unlink in a child finds the parent's mark only if
+    /// the identifier is shared.
+    fn has_known_mark(&self, holder: Holder) -> bool {
+        self.placeholders.contains(&holder)
+            || self.is_placeholder(holder)
+                && self.member(holder) == self.member(own(Space::Company, holder.id))
+    }
+
     /// A new placeholder loses its links, if it has any.
     pub(super) fn mark(&mut self, request: &Request, is_placeholder: bool) -> Outcome {
         let holder = own(request.space, request.ids[0]);
@@ -204,7 +212,7 @@ impl Model {
         let is_detached = |one: &Attachment| {
             !together
                 && (is_named(&one.device)
-                    || is_named(&one.owner) && before.is_placeholder(one.owner))
+                    || is_named(&one.owner) && before.has_known_mark(one.owner))
         };
         if !self.links.iter().flat_map(|link| &link.holders).any(is_named)
             && !self.attachments.iter().any(is_detached)

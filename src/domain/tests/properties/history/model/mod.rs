@@ -131,11 +131,14 @@ impl Model {
             Step::Attach(_)
                 if IDS.iter().any(|id| {
                     let holder = own(Space::Company, *id);
+                    let member = self.member(holder);
+                    let is_siblings = |one: Statement| one.holder.space != Space::Company;
                     self.is_forgotten(holder)
-                        && self.reach(self.member(holder)) != self.member(holder)
+                        && (self.reach(member) != member
+                            || self.sources(Space::Company, member).any(is_siblings))
                 }) =>
             {
-                Some("new child and linked erased identifier")
+                Some("new child and erased identifier")
             }
             Step::Attach(space) => (!self.is_child[space as usize]
                 && self.has_left[space as usize])
