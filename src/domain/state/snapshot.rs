@@ -155,7 +155,7 @@ impl State {
             .saturating_add(FIXED_BYTES)
     }
 
-    pub(crate) fn header(&self) -> StateHeader {
+    fn header(&self) -> StateHeader {
         let point = |(revision, hash): (u64, [u8; 32])| HashPoint { revision, hash: hash.store() };
         StateHeader {
             format: FORMAT,

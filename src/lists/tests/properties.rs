@@ -152,7 +152,8 @@ proptest! {
     ) {
         let before = outcome(&render(&columns, 1..=ROWS), &mapping);
         // In a list without people, the added column is the only candidate.
-        prop_assume!(columns[0][1..].iter().any(|cell| !cell.is_empty()));
+        let mut people = columns.iter().filter(|column| IDENTIFIERS.iter().any(|one| one.0 == column[0]));
+        prop_assume!(people.any(|column| column[1..].iter().any(|cell| !cell.is_empty())));
         columns.insert(position.min(columns.len()), unrelated);
         let text = render(&columns, 1..=ROWS);
         prop_assert_eq!(before, outcome(&text, &mapping), "{}", text);

@@ -54,12 +54,14 @@ fn restore_matches(history: &[Step], state_after: usize, level: u32) -> Result<(
     state.restore_as(restored_payload(), EventId::new(now, [5; 10]), now).unwrap();
     let mut copy = original.clone();
     copy.driven.state = state;
-    // A restore can lose the timestamp of a deferred repeat, and then cite another opt-out.
-    let has_deferred = !original.driven.state.header().deferred_repeats.is_empty();
+    // A restore can lose the timestamp of a repeat, and then cite another opt-out.
+    let has_repeats = original.driven.state.repeat_count() > 0;
     let compared = |company: &Company| {
         let mut all = decisions(company);
-        for (_, event_id, refused_part) in all.values_mut().filter(|_| has_deferred) {
-            (*event_id, *refused_part) = (None, None);
+        for (reason, event_id, refused_part) in all.values_mut() {
+            if has_repeats && *reason == Reason::OptedOut {
+                (*event_id, *refused_part) = (None, None);
+            }
         }
         all
     };

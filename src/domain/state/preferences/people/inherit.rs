@@ -69,8 +69,8 @@ impl State {
         orphans
     }
 
-    /// Returns the inheritances that the next write derives. It first keeps the orphans, which
-    /// then spread like other statements.
+    /// Returns the inheritances that the next write derives. That write first turns orphans into
+    /// statements, which then spread like any other.
     pub fn due_inheritances(&self, graph: &Graph) -> Vec<Inheritance> {
         let orphans = self.orphans(graph);
         let keep = |(key, record): (Key, Record)| {

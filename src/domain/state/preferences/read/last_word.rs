@@ -199,6 +199,7 @@ impl State {
         !subject.others.is_empty()
             && subject.identifiers().any(|(tokens, merged)| {
                 let view = self.identifier_view(subject.namespace, tokens, merged, Millis(0));
+                // A gate cannot distinguish an erasure from an opt-out of `*`.
                 if verdict.reason != Reason::OptedOut && view.is_opted_out_of_all(&self.registry) {
                     return true;
                 }

@@ -62,6 +62,8 @@ pub struct Cluster {
     imports: Vec<UndoImport>,
     /// Sealed once, because encryption is slow in a debug build.
     pub evidence: SealedEvidence,
+    /// Whether a namespace got its parent after the first write.
+    pub has_late_parent: bool,
 }
 
 impl Cluster {
@@ -73,8 +75,12 @@ impl Cluster {
         let regions = vec![(Region::parse("EU").unwrap(), true)];
         harness.put(Purpose { regions, ..purpose("marketing.sms") }).unwrap();
         harness.now = BEGIN;
-        let mut cluster =
-            Self { harness, imports: Vec::new(), evidence: evidence("ticked the box") };
+        let mut cluster = Self {
+            harness,
+            imports: Vec::new(),
+            evidence: evidence("ticked the box"),
+            has_late_parent: false,
+        };
         for (space, parent) in SPACES.into_iter().zip(["-", "company", "-"]) {
             cluster.set_parent(space, parent).unwrap();
         }
@@ -130,7 +136,12 @@ impl Cluster {
             }
             Step::ByToken(space, ref ids, action) => self.act(space, ids, Vec::new(), action),
             Step::Undo(back) => self.undo(back),
-            Step::Attach(space) => self.set_parent(space, "company"),
+            Step::Attach(space) => {
+                let is_new = self.harness.state.parent(&namespace(space)).is_none();
+                let is_write = |event: &Event| event.named_tokens().next().is_some();
+                self.has_late_parent |= is_new && self.harness.events.iter().any(is_write);
+                self.set_parent(space, "company")
+            }
             Step::Detach(space) => self.set_parent(space, "-"),
             Step::Override(space, hours) => self.approve(ProposedChange::Override(OverrideTerms {
                 namespace: namespace(space),

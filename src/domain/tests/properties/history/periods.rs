@@ -28,7 +28,7 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Option<bool>, String> {
         (Reason::ConsentEnded, _) => Ok(None),
         (Reason::OptedOut, false) if has_bounce || has_new_text => Ok(None),
         (reason, _) if is_open == (reason == Reason::OptedOut) => Ok(Some(is_open)),
-        (_, true) if is_opt_out_due(cluster, &query) => Ok(None),
+        (_, true) if cluster.has_late_parent && is_opt_out_due(cluster, &query) => Ok(None),
         _ => Err(format!("{verdict:?}, {periods:?}")),
     }
 }

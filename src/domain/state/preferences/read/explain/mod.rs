@@ -230,7 +230,7 @@ impl Explainer<'_> {
                 Some(earlier) => Some(&earlier.opt_in),
                 None => view.deciding_record(&state.registry, evaluation.id),
             };
-            // An address without a consent has not decided.
+            // An address that opted out has not decided.
             if record.is_some_and(|record| !record.opts_in()) {
                 continue;
             }

@@ -132,10 +132,10 @@ impl Model {
                 if IDS.iter().any(|id| {
                     let holder = own(Space::Company, *id);
                     let member = self.member(holder);
-                    let is_siblings = |one: Statement| one.holder.space != Space::Company;
+                    let is_from_child = |one: Statement| one.holder.space != Space::Company;
                     self.is_forgotten(holder)
                         && (self.reach(member) != member
-                            || self.sources(Space::Company, member).any(is_siblings))
+                            || self.sources(Space::Company, member).any(is_from_child))
                 }) =>
             {
                 Some("new child and erased identifier")
