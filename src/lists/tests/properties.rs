@@ -152,8 +152,10 @@ proptest! {
     ) {
         let before = outcome(&render(&columns, 1..=ROWS), &mapping);
         // In a list without people, the added column is the only candidate.
-        let mut people = columns.iter().filter(|column| IDENTIFIERS.iter().any(|one| one.0 == column[0]));
-        prop_assume!(people.any(|column| column[1..].iter().any(|cell| !cell.is_empty())));
+        prop_assume!(columns[0][0] != "Who" || columns[0].iter().any(|cell| cell.contains('@')));
+        // Beside an empty phone column, ten-digit numbers raise a question.
+        let is_empty_phone = |column: &Vec<String>| column.concat() == "Phone";
+        prop_assume!(unrelated[0] != "Order number" || !columns.iter().any(is_empty_phone));
         columns.insert(position.min(columns.len()), unrelated);
         let text = render(&columns, 1..=ROWS);
         prop_assert_eq!(before, outcome(&text, &mapping), "{}", text);
