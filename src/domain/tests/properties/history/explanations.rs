@@ -212,3 +212,19 @@ fn remedy_does_not_rely_on_the_earlier_consent_of_a_shared_number() {
     let check = Check { space: Shop, ids, purpose: Purpose::Sms, region };
     assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::OptOut));
 }
+
+#[test]
+fn remedy_ends_an_override_although_an_older_consent_has_expired() {
+    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
+    for step in [
+        Step::ByValue(Company, vec![Email], Action::OptIn(Purpose::All, EXPIRING)),
+        Step::Wait(23),
+        Step::ByValue(Company, vec![Email], Action::OptIn(Purpose::Marketing, EXPIRING)),
+        Step::Override(Company, 6),
+    ] {
+        cluster.apply(&step).unwrap();
+    }
+    let check =
+        Check { space: Company, ids: vec![Email], purpose: Purpose::Marketing, region: None };
+    assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::Consent));
+}

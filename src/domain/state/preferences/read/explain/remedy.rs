@@ -34,7 +34,8 @@ impl Explainer<'_> {
     fn opt_out(&self, evaluation: &Evaluation<'_>) -> Option<Remedy> {
         let purposes = [evaluation.id];
         let denies = |tokens: &&[SubjectToken]| {
-            let verdict = self.assume(evaluation, &[tokens], &purposes, RecordKind::OptOut);
+            // An opt-out does not replace an opt-in that expires.
+            let verdict = self.assume(evaluation, &[tokens], &purposes, RecordKind::Separate);
             verdict.decision == Decision::Deny
         };
         let tokens = self.subject.identifiers().map(|(tokens, _)| *tokens).find(denies)?;
