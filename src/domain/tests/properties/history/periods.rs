@@ -33,8 +33,8 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Option<bool>, String> {
     }
 }
 
-/// Returns whether a check finds an opt-out after the subject's next write. An audit follows today's
-/// links at once, but a change of parent reaches a person only with that write.
+/// Returns whether a check finds an opt-out after the subject's next write. An audit follows
+/// today's links at once, but a change of parent reaches a person only with that write.
 fn is_opt_out_due(cluster: &Cluster, query: &DecisionQuery<'_>) -> bool {
     let mut harness = cluster.harness.clone();
     for tokens in SubjectToken::identifiers(query.tokens) {
