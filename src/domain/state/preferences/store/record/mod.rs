@@ -1,220 +1,27 @@
 //! The packed in-memory preference record.
 
 mod companions;
+mod import_range;
+mod key;
+mod kind;
 mod rows;
-
-use std::{cmp::Ordering, collections::BTreeSet};
 
 use uuid::Uuid;
 
 use crate::state::registry::NamespaceId;
 use crate::{
-    command::{Change, Signal},
-    event::{Event, EventKind},
+    command::Change,
+    event::Event,
     ids::{EventId, Millis, Revision},
-    limits,
     registry::PurposeId,
     token::Token,
 };
 
 pub use companions::Companions;
+pub use import_range::ImportRange;
+pub use key::Key;
+pub use kind::{Layer, RecordKind};
 pub use rows::{REPEAT_BYTES, ROW_BYTES, from_repeat_row, from_row, repeat_row, row};
-
-/// The sequence numbers of the first and last imports that wrote a preference record or an
-/// identifier link. An import without a sequence number cannot be undone. If any such import wrote
-/// the record or link, both numbers are 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ImportRange(pub u64);
-
-impl ImportRange {
-    /// Returns the range `before` extended to include import `number`.
-    pub fn including(before: Option<Self>, number: u32) -> Self {
-        let (first, last) = before.map_or((number, number), Self::numbers);
-        if first == 0 || number == 0 {
-            return Self(0);
-        }
-        Self(u64::from(first.min(number)) << 20 | u64::from(last.max(number)))
-    }
-
-    /// Returns the smallest range that includes both.
-    #[must_use]
-    pub fn union(self, other: Self) -> Self {
-        let (first, last) = other.numbers();
-        Self::including(Some(Self::including(Some(self), first)), last)
-    }
-
-    pub fn is_permanent(self) -> bool {
-        self.0 == 0
-    }
-
-    /// Returns whether import `number` is in the range. A permanent range contains every import.
-    pub fn contains(self, number: u32) -> bool {
-        let (first, last) = self.numbers();
-        self.is_permanent() || (first..=last).contains(&number)
-    }
-
-    pub fn starts_after(self, number: u32) -> bool {
-        self.numbers().0 > number
-    }
-
-    fn numbers(self) -> (u32, u32) {
-        let number = |bits: u64| u32::try_from(bits & u64::from(limits::MAX_IMPORTS_PER_LIST));
-        (number(self.0 >> 20).unwrap_or_default(), number(self.0).unwrap_or_default())
-    }
-
-    pub fn are_all_undone(self, undone: &BTreeSet<u32>) -> bool {
-        let (first, last) = self.numbers();
-        first > 0 && (first..=last).all(|number| undone.contains(&number))
-    }
-}
-
-/// The meaning and source of a record, encoded as the first byte of its row.
-///
-/// Browser signals are stored separately from stated preferences, so a subject can have one of each
-/// for the same purpose.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
-pub enum RecordKind {
-    /// The person opted out.
-    OptOut = 1,
-    /// The person opted in.
-    OptIn = 2,
-    /// A browser signal opted the person out.
-    SignalOptOut = 3,
-    /// A copy of a linked identifier's opt-out, from before feature level 17.
-    LinkedOptOut = 20,
-    /// A copy of a linked identifier's browser signal, from before feature level 17.
-    LinkedSignal = 21,
-    /// A tombstone for an opt-out that was removed, for example by unlinking. It preserves the
-    /// revision of the subject's latest event, which is needed to read the subject's history.
-    Released = 22,
-    /// A tombstone for a browser signal opt-out that was removed.
-    ReleasedSignal = 23,
-    /// The person opted in until an expiry time, which is stored in the record's `extra` field.
-    OptInUntil = 24,
-    /// The person requested a double opt-in but has not confirmed it yet.
-    Unconfirmed = 25,
-    // See `Layer` for the remaining kinds.
-    Inherited = 26,
-    InheritedSignal = 27,
-    ReleasedInherited = 28,
-    ReleasedInheritedSignal = 29,
-    Kept = 30,
-    KeptSignal = 31,
-    ReleasedKept = 32,
-    Separate = 33,
-    Erasure = 34,
-    ParentToken = 35,
-    ChildToken = 36,
-    SuffixToken = 37,
-    Bounce = 38,
-    ReleasedBounce = 39,
-    Pending = 40,
-    ConnectsFrom = 41,
-    ConnectsTo = 42,
-    Mark = 43,
-    // See `Record::is_part`.
-    InheritedPart = 44,
-    ReleasedPart = 45,
-    KeptPart = 46,
-}
-
-/// Records in different layers never replace each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Layer {
-    /// A statement of the person or of a list.
-    Stated,
-    /// The person's last opt-out, while an opt-in occupies the `Stated` layer.
-    Separate,
-    /// The newest inherited opt-out.
-    Inherited,
-    /// An inherited opt-out that has become a statement.
-    Kept,
-    /// The opt-out of `*` that an erasure leaves. It is never inherited.
-    Erasure,
-    /// A list's report that the address cannot be reached. It is never inherited.
-    Bounce,
-    /// A double opt-in that was requested while the purpose was denied. It affects no decision.
-    Pending,
-    /// One of the two identifiers that a token connected, with its `RecordKind`. See
-    /// `people::connectors`.
-    Connector(u8),
-    /// A mark, or a pointer to another token, with its `RecordKind`. See `people::pointers`.
-    Pointer(u8),
-}
-
-impl RecordKind {
-    /// Returns the kind of record written by a change from the given source.
-    pub fn for_change(change: Change, signal: Signal) -> Self {
-        match (change, signal) {
-            (Change::OptIn, _) => Self::OptIn,
-            (Change::OptOut, Signal::Gpc) => Self::SignalOptOut,
-            (Change::OptOut, Signal::Unconfirmed) => Self::Unconfirmed,
-            (Change::OptOut, _) => Self::OptOut,
-        }
-    }
-
-    /// Returns the kind of record that `event` writes for one of its changes.
-    pub fn for_event(event: &Event, change: Change) -> Self {
-        let direct = Self::for_change(change, event.signal);
-        match (event.kind, direct) {
-            (EventKind::Released, _) if event.is_bounce() => Self::ReleasedBounce,
-            _ if event.is_bounce() => Self::Bounce,
-            (EventKind::Released, Self::SignalOptOut) => Self::ReleasedSignal,
-            (EventKind::Released, _) => Self::Released,
-            // An opt-out that comes from the parent namespace is stored as a direct opt-out, not as
-            // an opt-out propagated from a linked identifier.
-            (_, direct) if event.from_parent => direct,
-            (_, Self::OptOut) if event.follows.is_some() => Self::LinkedOptOut,
-            (_, Self::SignalOptOut) if event.follows.is_some() => Self::LinkedSignal,
-            (_, Self::OptIn) if event.valid_until.is_some() => Self::OptInUntil,
-            _ => direct,
-        }
-    }
-
-    pub fn layer(self) -> Layer {
-        match self {
-            Self::Separate => Layer::Separate,
-            Self::Inherited
-            | Self::InheritedSignal
-            | Self::ReleasedInherited
-            | Self::ReleasedInheritedSignal
-            | Self::InheritedPart
-            | Self::ReleasedPart => Layer::Inherited,
-            Self::Kept | Self::KeptSignal | Self::ReleasedKept | Self::KeptPart => Layer::Kept,
-            Self::Erasure => Layer::Erasure,
-            Self::Bounce | Self::ReleasedBounce => Layer::Bounce,
-            Self::Pending => Layer::Pending,
-            Self::ConnectsFrom | Self::ConnectsTo => Layer::Connector(self as u8),
-            Self::ParentToken | Self::ChildToken | Self::SuffixToken | Self::Mark => {
-                Layer::Pointer(self as u8)
-            }
-            _ => Layer::Stated,
-        }
-    }
-
-    pub fn opts_in(self) -> bool {
-        matches!(self, Self::OptIn | Self::OptInUntil)
-    }
-
-    /// Returns whether the record is what an imported row writes, if it is in a list.
-    pub fn is_entry(self) -> bool {
-        matches!(self, Self::OptOut | Self::Bounce)
-    }
-
-    /// Returns whether the record is a copy from before feature level 17.
-    pub fn is_linked(self) -> bool {
-        matches!(self, Self::LinkedOptOut | Self::LinkedSignal)
-    }
-}
-
-/// The lookup key of a subject: a token within a namespace or list partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[repr(Rust, packed)]
-pub struct Key {
-    token: [u8; 16],
-    generation: u16,
-    namespace: u16,
-}
 
 /// Selects one of a subject's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -279,57 +86,6 @@ impl U48 {
         let mut bytes = [0; 8];
         bytes[2..].copy_from_slice(&self.0);
         u64::from_be_bytes(bytes)
-    }
-}
-
-impl Key {
-    pub fn new(namespace: NamespaceId, token: Token) -> Self {
-        Self { token: token.bytes, generation: token.generation, namespace: namespace.0 }
-    }
-
-    pub fn namespace(&self) -> NamespaceId {
-        NamespaceId(self.namespace)
-    }
-
-    pub fn token(&self) -> Token {
-        Token { generation: self.generation, bytes: self.token }
-    }
-
-    /// Encodes the big-endian namespace ID, followed by the token.
-    pub fn to_bytes(self) -> [u8; 20] {
-        let mut bytes = [0; 20];
-        bytes[..2].copy_from_slice(&self.namespace.to_be_bytes());
-        bytes[2..].copy_from_slice(&self.token().to_bytes());
-        bytes
-    }
-
-    pub fn from_bytes([high, low, token @ ..]: [u8; 20]) -> Self {
-        Self::new(NamespaceId(u16::from_be_bytes([high, low])), Token::from_bytes(token))
-    }
-
-    /// Returns the first 16 bits of the token. Prefixes sort in the same order as keys. They are
-    /// uniformly distributed, because tokens are the output of a keyed hash.
-    pub fn prefix(&self) -> usize {
-        usize::from(u16::from_be_bytes([self.token[0], self.token[1]]))
-    }
-
-    /// Returns the first 64 bits of the token, which sort in the same order as keys.
-    pub fn leading_bits(&self) -> u64 {
-        u64::from_be_bytes(self.token.first_chunk().copied().unwrap_or_default())
-    }
-}
-
-impl Ord for Key {
-    /// Compares the fields in order. The token is compared as an integer, which avoids `memcmp`.
-    fn cmp(&self, other: &Self) -> Ordering {
-        let fields = |key: &Self| (u128::from_be_bytes(key.token), key.generation, key.namespace);
-        fields(self).cmp(&fields(other))
-    }
-}
-
-impl PartialOrd for Key {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
     }
 }
 
