@@ -196,7 +196,7 @@ fn examples_have_expected_reasons() {
 }
 
 #[test]
-fn device_inherits_what_a_hash_kept_from_a_former_sibling() {
+fn device_inherits_opt_out_that_a_hash_kept_from_a_former_sibling() {
     let history = [
         Attach(Shop),
         ByValue(Shop, vec![Id::Digits], OptOut(Marketing, None)),

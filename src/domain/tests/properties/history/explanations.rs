@@ -150,32 +150,34 @@ fn explanations_match_decisions_and_remedies_reverse_them() {
     assert!(rules.len() >= 8, "the histories cover too little: {rules:?}");
 }
 
+fn cluster_after(history: &[Step]) -> Cluster {
+    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
+    for step in history {
+        cluster.apply(step).unwrap();
+    }
+    cluster
+}
+
 #[test]
 fn remedy_revokes_a_suspended_opt_out_of_a_descendant() {
-    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
-    for step in [
+    let cluster = cluster_after(&[
         Step::ByValue(Brand, vec![Email], Action::AskToConfirm(Purpose::All)),
         Step::ByValue(Brand, vec![Email], Action::OptOut(Purpose::Mail, None)),
         Step::Override(Brand, 7),
-    ] {
-        cluster.apply(&step).unwrap();
-    }
+    ]);
     let check = Check { space: Brand, ids: vec![Email], purpose: Purpose::Marketing, region: None };
     assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::Unconfirmed));
 }
 
 #[test]
 fn remedy_revokes_an_opt_out_that_spreads_once_it_is_kept() {
-    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
-    for step in [
+    let cluster = cluster_after(&[
         Step::Attach(Shop),
         Step::ByValue(Shop, vec![Device, Phone], Action::OptIn(Purpose::All, PLAIN)),
         Step::ByValue(Brand, vec![Phone], Action::OptOut(Purpose::Sms, None)),
         Step::ByValue(Company, vec![Device], Action::Erase { linked: false, related: false }),
         Step::Detach(Shop),
-    ] {
-        cluster.apply(&step).unwrap();
-    }
+    ]);
     let check =
         Check { space: Company, ids: vec![Device], purpose: Purpose::Marketing, region: None };
     assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::OptOut));
@@ -183,14 +185,11 @@ fn remedy_revokes_an_opt_out_that_spreads_once_it_is_kept() {
 
 #[test]
 fn placeholder_with_an_ended_consent_does_not_decide() {
-    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
-    for step in [
+    let cluster = cluster_after(&[
         Step::ByValue(Company, vec![Email], Action::Mark { is_placeholder: true }),
         Step::ByValue(Company, vec![Email], Action::OptIn(Purpose::Mail, EXPIRING)),
         Step::Wait(24),
-    ] {
-        cluster.apply(&step).unwrap();
-    }
+    ]);
     let ids = vec![Email, WorkEmail];
     let check = Check { space: Company, ids, purpose: Purpose::Mail, region: None };
     assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::AddressDecides));
@@ -215,15 +214,12 @@ fn remedy_does_not_rely_on_the_earlier_consent_of_a_shared_number() {
 
 #[test]
 fn remedy_ends_an_override_although_an_older_consent_has_expired() {
-    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
-    for step in [
+    let cluster = cluster_after(&[
         Step::ByValue(Company, vec![Email], Action::OptIn(Purpose::All, EXPIRING)),
         Step::Wait(23),
         Step::ByValue(Company, vec![Email], Action::OptIn(Purpose::Marketing, EXPIRING)),
         Step::Override(Company, 6),
-    ] {
-        cluster.apply(&step).unwrap();
-    }
+    ]);
     let check =
         Check { space: Company, ids: vec![Email], purpose: Purpose::Marketing, region: None };
     assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::Consent));
