@@ -2,13 +2,15 @@
 //! identifiers.
 
 use refrain_proto::v1::ImportRow;
+use serde_json::Value;
 
 use super::{
     Remark,
     cell::cell,
+    columns::{has_word, name_words},
     mapping::{
         Mapping, Selection, names_opt_out,
-        scope::may_need,
+        scope::{applies, may_need, topics},
         words::{Word, key},
     },
     time,
@@ -31,6 +33,8 @@ pub struct Bounces {
     reasons: Vec<usize>,
     /// The columns that are named after a wish, whether or not a rule reads them.
     wishes: Vec<usize>,
+    /// The columns that are only about text messages.
+    about_texts: Vec<usize>,
 }
 
 impl Bounces {
@@ -43,10 +47,14 @@ impl Bounces {
                 && !is_neutral(&names[*at])
                 && !names[*at].contains("bounce")
         };
+        let is_about_texts = |at: &usize| {
+            has_word(&header[*at], "sms") && topics(&name_words(&header[*at])) == ["marketing.sms"]
+        };
         Self {
             is_bounce_list: mapping.bounces,
             reasons: (0..names.len()).filter(is_reason).collect(),
             wishes: (0..names.len()).filter(is_wish).collect(),
+            about_texts: (0..names.len()).filter(is_about_texts).collect(),
             names,
         }
     }
@@ -63,12 +71,17 @@ impl Bounces {
         let is_set = |at: &usize| !matches!(Word::of(cell(fields, *at)), Word::Blank | Word::No);
         let states_wish =
             |text: &String| Word::of(text).is_opt_out() && value_cause(text) == Cause::Wish;
+        // An opt-out of texts does not make the bounce of an email a wish.
+        let concerns_row = |at: usize| {
+            !self.about_texts.contains(&at)
+                || row.purposes.iter().any(|purpose| applies(Some("marketing.sms"), purpose))
+        };
         let kind = address_type(row);
         (self.is_bounce_list || causes.contains(&Cause::Bounce) && !causes.contains(&Cause::Wish))
             && row.identifiers.iter().filter(|one| one.r#type == kind).count() == 1
             && may_need(kind, &row.purposes)
-            && !self.wishes.iter().any(is_set)
-            && !fields.iter().any(states_wish)
+            && !self.wishes.iter().any(|at| is_set(at) && concerns_row(*at))
+            && !fields.iter().enumerate().any(|(at, text)| states_wish(text) && concerns_row(at))
     }
 
     fn cause(&self, column: usize, text: &str) -> Cause {
@@ -110,9 +123,20 @@ fn value_cause(text: &str) -> Cause {
         // SendGrid also drops mail to people who have unsubscribed.
         "dropped" | "suppressed" | "blocked" => Cause::Unstated,
         "bouncedaddress" | "cleaned" | "held" | "invalidemail" => Cause::Bounce,
+        _ if lists_only_bounces(text) => Cause::Bounce,
         _ if is_code || Word::exact(&key) == Some(Word::Bounce) => Cause::Bounce,
         _ => Cause::Wish,
     }
+}
+
+/// Returns whether `text` is a JSON array of suppressions, each with a bounce as its `reason`.
+fn lists_only_bounces(text: &str) -> bool {
+    let is_bounce = |entry: &Value| {
+        entry["reason"].as_str().is_some_and(|reason| value_cause(reason) == Cause::Bounce)
+    };
+    text.starts_with('[')
+        && serde_json::from_str::<Vec<Value>>(text)
+            .is_ok_and(|entries| !entries.is_empty() && entries.iter().all(is_bounce))
 }
 
 /// Returns the type of the identifier that a row's messages were sent to.

@@ -38,6 +38,18 @@ fn row_is_a_bounce_only_if_it_states_no_wish() {
             "a",
         ),
         ("code", &["HB", "complained"], "all_rows = true\nbounces = true", "a"),
+        ("email_status,sms_status", &["bounced,unsubscribed", "subscribed,subscribed"], "", "a"),
+        ("email_status,sms_opt_out", &["bounced,yes", "subscribed,no"], "", "a"),
+        (
+            "Email Suppressions",
+            &[
+                r#""[{""reason"":""HARD_BOUNCE"",""timestamp"":""2025-01-01T00:00:00Z""}]""#,
+                r#""[{""reason"":""HARD_BOUNCE""},{""reason"":""UNSUBSCRIBE""}]""#,
+                "[]",
+            ],
+            "",
+            "a",
+        ),
         ("status,email2", &["bounced,zoe@example.com", "bounced,"], "", "b"),
     ] {
         let found = bounces(&list(header, rows), &mapping(EMAIL, settings));
