@@ -1,11 +1,18 @@
 //! Questions that the user must answer before an ambiguous list can be imported.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use refrain_domain::escaped;
 use refrain_formats::labels::pluralize;
 
-use super::{RowEffect, mapping::roles::is_opt_in_time, quoted_list, time};
+use super::{
+    RowEffect,
+    mapping::{markers, roles::is_opt_in_time},
+    quoted_list, time,
+};
 
 /// Maximum number of a column's values that a message lists.
 const SHOWN_VALUES: usize = 8;
@@ -292,7 +299,7 @@ impl Question {
                 ALL_ROWS.to_owned(),
             ],
             Self::Rows { cause, column, values, .. } => {
-                let mut flags = vec![selection_flag(column, values)];
+                let mut flags = vec![selection_flag(*cause, column, values)];
                 if !self.has_subscribers() {
                     flags.extend((*cause != Cause::Conflict).then(|| ALL_ROWS.to_owned()));
                     let unrelated = "if the column is unrelated to opt-outs";
@@ -376,9 +383,19 @@ impl Question {
     }
 }
 
-fn selection_flag(column: &str, values: &[ValueCount]) -> String {
+fn selection_flag(cause: Cause, column: &str, values: &[ValueCount]) -> String {
+    // A single tag also matches the combinations of tags in later exports.
+    let argument = |count: &ValueCount| {
+        let tags = markers::tags(&count.value).filter(|tag| markers::find(tag, &[]).is_some());
+        match tags.collect::<Vec<_>>()[..] {
+            [tag] if cause == Cause::EveryRow => tag.replace('=', " "),
+            _ => count.as_argument(),
+        }
+    };
     let known = values.iter().filter(|count| count.effect == RowEffect::OptedOut);
-    let known: Vec<String> = known.map(ValueCount::as_argument).collect();
+    let mut known: Vec<String> = known.map(argument).collect();
+    let mut seen = BTreeSet::new();
+    known.retain(|value| seen.insert(value.clone()));
     let (listed, advice) = match &known[..] {
         [] => ("VALUE".to_owned(), "list the values that mean an opt-out, separated by commas"),
         _ => (known.join(","), "add any other values that mean an opt-out"),

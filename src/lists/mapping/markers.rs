@@ -5,14 +5,15 @@
 use std::sync::LazyLock;
 
 use super::{scope, words::Word};
-use crate::columns::{name_words, simplified};
+use crate::columns::{has_word, name_words, simplified};
 
 /// Stems that start at a word and may span several words.
 const STEMS: &str = "abgemeldet blacklist blocklist ceaseanddesist desabonn desinscri keinewerbung \
     markedasspam naocontactar naocontatar nepascontacter nichtanschreiben nichtkontaktieren \
-    nietbenaderen nocontactar noncontattare optedout optout removefromlist removeme spamcomplaint \
-    spamreport stopcalling stopcontacting stopemailing stoptexting suppressed suppressionlist \
-    takemeoff unsub werbesperre";
+    nietbenaderen nocontactar noncontattare optedout optout removefromemail removefromlist \
+    removefrommailing removefromnewsletter removeme repliedstop spamcomplaint spamreport \
+    stopcalling stopcontacting stopemailing stoptexting suppressed suppressionlist takemeoff \
+    textedstop unsub werbesperre";
 
 /// The verbs that complete `do not`. Others, as in `do not bend`, are about something else.
 const VERBS: &str = "advertise allow bulk call communicate contact disturb email fax mail market \
@@ -22,7 +23,11 @@ const VERBS: &str = "advertise allow bulk call communicate contact disturb email
 const ABBREVIATIONS: &str = "dnc dncc dncl dnd";
 
 /// Values that count only as a whole tag.
-const TAGS: &str = "cleaned complained nocontact noemails nomarketing stop suppress suppression";
+const TAGS: &str = "cleaned complained nocalls nocontact noemail noemails nomarketing \
+    nonewsletter nosms notext notexts stop suppress suppression";
+
+/// Words that name one channel without doubt, unlike `mail` or `phone`.
+const CHANNELS: &str = "call calls email emails sms text texts";
 
 /// The first letters of everything above, by their initial.
 static PREFIXES: LazyLock<[Vec<&[u8]>; 26]> = LazyLock::new(|| {
@@ -47,17 +52,34 @@ pub fn find<'a>(text: &'a str, purposes: &[String]) -> Option<&'a str> {
         return None;
     }
     tags(text).find(|tag| {
-        let tokens = tag.split_whitespace();
-        let tokens = tokens.filter(|token| !token.contains('@') && !token.contains("://"));
-        let words: Vec<String> = tokens.flat_map(name_words).collect();
-        let Some(start) = position(&words).filter(|_| !is_unset_field(tag)) else {
-            return false;
-        };
-        // In a sentence, the words before the request describe something else.
-        let subject = &words[if words.len() > 3 { start } else { 0 }..];
-        let is_general = ["optout", "optedout"].map(|stem| subject.concat().contains(stem));
-        scope::concerns(subject, is_general.contains(&true), purposes)
+        request(tag).is_some_and(|words| {
+            let is_general = ["optout", "optedout"].map(|stem| words.concat().contains(stem));
+            scope::concerns(&words, is_general.contains(&true), purposes)
+        })
     })
+}
+
+/// Returns the channel that a tag such as `do not email` refuses, if it clearly names only one.
+pub fn channel(tag: &str) -> Option<&'static str> {
+    let words = request(tag).filter(|words| words.len() <= 3)?;
+    match scope::topics(&words)[..] {
+        [topic] if has_word(&words.join(" "), CHANNELS) => Some(topic),
+        _ => None,
+    }
+}
+
+/// Returns the words of `tag` that state a request, if it has one.
+fn request(tag: &str) -> Option<Vec<String>> {
+    let tokens = tag.split_whitespace();
+    let tokens = tokens.filter(|token| !token.contains('@') && !token.contains("://"));
+    let words: Vec<String> = tokens.flat_map(name_words).collect();
+    let start = position(&words).filter(|_| !is_unset_field(tag))?;
+    // `Unsubscribed by phone` says how the request arrived, unlike `do not contact by phone`.
+    let route = (start..words.len()).find(|at| matches!(&*words[*at], "by" | "via"));
+    let end = route.filter(|_| !is_prohibition(&words[start..].concat()));
+    // In a sentence, the words before the request describe something else.
+    let first = if words.len() > 3 { start } else { 0 };
+    Some(words[first..end.unwrap_or(words.len())].to_vec())
 }
 
 /// Returns whether `text` continues `do not` or `don't` with a way of processing.

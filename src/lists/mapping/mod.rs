@@ -6,7 +6,7 @@ pub mod date_kind;
 pub mod dates;
 mod exports;
 mod infer;
-mod markers;
+pub(crate) mod markers;
 mod person;
 mod renamed;
 mod resolve;

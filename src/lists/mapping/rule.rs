@@ -227,6 +227,14 @@ impl Matcher {
             || listed.any(is_alike)
     }
 
+    /// Returns the channel that all listed opt-outs in a cell of tags name, if there is one.
+    pub fn tagged_channel(&self, text: &str) -> Option<&'static str> {
+        let is_listed = |tag: &&str| self.listed.get(&key(tag)) == Some(&RowEffect::OptedOut);
+        let mut channels = markers::tags(text).filter(is_listed).map(markers::channel);
+        let first = channels.next()??;
+        channels.all(|other| other == Some(first)).then_some(first)
+    }
+
     pub fn effect(&self, text: &str) -> RowEffect {
         let key = key(text);
         if let Some(effect) = self.listed.get(&key) {

@@ -170,13 +170,20 @@ impl Selection {
             let with = |effect: RowEffect| {
                 effects.iter().filter(move |entry| entry.1 == effect).map(|entry| entry.0)
             };
+            let is_narrower = |scope: &&str| *scope != purpose && is_within(scope, &purpose);
             // Returns the rule's purpose if it is narrower than the requested one.
-            let channel = |index: usize| {
-                let scope = self.rules[index].purpose.as_ref();
-                scope.filter(|scope| **scope != purpose && is_within(scope, &purpose))
+            let channel = |index: usize| self.rules[index].purpose.as_deref().filter(is_narrower);
+            // A tag is limited to its channel only if the person explicitly stayed in another.
+            let tagged = |index: usize| {
+                let rule = &self.rules[index];
+                let own = rule.matcher.tagged_channel(cell(fields, rule.column));
+                let mut stayed = with(RowEffect::NotOptedOut).filter_map(channel);
+                own.filter(is_narrower).filter(|own| stayed.any(|other| other != *own))
             };
-            let left: Option<Vec<&String>> = with(RowEffect::OptedOut).map(channel).collect();
-            let scopes: HashSet<&String> = left.iter().flatten().copied().collect();
+            let left =
+                with(RowEffect::OptedOut).map(|index| channel(index).or_else(|| tagged(index)));
+            let left: Option<Vec<&str>> = left.collect();
+            let scopes: HashSet<&str> = left.iter().flatten().copied().collect();
             let is_other =
                 |index: &usize| channel(*index).is_none_or(|scope| !scopes.contains(scope));
             let kept = || with(RowEffect::NotOptedOut).filter(is_other);
@@ -204,11 +211,11 @@ impl Selection {
                 // The person left some channels, and stayed or may have stayed in others.
                 Some(left) if keeps_channel || keeps_rest => {
                     let rest = with(RowEffect::OptedOut)
-                        .next()
+                        .find(|index| channel(*index).is_some())
                         .filter(|_| is_rest_unclear && self.other_channels.is_none())
                         .map(|channel| Doubt::OtherChannels { channel, general });
                     doubt = unknown.or(doubt).or(rest);
-                    opted_out.extend(left.iter().map(|scope| (*scope).clone()));
+                    opted_out.extend(left.iter().map(|scope| (*scope).to_owned()));
                 }
                 _ => opted_out.push(purpose),
             }

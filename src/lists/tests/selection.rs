@@ -219,6 +219,25 @@ fn kept_channel_loses_no_refusal_that_a_tag_shows() {
 }
 
 #[test]
+fn tag_about_one_channel_keeps_the_channel_that_the_person_stayed_in() {
+    let tags = "tags=sms-unsubscribed,do-not-email,do not mail,dnc,opted out via sms";
+    let answered = guards::with_rules("marketing", &[tags]);
+    for (row, expected) in [
+        ("yes,yes,sms-unsubscribed", SMS),
+        ("yes,yes,vip;do-not-email", EMAIL),
+        ("yes,yes,sms-unsubscribed;do-not-email", "marketing"),
+        ("yes,no,do-not-email", "marketing"),
+        ("yes,yes,do not mail", "marketing"),
+        ("yes,yes,dnc", "marketing"),
+        ("yes,yes,opted out via sms", "marketing"),
+    ] {
+        let text = list("email_opt_in,sms_opt_in,tags", &[row, "no,yes,", "yes,no,"]);
+        let lines = read_all(open(&text, &answered).unwrap());
+        assert_eq!(purposes_of(lines), [expected, EMAIL, SMS], "{row}");
+    }
+}
+
+#[test]
 fn uncertain_column_about_the_channel_that_a_row_left_raises_no_question() {
     let text = list("sms_opt_in,email_opt_in,sms_opt_out_date", &["no,yes,2026-03-02", "yes,yes,"]);
     let mut answered = mapping("marketing", "other_channels = 'keep'");

@@ -190,6 +190,30 @@ fn request_in_a_longer_note_is_found() {
 }
 
 #[test]
+fn common_refusals_in_tags_and_notes_raise_a_question() {
+    for (purpose, note) in [
+        (EMAIL, "no-email"),
+        (EMAIL, "Unsubscribed by phone 3/4"),
+        (EMAIL, "Please remove from mailing list"),
+        (SMS, "no sms"),
+        (SMS, "replied STOP"),
+    ] {
+        let text = list("phone,opt_out,Notes", &[&format!("+12025550101,no,{note}")]);
+        assert_asks(&text, &options(&[purpose]), "", &["`Notes`"]);
+    }
+    for note in ["no sms", "do not contact by phone", "no email received yet"] {
+        let text = list("opt_out,Notes", &[&format!("no,{note}")]);
+        assert_silent(&text, &options(&[EMAIL]), "");
+    }
+}
+
+#[test]
+fn suggested_flag_names_the_tag_and_not_the_whole_cell() {
+    let text = list("Tags", &["customer", "\"customer, unsubscribed\"", "\"vip, unsubscribed\""]);
+    assert_asks(&text, &options(&[EMAIL]), "bc", &["--opted-out-if Tags=unsubscribed "]);
+}
+
+#[test]
 fn name_that_reverses_a_consent_word_is_not_a_consent() {
     for name in ["Werbewiderspruch", "Werbeverbot", "Newsletterabmeldung", "MARKETINGOPTOUT"] {
         assert_silent(&list(name, &["ja", "nein"]), &options(&[EMAIL]), "a");
