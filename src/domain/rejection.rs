@@ -174,7 +174,8 @@ rejections! {
             "the import was not found in this namespace or has already been undone; you can find \
              the import ID in any event that the import created",
         NOT_LISTED NotListed { list: String }
-            "none of these identifiers is on the list `{list}`, so there is nothing to remove",
+            "none of these identifiers is on the list `{list}` for exactly these purposes, so \
+             there is nothing to remove",
         EVIDENCE_UNKNOWN EvidenceUnknown
             "the event has no consent evidence for this person, or the evidence was erased; \
              specify the revision of one of the person's opt-in events",

@@ -180,3 +180,28 @@ async fn pending_resubscription_is_listed() {
     );
     assert!(family.cli(&format!("history {EMAIL}")).await.contains("PENDING_OPT_IN"));
 }
+
+#[tokio::test]
+async fn hints_complete_a_removal_from_a_list() {
+    let family = Family::start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let list = dir.path().join("old.csv");
+    std::fs::write(&list, "email,phone\nada@example.com,+12025550101\n").unwrap();
+    family.cli(&format!("import {} --list old --purpose marketing", list.display())).await;
+    let remove = format!("opt-in --list old --evidence form {EMAIL}");
+    let (_, _, stderr) = family.run("root", &format!("{remove} {NEWS}")).await;
+    assert!(stderr.contains("for exactly these purposes"), "{stderr}");
+    let partial = family.cli(&format!("{remove} --purpose marketing")).await;
+    assert!(partial.contains("remove those from the list too"), "{partial}");
+    let complete = family.cli(&format!("{remove} {NUMBER} --purpose marketing")).await;
+    assert!(!complete.contains("from the list too") && family.allows(EMAIL).await, "{complete}");
+}
+
+#[tokio::test]
+async fn explanation_says_that_an_erased_number_may_be_shared() {
+    let family = Family::start().await;
+    family.cli(&format!("erase {NUMBER} --yes")).await;
+    let (_, text, _) =
+        family.run("root", &format!("check --explain {EMAIL} {NUMBER} {NEWS}")).await;
+    assert!(text.contains("even if the erasure was for someone else who used it"), "{text}");
+}

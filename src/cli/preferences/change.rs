@@ -286,7 +286,14 @@ impl OptInArgs {
             "" => "opted in to".to_owned(),
             list => format!("removed from the list {list} for"),
         };
-        finish(response, &action, &purposes, &remaining, receipt, session)
+        let exit = finish(response, &action, &purposes, &remaining, receipt, session)?;
+        if !self.list.is_empty() && !remaining.is_empty() {
+            session.output.note(
+                "if the person's row had other identifiers, such as a phone number, remove those \
+                 from the list too",
+            );
+        }
+        Ok(exit)
     }
 
     fn statement(&self) -> Result<String, CommandError> {

@@ -130,8 +130,9 @@ impl ExplainedCheck<'_> {
         let denied = format!("so {purpose} is denied for {who}");
         let expiry = explanation.statement.as_ref().and_then(|one| one.valid_until);
         let at = |word| expiry.map(|at| format!(" {word} {}", date(Some(&at)))).unwrap_or_default();
-        let is_bounce =
-            explanation.statement.as_ref().is_some_and(|one| one.kind() == Kind::Bounce);
+        let kind = explanation.statement.as_ref().map(Statement::kind);
+        let index = explanation.identifier.and_then(|index| usize::try_from(index).ok());
+        let is_number = index.and_then(|index| self.types.get(index)) == Some(&"phone");
         let region = match &*explanation.region {
             "" => "the person's region",
             region => region,
@@ -142,9 +143,13 @@ impl ExplainedCheck<'_> {
         match explanation.rule() {
             Rule::Unspecified => "Upgrade Refrain to see the rule that decided.".to_owned(),
             Rule::Essential => format!("People cannot opt out of {purpose}, which is essential."),
-            Rule::OptOut if is_bounce && explanation.other_denials.is_empty() => {
+            Rule::OptOut if kind == Some(Kind::Bounce) && explanation.other_denials.is_empty() => {
                 format!("That denies {purpose} for {who}, but not for a corrected or new one.")
             }
+            Rule::OptOut if kind == Some(Kind::Erasure) && is_number => format!(
+                "That denies {purpose} for {who}, even if the erasure was for someone else who \
+                 used it."
+            ),
             Rule::OptOut => format!("That denies {purpose} for {who}."),
             Rule::DescendantOptOut => format!("That is a part of {purpose}, {denied}."),
             Rule::RelatedOptOut => format!("Such opt-outs also apply to {purpose}, {denied}."),
