@@ -7,14 +7,18 @@ use serde_json::Value;
 use super::{
     Remark,
     cell::cell,
-    columns::{has_word, name_words},
+    columns::{has_only, has_word},
     mapping::{
         Mapping, Selection, names_opt_out,
-        scope::{applies, may_need, topics},
+        scope::{applies, may_need},
         words::{Word, key},
     },
     time,
 };
+
+/// The words in the name of a column that is only about text messages.
+const SMS_STATUS: &str =
+    "consent marketing opt opted optout out sms status subscription unsubscribe unsubscribed";
 
 /// What a cell says about the cause of an opt-out.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,9 +51,8 @@ impl Bounces {
                 && !is_neutral(&names[*at])
                 && !names[*at].contains("bounce")
         };
-        let is_about_texts = |at: &usize| {
-            has_word(&header[*at], "sms") && topics(&name_words(&header[*at])) == ["marketing.sms"]
-        };
+        let is_about_texts =
+            |at: &usize| has_word(&header[*at], "sms") && has_only(&header[*at], &[SMS_STATUS]);
         Self {
             is_bounce_list: mapping.bounces,
             reasons: (0..names.len()).filter(is_reason).collect(),

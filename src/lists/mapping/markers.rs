@@ -5,7 +5,7 @@
 use std::sync::LazyLock;
 
 use super::{scope, words::Word};
-use crate::columns::{has_word, name_words, simplified};
+use crate::columns::{has_only, has_word, name_words, simplified};
 
 /// Stems that start at a word and may span several words.
 const STEMS: &str = "abgemeldet blacklist blocklist ceaseanddesist desabonn desinscri keinewerbung \
@@ -29,6 +29,12 @@ const TAGS: &str = "cleaned complained nocalls nocontact noemail noemails nomark
 /// Words that name one channel without doubt, unlike `mail` or `phone`.
 const CHANNELS: &str = "call calls email emails sms text texts";
 
+/// The other words of a tag that refuses one channel.
+const REFUSALS: &str = "do no not opt opted optout out unsub unsubscribe unsubscribed";
+
+/// Maximum number of requests that are examined in one tag, which bounds the time for a long cell.
+const REQUESTS_MAX: usize = 8;
+
 /// The first letters of everything above, by their initial.
 static PREFIXES: LazyLock<[Vec<&[u8]>; 26]> = LazyLock::new(|| {
     let mut prefixes = [const { Vec::new() }; 26];
@@ -51,35 +57,32 @@ pub fn find<'a>(text: &'a str, purposes: &[String]) -> Option<&'a str> {
     if !may_match(text) {
         return None;
     }
+    let concerns = |words: &[String]| {
+        let is_general = ["optout", "optedout"].map(|stem| words.concat().contains(stem));
+        scope::concerns(words, is_general.contains(&true), purposes)
+    };
     tags(text).find(|tag| {
-        request(tag).is_some_and(|words| {
-            let is_general = ["optout", "optedout"].map(|stem| words.concat().contains(stem));
-            scope::concerns(&words, is_general.contains(&true), purposes)
+        let tokens = tag.split_whitespace();
+        let tokens = tokens.filter(|token| !token.contains('@') && !token.contains("://"));
+        let words: Vec<String> = tokens.flat_map(name_words).collect();
+        positions(&words).into_iter().filter(|_| !is_unset_field(tag)).any(|start| {
+            // In a sentence, the words before the request describe something else.
+            let first = if words.len() > 3 { start } else { 0 };
+            // In `unsubscribed by phone`, the channel may only say how the request arrived.
+            let route = (start..words.len()).find(|at| matches!(&*words[*at], "by" | "via"));
+            let route = route.filter(|_| !is_prohibition(&words[start..].concat()));
+            concerns(&words[first..]) || route.is_some_and(|end| concerns(&words[first..end]))
         })
     })
 }
 
-/// Returns the channel that a tag such as `do not email` refuses, if it clearly names only one.
+/// Returns the channel of a tag that says nothing but a refusal of it, such as `do not email`.
 pub fn channel(tag: &str) -> Option<&'static str> {
-    let words = request(tag).filter(|words| words.len() <= 3)?;
-    match scope::topics(&words)[..] {
-        [topic] if has_word(&words.join(" "), CHANNELS) => Some(topic),
+    let is_plain = find(tag, &[]).is_some() && has_only(tag, &[CHANNELS, REFUSALS]);
+    match scope::topics(&name_words(tag))[..] {
+        [topic] if is_plain && has_word(tag, CHANNELS) => Some(topic),
         _ => None,
     }
-}
-
-/// Returns the words of `tag` that state a request, if it has one.
-fn request(tag: &str) -> Option<Vec<String>> {
-    let tokens = tag.split_whitespace();
-    let tokens = tokens.filter(|token| !token.contains('@') && !token.contains("://"));
-    let words: Vec<String> = tokens.flat_map(name_words).collect();
-    let start = position(&words).filter(|_| !is_unset_field(tag))?;
-    // `Unsubscribed by phone` says how the request arrived, unlike `do not contact by phone`.
-    let route = (start..words.len()).find(|at| matches!(&*words[*at], "by" | "via"));
-    let end = route.filter(|_| !is_prohibition(&words[start..].concat()));
-    // In a sentence, the words before the request describe something else.
-    let first = if words.len() > 3 { start } else { 0 };
-    Some(words[first..end.unwrap_or(words.len())].to_vec())
 }
 
 /// Returns whether `text` continues `do not` or `don't` with a way of processing.
@@ -94,14 +97,14 @@ fn is_unset_field(tag: &str) -> bool {
     matches!(value, Some(Word::No | Word::Blank))
 }
 
-/// Returns the index of the word at which a request starts.
-fn position(words: &[String]) -> Option<usize> {
+/// Returns the indexes of the words at which a request starts.
+fn positions(words: &[String]) -> Vec<usize> {
     let joined = words.concat();
     if TAGS.split_whitespace().any(|tag| tag == joined) {
-        return Some(0);
+        return vec![0];
     }
     let mut offset = 0;
-    (0..words.len()).find(|index| {
+    let starts = (0..words.len()).filter(|index| {
         let tail = &joined[offset..];
         offset += words[*index].len();
         let previous = index.checked_sub(1).map(|index| &*words[index]);
@@ -109,7 +112,8 @@ fn position(words: &[String]) -> Option<usize> {
             && (is_prohibition(tail)
                 || ABBREVIATIONS.split(' ').any(|word| word == words[*index])
                 || STEMS.split_whitespace().any(|stem| tail.starts_with(stem)))
-    })
+    });
+    starts.take(REQUESTS_MAX).collect()
 }
 
 /// Rejects most cells cheaply.

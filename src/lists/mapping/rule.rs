@@ -227,10 +227,13 @@ impl Matcher {
             || listed.any(is_alike)
     }
 
-    /// Returns the channel that all listed opt-outs in a cell of tags name, if there is one.
+    /// Returns the channel that all opt-outs in a cell of tags name, if there is one.
     pub fn tagged_channel(&self, text: &str) -> Option<&'static str> {
-        let is_listed = |tag: &&str| self.listed.get(&key(tag)) == Some(&RowEffect::OptedOut);
-        let mut channels = markers::tags(text).filter(is_listed).map(markers::channel);
+        let is_opt_out = |tag: &&str| {
+            self.listed.get(&key(tag)) == Some(&RowEffect::OptedOut)
+                || markers::find(tag, &[]).is_some()
+        };
+        let mut channels = markers::tags(text).filter(is_opt_out).map(markers::channel);
         let first = channels.next()??;
         channels.all(|other| other == Some(first)).then_some(first)
     }

@@ -39,6 +39,7 @@ fn row_is_a_bounce_only_if_it_states_no_wish() {
         ),
         ("code", &["HB", "complained"], "all_rows = true\nbounces = true", "a"),
         ("email_status,sms_status", &["bounced,unsubscribed", "subscribed,subscribed"], "", "a"),
+        ("status,Unsubscribed from all (incl. SMS)", &["bounced,yes", "bounced,no"], "", "b"),
         ("email_status,sms_opt_out", &["bounced,yes", "subscribed,no"], "", "a"),
         (
             "Email Suppressions",

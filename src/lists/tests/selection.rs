@@ -220,7 +220,8 @@ fn kept_channel_loses_no_refusal_that_a_tag_shows() {
 
 #[test]
 fn tag_about_one_channel_keeps_the_channel_that_the_person_stayed_in() {
-    let tags = "tags=sms-unsubscribed,do-not-email,do not mail,dnc,opted out via sms";
+    let tags = "tags=sms-unsubscribed,do-not-email,do not mail,dnc,opted out via sms,\
+                unsubscribed on call,no calls and unsubscribe email";
     let answered = guards::with_rules("marketing", &[tags]);
     for (row, expected) in [
         ("yes,yes,sms-unsubscribed", SMS),
@@ -229,6 +230,9 @@ fn tag_about_one_channel_keeps_the_channel_that_the_person_stayed_in() {
         ("yes,no,do-not-email", "marketing"),
         ("yes,yes,do not mail", "marketing"),
         ("yes,yes,dnc", "marketing"),
+        ("yes,yes,sms-unsubscribed;do not contact", "marketing"),
+        ("yes,yes,unsubscribed on call", "marketing"),
+        ("yes,yes,no calls and unsubscribe email", "marketing"),
         ("yes,yes,opted out via sms", "marketing"),
     ] {
         let text = list("email_opt_in,sms_opt_in,tags", &[row, "no,yes,", "yes,no,"]);

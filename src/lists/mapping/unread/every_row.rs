@@ -173,7 +173,9 @@ fn is_evidence(name: &str, column: &ColumnSurvey, rows: u64) -> bool {
     let (mut marked, mut other_sources) = (0, 0);
     for (value, count) in column.values() {
         let key = key(value);
-        if markers::find(value, &[]).is_some() || matches!(&*key, "complaint" | "spam") {
+        // A tag such as `no sms` also occurs in a list of all contacts.
+        let is_general = markers::find(value, &[]).is_some() && markers::channel(value).is_none();
+        if is_general || matches!(&*key, "complaint" | "spam") {
             marked += count;
         } else if SOURCES.iter().any(|source| key.contains(source)) {
             other_sources += count;

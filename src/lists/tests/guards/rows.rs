@@ -169,6 +169,7 @@ fn weak_evidence_does_not_make_a_suppression_list() {
         list("Lupa,unsubscribe_id", &["yes,k1", "no,k2"]),
         format!("Subscribed and unsubscribed contacts\n{}", list("Lupa", &["yes", "no"])),
         list("Lupa", &["ndiyo", "", "ndiyo"]),
+        list("Lupa,Tags", &["yes,no sms", "no,no calls"]),
     ];
     for text in texts {
         assert_asks(&text, &options(&[EMAIL]), "", &["`Lupa`"]);
@@ -197,6 +198,9 @@ fn common_refusals_in_tags_and_notes_raise_a_question() {
         (EMAIL, "Please remove from mailing list"),
         (SMS, "no sms"),
         (SMS, "replied STOP"),
+        (SMS, "Unsubscribed from email via link. Do not text"),
+        (SMS, "Remove from mailing list and do not contact"),
+        ("sharing", "Unsubscribed via web form from data sharing"),
     ] {
         let text = list("phone,opt_out,Notes", &[&format!("+12025550101,no,{note}")]);
         assert_asks(&text, &options(&[purpose]), "", &["`Notes`"]);
