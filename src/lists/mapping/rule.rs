@@ -7,6 +7,7 @@ use serde::Deserialize;
 use super::{
     markers,
     roles::{self, Role},
+    scope,
     words::{Word, flag, key},
 };
 
@@ -229,9 +230,11 @@ impl Matcher {
 
     /// Returns the channel that all opt-outs in a cell of tags name, if there is one.
     pub fn tagged_channel(&self, text: &str) -> Option<&'static str> {
+        // In `do not call, text or email`, the second tag continues the first.
         let is_opt_out = |tag: &&str| {
             self.listed.get(&key(tag)) == Some(&RowEffect::OptedOut)
                 || markers::find(tag, &[]).is_some()
+                || scope::has_topic(tag)
         };
         let mut channels = markers::tags(text).filter(is_opt_out).map(markers::channel);
         let first = channels.next()??;

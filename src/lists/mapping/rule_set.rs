@@ -70,10 +70,12 @@ impl RuleBuilder<'_> {
         for rule in set.rules.iter().filter(|rule| rule.words.is_none()) {
             notes.extend(self.absent_values(&rule.column, &rule.opted_out));
         }
+        let varies = self.columns.iter().any(|column| column.1 == ColumnKind::Purposes);
+        let purposes = if varies { &[][..] } else { &self.mapping.purposes };
         for rule in &mut set.rules {
             if std::mem::take(&mut rule.is_answer) {
                 let column = self.column(rule);
-                remember_answer(rule, column, self.survey.is_complete);
+                remember_answer(rule, column, purposes, self.survey.is_complete);
             }
         }
         let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
@@ -421,10 +423,11 @@ fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
 
 /// Lists the likely opt-outs that the user did not select, so that the saved rule can ask about new
 /// ones.
-fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, is_complete: bool) {
+fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, purposes: &[String], is_complete: bool) {
     let matcher = Matcher::new(rule);
     let values = column.values().into_iter().map(|value| value.0);
-    let declined: Vec<&str> = values.filter(|value| matcher.is_new_opt_out(value, &[])).collect();
+    let declined: Vec<&str> =
+        values.filter(|value| matcher.is_new_opt_out(value, purposes)).collect();
     let is_printable = |value: &&str| ValueCount::printable(value, 1, RowEffect::Stop).is_some();
     if is_complete && !column.is_truncated && declined.iter().all(is_printable) {
         rule.not_opted_out.extend(declined.into_iter().map(str::to_owned));

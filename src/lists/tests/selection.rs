@@ -221,7 +221,7 @@ fn kept_channel_loses_no_refusal_that_a_tag_shows() {
 #[test]
 fn tag_about_one_channel_keeps_the_channel_that_the_person_stayed_in() {
     let tags = "tags=sms-unsubscribed,do-not-email,do not mail,dnc,opted out via sms,\
-                unsubscribed on call,no calls and unsubscribe email";
+                do not call,unsubscribed on call,no calls and unsubscribe email";
     let answered = guards::with_rules("marketing", &[tags]);
     for (row, expected) in [
         ("yes,yes,sms-unsubscribed", SMS),
@@ -230,6 +230,7 @@ fn tag_about_one_channel_keeps_the_channel_that_the_person_stayed_in() {
         ("yes,no,do-not-email", "marketing"),
         ("yes,yes,do not mail", "marketing"),
         ("yes,yes,dnc", "marketing"),
+        ("yes,yes,\"do not call, text or email\"", "marketing"),
         ("yes,yes,sms-unsubscribed;do not contact", "marketing"),
         ("yes,yes,unsubscribed on call", "marketing"),
         ("yes,yes,no calls and unsubscribe email", "marketing"),

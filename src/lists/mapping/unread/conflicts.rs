@@ -1,5 +1,7 @@
 //! Finds cells that no rule reads, but that suggest an opt-out that would not be recorded.
 
+use std::collections::BTreeSet;
+
 use refrain_domain::escaped;
 
 use crate::{
@@ -24,8 +26,9 @@ pub struct Watch {
     matcher: Option<Matcher>,
     /// Whether the rule is part of the mapping, so that only values it does not list matter.
     is_applied: bool,
-    /// The opt-outs of a saved rule. An answer replaces the rule, so it must repeat them.
-    saved: Vec<ValueCount>,
+    /// The opt-outs of a saved rule, or the refusals in any row. An answer replaces the rule and
+    /// dismisses the values that it omits, so it must name these too.
+    known: Vec<ValueCount>,
     seen: SeenValues,
 }
 
@@ -39,7 +42,7 @@ impl Watch {
             name: rule.column.clone(),
             matcher: Some(Matcher::new(rule)),
             is_applied: rule.ask_about_new,
-            saved: saved
+            known: saved
                 .map(|value| ValueCount {
                     value: escaped(value).into_owned(),
                     rows: 0,
@@ -78,7 +81,7 @@ impl Watch {
             name: name.to_owned(),
             matcher: None,
             is_applied: false,
-            saved: Vec::new(),
+            known: column.map(|column| refusals(column, purposes)).unwrap_or_default(),
             seen: SeenValues::default(),
         })
     }
@@ -112,11 +115,19 @@ impl Watch {
 
     pub fn question(&self) -> Option<Question> {
         let (values, hidden) = self.seen.counts(RowEffect::OptedOut);
+        let is_unseen = |known: &&ValueCount| values.iter().all(|seen| seen.value != known.value);
         (!values.is_empty() || hidden > 0).then(|| Question::Rows {
             cause: Cause::Conflict,
             column: self.name.clone(),
-            values: [&self.saved[..], &values].concat(),
+            values: self.known.iter().filter(is_unseen).chain(&values).cloned().collect(),
             hidden,
         })
     }
+}
+
+/// Returns the tags in a column that suggest an opt-out of `purposes`.
+fn refusals(column: &ColumnSurvey, purposes: &[String]) -> Vec<ValueCount> {
+    let tags = column.values().into_iter().flat_map(|value| markers::tags(value.0));
+    let tags: BTreeSet<&str> = tags.filter(|tag| markers::find(tag, purposes).is_some()).collect();
+    tags.into_iter().filter_map(|tag| ValueCount::printable(tag, 0, RowEffect::OptedOut)).collect()
 }

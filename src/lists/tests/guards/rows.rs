@@ -218,6 +218,26 @@ fn suggested_flag_names_the_tag_and_not_the_whole_cell() {
 }
 
 #[test]
+fn suggested_flag_names_every_refusal_in_the_column() {
+    for (first, flag) in [
+        ("subscribed,unsubscribed", "'Tags=unsubscribed,do not contact'"),
+        ("unsubscribed,vip;do not email;no sms", "'Tags=do not email,do not contact'"),
+    ] {
+        let text = list("status,Tags", &[first, "subscribed,do not contact", "subscribed,vip"]);
+        assert_asks(&text, &options(&[EMAIL]), "a", &[flag]);
+    }
+}
+
+#[test]
+fn answer_about_email_does_not_dismiss_a_refusal_of_texts() {
+    let rows = ["+12025550101,yes,yes,no sms", "+12025550102,yes,yes,do not email", ",no,no,"];
+    let text = list("phone,email_opt_in,sms_opt_in,Tags", &rows);
+    let saved = open(&text, &with_rules(EMAIL, &["Tags=do not email"])).unwrap().saved_mapping();
+    let questions = question(&text, &Mapping { purposes: vec![SMS.to_owned()], ..saved });
+    assert!(questions.contains("`no sms`"), "{questions}");
+}
+
+#[test]
 fn name_that_reverses_a_consent_word_is_not_a_consent() {
     for name in ["Werbewiderspruch", "Werbeverbot", "Newsletterabmeldung", "MARKETINGOPTOUT"] {
         assert_silent(&list(name, &["ja", "nein"]), &options(&[EMAIL]), "a");
