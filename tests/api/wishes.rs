@@ -198,7 +198,7 @@ async fn hints_complete_a_removal_from_a_list() {
 }
 
 #[tokio::test]
-async fn explanation_says_that_an_erased_number_may_be_shared() {
+async fn explanation_mentions_that_an_erased_number_may_be_shared() {
     let family = Family::start().await;
     family.cli(&format!("erase {NUMBER} --yes")).await;
     let (_, text, _) =

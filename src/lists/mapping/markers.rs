@@ -29,7 +29,7 @@ const TAGS: &str = "cleaned complained nocalls nocontact noemail noemails nomark
 /// Words that name one channel without doubt, unlike `mail` or `phone`.
 const CHANNELS: &str = "call calls email emails sms text texts";
 
-/// The other words of a tag that refuses one channel.
+/// The other words of a tag that opts out of one channel.
 const REFUSALS: &str = "do no not opt opted optout out unsub unsubscribe unsubscribed";
 
 /// Maximum number of requests that are examined in one tag, which bounds the time for a long cell.
@@ -76,7 +76,7 @@ pub fn find<'a>(text: &'a str, purposes: &[String]) -> Option<&'a str> {
     })
 }
 
-/// Returns the channel of a tag that says nothing but a refusal of it, such as `do not email`.
+/// Returns the channel of a tag that only opts out of it, such as `do not email`.
 pub fn channel(tag: &str) -> Option<&'static str> {
     let is_plain = find(tag, &[]).is_some() && has_only(tag, &[CHANNELS, REFUSALS]);
     match scope::topics(&name_words(tag))[..] {
