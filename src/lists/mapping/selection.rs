@@ -34,6 +34,24 @@ pub struct Verdict {
     pub doubt: Option<Doubt>,
 }
 
+impl Verdict {
+    fn opt_out(purpose: String) -> Self {
+        Self { purposes: vec![purpose], doubt: None }
+    }
+
+    /// Adds the verdict about another purpose. An unknown value outranks other doubts.
+    fn add(&mut self, other: Self) {
+        if self.doubt.is_none() || matches!(other.doubt, Some(Doubt::UnknownValue(_))) {
+            self.doubt = other.doubt;
+        }
+        for purpose in other.purposes {
+            if !self.purposes.contains(&purpose) {
+                self.purposes.push(purpose);
+            }
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Doubt {
     /// The rule at this index does not understand the row's value.
@@ -101,6 +119,16 @@ struct BoundRule {
     matcher: Matcher,
 }
 
+/// What one rule says about a row, for one requested purpose.
+struct Reading<'a> {
+    rule: usize,
+    effect: RowEffect,
+    /// The rule's purpose, if it is narrower than the requested one.
+    channel: Option<&'a str>,
+    /// The one channel of marketing that the cell's tags opt out of.
+    tagged: Option<&'static str>,
+}
+
 impl Selection {
     /// Prepares a resolved mapping, all of whose columns are in `names`.
     pub fn new(mapping: &Mapping, names: &[String]) -> Self {
@@ -159,72 +187,85 @@ impl Selection {
             let doubt = None;
             return Verdict { purposes, doubt };
         }
-        let (mut opted_out, mut doubt) = (Vec::new(), None);
+        let mut verdict = Verdict::default();
         for purpose in purposes {
             self.cache(&purpose);
-            let effects = self.applicable[&purpose].iter().map(|index| {
-                let rule = &self.rules[*index];
-                (*index, rule.matcher.effect(cell(fields, rule.column)))
-            });
-            let effects: Vec<(usize, RowEffect)> = effects.collect();
-            let with = |effect: RowEffect| {
-                effects.iter().filter(move |entry| entry.1 == effect).map(|entry| entry.0)
+            let readings = self.read(fields, &purpose);
+            let part = if readings.iter().any(|one| one.effect == RowEffect::OptedOut) {
+                self.decide_marked(&readings, purpose)
+            } else {
+                self.decide_unmarked(fields, &readings, purpose)
             };
-            let is_narrower = |scope: &&str| *scope != purpose && is_within(scope, &purpose);
-            // Returns the rule's purpose if it is narrower than the requested one.
-            let channel = |index: usize| self.rules[index].purpose.as_deref().filter(is_narrower);
-            // A tag is limited to its channel only if the person explicitly stayed in another.
-            let tagged = |index: usize| {
-                let rule = &self.rules[index];
-                let own = rule.matcher.tagged_channel(cell(fields, rule.column));
-                let mut stayed = with(RowEffect::NotOptedOut).filter_map(channel);
-                own.filter(is_narrower).filter(|own| stayed.any(|other| other != *own))
-            };
-            let left =
-                with(RowEffect::OptedOut).map(|index| channel(index).or_else(|| tagged(index)));
-            let left: Option<Vec<&str>> = left.collect();
-            let scopes: HashSet<&str> = left.iter().flatten().copied().collect();
-            let is_other =
-                |index: &usize| channel(*index).is_none_or(|scope| !scopes.contains(scope));
-            let kept = || with(RowEffect::NotOptedOut).filter(is_other);
-            let keeps_channel = kept().any(|index| channel(index).is_some());
-            let general = kept().next();
-            let is_rest_unclear = !keeps_channel && (general.is_some() || self.lacks_email_status);
-            let unknown = with(RowEffect::Stop).find(is_other).map(Doubt::UnknownValue);
-            let keeps_rest = (is_rest_unclear || unknown.is_some() || self.doubts_unmarked)
-                && self.other_channels != Some(OtherChannels::OptOut);
-            let is_blank = |index: &usize| {
-                let rule = &self.rules[*index];
-                !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))
-            };
-            match &left {
-                Some(left) if left.is_empty() => match with(RowEffect::Stop).next() {
-                    Some(index) => doubt = Some(Doubt::UnknownValue(index)),
-                    None if self.skips_unmarked
-                        || with(RowEffect::NotOptedOut).next().is_some() => {}
-                    None if self.doubts_unmarked => doubt = doubt.or(Some(Doubt::Unmarked)),
-                    None => match with(RowEffect::NoEffect).find(is_blank) {
-                        Some(index) => doubt = Some(Doubt::UnknownValue(index)),
-                        None => opted_out.push(purpose),
-                    },
-                },
-                // The person left some channels, and stayed or may have stayed in others.
-                Some(left) if keeps_channel || keeps_rest => {
-                    let rest = with(RowEffect::OptedOut)
-                        .find(|index| channel(*index).is_some())
-                        .filter(|_| is_rest_unclear && self.other_channels.is_none())
-                        .map(|channel| Doubt::OtherChannels { channel, general });
-                    doubt = unknown.or(doubt).or(rest);
-                    opted_out.extend(left.iter().map(|scope| (*scope).to_owned()));
-                }
-                _ => opted_out.push(purpose),
-            }
+            verdict.add(part);
         }
-        if opted_out.len() > 1 {
-            let mut seen = HashSet::new();
-            opted_out.retain(|purpose| seen.insert(purpose.clone()));
+        verdict
+    }
+
+    /// Evaluates the rules for a cached `purpose`.
+    fn read(&self, fields: &[String], purpose: &str) -> Vec<Reading<'_>> {
+        let is_narrower = |scope: &&str| *scope != purpose && is_within(scope, purpose);
+        let read = |index: &usize| {
+            let rule = &self.rules[*index];
+            let text = cell(fields, rule.column);
+            let effect = rule.matcher.effect(text);
+            let may_narrow = effect == RowEffect::OptedOut && purpose == scope::MARKETING;
+            let tagged = may_narrow.then(|| rule.matcher.tagged_channel(text)).flatten();
+            let channel = rule.purpose.as_deref().filter(is_narrower);
+            Reading { rule: *index, effect, channel, tagged }
+        };
+        self.applicable[purpose].iter().map(read).collect()
+    }
+
+    /// Decides about a row in which no cell marks an opt-out of `purpose`.
+    fn decide_unmarked(&self, fields: &[String], readings: &[Reading], purpose: String) -> Verdict {
+        let with = |effect: RowEffect| readings.iter().filter(move |one| one.effect == effect);
+        let is_blank = |one: &&Reading| {
+            let rule = &self.rules[one.rule];
+            !self.is_known_list && rule.matcher.is_undecided(cell(fields, rule.column))
+        };
+        let doubt = if let Some(unknown) = with(RowEffect::Stop).next() {
+            Some(Doubt::UnknownValue(unknown.rule))
+        } else if self.skips_unmarked || with(RowEffect::NotOptedOut).next().is_some() {
+            None
+        } else if self.doubts_unmarked {
+            Some(Doubt::Unmarked)
+        } else if let Some(blank) = with(RowEffect::NoEffect).find(is_blank) {
+            Some(Doubt::UnknownValue(blank.rule))
+        } else {
+            return Verdict::opt_out(purpose);
+        };
+        Verdict { purposes: Vec::new(), doubt }
+    }
+
+    /// Decides whether a marked row opts out of all of `purpose`, or only of the channels that the
+    /// person left, because they stayed or may have stayed in others.
+    fn decide_marked(&self, readings: &[Reading], purpose: String) -> Verdict {
+        let with = |effect: RowEffect| readings.iter().filter(move |one| one.effect == effect);
+        // A tag is limited to its channel only if the person explicitly stayed in another.
+        let stayed_elsewhere = |own: &&str| {
+            with(RowEffect::NotOptedOut).filter_map(|one| one.channel).any(|other| other != *own)
+        };
+        let left = with(RowEffect::OptedOut);
+        let left = left.map(|one| one.channel.or(one.tagged.filter(stayed_elsewhere)));
+        let Some(left) = left.collect::<Option<Vec<&str>>>() else {
+            return Verdict::opt_out(purpose);
+        };
+        let is_other = |one: &&Reading| one.channel.is_none_or(|scope| !left.contains(&scope));
+        let kept = || with(RowEffect::NotOptedOut).filter(is_other);
+        let keeps_channel = kept().any(|one| one.channel.is_some());
+        let general = kept().next().map(|one| one.rule);
+        let is_rest_unclear = !keeps_channel && (general.is_some() || self.lacks_email_status);
+        let unknown = with(RowEffect::Stop).find(is_other).map(|one| Doubt::UnknownValue(one.rule));
+        let keeps_rest = (is_rest_unclear || unknown.is_some() || self.doubts_unmarked)
+            && self.other_channels != Some(OtherChannels::OptOut);
+        if !keeps_channel && !keeps_rest {
+            return Verdict::opt_out(purpose);
         }
-        Verdict { purposes: opted_out, doubt }
+        let rest = with(RowEffect::OptedOut)
+            .find(|one| one.channel.is_some())
+            .filter(|_| is_rest_unclear && self.other_channels.is_none())
+            .map(|one| Doubt::OtherChannels { channel: one.rule, general });
+        Verdict { purposes: left.into_iter().map(str::to_owned).collect(), doubt: unknown.or(rest) }
     }
 
     /// Returns the columns in which a row explicitly opts in, unlike a delivery or a blank.
