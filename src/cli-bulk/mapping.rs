@@ -169,18 +169,20 @@ pub fn require_one_purpose(mapping: Mapping) -> Result<Mapping, CommandError> {
     Ok(mapping)
 }
 
-/// Replaces the purposes of a mapping, unless it was saved with a filter. One on `email_status`
-/// would hide the opt-outs of texts.
+/// Replaces the purposes of a mapping, unless it was saved with a filter or a tag that depends on
+/// them. A filter on `email_status` would hide the opt-outs of texts.
 pub fn set_purposes(mapping: &mut Mapping, purposes: Vec<String>) -> Result<(), CommandError> {
     let mut filters = mapping.only_if.keys().chain(mapping.consent.only_if.keys());
-    if let Some(name) = filters.next()
+    let filter = filters.next().map(|name| ("filter on", name));
+    let tags = || mapping.foreign_tags(&purposes).map(|name| ("rule for", name));
+    if let Some((part, name)) = filter.or_else(tags)
         && mapping.known_columns.is_some()
         && !purposes.iter().all(|purpose| mapping.purposes.contains(purpose))
     {
         let (name, saved) = (escaped(name), mapping.purposes.join(", "));
-        let message = format!("the mapping's filter on `{name}` was saved for {}", escaped(&saved));
+        let message = format!("the mapping's {part} `{name}` was saved for {}", escaped(&saved));
         return Err(CommandError::usage(message)
-            .advise("save another mapping, or change its `purposes` if the filter also applies"));
+            .advise("save another mapping, or change its `purposes` if this one also applies"));
     }
     mapping.purposes = purposes;
     Ok(())

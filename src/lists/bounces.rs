@@ -20,6 +20,11 @@ use super::{
 const SMS_STATUS: &str =
     "consent marketing opt opted optout out sms status subscription unsubscribe unsubscribed";
 
+/// Words that name a delivery failure, and the other words that can describe one.
+const FAILURES: &str = "bounce bounced bounces exist mailbox quota undeliverable";
+const FAILURE_DETAILS: &str = "account address disabled does domain email exceeded found full \
+    general hard invalid is not over permanent recipient soft temporary transient unavailable user";
+
 /// What a cell says about the cause of an opt-out.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
@@ -125,7 +130,11 @@ fn value_cause(text: &str) -> Cause {
     match &*key {
         // SendGrid also drops mail to people who have unsubscribed.
         "dropped" | "suppressed" | "blocked" => Cause::Unstated,
-        "bouncedaddress" | "cleaned" | "held" | "invalidemail" => Cause::Bounce,
+        "bouncedaddress" | "cleaned" | "held" | "invalidaddress" | "invalidemail"
+        | "nosuchuser" | "unknownuser" | "userunknown" => Cause::Bounce,
+        _ if has_word(text, FAILURES) && has_only(text, &[FAILURES, FAILURE_DETAILS]) => {
+            Cause::Bounce
+        }
         _ if lists_only_bounces(text) => Cause::Bounce,
         _ if is_code || Word::exact(&key) == Some(Word::Bounce) => Cause::Bounce,
         _ => Cause::Wish,

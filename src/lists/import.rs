@@ -224,9 +224,10 @@ impl Table {
         let order = order.map(|column| Question::DateOrder { column });
         let channels = self.resolved.channel_dates(&self.layout.names, self.survey());
         let time = channels.or(self.resolved.time_question()).or(order);
-        let general = self.reader.channel_conflict.map(|(channel, general)| {
-            let Rule { column, purpose, .. } = mapping.rules[channel].clone();
-            let general = general.map(|index| mapping.rules[index].column.clone());
+        let general = self.reader.channel_conflict.map(|conflict| {
+            let Rule { column, purpose, .. } = mapping.rules[conflict.rule].clone();
+            let purpose = conflict.tagged.map(str::to_owned).or(purpose);
+            let general = conflict.general.map(|index| mapping.rules[index].column.clone());
             Question::OtherChannels { column, purpose: purpose.unwrap_or_default(), general }
         });
         let mut questions = Vec::new();

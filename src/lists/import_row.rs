@@ -18,7 +18,7 @@ use super::{
     },
     layout::Layout,
     mapping::{
-        Doubt, Resolved, Selection, Verdict, Watch,
+        ChannelConflict, Doubt, Resolved, Selection, Verdict, Watch,
         dates::specific_topics,
         scope::{is_sent_to, kept_purposes, may_need},
     },
@@ -84,8 +84,8 @@ pub struct RowReader {
     stray_columns: Vec<usize>,
     /// The values that each rule did not understand, by the index of the rule.
     pub unknown_values: BTreeMap<usize, SeenValues>,
-    /// The rules of the first row with [`Doubt::OtherChannels`]: the channel's and the general one.
-    pub channel_conflict: Option<(usize, Option<usize>)>,
+    /// The conflict of the first row with [`Doubt::OtherChannels`].
+    pub channel_conflict: Option<ChannelConflict>,
     /// Whether the order or format of the dates is in question.
     pub doubts_dates: bool,
 }
@@ -207,8 +207,8 @@ impl RowReader {
                 self.unknown_values.entry(rule).or_default().add(value);
             }
         }
-        if let Some(Doubt::OtherChannels { channel, general }) = verdict.doubt {
-            self.channel_conflict.get_or_insert((channel, general));
+        if let Some(Doubt::OtherChannels(conflict)) = verdict.doubt {
+            self.channel_conflict.get_or_insert(conflict);
         }
         let is_unknown = matches!(verdict.doubt, Some(Doubt::UnknownValue(_)));
         let purposes = match (verdict.purposes.is_empty(), is_misaligned) {

@@ -73,6 +73,8 @@ pub enum Cause {
     EveryRow,
     /// The column suggests an opt-out that would not be recorded.
     Conflict,
+    /// Like `Conflict`, but a rule reads the column and does not list the value.
+    NewValue,
 }
 
 /// Counts the values that caused a question, in bounded memory.
@@ -87,9 +89,7 @@ impl SeenValues {
         let value = if time::read(value).is_some() { "*" } else { value };
         if let Some(count) = self.counts.get_mut(value) {
             *count += 1;
-        } else if self.counts.len() < 4 * SHOWN_VALUES
-            && ValueCount::printable(value, 1, RowEffect::Stop).is_some()
-        {
+        } else if self.counts.len() < 4 * SHOWN_VALUES && is_printable(value) {
             self.counts.insert(value.to_owned(), 1);
         } else {
             self.hidden += 1;
@@ -141,15 +141,17 @@ impl Part {
     }
 }
 
+/// Returns false if a value is long or could contain an identifier.
+pub(crate) fn is_printable(value: &str) -> bool {
+    value.len() <= 80
+        && !value.contains('@')
+        && value.chars().filter(|c| c.is_numeric()).count() < 5
+}
+
 impl ValueCount {
-    /// Returns `None` if the value is long or could contain an identifier.
+    /// Returns `None` unless the value [`is_printable`].
     pub(crate) fn printable(value: &str, rows: u64, effect: RowEffect) -> Option<Self> {
-        let digits = value.chars().filter(|c| c.is_numeric()).count();
-        (value.len() <= 80 && !value.contains('@') && digits < 5).then(|| Self {
-            value: escaped(value).into_owned(),
-            rows,
-            effect,
-        })
+        is_printable(value).then(|| Self { value: escaped(value).into_owned(), rows, effect })
     }
 
     /// Returns the value as it is written in `COLUMN=VALUE,VALUE`.
@@ -222,7 +224,7 @@ impl Question {
                     "every row would be opted out, but {} may say who has opted out",
                     name(column)
                 ),
-                Cause::Conflict => {
+                Cause::Conflict | Cause::NewValue => {
                     format!("{} suggests an opt-out that would not be recorded", name(column))
                 }
             },
@@ -297,6 +299,11 @@ impl Question {
             Self::Rows { .. } if self.is_about_consents() => vec![
                 "to load consents, use `refrain migrate consents`".to_owned(),
                 ALL_ROWS.to_owned(),
+            ],
+            Self::Rows { cause: Cause::NewValue, column, values, .. } => vec![
+                selection_flag(Cause::NewValue, column, values),
+                "if a value is not an opt-out, add it to `not_opted_out` in a saved mapping"
+                    .to_owned(),
             ],
             Self::Rows { cause, column, values, .. } => {
                 let mut flags = vec![selection_flag(*cause, column, values)];

@@ -2,10 +2,13 @@
 //!
 //! A match is too weak to record an opt-out, so it only raises a question.
 
-use std::sync::LazyLock;
+use std::{borrow::Cow, collections::BTreeSet, sync::LazyLock};
 
-use super::{scope, words::Word};
-use crate::columns::{has_only, has_word, name_words, simplified};
+use super::{phrases, scope, words::Word};
+use crate::{
+    columns::{has_only, has_word, is_in, name_words, simplified},
+    question::is_printable,
+};
 
 /// Stems that start at a word and may span several words.
 const STEMS: &str = "abgemeldet blacklist blocklist ceaseanddesist desabonn desinscri keinewerbung \
@@ -32,15 +35,27 @@ const CHANNELS: &str = "call calls email emails sms text texts";
 /// The other words of a tag that opts out of one channel.
 const REFUSALS: &str = "do no not opt opted optout out unsub unsubscribe unsubscribed";
 
-/// Maximum number of requests that are examined in one tag, which bounds the time for a long cell.
+/// Words after which a channel may only say how the request arrived, as in `unsubscribed by phone`.
+const ROUTES: &str = "by on over via";
+
+/// Words after which a channel may belong to another statement.
+const BREAKS: &str = "after and as because but during following he she since so they when while";
+
+/// Maximum number of requests that are examined in one sentence, which bounds the time for a long
+/// cell.
 const REQUESTS_MAX: usize = 8;
 
+/// Maximum number of words in a [`label`] that abbreviates a note.
+const LABEL_WORDS_MAX: usize = 16;
+
 /// The first letters of everything above, by their initial.
-static PREFIXES: LazyLock<[Vec<&[u8]>; 26]> = LazyLock::new(|| {
+static PREFIXES: LazyLock<[Vec<Vec<u8>>; 26]> = LazyLock::new(|| {
     let mut prefixes = [const { Vec::new() }; 26];
     let entries = [STEMS, ABBREVIATIONS, TAGS, "donot dont"].map(str::split_whitespace);
-    for entry in entries.into_iter().flatten().map(str::as_bytes) {
-        prefixes[usize::from(entry[0] - b'a')].push(&entry[..entry.len().min(6)]);
+    let entries = entries.into_iter().flatten().map(str::to_owned).chain(phrases::beginnings());
+    let entries: BTreeSet<Vec<u8>> = entries.map(|entry| entry.bytes().take(6).collect()).collect();
+    for entry in entries {
+        prefixes[usize::from(entry[0] - b'a')].push(entry);
     }
     prefixes
 });
@@ -51,28 +66,65 @@ pub fn tags(text: &str) -> impl Iterator<Item = &str> {
     tags.map(|tag| tag.trim_matches(|c: char| c.is_whitespace() || "[]\"'".contains(c)))
 }
 
-/// Returns the first tag in `text` that suggests an opt-out of one of `purposes`. An empty list
-/// stands for every purpose.
+/// Returns the tags in `text` that suggest an opt-out of one of `purposes`. An empty list stands
+/// for every purpose.
+pub fn find_all<'a>(text: &'a str, purposes: &[String]) -> impl Iterator<Item = &'a str> {
+    let tags = may_match(text).then(|| tags(text)).into_iter().flatten();
+    tags.filter(|tag| {
+        !is_unset_field(tag) && sentences(tag).any(|words| has_request(&words, purposes))
+    })
+}
+
+/// Returns the first result of [`find_all`].
 pub fn find<'a>(text: &'a str, purposes: &[String]) -> Option<&'a str> {
-    if !may_match(text) {
-        return None;
+    find_all(text, purposes).next()
+}
+
+/// Returns the text by which questions and rules refer to a tag. If the tag is too long or too
+/// personal to show, that is the beginning of its requests, without numbers and addresses.
+pub fn label(tag: &str) -> Cow<'_, str> {
+    if is_printable(tag) || find(tag, &[]).is_none() {
+        return Cow::Borrowed(tag);
     }
+    let requests = sentences(tag).filter_map(|mut words| {
+        let start = *positions(&words).first()?;
+        Some(words.split_off(first_word(&words, start)))
+    });
+    let mut words: Vec<String> = requests.flatten().take(LABEL_WORDS_MAX).collect();
+    while words.len() > 1 && !is_printable(&words.join(" ")) {
+        words.pop();
+    }
+    Cow::Owned(words.join(" "))
+}
+
+/// Returns the words of each sentence, other than addresses and links.
+fn sentences(tag: &str) -> impl Iterator<Item = Vec<String>> {
+    tag.split(". ").flat_map(|part| part.split("! ")).map(|sentence| {
+        let tokens = sentence.split_whitespace();
+        let tokens = tokens.filter(|token| !token.contains('@') && !token.contains("://"));
+        tokens.flat_map(name_words).collect()
+    })
+}
+
+/// Returns the first word that concerns the request at `start`. In a sentence, the words before
+/// the request describe something else.
+fn first_word(words: &[String], start: usize) -> usize {
+    if words.len() > 3 { start } else { 0 }
+}
+
+fn has_request(words: &[String], purposes: &[String]) -> bool {
     let concerns = |words: &[String]| {
         let is_general = ["optout", "optedout"].map(|stem| words.concat().contains(stem));
         scope::concerns(words, is_general.contains(&true), purposes)
     };
-    tags(text).find(|tag| {
-        let tokens = tag.split_whitespace();
-        let tokens = tokens.filter(|token| !token.contains('@') && !token.contains("://"));
-        let words: Vec<String> = tokens.flat_map(name_words).collect();
-        positions(&words).into_iter().filter(|_| !is_unset_field(tag)).any(|start| {
-            // In a sentence, the words before the request describe something else.
-            let first = if words.len() > 3 { start } else { 0 };
-            // In `unsubscribed by phone`, the channel may only say how the request arrived.
-            let route = (start..words.len()).find(|at| matches!(&*words[*at], "by" | "via"));
-            let route = route.filter(|_| !is_prohibition(&words[start..].concat()));
-            concerns(&words[first..]) || route.is_some_and(|end| concerns(&words[first..end]))
-        })
+    positions(words).into_iter().any(|start| {
+        let first = first_word(words, start);
+        // In `do not contact by phone`, the channel is the one that the person declines.
+        let declines = is_prohibition(&words[start..].concat())
+            || phrases::starts_with_request(&words[start..]);
+        let is_end = |word: &str| is_in(BREAKS, word) || (!declines && is_in(ROUTES, word));
+        let end = (start..words.len()).find(|at| is_end(&words[*at]));
+        concerns(&words[first..]) || end.is_some_and(|end| concerns(&words[first..end]))
     })
 }
 
@@ -100,7 +152,7 @@ fn is_unset_field(tag: &str) -> bool {
 /// Returns the indexes of the words at which a request starts.
 fn positions(words: &[String]) -> Vec<usize> {
     let joined = words.concat();
-    if TAGS.split_whitespace().any(|tag| tag == joined) {
+    if TAGS.split_whitespace().any(|tag| tag == joined) || phrases::is_short_request(words) {
         return vec![0];
     }
     let mut offset = 0;
@@ -110,6 +162,7 @@ fn positions(words: &[String]) -> Vec<usize> {
         let previous = index.checked_sub(1).map(|index| &*words[index]);
         !matches!(previous, Some("never" | "no" | "not"))
             && (is_prohibition(tail)
+                || phrases::starts_with_request(&words[*index..])
                 || ABBREVIATIONS.split(' ').any(|word| word == words[*index])
                 || STEMS.split_whitespace().any(|stem| tail.starts_with(stem)))
     });

@@ -8,6 +8,7 @@ mod exports;
 mod infer;
 pub(crate) mod markers;
 mod person;
+mod phrases;
 mod renamed;
 mod resolve;
 pub mod roles;
@@ -36,7 +37,9 @@ pub use self::{
     roles::{is_choice, names_opt_out},
     rule::{RowEffect, Rule, Words, parse_condition},
     scope::{has_topic, needs_phone},
-    selection::{Doubt, OtherChannels, Selection, Verdict, accepted_keys, is_accepted},
+    selection::{
+        ChannelConflict, Doubt, OtherChannels, Selection, Verdict, accepted_keys, is_accepted,
+    },
     survey::{ColumnSurvey, Survey},
     unread::{Watch, missing_phone},
 };
@@ -161,6 +164,17 @@ impl Mapping {
     pub(crate) fn status_filters(&self) -> impl Iterator<Item = &String> {
         let filters = self.only_if.iter();
         filters.filter(|(name, values)| !roles::is_scope(name, values)).map(|filter| filter.0)
+    }
+
+    /// Returns the column of a saved rule that would apply a tag such as `do not email` to one of
+    /// `purposes` that the tag is not about.
+    pub fn foreign_tags(&self, purposes: &[String]) -> Option<&String> {
+        let is_foreign = |value: &String| {
+            let mut new = purposes.iter().filter(|purpose| !self.purposes.contains(purpose));
+            new.any(|purpose| !scope::applies(markers::channel(value), purpose))
+        };
+        let mut rules = self.rules.iter().filter(|rule| rule.purpose.is_none());
+        rules.find(|rule| rule.opted_out.iter().any(is_foreign)).map(|rule| &rule.column)
     }
 
     /// Returns the columns that have a role in an import.

@@ -207,15 +207,22 @@ impl Resolved {
 
     /// Returns the columns to examine in each row that keeps a purpose, in ascending order.
     pub fn watches(&self, names: &[String]) -> Vec<Watch> {
-        let saved = self.user.rules.iter().filter(|rule| rule.ask_about_new);
-        let is_applied = |rule: &&Rule| self.mapping.rules.contains(rule);
-        let withheld = self.withheld.iter().chain(saved.filter(is_applied));
-        let withheld =
-            withheld.filter_map(|rule| Some(Watch::for_rule(position(names, &rule.column)?, rule)));
+        // An answer about a stream is final, because it cannot remember the values that it omits.
+        let asks = |own: &&Rule| own.ask_about_new || (own.is_answer && self.survey.is_complete);
+        let is_watched = |rule: &&Rule| {
+            let mut own = self.user.rules.iter().filter(asks);
+            rule.ask_about_new && own.any(|own| own.column == rule.column)
+        };
+        let withheld = self.withheld.iter().chain(self.mapping.rules.iter().filter(is_watched));
+        let (columns, purposes) = (&self.survey.columns, self.row_purposes());
+        let withheld = withheld.filter_map(|rule| {
+            let index = position(names, &rule.column)?;
+            Some(Watch::for_rule(index, rule, &columns[index], purposes))
+        });
         let unread = self.unread.iter().filter(|index| !roles::is_about_past(&names[**index]));
         let unread = unread.filter_map(|index| {
-            let column = Some(&self.survey.columns[*index]).filter(|_| self.survey.is_complete);
-            Watch::for_column(*index, &names[*index], column, self.row_purposes())
+            let is_complete = self.survey.is_complete;
+            Watch::for_column(*index, &names[*index], &columns[*index], is_complete, purposes)
         });
         let mut watches: Vec<Watch> = withheld.chain(unread).collect();
         watches.sort_by_key(|watch| watch.index);

@@ -80,9 +80,9 @@ const NEGATIONS: &str = "disabled exclude excluded kein keine no not refus refus
     revoked suspended withdrawn";
 
 /// Words that suggest an opt-out flag, but are too vague for a rule.
-const NEGATIVE_WORDS: &str = "banned bloctel ctps declined disabled disturb dnd exclude excluded \
-    halt mps muted objected objection oposicion opposition opposizione paused removed robinson \
-    stop stopped suspended tps widerruf widerrufen";
+const NEGATIVE_WORDS: &str = "banned bloctel bounced ctps declined disabled disturb dnd exclude \
+    excluded halt mps muted objected objection oposicion opposition opposizione paused removed \
+    robinson stop stopped suspended tps undeliverable widerruf widerrufen";
 
 /// Verbs that concern a record or a parcel instead of the person.
 const RECORD_VERBS: &str = "bend change delete edit merge modify overwrite ship sync";

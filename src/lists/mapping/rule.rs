@@ -1,6 +1,6 @@
 //! Rules, which derive an opt-out from the value of one column.
 
-use std::collections::HashMap;
+use std::{borrow::Cow, collections::HashMap};
 
 use serde::Deserialize;
 
@@ -10,6 +10,7 @@ use super::{
     scope,
     words::{Word, flag, key},
 };
+use crate::question::is_printable;
 
 /// The value that stands for every non-blank value in a rule.
 pub const ANY_VALUE: &str = "*";
@@ -207,24 +208,36 @@ impl Matcher {
                     && self.can_skip())
     }
 
-    /// Returns whether an unlisted value that is not an opt-out suggests one, either by itself or
-    /// as another spelling of a listed flag or count.
-    pub fn is_new_opt_out(&self, text: &str, purposes: &[String]) -> bool {
+    /// Returns the unlisted value of a cell that is not an opt-out, or the labels of its unlisted
+    /// tags, if they suggest one.
+    pub fn new_opt_outs<'a>(&self, text: &'a str, purposes: &[String]) -> Vec<Cow<'a, str>> {
         let key = key(text);
         if self.listed.contains_key(&key) || self.effect(text) == RowEffect::OptedOut {
-            return false;
+            return Vec::new();
         }
+        if self.resembles_opt_out(text, &key) {
+            return vec![Cow::Borrowed(text)];
+        }
+        let tags = markers::find_all(text, purposes).filter(|tag| !self.lists(tag));
+        tags.map(markers::label).filter(|label| !self.lists(label)).collect()
+    }
+
+    pub fn lists(&self, value: &str) -> bool {
+        self.listed.contains_key(&key(value))
+    }
+
+    /// Returns whether a value is a known opt-out, or another spelling of a listed flag or count.
+    fn resembles_opt_out(&self, text: &str, key: &str) -> bool {
         let listed = self.listed.iter().filter(|entry| *entry.1 == RowEffect::OptedOut);
         let mut listed = listed.map(|entry| &**entry.0);
         let is_count = |key: &str| key.parse().is_ok_and(|count: u32| count > 0);
         let is_alike = |other: &str| {
-            (is_count(&key) && is_count(other))
-                || flag(&key).is_some_and(|meaning| flag(other) == Some(meaning))
+            (is_count(key) && is_count(other))
+                || flag(key).is_some_and(|meaning| flag(other) == Some(meaning))
         };
-        matches!(Word::exact(&key), Some(Word::OptOut | Word::Ended | Word::Bounce))
-            || Word::is_stop_keyword(&key)
+        matches!(Word::exact(key), Some(Word::OptOut | Word::Ended | Word::Bounce))
+            || Word::is_stop_keyword(key)
             || text == crate::cell::UNCALCULATED
-            || markers::find(text, purposes).is_some()
             || listed.any(is_alike)
     }
 
@@ -237,7 +250,8 @@ impl Matcher {
                 || scope::has_topic(tag)
         };
         let mut channels = markers::tags(text).filter(is_opt_out).map(markers::channel);
-        let first = channels.next()??;
+        // The reason for an opt-out does not limit it.
+        let first = channels.next().filter(|_| self.other != RowEffect::OptedOut)??;
         channels.all(|other| other == Some(first)).then_some(first)
     }
 
@@ -246,9 +260,10 @@ impl Matcher {
         if let Some(effect) = self.listed.get(&key) {
             return *effect;
         }
-        let is_listed_tag = |tag| self.listed.get(&self::key(tag)) == Some(&RowEffect::OptedOut);
+        let is_listed = |tag: &str| self.listed.get(&self::key(tag)) == Some(&RowEffect::OptedOut);
+        let is_listed_tag = |tag| is_listed(tag) || is_listed(&markers::label(tag));
         if self.words.is_none()
-            && text.contains([',', ';', '|', '\n'])
+            && (text.contains([',', ';', '|', '\n']) || !is_printable(text))
             && markers::tags(text).filter(|tag| !tag.is_empty()).any(is_listed_tag)
         {
             return RowEffect::OptedOut;

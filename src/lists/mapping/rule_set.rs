@@ -1,5 +1,7 @@
 //! Combines the rules of the user, of a known export and of inference.
 
+use std::{borrow::Cow, collections::BTreeSet};
+
 use refrain_domain::escaped;
 
 use super::{
@@ -19,6 +21,7 @@ use super::{
 use crate::{
     Cause, Question, TableError, ValueCount,
     columns::{ColumnKind, has_word, name_words, position},
+    question::is_printable,
     quoted_list,
 };
 
@@ -75,7 +78,7 @@ impl RuleBuilder<'_> {
         for rule in &mut set.rules {
             if std::mem::take(&mut rule.is_answer) {
                 let column = self.column(rule);
-                remember_answer(rule, column, purposes, self.survey.is_complete);
+                remember_answer(rule, column, purposes);
             }
         }
         let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
@@ -392,7 +395,7 @@ impl RuleBuilder<'_> {
         let values_and_tags = column.values().into_iter();
         let values_and_tags =
             values_and_tags.flat_map(|value| markers::tags(value.0).chain([value.0]));
-        let keys: Vec<String> = values_and_tags.map(key).collect();
+        let keys: Vec<String> = values_and_tags.chain(column.refusals()).map(key).collect();
         let is_absent =
             |value: &&String| Word::of(value) != Word::Blank && !keys.contains(&key(value));
         let warning = |value: &String| {
@@ -422,17 +425,14 @@ fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
 }
 
 /// Lists the likely opt-outs that the user did not select, so that the saved rule can ask about new
-/// ones.
-fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, purposes: &[String], is_complete: bool) {
+/// ones. Those that the survey omits count as new.
+fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, purposes: &[String]) {
     let matcher = Matcher::new(rule);
-    let values = column.values().into_iter().map(|value| value.0);
-    let declined: Vec<&str> =
-        values.filter(|value| matcher.is_new_opt_out(value, purposes)).collect();
-    let is_printable = |value: &&str| ValueCount::printable(value, 1, RowEffect::Stop).is_some();
-    if is_complete && !column.is_truncated && declined.iter().all(is_printable) {
-        rule.not_opted_out.extend(declined.into_iter().map(str::to_owned));
-        rule.ask_about_new = true;
-    }
+    let values = column.values().into_iter().map(|value| value.0).chain(column.refusals());
+    let declined = values.flat_map(|value| matcher.new_opt_outs(value, purposes));
+    let declined: BTreeSet<Cow<str>> = declined.filter(|value| is_printable(value)).collect();
+    rule.not_opted_out.extend(declined.into_iter().map(Cow::into_owned));
+    rule.ask_about_new = true;
 }
 
 /// Builds the question that asks which values of the rule's column are opt-outs.

@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use super::{
     Mapping, RowEffect, markers,
+    roles::{self, Role},
     rule::{ANY_VALUE, Matcher},
     scope,
     words::{Word, key},
@@ -15,6 +16,8 @@ use crate::{
     cell::cell,
     columns::{has_only, has_word, is_placeholder, position},
 };
+
+const EMAIL: &str = "marketing.email";
 
 /// Maximum number of purposes whose applicable rules are cached.
 const CACHED_PURPOSES_MAX: usize = 256;
@@ -58,9 +61,18 @@ pub enum Doubt {
     UnknownValue(usize),
     /// No cell marks an opt-out, and being on the list may not be one.
     Unmarked,
-    /// The rule at `channel` opts out of one channel, but the one at `general` shows no opt-out.
-    /// Without such a rule, the list has no status for email.
-    OtherChannels { channel: usize, general: Option<usize> },
+    OtherChannels(ChannelConflict),
+}
+
+/// A row that opts out of one channel, and may or may not opt out of the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChannelConflict {
+    /// The index of the rule that opts out.
+    pub rule: usize,
+    /// The channel that the rule's cell names.
+    pub tagged: Option<&'static str>,
+    /// The index of a rule that shows no opt-out. Without one, the list has no status for email.
+    pub general: Option<usize>,
 }
 
 /// The effect of one channel's opt-out on the others, if the row does not opt out of them too.
@@ -116,6 +128,8 @@ pub struct Selection {
 struct BoundRule {
     column: usize,
     purpose: Option<String>,
+    /// Whether the column has tags or notes.
+    has_tags: bool,
     matcher: Matcher,
 }
 
@@ -137,6 +151,7 @@ impl Selection {
         let rules = mapping.rules.iter().map(|rule| BoundRule {
             column: index(&rule.column),
             purpose: rule.purpose.clone(),
+            has_tags: roles::classify(&rule.column).0 == Role::Annotation,
             matcher: Matcher::new(rule),
         });
         Self {
@@ -241,20 +256,26 @@ impl Selection {
     /// person left, because they stayed or may have stayed in others.
     fn decide_marked(&self, readings: &[Reading], purpose: String) -> Verdict {
         let with = |effect: RowEffect| readings.iter().filter(move |one| one.effect == effect);
-        // A tag is limited to its channel only if the person explicitly stayed in another.
-        let stayed_elsewhere = |own: &&str| {
-            with(RowEffect::NotOptedOut).filter_map(|one| one.channel).any(|other| other != *own)
+        let leaves_email =
+            with(RowEffect::OptedOut).any(|one| one.channel.or(one.tagged) == Some(EMAIL));
+        let is_limited = |own: &&str| {
+            let mut stayed = with(RowEffect::NotOptedOut).filter_map(|one| one.channel);
+            !leaves_email || stayed.any(|other| other != *own)
         };
-        let left = with(RowEffect::OptedOut);
-        let left = left.map(|one| one.channel.or(one.tagged.filter(stayed_elsewhere)));
+        let left =
+            with(RowEffect::OptedOut).map(|one| one.channel.or(one.tagged.filter(is_limited)));
         let Some(left) = left.collect::<Option<Vec<&str>>>() else {
             return Verdict::opt_out(purpose);
         };
         let is_other = |one: &&Reading| one.channel.is_none_or(|scope| !left.contains(&scope));
         let kept = || with(RowEffect::NotOptedOut).filter(is_other);
         let keeps_channel = kept().any(|one| one.channel.is_some());
-        let general = kept().next().map(|one| one.rule);
-        let is_rest_unclear = !keeps_channel && (general.is_some() || self.lacks_email_status);
+        // The lack of a tag is too weak to limit an opt-out of email.
+        let general =
+            kept().map(|one| one.rule).find(|rule| !(leaves_email && self.rules[*rule].has_tags));
+        let is_tagged = with(RowEffect::OptedOut).any(|one| one.channel.is_none());
+        let is_rest_unclear =
+            !keeps_channel && (general.is_some() || is_tagged || self.lacks_email_status);
         let unknown = with(RowEffect::Stop).find(is_other).map(|one| Doubt::UnknownValue(one.rule));
         let keeps_rest = (is_rest_unclear || unknown.is_some() || self.doubts_unmarked)
             && self.other_channels != Some(OtherChannels::OptOut);
@@ -262,9 +283,15 @@ impl Selection {
             return Verdict::opt_out(purpose);
         }
         let rest = with(RowEffect::OptedOut)
-            .find(|one| one.channel.is_some())
+            .next()
             .filter(|_| is_rest_unclear && self.other_channels.is_none())
-            .map(|one| Doubt::OtherChannels { channel: one.rule, general });
+            .map(|one| {
+                Doubt::OtherChannels(ChannelConflict {
+                    rule: one.rule,
+                    tagged: one.tagged,
+                    general,
+                })
+            });
         Verdict { purposes: left.into_iter().map(str::to_owned).collect(), doubt: unknown.or(rest) }
     }
 

@@ -2,10 +2,15 @@
 //!
 //! Inference uses only the parts of the summary that do not depend on the order of the rows.
 
-use std::{collections::HashMap, io};
+use std::{
+    borrow::Cow,
+    collections::{BTreeSet, HashMap},
+    io,
+};
 
 use super::{
     date_kind::DateKind,
+    markers,
     roles::{self, Role},
     rule::Matcher,
     words::{Word, key},
@@ -16,6 +21,7 @@ use crate::{
     columns::ColumnKind,
     identifiers::{is_domain, resembles_number},
     phones::has_phone_format,
+    question::is_printable,
     records::Records,
     time::{self, Reading},
 };
@@ -64,6 +70,8 @@ pub struct ColumnSurvey {
     values: HashMap<String, (String, u64)>,
     /// Whether `values` omits some values.
     pub is_truncated: bool,
+    /// The labels of the tags that suggest an opt-out, also in the cells that `values` omits.
+    refusals: BTreeSet<String>,
     /// The role that the column's name suggests.
     role: Role,
     sample: Sample,
@@ -160,6 +168,9 @@ impl Survey {
                 column.add_opaque(Word::Date);
             } else if has_identifier && (self.is_identifier[index] || !column.may_have_dates()) {
                 column.add_opaque(Word::Unknown);
+                if !self.is_identifier[index] {
+                    column.add_refusals(text);
+                }
             } else {
                 column.add_value(text);
             }
@@ -210,6 +221,7 @@ impl ColumnSurvey {
 
     fn add_value(&mut self, text: &str) {
         if text.len() > VALUE_BYTES_MAX {
+            self.add_refusals(text);
             let is_list = text.starts_with('[');
             return self.add_opaque(if is_list { Word::List } else { Word::Unknown });
         }
@@ -225,13 +237,25 @@ impl ColumnSurvey {
         }
         if let Some((_, count)) = self.values.get_mut(&key) {
             *count += 1;
-        } else if word != Word::Date
-            && (self.values.len() < VALUES_MAX || Word::exact(&key).is_some())
-        {
+            return;
+        }
+        self.add_refusals(text);
+        if word != Word::Date && (self.values.len() < VALUES_MAX || Word::exact(&key).is_some()) {
             self.values.insert(key, (text.to_owned(), 1));
         } else {
             self.is_truncated = true;
         }
+    }
+
+    fn add_refusals(&mut self, text: &str) {
+        let labels = markers::find_all(text, &[]).map(markers::label);
+        let room = VALUES_MAX.saturating_sub(self.refusals.len());
+        self.refusals
+            .extend(labels.filter(|label| is_printable(label)).take(room).map(Cow::into_owned));
+    }
+
+    pub fn refusals(&self) -> impl Iterator<Item = &str> {
+        self.refusals.iter().map(String::as_str)
     }
 
     pub fn count(&self, word: Word) -> u64 {

@@ -30,6 +30,13 @@ fn row_is_a_bounce_only_if_it_states_no_wish() {
             "all_rows = true",
             "ac",
         ),
+        (
+            "reason",
+            &["soft bounce", "Mailbox full", "452 4.2.2 over quota", "invalid address"],
+            "",
+            "abcd",
+        ),
+        ("reason", &["my mailbox is full", "bounce or complaint", "unknown", "invalid"], "", ""),
         ("status,reason", &["suppressed,INVALID_EMAIL", "suppressed,UNSUBSCRIBE"], "", "a"),
         (
             "suppressed_at,reason",

@@ -243,6 +243,31 @@ fn tag_about_one_channel_keeps_the_channel_that_the_person_stayed_in() {
 }
 
 #[test]
+fn tag_about_texts_does_not_silently_stop_email() {
+    let answered = guards::with_rules("marketing", &["tags=sms opt out,do not email"]);
+    for (header, status) in [("name,tags", "A"), ("status,tags", "subscribed")] {
+        let rows = ["sms opt out", "do not email", "vip"].map(|tag| format!("{status},{tag}"));
+        let text = list(header, &rows.each_ref().map(String::as_str));
+        let (lines, questions) = examine(input(&text), &answered);
+        assert_eq!(purposes_of(lines), [SMS, "marketing", ""], "{header}");
+        let asked = questions[0].to_string();
+        assert!(asked.contains("marketing.sms in the column `tags`"), "{asked}");
+        for (answer, first) in [(OtherChannels::Keep, SMS), (OtherChannels::OptOut, "marketing")] {
+            let answered = Mapping { other_channels: Some(answer), ..answered.clone() };
+            let lines = read_all(open(&text, &answered).unwrap());
+            assert_eq!(purposes_of(lines), [first, "marketing", ""], "{header}");
+        }
+    }
+}
+
+#[test]
+fn answer_about_tags_does_not_change_a_row_without_them() {
+    let text = list("email_opt_in,sms_opt_in,tags", &["no,no,vip", "yes,yes,dnc", "yes,no,"]);
+    let lines = read_all(open(text, &guards::with_rules("marketing", &["tags=dnc"])).unwrap());
+    assert_eq!(purposes_of(lines), ["marketing", "marketing", SMS]);
+}
+
+#[test]
 fn uncertain_column_about_the_channel_that_a_row_left_raises_no_question() {
     let text = list("sms_opt_in,email_opt_in,sms_opt_out_date", &["no,yes,2026-03-02", "yes,yes,"]);
     let mut answered = mapping("marketing", "other_channels = 'keep'");

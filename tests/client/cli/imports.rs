@@ -147,6 +147,19 @@ fn saved_filter_is_rejected_for_another_channel() {
 }
 
 #[test]
+fn saved_tag_is_rejected_for_another_channel() {
+    let node = Fake::start();
+    let csv = Csv::new("email,phone,Tags\na@example.com,+12025550101,no-email\n");
+    let saved = csv.dir.path().join("mapping.toml").display().to_string();
+    let flags = "--purpose marketing.email --opted-out-if Tags=no-email --dry-run";
+    assert_eq!(status(&csv.import(&node, &format!("{flags} --save-mapping {saved}"))), 0);
+    let flags = format!("--purpose marketing.sms --mapping {saved} --dry-run");
+    let output = csv.import(&node, &flags);
+    assert_eq!(status(&output), 64);
+    assert_contains(&stderr(&output), &["rule for `Tags` was saved for marketing.email"]);
+}
+
+#[test]
 fn filter_that_matches_no_row_is_a_json_warning() {
     let node = Fake::start();
     let csv = Csv::new("email,list,status\na@example.com,Weekly,unsubscribed\n");

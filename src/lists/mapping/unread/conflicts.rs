@@ -1,6 +1,6 @@
 //! Finds cells that no rule reads, but that suggest an opt-out that would not be recorded.
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
 
 use refrain_domain::escaped;
 
@@ -26,7 +26,7 @@ pub struct Watch {
     matcher: Option<Matcher>,
     /// Whether the rule is part of the mapping, so that only values it does not list matter.
     is_applied: bool,
-    /// The opt-outs of a saved rule, or the refusals in any row. An answer replaces the rule and
+    /// The opt-outs of a saved rule, and the refusals in any row. An answer replaces the rule and
     /// dismisses the values that it omits, so it must name these too.
     known: Vec<ValueCount>,
     seen: SeenValues,
@@ -35,30 +35,27 @@ pub struct Watch {
 impl Watch {
     /// Watches a column for the opt-outs of a rule that is too uncertain to apply, or for those
     /// that a saved rule does not list.
-    pub fn for_rule(index: usize, rule: &Rule) -> Self {
-        let saved = rule.opted_out.iter().filter(|_| rule.ask_about_new);
+    pub fn for_rule(index: usize, rule: &Rule, column: &ColumnSurvey, purposes: &[String]) -> Self {
+        let matcher = Matcher::new(rule);
+        let saved = rule.opted_out.iter().filter(|_| rule.ask_about_new).map(String::as_str);
+        let new = refusals(column, purposes).filter(|tag| !matcher.lists(tag));
         Self {
             index,
             name: rule.column.clone(),
-            matcher: Some(Matcher::new(rule)),
             is_applied: rule.ask_about_new,
-            known: saved
-                .map(|value| ValueCount {
-                    value: escaped(value).into_owned(),
-                    rows: 0,
-                    effect: RowEffect::OptedOut,
-                })
-                .collect(),
+            known: saved.chain(new).map(uncounted).collect(),
+            matcher: Some(matcher),
             seen: SeenValues::default(),
         }
     }
 
     /// Watches an unread column, unless no cell in it can suggest an opt-out of `purposes`.
-    /// `column` is `None` if some of its cells are unknown.
+    /// `is_complete` says whether the survey covers every row.
     pub fn for_column(
         index: usize,
         name: &str,
-        column: Option<&ColumnSurvey>,
+        column: &ColumnSurvey,
+        is_complete: bool,
         purposes: &[String],
     ) -> Option<Self> {
         if roles::is_negative_flag(name, purposes) {
@@ -68,20 +65,19 @@ impl Watch {
                 other: RowEffect::NoEffect,
                 ..Rule::default()
             };
-            return Some(Self::for_rule(index, &rule));
+            return Some(Self::for_rule(index, &rule, column, purposes));
         }
-        let has_marker = |column: &ColumnSurvey| {
-            let mut values = column.values().into_iter();
-            column.is_truncated || values.any(|value| markers::find(value.0, purposes).is_some())
-        };
+        let may_have_marker = !is_complete
+            || column.is_truncated
+            || column.values().iter().any(|value| markers::find(value.0, purposes).is_some());
         // A column such as `unsubscribe_source` describes an opt-out that may have ended.
         let is_detail = roles::classify(name).0 == Role::Unrelated && roles::names_opt_out(name);
-        (!is_detail && column.is_none_or(has_marker)).then(|| Self {
+        (!is_detail && may_have_marker).then(|| Self {
             index,
             name: name.to_owned(),
             matcher: None,
             is_applied: false,
-            known: column.map(|column| refusals(column, purposes)).unwrap_or_default(),
+            known: refusals(column, purposes).map(uncounted).collect(),
             seen: SeenValues::default(),
         })
     }
@@ -96,28 +92,30 @@ impl Watch {
     }
 
     /// Returns the part of the row's cell that suggests an opt-out.
-    pub fn find<'a>(&self, fields: &'a [String], purposes: &[String]) -> Option<&'a str> {
+    pub fn find<'a>(&self, fields: &'a [String], purposes: &[String]) -> Option<Cow<'a, str>> {
         let text = cell(fields, self.index);
         match &self.matcher {
             Some(matcher) if self.is_applied => {
-                matcher.is_new_opt_out(text, purposes).then_some(text)
+                matcher.new_opt_outs(text, purposes).into_iter().next()
             }
-            Some(matcher) if matcher.effect(text) == RowEffect::OptedOut => Some(text),
-            _ => markers::find(text, purposes),
+            Some(matcher) if matcher.effect(text) == RowEffect::OptedOut => {
+                Some(Cow::Borrowed(text))
+            }
+            _ => markers::find(text, purposes).map(markers::label),
         }
     }
 
     /// Examines a row that would keep `purposes`, and returns whether it may opt out of them.
     pub fn check(&mut self, fields: &[String], purposes: &[String]) -> bool {
         let found = self.find(fields, purposes);
-        found.map(|value| self.seen.add(value)).is_some()
+        found.map(|value| self.seen.add(&value)).is_some()
     }
 
     pub fn question(&self) -> Option<Question> {
         let (values, hidden) = self.seen.counts(RowEffect::OptedOut);
         let is_unseen = |known: &&ValueCount| values.iter().all(|seen| seen.value != known.value);
         (!values.is_empty() || hidden > 0).then(|| Question::Rows {
-            cause: Cause::Conflict,
+            cause: if self.is_applied { Cause::NewValue } else { Cause::Conflict },
             column: self.name.clone(),
             values: self.known.iter().filter(is_unseen).chain(&values).cloned().collect(),
             hidden,
@@ -126,8 +124,10 @@ impl Watch {
 }
 
 /// Returns the tags in a column that suggest an opt-out of `purposes`.
-fn refusals(column: &ColumnSurvey, purposes: &[String]) -> Vec<ValueCount> {
-    let tags = column.values().into_iter().flat_map(|value| markers::tags(value.0));
-    let tags: BTreeSet<&str> = tags.filter(|tag| markers::find(tag, purposes).is_some()).collect();
-    tags.into_iter().filter_map(|tag| ValueCount::printable(tag, 0, RowEffect::OptedOut)).collect()
+fn refusals<'a>(column: &'a ColumnSurvey, purposes: &[String]) -> impl Iterator<Item = &'a str> {
+    column.refusals().filter(|tag| markers::find(tag, purposes).is_some())
+}
+
+fn uncounted(value: &str) -> ValueCount {
+    ValueCount { value: escaped(value).into_owned(), rows: 0, effect: RowEffect::OptedOut }
 }

@@ -3,6 +3,7 @@
 mod answers;
 mod identifiers;
 mod reports;
+mod requests;
 mod rows;
 mod times;
 

@@ -100,7 +100,7 @@ fn choices(question: &Question) -> Markup {
     html! {
         @match question {
             Question::Rows { cause, column, values, .. } => {
-                @let is_known = *cause == Cause::UnknownValue;
+                @let is_known = matches!(cause, Cause::UnknownValue | Cause::NewValue);
                 p.soft { "Select the values that mean an opt-out:" }
                 @for count in values {
                     label.tick {
@@ -113,7 +113,7 @@ fn choices(question: &Question) -> Markup {
                         }
                     }
                 }
-                @if !question.has_subscribers() {
+                @if !question.has_subscribers() && *cause != Cause::NewValue {
                     p.soft { "Alternatively:" }
                     @if *cause != Cause::Conflict { (all_rows) }
                     (ignore(column, "This column is unrelated to opt-outs"))
