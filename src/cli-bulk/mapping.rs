@@ -174,7 +174,7 @@ pub fn require_one_purpose(mapping: Mapping) -> Result<Mapping, CommandError> {
 pub fn set_purposes(mapping: &mut Mapping, purposes: Vec<String>) -> Result<(), CommandError> {
     let mut filters = mapping.only_if.keys().chain(mapping.consent.only_if.keys());
     let filter = filters.next().map(|name| ("filter on", name));
-    let tags = || mapping.foreign_tags(&purposes).map(|name| ("rule for", name));
+    let tags = || mapping.foreign_tag(&purposes).map(|name| ("rule for", name));
     if let Some((part, name)) = filter.or_else(tags)
         && mapping.known_columns.is_some()
         && !purposes.iter().all(|purpose| mapping.purposes.contains(purpose))
@@ -182,7 +182,7 @@ pub fn set_purposes(mapping: &mut Mapping, purposes: Vec<String>) -> Result<(), 
         let (name, saved) = (escaped(name), mapping.purposes.join(", "));
         let message = format!("the mapping's {part} `{name}` was saved for {}", escaped(&saved));
         return Err(CommandError::usage(message)
-            .advise("save another mapping, or change its `purposes` if this one also applies"));
+            .advise("save a separate mapping, or add the purpose to this mapping's `purposes`"));
     }
     mapping.purposes = purposes;
     Ok(())

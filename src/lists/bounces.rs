@@ -21,9 +21,9 @@ const SMS_STATUS: &str =
     "consent marketing opt opted optout out sms status subscription unsubscribe unsubscribed";
 
 /// Words that name a delivery failure, and the other words that can describe one.
-const FAILURES: &str = "bounce bounced bounces exist mailbox quota undeliverable";
-const FAILURE_DETAILS: &str = "account address disabled does domain email exceeded found full \
-    general hard invalid is not over permanent recipient soft temporary transient unavailable user";
+const FAILURES: &str = "bounce bounced bounces mailbox quota undeliverable";
+const FAILURE_DETAILS: &str = "account address disabled domain email exceeded full general hard \
+    invalid over permanent recipient soft temporary transient unavailable user";
 
 /// What a cell says about the cause of an opt-out.
 #[derive(Clone, Copy, PartialEq, Eq)]

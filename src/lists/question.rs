@@ -17,6 +17,9 @@ use super::{
 /// Maximum number of a column's values that a message lists.
 const SHOWN_VALUES: usize = 8;
 
+/// Maximum length in bytes of a value that a message shows.
+const PRINTED_BYTES_MAX: usize = 200;
+
 /// An ambiguity in a list. `Display` describes it, and [`Self::flags`] resolves it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Question {
@@ -143,7 +146,7 @@ impl Part {
 
 /// Returns false if a value is long or could contain an identifier.
 pub(crate) fn is_printable(value: &str) -> bool {
-    value.len() <= 80
+    value.len() <= PRINTED_BYTES_MAX
         && !value.contains('@')
         && value.chars().filter(|c| c.is_numeric()).count() < 5
 }
@@ -152,6 +155,11 @@ impl ValueCount {
     /// Returns `None` unless the value [`is_printable`].
     pub(crate) fn printable(value: &str, rows: u64, effect: RowEffect) -> Option<Self> {
         is_printable(value).then(|| Self { value: escaped(value).into_owned(), rows, effect })
+    }
+
+    /// Returns an opt-out that a flag should name, whether or not a row raised the question.
+    pub(crate) fn suggested(value: &str) -> Self {
+        Self { value: escaped(value).into_owned(), rows: 0, effect: RowEffect::OptedOut }
     }
 
     /// Returns the value as it is written in `COLUMN=VALUE,VALUE`.
@@ -301,12 +309,13 @@ impl Question {
                 ALL_ROWS.to_owned(),
             ],
             Self::Rows { cause: Cause::NewValue, column, values, .. } => vec![
-                selection_flag(Cause::NewValue, column, values),
-                "if a value is not an opt-out, add it to `not_opted_out` in a saved mapping"
+                selection_flag(column, values),
+                "if a value is not an opt-out, edit its cell or list it under `not_opted_out` in a \
+                 mapping"
                     .to_owned(),
             ],
             Self::Rows { cause, column, values, .. } => {
-                let mut flags = vec![selection_flag(*cause, column, values)];
+                let mut flags = vec![selection_flag(column, values)];
                 if !self.has_subscribers() {
                     flags.extend((*cause != Cause::Conflict).then(|| ALL_ROWS.to_owned()));
                     let unrelated = "if the column is unrelated to opt-outs";
@@ -390,17 +399,15 @@ impl Question {
     }
 }
 
-fn selection_flag(cause: Cause, column: &str, values: &[ValueCount]) -> String {
-    // A single tag also matches the combinations of tags in later exports.
-    let argument = |count: &ValueCount| {
-        let tags = markers::tags(&count.value).filter(|tag| markers::find(tag, &[]).is_some());
-        match tags.collect::<Vec<_>>()[..] {
-            [tag] if cause == Cause::EveryRow => tag.replace('=', " "),
-            _ => count.as_argument(),
-        }
+fn selection_flag(column: &str, values: &[ValueCount]) -> String {
+    let known = || values.iter().filter(|count| count.effect == RowEffect::OptedOut);
+    // A single tag also matches the combinations of tags in this export and in later ones.
+    let is_covered = |count: &ValueCount| {
+        let mut parts = markers::clauses(&count.value).filter(|part| *part != count.value);
+        parts.any(|part| !part.is_empty() && known().any(|other| other.value == part))
     };
-    let known = values.iter().filter(|count| count.effect == RowEffect::OptedOut);
-    let mut known: Vec<String> = known.map(argument).collect();
+    let known = known().filter(|count| !is_covered(count));
+    let mut known: Vec<String> = known.map(ValueCount::as_argument).collect();
     let mut seen = BTreeSet::new();
     known.retain(|value| seen.insert(value.clone()));
     let (listed, advice) = match &known[..] {

@@ -29,11 +29,16 @@ const ABBREVIATIONS: &str = "dnc dncc dncl dnd";
 const TAGS: &str = "cleaned complained nocalls nocontact noemail noemails nomarketing \
     nonewsletter nosms notext notexts stop suppress suppression";
 
-/// Words that name one channel without doubt, unlike `mail` or `phone`.
-const CHANNELS: &str = "call calls email emails sms text texts";
+/// The words that name each channel without doubt, unlike `mail` or `phone`.
+const CHANNELS: [(&str, &str); 3] = [
+    ("marketing.email", "email emailed emailing emails"),
+    ("marketing.phone", "call called calling calls"),
+    ("marketing.sms", "sms text texted texting texts"),
+];
 
 /// The other words of a tag that opts out of one channel.
-const REFUSALS: &str = "do no not opt opted optout out unsub unsubscribe unsubscribed";
+const PLAIN_WORDS: &str = "again asked be do further me more never no not opt opted optout out \
+    please prefers requested sending stop to unsub unsubscribe unsubscribed";
 
 /// Words after which a channel may only say how the request arrived, as in `unsubscribed by phone`.
 const ROUTES: &str = "by on over via";
@@ -44,9 +49,6 @@ const BREAKS: &str = "after and as because but during following he she since so 
 /// Maximum number of requests that are examined in one sentence, which bounds the time for a long
 /// cell.
 const REQUESTS_MAX: usize = 8;
-
-/// Maximum number of words in a [`label`] that abbreviates a note.
-const LABEL_WORDS_MAX: usize = 16;
 
 /// The first letters of everything above, by their initial.
 static PREFIXES: LazyLock<[Vec<Vec<u8>>; 26]> = LazyLock::new(|| {
@@ -60,18 +62,43 @@ static PREFIXES: LazyLock<[Vec<Vec<u8>>; 26]> = LazyLock::new(|| {
     prefixes
 });
 
-/// Splits a cell into tags, or a note into clauses.
+/// Splits a cell into tags.
 pub fn tags(text: &str) -> impl Iterator<Item = &str> {
-    let tags = text.split([',', ';', '|', '\n']);
-    tags.map(|tag| tag.trim_matches(|c: char| c.is_whitespace() || "[]\"'".contains(c)))
+    text.split([',', ';', '|', '\n']).map(trim)
 }
 
-/// Returns the tags in `text` that suggest an opt-out of one of `purposes`. An empty list stands
-/// for every purpose.
+/// Like [`tags`], but keeps an enumeration such as `do not call, text or email` whole.
+pub fn clauses(text: &str) -> impl Iterator<Item = &str> {
+    let ends = text.match_indices([',', ';', '|', '\n']).filter(|(at, separator)| {
+        *separator != "," || !phrases::continues_enumeration(&text[at + 1..])
+    });
+    let mut start = 0;
+    ends.map(|(at, _)| at)
+        .chain([text.len()])
+        .map(move |end| trim(&text[std::mem::replace(&mut start, end + 1)..end]))
+}
+
+fn sentences(text: &str) -> impl Iterator<Item = &str> {
+    text.split(". ").flat_map(|part| part.split("! "))
+}
+
+fn trim(tag: &str) -> &str {
+    tag.trim_matches(|c: char| c.is_whitespace() || "[]\"'".contains(c))
+}
+
+/// Returns the [`clauses`] of `text` that suggest an opt-out of one of `purposes`. An empty list
+/// stands for every purpose.
 pub fn find_all<'a>(text: &'a str, purposes: &[String]) -> impl Iterator<Item = &'a str> {
-    let tags = may_match(text).then(|| tags(text)).into_iter().flatten();
-    tags.filter(|tag| {
-        !is_unset_field(tag) && sentences(tag).any(|words| has_request(&words, purposes))
+    let is_requested = |channel| {
+        purposes.is_empty() || purposes.iter().any(|purpose| scope::applies(Some(channel), purpose))
+    };
+    let clauses = may_match(text).then(|| clauses(text)).into_iter().flatten();
+    clauses.filter(move |clause| {
+        // A later sentence can extend a request, or can be about something else.
+        let mut parts = sentences(clause).filter(|part| part != clause).chain([*clause]);
+        parts.any(|part| has_request(part, purposes))
+            && !is_unset_field(clause)
+            && plain_channel(clause).is_none_or(is_requested)
     })
 }
 
@@ -80,45 +107,33 @@ pub fn find<'a>(text: &'a str, purposes: &[String]) -> Option<&'a str> {
     find_all(text, purposes).next()
 }
 
-/// Returns the text by which questions and rules refer to a tag. If the tag is too long or too
-/// personal to show, that is the beginning of its requests, without numbers and addresses.
-pub fn label(tag: &str) -> Cow<'_, str> {
-    if is_printable(tag) || find(tag, &[]).is_none() {
-        return Cow::Borrowed(tag);
+/// Returns the text by which questions and rules refer to a clause. If a request could contain an
+/// identifier, `#` replaces its digits, addresses and links.
+pub fn label(clause: &str) -> Cow<'_, str> {
+    if is_printable(clause) || find(clause, &[]).is_none() {
+        return Cow::Borrowed(clause);
     }
-    let requests = sentences(tag).filter_map(|mut words| {
-        let start = *positions(&words).first()?;
-        Some(words.split_off(first_word(&words, start)))
-    });
-    let mut words: Vec<String> = requests.flatten().take(LABEL_WORDS_MAX).collect();
-    while words.len() > 1 && !is_printable(&words.join(" ")) {
-        words.pop();
-    }
-    Cow::Owned(words.join(" "))
+    let tokens = clause.split_whitespace().map(|token| if is_address(token) { "#" } else { token });
+    Cow::Owned(tokens.collect::<Vec<_>>().join(" ").replace(char::is_numeric, "#"))
 }
 
-/// Returns the words of each sentence, other than addresses and links.
-fn sentences(tag: &str) -> impl Iterator<Item = Vec<String>> {
-    tag.split(". ").flat_map(|part| part.split("! ")).map(|sentence| {
-        let tokens = sentence.split_whitespace();
-        let tokens = tokens.filter(|token| !token.contains('@') && !token.contains("://"));
-        tokens.flat_map(name_words).collect()
-    })
+fn is_address(token: &str) -> bool {
+    token.contains('@') || token.contains("://")
 }
 
-/// Returns the first word that concerns the request at `start`. In a sentence, the words before
-/// the request describe something else.
-fn first_word(words: &[String], start: usize) -> usize {
-    if words.len() > 3 { start } else { 0 }
-}
-
-fn has_request(words: &[String], purposes: &[String]) -> bool {
+fn has_request(text: &str, purposes: &[String]) -> bool {
+    let tokens = text.split_whitespace().filter(|token| !is_address(token));
+    let words: Vec<String> = tokens.flat_map(name_words).collect();
     let concerns = |words: &[String]| {
-        let is_general = ["optout", "optedout"].map(|stem| words.concat().contains(stem));
-        scope::concerns(words, is_general.contains(&true), purposes)
+        let joined = words.concat();
+        let is_general = joined.contains("optout") || joined.contains("optedout");
+        // `do not call or contact` is about more than the channel that it names.
+        let words = if joined.contains("orcontact") { &[] } else { words };
+        scope::concerns(words, is_general, purposes)
     };
-    positions(words).into_iter().any(|start| {
-        let first = first_word(words, start);
+    positions(&words).into_iter().any(|start| {
+        // In a sentence, the words before the request describe something else.
+        let first = if words.len() > 3 { start } else { 0 };
         // In `do not contact by phone`, the channel is the one that the person declines.
         let declines = is_prohibition(&words[start..].concat())
             || phrases::starts_with_request(&words[start..]);
@@ -130,11 +145,14 @@ fn has_request(words: &[String], purposes: &[String]) -> bool {
 
 /// Returns the channel of a tag that only opts out of it, such as `do not email`.
 pub fn channel(tag: &str) -> Option<&'static str> {
-    let is_plain = find(tag, &[]).is_some() && has_only(tag, &[CHANNELS, REFUSALS]);
-    match scope::topics(&name_words(tag))[..] {
-        [topic] if is_plain && has_word(tag, CHANNELS) => Some(topic),
-        _ => None,
-    }
+    plain_channel(tag).filter(|_| find(tag, &[]).is_some())
+}
+
+/// Returns the channel of a tag that is one sentence of its names and [`PLAIN_WORDS`].
+fn plain_channel(tag: &str) -> Option<&'static str> {
+    let is_plain = |names| has_word(tag, names) && has_only(tag, &[names, PLAIN_WORDS]);
+    let (channel, _) = CHANNELS.iter().find(|(_, names)| is_plain(names))?;
+    (sentences(tag).count() == 1).then_some(channel)
 }
 
 /// Returns whether `text` continues `do not` or `don't` with a way of processing.
@@ -161,6 +179,7 @@ fn positions(words: &[String]) -> Vec<usize> {
         offset += words[*index].len();
         let previous = index.checked_sub(1).map(|index| &*words[index]);
         !matches!(previous, Some("never" | "no" | "not"))
+            && !matches!((previous, &*words[*index]), (Some("non" | "one"), "stop"))
             && (is_prohibition(tail)
                 || phrases::starts_with_request(&words[*index..])
                 || ABBREVIATIONS.split(' ').any(|word| word == words[*index])

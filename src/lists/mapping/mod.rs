@@ -166,15 +166,15 @@ impl Mapping {
         filters.filter(|(name, values)| !roles::is_scope(name, values)).map(|filter| filter.0)
     }
 
-    /// Returns the column of a saved rule that would apply a tag such as `do not email` to one of
-    /// `purposes` that the tag is not about.
-    pub fn foreign_tags(&self, purposes: &[String]) -> Option<&String> {
-        let is_foreign = |value: &String| {
+    /// Returns a tag such as `do not email` that a saved rule would apply to one of `purposes`,
+    /// although it is about another channel.
+    pub fn foreign_tag(&self, purposes: &[String]) -> Option<&String> {
+        let is_foreign = |value: &&String| {
             let mut new = purposes.iter().filter(|purpose| !self.purposes.contains(purpose));
             new.any(|purpose| !scope::applies(markers::channel(value), purpose))
         };
-        let mut rules = self.rules.iter().filter(|rule| rule.purpose.is_none());
-        rules.find(|rule| rule.opted_out.iter().any(is_foreign)).map(|rule| &rule.column)
+        let rules = self.rules.iter().filter(|rule| rule.purpose.is_none());
+        rules.flat_map(|rule| &rule.opted_out).find(is_foreign)
     }
 
     /// Returns the columns that have a role in an import.

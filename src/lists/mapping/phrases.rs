@@ -2,7 +2,8 @@
 //!
 //! A request consists of an opening, any number of fillers and a subject.
 
-use crate::columns::is_in;
+use super::scope::is_topic_word;
+use crate::columns::{is_in, name_words};
 
 /// Each opening is written without the spaces between its words.
 const OPENINGS: &str = "askedforno cease doesntwant doesntwish dontwant dontwish never nofurther \
@@ -25,6 +26,10 @@ const SUBJECTS: &str = "call calling calls communication communications contact 
 
 /// Subjects that count only after `be`, because `never contacted` describes a lead.
 const PARTICIPLES: &str = "called contacted emailed mailed messaged phoned texted";
+
+/// Maximum number of characters that are examined after a comma, which bounds the time for a long
+/// cell.
+const ENUMERATION_CHARS_MAX: usize = 48;
 
 /// Words that do not change the meaning of a short request.
 const COURTESIES: &str = "again ever please pls said says thank thanks you";
@@ -60,4 +65,18 @@ pub fn is_short_request(words: &[String]) -> bool {
         }
         _ => false,
     }
+}
+
+/// Returns whether the text after a comma continues an enumeration of subjects, as in `text or
+/// email`.
+pub fn continues_enumeration(text: &str) -> bool {
+    let beginning: String = text.chars().take(ENUMERATION_CHARS_MAX).collect();
+    let words = name_words(beginning.split([';', '|', '\n']).next().unwrap_or_default());
+    let mut rest = words.iter().skip_while(|word| is_subject(word));
+    rest.next().is_some_and(|word| is_in("and nor or", word))
+        && rest.find(|word| !is_in(FILLERS, word)).is_some_and(|word| is_subject(word))
+}
+
+fn is_subject(word: &str) -> bool {
+    is_in(SUBJECTS, word) || is_in(PARTICIPLES, word) || is_topic_word(word)
 }

@@ -207,7 +207,8 @@ impl Resolved {
 
     /// Returns the columns to examine in each row that keeps a purpose, in ascending order.
     pub fn watches(&self, names: &[String]) -> Vec<Watch> {
-        // An answer about a stream is final, because it cannot remember the values that it omits.
+        // An answer about a stream is final. The survey has only the first rows, so the user would
+        // have no way to dismiss a later value.
         let asks = |own: &&Rule| own.ask_about_new || (own.is_answer && self.survey.is_complete);
         let is_watched = |rule: &&Rule| {
             let mut own = self.user.rules.iter().filter(asks);

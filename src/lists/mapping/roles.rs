@@ -80,9 +80,9 @@ const NEGATIONS: &str = "disabled exclude excluded kein keine no not refus refus
     revoked suspended withdrawn";
 
 /// Words that suggest an opt-out flag, but are too vague for a rule.
-const NEGATIVE_WORDS: &str = "banned bloctel bounced ctps declined disabled disturb dnd exclude \
-    excluded halt mps muted objected objection oposicion opposition opposizione paused removed \
-    robinson stop stopped suspended tps undeliverable widerruf widerrufen";
+const NEGATIVE_WORDS: &str = "banned bloctel ctps declined disabled disturb dnd exclude excluded \
+    halt mps muted objected objection oposicion opposition opposizione paused removed robinson \
+    stop stopped suspended tps widerruf widerrufen";
 
 /// Verbs that concern a record or a parcel instead of the person.
 const RECORD_VERBS: &str = "bend change delete edit merge modify overwrite ship sync";
@@ -240,8 +240,10 @@ pub fn is_about_past(name: &str) -> bool {
 /// Returns whether a name suggests a flag that is set for an opt-out of one of `purposes`.
 pub fn is_negative_flag(name: &str, purposes: &[String]) -> bool {
     let is_request = markers::find(name, &[]).is_some() && classify(name).0 == Role::Unknown;
+    let is_bounce = matches!(&*simplified(name), "bounced" | "hasbounced" | "isbounced")
+        && scope::may_need("email", purposes);
     let name = Name(name_words(name));
-    (name.has(NEGATIVE_WORDS) || is_request)
+    (name.has(NEGATIVE_WORDS) || is_request || is_bounce)
         && !name.has(CLEARANCES)
         && !name.has(UNRELATED)
         && !name.has(OTHER_SUBJECTS)

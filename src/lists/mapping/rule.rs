@@ -208,8 +208,8 @@ impl Matcher {
                     && self.can_skip())
     }
 
-    /// Returns the unlisted value of a cell that is not an opt-out, or the labels of its unlisted
-    /// tags, if they suggest one.
+    /// Returns the unlisted parts of a cell that suggest an opt-out, unless the rule already
+    /// selects the cell.
     pub fn new_opt_outs<'a>(&self, text: &'a str, purposes: &[String]) -> Vec<Cow<'a, str>> {
         let key = key(text);
         if self.listed.contains_key(&key) || self.effect(text) == RowEffect::OptedOut {
@@ -250,7 +250,7 @@ impl Matcher {
                 || scope::has_topic(tag)
         };
         let mut channels = markers::tags(text).filter(is_opt_out).map(markers::channel);
-        // The reason for an opt-out does not limit it.
+        // If any value is an opt-out, the cell gives its reason and not its scope.
         let first = channels.next().filter(|_| self.other != RowEffect::OptedOut)??;
         channels.all(|other| other == Some(first)).then_some(first)
     }
@@ -261,10 +261,10 @@ impl Matcher {
             return *effect;
         }
         let is_listed = |tag: &str| self.listed.get(&self::key(tag)) == Some(&RowEffect::OptedOut);
-        let is_listed_tag = |tag| is_listed(tag) || is_listed(&markers::label(tag));
         if self.words.is_none()
             && (text.contains([',', ';', '|', '\n']) || !is_printable(text))
-            && markers::tags(text).filter(|tag| !tag.is_empty()).any(is_listed_tag)
+            && (markers::tags(text).filter(|tag| !tag.is_empty()).any(is_listed)
+                || markers::find_all(text, &[]).any(|clause| is_listed(&markers::label(clause))))
         {
             return RowEffect::OptedOut;
         }

@@ -78,7 +78,7 @@ impl RuleBuilder<'_> {
         for rule in &mut set.rules {
             if std::mem::take(&mut rule.is_answer) {
                 let column = self.column(rule);
-                remember_answer(rule, column, purposes);
+                notes.extend(remember_answer(rule, column, purposes));
             }
         }
         let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
@@ -395,7 +395,7 @@ impl RuleBuilder<'_> {
         let values_and_tags = column.values().into_iter();
         let values_and_tags =
             values_and_tags.flat_map(|value| markers::tags(value.0).chain([value.0]));
-        let keys: Vec<String> = values_and_tags.chain(column.refusals()).map(key).collect();
+        let keys: Vec<String> = values_and_tags.chain(column.requests(&[])).map(key).collect();
         let is_absent =
             |value: &&String| Word::of(value) != Word::Blank && !keys.contains(&key(value));
         let warning = |value: &String| {
@@ -425,14 +425,25 @@ fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
 }
 
 /// Lists the likely opt-outs that the user did not select, so that the saved rule can ask about new
-/// ones. Those that the survey omits count as new.
-fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, purposes: &[String]) {
+/// ones. Those that the survey omits count as new. Returns a note that names the listed values.
+fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, purposes: &[String]) -> Option<String> {
     let matcher = Matcher::new(rule);
-    let values = column.values().into_iter().map(|value| value.0).chain(column.refusals());
-    let declined = values.flat_map(|value| matcher.new_opt_outs(value, purposes));
+    let values = || column.values().into_iter().map(|value| value.0);
+    // Selecting a combination of tags does not dismiss its parts.
+    let selected = values().filter(|value| matcher.lists(value)).flat_map(markers::clauses);
+    let selected: Vec<String> = selected.map(|part| key(&markers::label(part))).collect();
+    let requests = column.requests(purposes).filter(|label| !selected.contains(&key(label)));
+    let declined = values().chain(requests).flat_map(|value| matcher.new_opt_outs(value, purposes));
     let declined: BTreeSet<Cow<str>> = declined.filter(|value| is_printable(value)).collect();
-    rule.not_opted_out.extend(declined.into_iter().map(Cow::into_owned));
+    let declined: Vec<String> = declined.into_iter().map(Cow::into_owned).collect();
+    let note = (!declined.is_empty()).then(|| {
+        let shown = quoted_list(&declined[..declined.len().min(LISTED_VALUES_MAX)]);
+        let more = if declined.len() > LISTED_VALUES_MAX { " and more" } else { "" };
+        format!("not treating {shown}{more} in `{}` as an opt-out", escaped(&rule.column))
+    });
+    rule.not_opted_out.extend(declined);
     rule.ask_about_new = true;
+    note
 }
 
 /// Builds the question that asks which values of the rule's column are opt-outs.

@@ -70,8 +70,8 @@ pub struct ColumnSurvey {
     values: HashMap<String, (String, u64)>,
     /// Whether `values` omits some values.
     pub is_truncated: bool,
-    /// The labels of the tags that suggest an opt-out, also in the cells that `values` omits.
-    refusals: BTreeSet<String>,
+    /// The labels of the clauses that suggest an opt-out, also in the cells that `values` omits.
+    requests: BTreeSet<String>,
     /// The role that the column's name suggests.
     role: Role,
     sample: Sample,
@@ -169,7 +169,7 @@ impl Survey {
             } else if has_identifier && (self.is_identifier[index] || !column.may_have_dates()) {
                 column.add_opaque(Word::Unknown);
                 if !self.is_identifier[index] {
-                    column.add_refusals(text);
+                    column.add_requests(text);
                 }
             } else {
                 column.add_value(text);
@@ -221,7 +221,7 @@ impl ColumnSurvey {
 
     fn add_value(&mut self, text: &str) {
         if text.len() > VALUE_BYTES_MAX {
-            self.add_refusals(text);
+            self.add_requests(text);
             let is_list = text.starts_with('[');
             return self.add_opaque(if is_list { Word::List } else { Word::Unknown });
         }
@@ -239,7 +239,7 @@ impl ColumnSurvey {
             *count += 1;
             return;
         }
-        self.add_refusals(text);
+        self.add_requests(text);
         if word != Word::Date && (self.values.len() < VALUES_MAX || Word::exact(&key).is_some()) {
             self.values.insert(key, (text.to_owned(), 1));
         } else {
@@ -247,15 +247,17 @@ impl ColumnSurvey {
         }
     }
 
-    fn add_refusals(&mut self, text: &str) {
+    fn add_requests(&mut self, text: &str) {
         let labels = markers::find_all(text, &[]).map(markers::label);
-        let room = VALUES_MAX.saturating_sub(self.refusals.len());
-        self.refusals
+        let room = VALUES_MAX.saturating_sub(self.requests.len());
+        self.requests
             .extend(labels.filter(|label| is_printable(label)).take(room).map(Cow::into_owned));
     }
 
-    pub fn refusals(&self) -> impl Iterator<Item = &str> {
-        self.refusals.iter().map(String::as_str)
+    /// Returns the labels of the requests that concern `purposes`.
+    pub fn requests(&self, purposes: &[String]) -> impl Iterator<Item = &str> {
+        let labels = self.requests.iter().map(String::as_str);
+        labels.filter(|label| markers::find(label, purposes).is_some())
     }
 
     pub fn count(&self, word: Word) -> u64 {

@@ -36,7 +36,7 @@ fn row_is_a_bounce_only_if_it_states_no_wish() {
             "",
             "abcd",
         ),
-        ("reason", &["my mailbox is full", "bounce or complaint", "unknown", "invalid"], "", ""),
+        ("reason", &["mailbox is full", "bounce or complaint", "not bounced", "invalid"], "", ""),
         ("status,reason", &["suppressed,INVALID_EMAIL", "suppressed,UNSUBSCRIBE"], "", "a"),
         (
             "suppressed_at,reason",

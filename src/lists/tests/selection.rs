@@ -261,6 +261,14 @@ fn tag_about_texts_does_not_silently_stop_email() {
 }
 
 #[test]
+fn note_about_one_channel_keeps_email() {
+    let text = list("email_opt_in,notes", &["yes,No SMS please", "yes,no more calls", "no,"]);
+    let answered = guards::with_rules("marketing", &["notes=No SMS please,no more calls"]);
+    let lines = read_all(open(text, &answered).unwrap());
+    assert_eq!(purposes_of(lines)[..2], [SMS, "marketing.phone"]);
+}
+
+#[test]
 fn answer_about_tags_does_not_change_a_row_without_them() {
     let text = list("email_opt_in,sms_opt_in,tags", &["no,no,vip", "yes,yes,dnc", "yes,no,"]);
     let lines = read_all(open(text, &guards::with_rules("marketing", &["tags=dnc"])).unwrap());

@@ -156,7 +156,7 @@ fn saved_tag_is_rejected_for_another_channel() {
     let flags = format!("--purpose marketing.sms --mapping {saved} --dry-run");
     let output = csv.import(&node, &flags);
     assert_eq!(status(&output), 64);
-    assert_contains(&stderr(&output), &["rule for `Tags` was saved for marketing.email"]);
+    assert_contains(&stderr(&output), &["rule for `no-email` was saved for marketing.email"]);
 }
 
 #[test]

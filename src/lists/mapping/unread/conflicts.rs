@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use refrain_domain::escaped;
-
 use crate::{
     Cause, Question, RowEffect, Rule, ValueCount, Words,
     cell::cell,
@@ -26,7 +24,7 @@ pub struct Watch {
     matcher: Option<Matcher>,
     /// Whether the rule is part of the mapping, so that only values it does not list matter.
     is_applied: bool,
-    /// The opt-outs of a saved rule, and the refusals in any row. An answer replaces the rule and
+    /// The opt-outs of a saved rule, and the requests in any row. An answer replaces the rule and
     /// dismisses the values that it omits, so it must name these too.
     known: Vec<ValueCount>,
     seen: SeenValues,
@@ -38,12 +36,12 @@ impl Watch {
     pub fn for_rule(index: usize, rule: &Rule, column: &ColumnSurvey, purposes: &[String]) -> Self {
         let matcher = Matcher::new(rule);
         let saved = rule.opted_out.iter().filter(|_| rule.ask_about_new).map(String::as_str);
-        let new = refusals(column, purposes).filter(|tag| !matcher.lists(tag));
+        let new = column.requests(purposes).filter(|tag| !matcher.lists(tag));
         Self {
             index,
             name: rule.column.clone(),
             is_applied: rule.ask_about_new,
-            known: saved.chain(new).map(uncounted).collect(),
+            known: saved.chain(new).map(ValueCount::suggested).collect(),
             matcher: Some(matcher),
             seen: SeenValues::default(),
         }
@@ -77,7 +75,7 @@ impl Watch {
             name: name.to_owned(),
             matcher: None,
             is_applied: false,
-            known: refusals(column, purposes).map(uncounted).collect(),
+            known: column.requests(purposes).map(ValueCount::suggested).collect(),
             seen: SeenValues::default(),
         })
     }
@@ -121,13 +119,4 @@ impl Watch {
             hidden,
         })
     }
-}
-
-/// Returns the tags in a column that suggest an opt-out of `purposes`.
-fn refusals<'a>(column: &'a ColumnSurvey, purposes: &[String]) -> impl Iterator<Item = &'a str> {
-    column.refusals().filter(|tag| markers::find(tag, purposes).is_some())
-}
-
-fn uncounted(value: &str) -> ValueCount {
-    ValueCount { value: escaped(value).into_owned(), rows: 0, effect: RowEffect::OptedOut }
 }

@@ -3,7 +3,7 @@
 use refrain_domain::escaped;
 
 use crate::{
-    Cause, Question, Rule,
+    Cause, Question, Rule, ValueCount,
     columns::{has_word, name_words, position},
     mapping::{
         Resolved, Survey,
@@ -77,7 +77,14 @@ impl Resolved {
                 opted_out: marked.map(str::to_owned).collect(),
                 ..Rule::default()
             };
-            rule_set::question(Cause::EveryRow, &rule, column)
+            let mut question = rule_set::question(Cause::EveryRow, &rule, column);
+            if let Question::Rows { values, .. } = &mut question {
+                let mut requests: Vec<_> =
+                    column.requests(purposes).map(ValueCount::suggested).collect();
+                requests.retain(|new| values.iter().all(|old| key(&old.value) != key(&new.value)));
+                values.extend(requests);
+            }
+            question
         };
         let unread = self.unread.iter().filter(divides).map(question);
         // A reason, a complaint or one channel's flag decides only if nothing else is about

@@ -40,6 +40,13 @@ fn request_in_plain_words_raises_a_question() {
         (EMAIL, "please stop"),
         (EMAIL, "Asked to unsubscribe during a phone call"),
         (EMAIL, "Moved. No marketing. Phone is wrong"),
+        (EMAIL, "Do not call. Same for email"),
+        (EMAIL, "Do not call Mr. Smith or email him"),
+        (EMAIL, "do not call or contact"),
+        (EMAIL, "Unsubscribed. No calls"),
+        (EMAIL, "\"do not call, text or email\""),
+        (EMAIL, "\"Angry, no calls, texts, or emails\""),
+        (EMAIL, "\"Please stop calling, emailing or texting\""),
         (SMS, "No SMS please"),
         (SMS, "Do not contact. Email bounced"),
         (SMS, "Do not contact because the email was rude"),
@@ -67,6 +74,11 @@ fn note_that_requests_nothing_raises_no_question() {
         "No SMS please",
         "no more calls",
         "asked not to be contacted by phone",
+        "asked not to be called",
+        "please stop texting",
+        "One Stop Marketing",
+        "\"no sms, newsletter\"",
+        "\"do not call, prefers email or text\"",
     ] {
         assert_silent(&noted(note), &options(&[EMAIL]), "");
     }
@@ -77,6 +89,9 @@ fn bounce_flag_beside_an_opt_out_flag_raises_a_question() {
     let text = list("email_opt_out,bounced", &["0,1", "1,0", "0,0"]);
     assert_asks(&text, &options(&[EMAIL]), "b", &["--opted-out-if bounced=1"]);
     assert_silent(&text, &with_rules(EMAIL, &["bounced=1"]), "ab");
+    let rows = ["+12025550101,0,1", "+12025550102,1,0"];
+    assert_silent(&list("phone,sms_opt_out,bounced", &rows), &options(&[SMS]), "b");
+    assert_silent(&list("opt_out,cheque_bounced", &["0,1", "1,0"]), &options(&[EMAIL]), "b");
 }
 
 #[test]
@@ -111,22 +126,47 @@ fn answer_for_a_pipe_does_not_dismiss_the_refusals_beyond_its_beginning() {
 }
 
 #[test]
-fn suggested_flag_selects_a_request_in_a_note_that_cannot_be_shown() {
+fn suggested_flag_selects_a_note_without_showing_its_numbers_and_addresses() {
     let long = "Phoned about the late delivery of the blue sofa and then asked not to be contacted \
                 again";
     for (note, shown) in [
-        (long, "not to be contacted again"),
-        ("Wrote from z@example.org on 2026-03-02. Stop sending emails", "stop sending emails"),
-        ("vip;unsubscribed 2026-03-02", "unsubscribed"),
+        (long, long),
+        ("Wrote from z@example.org. Stop sending emails", "Wrote from # Stop sending emails"),
+        ("vip;unsubscribed 2026-03-02", "unsubscribed ####-##-##"),
+        ("\"vip, do not call, text or email\"", "do not call  text or email"),
     ] {
         let text = list("opt_out,Notes", &[&format!("no,{note}"), "no,called 2026-03-02"]);
         let rule = format!("Notes={shown}");
-        assert_asks(&text, &options(&[EMAIL]), "", &[&rule, &format!("`{shown}` (1 row)")]);
+        assert_asks(&text, &options(&[EMAIL]), "", &[&rule]);
         assert_silent(&text, &with_rules(EMAIL, &[&rule]), "a");
         let notes = open(&text, &with_rules(EMAIL, &[&rule])).unwrap().notes().concat();
         assert!(!notes.contains("no row has"), "{notes}");
         assert_silent(&text, &saved(input(&text), "Notes=dnc"), "");
     }
+}
+
+#[test]
+fn answer_about_one_note_does_not_decide_another_with_the_same_request() {
+    let rows = ["no,unsubscribed 2026-03-02", "no,Back on 2026-04-01 after she unsubscribed"];
+    let text = list("opt_out,Notes", &rows);
+    assert_silent(&text, &with_rules(EMAIL, &["Notes=unsubscribed"]), "a");
+    let mapping = saved(input(&list("opt_out,Notes", &rows[1..])), "Notes=dnc");
+    assert_asks(&text, &mapping, "", &["`unsubscribed ####-##-##` (1 row)"]);
+}
+
+#[test]
+fn answer_about_a_combination_of_tags_does_not_dismiss_its_parts() {
+    let text = list("Tags", &["dnc;do not email;no sms", "vip", "never email;ticket 123456"]);
+    assert_asks(&text, &options(&[EMAIL]), "ac", &["'Tags=dnc,do not email,never email'"]);
+    let mapping = saved(input(&text), "Tags=dnc;do not email;no sms,never email");
+    assert_asks(&list("Tags", &["vip;dnc"]), &mapping, "", &["`dnc` (1 row)"]);
+}
+
+#[test]
+fn answer_names_the_requests_that_it_dismisses() {
+    let text = list("Tags", &["dnc", "vip;do not email", "no sms"]);
+    let notes = open(&text, &with_rules(EMAIL, &["Tags=dnc"])).unwrap().notes().concat();
+    assert!(notes.contains("not treating `do not email` in `Tags` as an opt-out"), "{notes}");
 }
 
 #[test]

@@ -109,7 +109,7 @@ fn choices(question: &Question) -> Markup {
                             value=(format!("{column}={}", count.as_argument()));
                         span {
                             (with_code_spans(&count.label()))
-                            " (" (pluralize(count.rows, "row")) ")"
+                            @if count.rows > 0 { " (" (pluralize(count.rows, "row")) ")" }
                         }
                     }
                 }
