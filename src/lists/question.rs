@@ -20,6 +20,10 @@ const SHOWN_VALUES: usize = 8;
 /// Maximum length in bytes of a value that a message shows.
 const PRINTED_BYTES_MAX: usize = 200;
 
+const ALL_ROWS: &str = "if everyone in the file has opted out, pass --all-rows";
+const DISMISS: &str =
+    "if a value is not an opt-out, edit its cell or list it under `not_opted_out` in a mapping";
+
 /// An ambiguity in a list. `Display` describes it, and [`Self::flags`] resolves it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Question {
@@ -294,7 +298,6 @@ impl Question {
 
     /// Returns the CLI flags that answer the question, each with a description of its effect.
     pub fn flags(&self) -> Vec<String> {
-        const ALL_ROWS: &str = "if everyone in the file has opted out, pass --all-rows";
         let typed = |kind: &str, column: &str| {
             format!("--column {}", shell_word(&format!("{kind}={column}")))
         };
@@ -308,15 +311,11 @@ impl Question {
                 "to load consents, use `refrain migrate consents`".to_owned(),
                 ALL_ROWS.to_owned(),
             ],
-            Self::Rows { cause: Cause::NewValue, column, values, .. } => vec![
-                selection_flag(column, values),
-                "if a value is not an opt-out, edit its cell or list it under `not_opted_out` in a \
-                 mapping"
-                    .to_owned(),
-            ],
             Self::Rows { cause, column, values, .. } => {
                 let mut flags = vec![selection_flag(column, values)];
-                if !self.has_subscribers() {
+                if *cause == Cause::NewValue {
+                    flags.push(DISMISS.to_owned());
+                } else if !self.has_subscribers() {
                     flags.extend((*cause != Cause::Conflict).then(|| ALL_ROWS.to_owned()));
                     let unrelated = "if the column is unrelated to opt-outs";
                     flags.push(format!("{unrelated}, pass {}", ignore(column)));

@@ -150,7 +150,7 @@ fn answer_about_one_note_does_not_decide_another_with_the_same_request() {
     let rows = ["no,unsubscribed 2026-03-02", "no,Back on 2026-04-01 after she unsubscribed"];
     let text = list("opt_out,Notes", &rows);
     assert_silent(&text, &with_rules(EMAIL, &["Notes=unsubscribed"]), "a");
-    let mapping = saved(input(&list("opt_out,Notes", &rows[1..])), "Notes=dnc");
+    let mapping = saved(input(list("opt_out,Notes", &rows[1..])), "Notes=dnc");
     assert_asks(&text, &mapping, "", &["`unsubscribed ####-##-##` (1 row)"]);
 }
 
