@@ -18,6 +18,7 @@ pub mod scope;
 mod selection;
 mod survey;
 mod unread;
+mod user_rules;
 pub mod words;
 
 use std::{

@@ -1,7 +1,5 @@
 //! Combines the rules of the user, of a known export and of inference.
 
-use std::{borrow::Cow, collections::BTreeSet};
-
 use refrain_domain::escaped;
 
 use super::{
@@ -21,12 +19,11 @@ use super::{
 use crate::{
     Cause, Question, TableError, ValueCount,
     columns::{ColumnKind, has_word, name_words, position},
-    question::is_printable,
     quoted_list,
 };
 
 /// Maximum number of a column's values that an inferred rule lists for the reader.
-const LISTED_VALUES_MAX: usize = 12;
+pub const LISTED_VALUES_MAX: usize = 12;
 
 /// A list whose identifier columns are known.
 pub struct RuleBuilder<'a> {
@@ -63,24 +60,7 @@ impl RuleBuilder<'_> {
         export_rules: Vec<Rule>,
         notes: &mut Vec<String>,
     ) -> Result<RuleSet, TableError> {
-        let is_ignored = |rule: &Rule| {
-            let index = position(self.names, &rule.column);
-            index.is_some_and(|index| self.columns.contains(&(index, ColumnKind::Ignored)))
-        };
-        let mut set = RuleSet::default();
-        set.rules.clone_from(&self.mapping.rules);
-        set.rules.retain(|rule| !is_ignored(rule));
-        for rule in set.rules.iter().filter(|rule| rule.words.is_none()) {
-            notes.extend(self.absent_values(&rule.column, &rule.opted_out));
-        }
-        let varies = self.columns.iter().any(|column| column.1 == ColumnKind::Purposes);
-        let purposes = if varies { &[][..] } else { &self.mapping.purposes };
-        for rule in &mut set.rules {
-            if std::mem::take(&mut rule.is_answer) {
-                let column = self.column(rule);
-                notes.extend(remember_answer(rule, column, purposes));
-            }
-        }
+        let mut set = RuleSet { rules: self.user_rules(notes), ..RuleSet::default() };
         let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
         let candidates = self.candidates(&mut set, export_rules, notes)?;
         let mut doubtful = self.add_candidates(&mut set, candidates, has_user_rules);
@@ -290,7 +270,7 @@ impl RuleBuilder<'_> {
             || purposes.any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
     }
 
-    fn column(&self, rule: &Rule) -> &ColumnSurvey {
+    pub fn column(&self, rule: &Rule) -> &ColumnSurvey {
         &self.survey.columns[position(self.names, &rule.column).unwrap_or_default()]
     }
 
@@ -422,28 +402,6 @@ fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
     let matcher = Matcher::new(rule);
     let mut values = column.values().into_iter();
     column.is_truncated || values.any(|value| matcher.effect(value.0) != RowEffect::NoEffect)
-}
-
-/// Lists the likely opt-outs that the user did not select, so that the saved rule can ask about new
-/// ones. Those that the survey omits count as new. Returns a note that names the listed values.
-fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, purposes: &[String]) -> Option<String> {
-    let matcher = Matcher::new(rule);
-    let values = || column.values().into_iter().map(|value| value.0);
-    // Selecting a combination of tags does not dismiss its parts.
-    let selected = values().filter(|value| matcher.lists(value)).flat_map(markers::clauses);
-    let selected: Vec<String> = selected.map(|part| key(&markers::label(part))).collect();
-    let requests = column.requests(purposes).filter(|label| !selected.contains(&key(label)));
-    let declined = values().chain(requests).flat_map(|value| matcher.new_opt_outs(value, purposes));
-    let declined: BTreeSet<Cow<str>> = declined.filter(|value| is_printable(value)).collect();
-    let declined: Vec<String> = declined.into_iter().map(Cow::into_owned).collect();
-    let note = (!declined.is_empty()).then(|| {
-        let shown = quoted_list(&declined[..declined.len().min(LISTED_VALUES_MAX)]);
-        let more = if declined.len() > LISTED_VALUES_MAX { " and more" } else { "" };
-        format!("not treating {shown}{more} in `{}` as an opt-out", escaped(&rule.column))
-    });
-    rule.not_opted_out.extend(declined);
-    rule.ask_about_new = true;
-    note
 }
 
 /// Builds the question that asks which values of the rule's column are opt-outs.
