@@ -184,7 +184,7 @@ pub fn set_purposes(mapping: &mut Mapping, purposes: Vec<String>) -> Result<(), 
         return Err(CommandError::usage(message)
             .advise("save a separate mapping, or add the purpose to this mapping's `purposes`"));
     }
-    mapping.purposes = purposes;
+    mapping.set_purposes(purposes);
     Ok(())
 }
 

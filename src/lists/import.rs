@@ -282,7 +282,7 @@ impl Table {
         self.notes_with(&[], &[])
     }
 
-    /// Returns the notes that may show a mistake in a filter, as after a list is renamed.
+    /// Returns the notes that may show a mistake, as in a filter after a list is renamed.
     pub fn filter_notes(&self) -> &[String] {
         &self.resolved.filter_notes
     }

@@ -20,6 +20,7 @@ use super::{
     mapping::{
         ChannelConflict, Doubt, Resolved, Selection, Verdict, Watch,
         dates::specific_topics,
+        roles::is_vague,
         scope::{is_sent_to, kept_purposes, may_need},
     },
     opt_ins::OptIns,
@@ -227,7 +228,7 @@ impl RowReader {
             (true, false)
                 if verdict.doubt == Some(Doubt::Unmarked)
                     && purposes.len() == 1
-                    && self.hints(fields, &purposes).next().is_some() =>
+                    && self.hints(fields, &purposes).any(|at| !is_vague(&self.header[at])) =>
             {
                 purposes
             }

@@ -10,7 +10,11 @@ use refrain_formats::labels::pluralize;
 
 use super::{
     RowEffect,
-    mapping::{markers, roles::is_opt_in_time},
+    columns::simplified,
+    mapping::{
+        markers,
+        roles::{self, Role, is_opt_in_time},
+    },
     quoted_list, time,
 };
 
@@ -399,7 +403,17 @@ impl Question {
 }
 
 fn selection_flag(column: &str, values: &[ValueCount]) -> String {
-    let known = || values.iter().filter(|count| count.effect == RowEffect::OptedOut);
+    // `Reply STOP to unsubscribe` is the footer of an outgoing message.
+    let is_request = |text: &str| {
+        roles::classify(column).0 == Role::Message
+            && markers::find(text, &[]).is_some()
+            && !simplified(text).contains("stopto")
+    };
+    let is_opt_out = |count: &&ValueCount| match count.effect {
+        RowEffect::Stop => is_request(&count.value),
+        effect => effect == RowEffect::OptedOut,
+    };
+    let known = || values.iter().filter(is_opt_out);
     // A single tag also matches the combinations of tags in this export and in later ones.
     let is_covered = |count: &ValueCount| {
         let mut parts = markers::clauses(&count.value).filter(|part| *part != count.value);

@@ -36,18 +36,26 @@ pub struct Export {
     pub expect: BTreeMap<String, Vec<String>>,
 }
 
-/// Returns the most specific format that matches the column names.
+/// Returns the most specific format that matches the column names. A file that merges an export of
+/// subscribers with one of opt-outs has neither format.
 pub fn recognize(names: &[String]) -> Option<&'static Export> {
+    let best = matching(names).max_by_key(|export| export.header.len())?;
+    (best.lists_everyone || matching(names).all(|export| !export.lists_everyone)).then_some(best)
+}
+
+fn matching(names: &[String]) -> impl Iterator<Item = &'static Export> {
     let keys: Vec<String> = names.iter().map(|name| simplified(name)).collect();
-    let matches =
-        |export: &&Export| export.header.iter().all(|name| keys.contains(&simplified(name)));
-    EXPORTS.iter().filter(matches).max_by_key(|export| export.header.len())
+    let has_column = move |name: &String| keys.contains(&simplified(name));
+    EXPORTS.iter().filter(move |export| export.header.iter().all(&has_column))
 }
 
 /// Returns the format that the column names would match if one of them had not been changed.
 pub fn resemble(names: &[String]) -> Option<&'static Export> {
     /// Minimum length of a column name that identifies a product on its own.
     const DISTINCTIVE_BYTES: usize = 16;
+    if matching(names).next().is_some() {
+        return None;
+    }
     let keys: Vec<String> = names.iter().map(|name| simplified(name)).collect();
     let is_close = |export: &&Export| {
         let header = export.header.iter();

@@ -11,19 +11,20 @@ use crate::{
 };
 
 /// Stems that start at a word and may span several words.
-const STEMS: &str = "abgemeldet blacklist blocklist ceaseanddesist desabonn desinscri keinewerbung \
-    markedasspam naocontactar naocontatar nepascontacter nichtanschreiben nichtkontaktieren \
-    nietbenaderen nocontactar noncontattare optedout optout removefromemail removefromlist \
-    removefrommailing removefromnewsletter removeme repliedstop spamcomplaint spamreport \
-    stopcalling stopcontacting stopemailing stoptexting suppressed suppressionlist takemeoff \
-    textedstop unsub werbesperre";
+const STEMS: &str = "abgemeldet askedtoberemoved blacklist blocklist ceaseanddesist \
+    complainedaboutspam consentwithdrawn desabonn desinscri excludefromemail excludefrommarketing \
+    keinewerbung markedasspam naocontactar naocontatar nepascontacter nichtanschreiben \
+    nichtkontaktieren nietbenaderen nocontactar noncontattare optedout optout removefromemail \
+    removefromlist removefrommailing removefromnewsletter removeme repliedstop revokedconsent \
+    spamcomplaint spamreport stopcalling stopcontacting stopemailing stoptexting suppressed \
+    suppressionlist takemeoff textedstop unsub werbesperre withdrewconsent";
 
 /// The verbs that complete `do not`. Others, as in `do not bend`, are about something else.
 const VERBS: &str = "advertise allow bulk call communicate contact disturb email fax mail market \
     message phone post sell send share sms solicit target text track trade";
 
 /// Abbreviations, which count only as whole words.
-const ABBREVIATIONS: &str = "dnc dncc dncl dnd";
+const ABBREVIATIONS: &str = "dnc dncc dncl dnd dne";
 
 /// Values that count only as a whole tag.
 const TAGS: &str = "cleaned complained nocalls nocontact noemail noemails nomarketing \
@@ -78,8 +79,10 @@ pub fn clauses(text: &str) -> impl Iterator<Item = &str> {
         .map(move |end| trim(&text[std::mem::replace(&mut start, end + 1)..end]))
 }
 
+/// Splits a clause into its sentences and asides.
 fn sentences(text: &str) -> impl Iterator<Item = &str> {
-    text.split(". ").flat_map(|part| part.split("! "))
+    let sentences = text.split(". ").flat_map(|part| part.split("! "));
+    sentences.flat_map(|part| part.split(" - ")).flat_map(|part| part.split(" ("))
 }
 
 fn trim(tag: &str) -> &str {

@@ -16,6 +16,7 @@ mod rule;
 mod rule_set;
 pub mod scope;
 mod selection;
+mod shared_numbers;
 mod survey;
 mod unread;
 mod user_rules;
@@ -80,6 +81,9 @@ pub struct Mapping {
     pub other_channels: Option<OtherChannels>,
     /// The columns of the file for which the mapping was saved. Any other column needs a role.
     pub known_columns: Option<Vec<String>>,
+    /// Whether the mapping was saved for other purposes.
+    #[serde(skip)]
+    pub is_reused: bool,
     /// The kind of each column, by column name, as accepted by `ColumnKind::parse`.
     pub columns: BTreeMap<String, String>,
     /// Conditions that a row must all meet to be considered, as accepted values by column name.
@@ -176,6 +180,23 @@ impl Mapping {
         };
         let rules = self.rules.iter().filter(|rule| rule.purpose.is_none());
         rules.flat_map(|rule| &rule.opted_out).find(is_foreign)
+    }
+
+    /// Replaces the purposes. A saved mapping loses the time columns of other channels.
+    pub fn set_purposes(&mut self, purposes: Vec<String>) {
+        self.is_reused = self.known_columns.is_some()
+            && !purposes.iter().all(|purpose| self.purposes.contains(purpose));
+        let is_foreign = |name: &mut String| {
+            let topics = dates::specific_topics(name);
+            let is_about =
+                |purpose| topics.iter().any(|topic| scope::applies(Some(topic), purpose));
+            !topics.is_empty() && !purposes.iter().map(String::as_str).all(is_about)
+        };
+        if self.is_reused {
+            self.time_column.take_if(is_foreign);
+            self.consent.time_column.take_if(is_foreign);
+        }
+        self.purposes = purposes;
     }
 
     /// Returns the columns that have a role in an import.

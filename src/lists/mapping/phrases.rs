@@ -9,7 +9,7 @@ use crate::columns::{is_in, name_words};
 const OPENINGS: &str = "askedforno cease doesntwant doesntwish dontwant dontwish never nofurther \
     nolongerwant nolongerwants nolongerwish nolongerwishes nomore notbe notever notto notwant \
     notwish prefersno remove removed requestedno requestsno saidno stop takeheroff takehimoff \
-    takenoff takethemoff takeusoff wantno wantsno";
+    takenoff takeoff takethemoff takeusoff wantno wantsno";
 
 /// Maximum number of words in an opening.
 const OPENING_WORDS_MAX: usize = 3;

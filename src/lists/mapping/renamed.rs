@@ -17,7 +17,7 @@ impl RuleBuilder<'_> {
             return;
         };
         let keys: Vec<String> = self.names.iter().map(|name| simplified(name)).collect();
-        let rules = export.mapping.rules.iter();
+        let rules = export.mapping.rules.iter().filter(|rule| rule.words != Some(Words::Marker));
         let missing = rules.filter(|rule| !keys.contains(&simplified(&rule.column)));
         let purposes = &self.mapping.purposes;
         let is_related = |rule: &&Rule| {

@@ -10,6 +10,7 @@ use super::{
     person::{Columns, country_column, drop_flags, infer_columns, named_columns},
     roles,
     rule_set::{self, RuleBuilder, RuleSet},
+    scope,
     survey::ColumnSurvey,
 };
 use crate::{
@@ -33,7 +34,7 @@ pub struct Resolved {
     pub survey: Survey,
     /// Messages for the user about columns and values that had no effect.
     pub notes: Vec<String>,
-    /// Messages about the values of filters that no row has, and about the other lists.
+    /// Messages that may show a mistake, such as a filter's value that no row has.
     pub filter_notes: Vec<String>,
     /// The questions about the rules. The rules select only rows that do not depend on the answers.
     pub questions: Vec<Question>,
@@ -113,6 +114,10 @@ pub fn resolve(
     } else {
         builder.build(export_rules.unwrap_or_default(), &mut notes)?
     };
+    filter_notes.append(&mut set.warnings);
+    if !scope::may_need("phone", &mapping.purposes) {
+        filter_notes.extend(survey.shared_numbers.warning(names, &columns));
+    }
     let has_rules = set.rules.iter().any(|rule| builder.concerns_purposes(rule));
     if mapping.subscribers && !mapping.all_rows && !has_rules {
         let export = "see `subscribers` in the mapping".to_owned();

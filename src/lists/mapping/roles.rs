@@ -6,6 +6,9 @@ use crate::columns::{is_in, name_words, simplified};
 /// Words in the names of columns that say how a choice was made.
 pub const ORIGINS: &str = "method origin source via";
 
+/// Words in the names of columns with free text.
+pub const PROSE: &str = "comment comments description feedback message note notes reason";
+
 /// The meaning of a column's values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Role {
@@ -80,9 +83,9 @@ const NEGATIONS: &str = "disabled exclude excluded kein keine no not refus refus
     revoked suspended withdrawn";
 
 /// Words that suggest an opt-out flag, but are too vague for a rule.
-const NEGATIVE_WORDS: &str = "banned bloctel ctps declined disabled disturb dnd exclude excluded \
-    halt mps muted objected objection oposicion opposition opposizione paused removed robinson \
-    stop stopped suspended tps widerruf widerrufen";
+const NEGATIVE_WORDS: &str = "banned bloctel ctps declined disabled disturb dnc dnd exclude \
+    excluded halt mps muted objected objection oposicion opposition opposizione paused remove \
+    removed robinson stop stopped suspended tps widerruf widerrufen";
 
 /// Verbs that concern a record or a parcel instead of the person.
 const RECORD_VERBS: &str = "bend change delete edit merge modify overwrite ship sync";
@@ -231,6 +234,12 @@ pub fn is_scope(name: &str, values: &[String]) -> bool {
         && !words.has("action event optin state status subscribed")
         && !is_choice(name)
         && values.iter().all(is_name)
+}
+
+/// Returns whether a column's hints are often about something else. `DNC` may mean only calls.
+pub fn is_vague(name: &str) -> bool {
+    let name = Name(name_words(name));
+    name.has(PROSE) || name.has("dnc")
 }
 
 pub fn is_about_past(name: &str) -> bool {

@@ -45,6 +45,8 @@ pub struct RuleSet {
     /// Conditions that apply until the user decides on the channel of each row.
     pub conditions: Vec<(String, Vec<String>)>,
     pub questions: Vec<Question>,
+    /// Messages about the likely opt-outs that an answer dismisses.
+    pub warnings: Vec<String>,
     /// Whether a row that no cell marks as an opt-out must wait for the answers.
     pub doubts_unmarked: bool,
     /// Whether the import covers email, but the rows have a status only for other channels.
@@ -63,6 +65,8 @@ impl RuleBuilder<'_> {
         let mut set = RuleSet { rules: self.user_rules(notes), ..RuleSet::default() };
         let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
         let candidates = self.candidates(&mut set, export_rules, notes)?;
+        self.limit_answers(&mut set.rules, &candidates);
+        self.remember_answers(&mut set);
         let mut doubtful = self.add_candidates(&mut set, candidates, has_user_rules);
         let has_filter = self.mapping.status_filters().next().is_some();
         let has_selection =
@@ -151,6 +155,9 @@ impl RuleBuilder<'_> {
             scope::is_marketing(purpose)
                 && !channels.iter().any(|channel| scope::is_about_channel(purpose, channel))
         });
+        // Rules for some channels say nothing about the others.
+        let own = set.rules.iter().filter(|rule| self.concerns_purposes(rule));
+        let own: Option<Vec<String>> = own.map(|rule| channel(rule).cloned()).collect();
         let mut doubtful = Vec::new();
         for (mut rule, mut confidence) in candidates {
             let column = self.column(&rule);
@@ -193,7 +200,10 @@ impl RuleBuilder<'_> {
             }
             let asks_further =
                 has_only_hints && confidence == Confidence::Certain && skips_rows(&rule, column);
-            if (has_user_rules && !asks_further)
+            let is_independent = own.as_ref().zip(channel(&rule)).is_some_and(|(own, channel)| {
+                confidence == Confidence::Certain && !own.contains(channel)
+            });
+            if (has_user_rules && !asks_further && !is_independent)
                 || confidence == Confidence::Doubtful
                 || (!has_main_channel && self.is_side_channel(&rule))
             {
@@ -216,8 +226,7 @@ impl RuleBuilder<'_> {
         let taken =
             taken.chain(self.mapping.only_if.keys()).filter_map(|name| position(self.names, name));
         let taken: Vec<usize> = taken.chain(self.columns.iter().map(|column| column.0)).collect();
-        let has_only_phones = self.has_type("phone") && !self.has_type("email");
-        let context = Context::new(self.names, self.survey, has_only_phones);
+        let context = self.context();
         let mut candidates: Vec<_> =
             export_rules.into_iter().map(|rule| (rule, Confidence::Certain)).collect();
         let purposes = &self.mapping.purposes;
@@ -230,7 +239,7 @@ impl RuleBuilder<'_> {
             candidates.extend(context.infer(index));
             check_entries(set.rules.len() + candidates.len(), "rules")?;
         }
-        if self.columns.iter().any(|column| column.1 == ColumnKind::Purposes) {
+        if self.has_row_purposes() {
             return Ok(candidates);
         }
         // A general opt-out column yields to one that names a purpose outside marketing.
@@ -266,12 +275,22 @@ impl RuleBuilder<'_> {
     /// Returns whether a rule can decide a row. The mapping may have been saved for other purposes.
     pub fn concerns_purposes(&self, rule: &Rule) -> bool {
         let mut purposes = self.mapping.purposes.iter();
-        self.columns.iter().any(|column| column.1 == ColumnKind::Purposes)
+        self.has_row_purposes()
             || purposes.any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
     }
 
     pub fn column(&self, rule: &Rule) -> &ColumnSurvey {
         &self.survey.columns[position(self.names, &rule.column).unwrap_or_default()]
+    }
+
+    pub fn context(&self) -> Context<'_> {
+        let has_only_phones = self.has_type("phone") && !self.has_type("email");
+        Context::new(self.names, self.survey, has_only_phones)
+    }
+
+    /// Returns whether each row names its own purposes.
+    pub fn has_row_purposes(&self) -> bool {
+        self.columns.iter().any(|column| column.1 == ColumnKind::Purposes)
     }
 
     fn has_type(&self, kind: &str) -> bool {
@@ -398,7 +417,7 @@ pub fn channel(rule: &Rule) -> Option<&String> {
 }
 
 /// Returns whether `rule` has an effect on some row.
-fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
+pub fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
     let matcher = Matcher::new(rule);
     let mut values = column.values().into_iter();
     column.is_truncated || values.any(|value| matcher.effect(value.0) != RowEffect::NoEffect)

@@ -13,6 +13,7 @@ use super::{
     markers,
     roles::{self, Role},
     rule::Matcher,
+    shared_numbers::SharedNumbers,
     words::{Word, key},
 };
 use crate::{
@@ -48,6 +49,7 @@ pub struct Survey {
     /// Whether each column is named as an identifier column.
     is_identifier: Vec<bool>,
     time_column: Option<usize>,
+    pub shared_numbers: SharedNumbers,
 }
 
 #[derive(Default)]
@@ -119,6 +121,7 @@ impl Survey {
             is_complete,
             is_identifier: names.iter().map(is_named).collect(),
             time_column,
+            shared_numbers: SharedNumbers::new(names),
         }
     }
 
@@ -154,6 +157,7 @@ impl Survey {
             self.columns.resize_with(seen, ColumnSurvey::default);
         }
         self.rows += 1;
+        self.shared_numbers.add(fields);
         self.aligned_rows += u64::from(is_aligned);
         for (index, (column, field)) in self.columns.iter_mut().zip(fields).enumerate() {
             let text = unwrap_cell(field.as_ref());

@@ -3,14 +3,14 @@
 use refrain_domain::escaped;
 
 use crate::{
-    Cause, Question, Rule, ValueCount,
+    Cause, Question, Rule, ValueCount, Words,
     columns::{has_word, name_words, position},
     mapping::{
         Resolved, Survey,
         date_kind::DateKind,
         dates::has_times,
         markers,
-        roles::{self, Role},
+        roles::{self, PROSE, Role},
         rule::ANY_VALUE,
         rule_set, scope,
         survey::ColumnSurvey,
@@ -27,9 +27,6 @@ const ATTRIBUTES: &str = "agent anrede bounce brand by campaign category channel
 /// Parts of the names of columns that sort people into states.
 const STATUS_STEMS: &str = "disposition durum frequency outcome preference result situacao \
     situacion stage status statut статус состояние 状態 状态 상태";
-
-/// Words in the names of columns with free text.
-const PROSE: &str = "comment comments description feedback message note notes reason";
 
 /// The ways onto a suppression list other than the person's own request.
 const SOURCES: [&str; 8] =
@@ -87,10 +84,20 @@ impl Resolved {
             question
         };
         let unread = self.unread.iter().filter(divides).map(question);
+        let column =
+            |rule: &Rule| &survey.columns[position(names, &rule.column).unwrap_or_default()];
+        let (neutral, others): (Vec<&Rule>, _) = self.mapping.rules.iter().partition(|rule| {
+            rule.words == Some(Words::Status) && !rule_set::has_effect(rule, column(rule))
+        });
+        // HubSpot's `Marketing contact` is a billing category of the contacts in any export.
+        let is_contact = |value: &(&str, u64)| key(value.0) == "marketingcontact";
+        let contacts =
+            neutral.into_iter().filter(|rule| column(rule).values().iter().any(is_contact));
+        let contacts = contacts.map(|rule| rule_set::question(Cause::EveryRow, rule, column(rule)));
         // A reason, a complaint or one channel's flag decides only if nothing else is about
         // opt-outs.
-        let partial = self.mapping.rules.iter().map(|rule| {
-            let column = &survey.columns[position(names, &rule.column)?];
+        let partial = others.into_iter().map(|rule| {
+            let column = column(rule);
             let is_marker = matches!(roles::classify(&rule.column).0, Role::Cause | Role::Detail);
             let is_channel = rule_set::channel(rule).is_some();
             let is_unset = (is_marker && column.has_any(&[Word::No, Word::Blank]))
@@ -101,7 +108,8 @@ impl Resolved {
         let partial: Option<Vec<Question>> = partial.collect();
         let mut questions: Vec<_> = unread.chain(partial.into_iter().flatten()).collect();
         if questions.is_empty() {
-            questions.extend(self.other_channel_question(names, survey));
+            questions
+                .extend(self.other_channel_question(names, survey).into_iter().chain(contacts));
         }
         let mut columns = names.iter().zip(&survey.columns);
         if questions.is_empty() && !columns.any(|(name, column)| has_withdrawals(name, column)) {
@@ -120,7 +128,7 @@ impl Resolved {
     fn other_channel_question(&self, names: &[String], survey: &Survey) -> Option<Question> {
         let purposes = &self.mapping.purposes;
         let purpose = purposes.iter().find(|purpose| scope::is_marketing(purpose))?.clone();
-        if self.mapping.known_columns.is_some() {
+        if self.mapping.known_columns.is_some() && !self.mapping.is_reused {
             return None;
         }
         self.foreign.iter().find_map(|rule| {

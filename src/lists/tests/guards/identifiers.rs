@@ -175,3 +175,15 @@ fn invalid_identifier_of_the_channel_is_missed() {
         );
     }
 }
+
+#[test]
+fn number_that_colleagues_share_is_pointed_out() {
+    let notes = |text: &str, mapping: &Mapping| open(text, mapping).unwrap().notes().concat();
+    let text = list("Phone,opt_out", &["+12025550101,1", "+12025550101,0"]);
+    let mut mapping = options(&[EMAIL]);
+    assert!(notes(&text, &mapping).contains("pass --column ignore=Phone"));
+    assert!(!notes(&text.replace("b@", "A@"), &mapping).contains("share"));
+    assert!(!notes(&text, &options(&[SMS])).contains("share"));
+    mapping.set_column("Phone", "ignore");
+    assert!(!notes(&text, &mapping).contains("share"));
+}

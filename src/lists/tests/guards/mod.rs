@@ -4,6 +4,7 @@ mod answers;
 mod identifiers;
 mod reports;
 mod requests;
+mod reuse;
 mod rows;
 mod times;
 

@@ -43,6 +43,14 @@ fn request_in_plain_words_raises_a_question() {
         (EMAIL, "Do not call. Same for email"),
         (EMAIL, "Do not call Mr. Smith or email him"),
         (EMAIL, "do not call or contact"),
+        (EMAIL, "asked to be removed"),
+        (EMAIL, "take off mailing list"),
+        (EMAIL, "Withdrew consent"),
+        (EMAIL, "Complained about spam"),
+        (EMAIL, "exclude-from-marketing"),
+        (EMAIL, "DNE"),
+        (EMAIL, "No marketing - per sales"),
+        (EMAIL, "Do not contact (told us on the phone)"),
         (EMAIL, "Unsubscribed. No calls"),
         (EMAIL, "\"do not call, text or email\""),
         (EMAIL, "\"Angry, no calls, texts, or emails\""),
@@ -175,4 +183,10 @@ fn answer_does_not_dismiss_more_requests_than_a_question_can_list() {
     let text = format!("email,opt_out,Notes\n{}", rows.collect::<String>());
     let answer = with_rules(EMAIL, &["Notes=dnc since week 0"]);
     assert_asks(&text, &answer, "p", &["dnc since week 64,"]);
+}
+
+#[test]
+fn suggested_flag_includes_a_reply_that_is_a_request() {
+    let text = "phone,Body\n+12025550101,STOP\n+12025550102,Stop texting me\n+12025550103,Hi\n";
+    assert_asks(text, &options(&[SMS]), "+", &["'Body=STOP,Stop texting me'"]);
 }

@@ -357,3 +357,46 @@ fn guards_leave_clear_lists_alone() {
         "audit": [{"change": {"status": "subscribed"}}]}"#;
     assert_silent(text, &options(&[EMAIL]), "a");
 }
+
+#[test]
+fn billing_status_does_not_make_a_list_of_contacts_a_suppression_list() {
+    let text = list("Marketing contact status", &["Marketing contact", "Non-marketing contact"]);
+    assert_asks(&text, &options(&[EMAIL]), "", &["every row would be opted out"]);
+    let text = list("status,Spam Complaint", &["verified,true", "verified,false"]);
+    assert_asks(&text, &options(&[EMAIL]), "a", &["`Spam Complaint`"]);
+}
+
+#[test]
+fn merged_exports_of_subscribers_and_opt_outs_are_not_a_suppression_list() {
+    for column in ["UNSUB_TIME", "CLEAN_TIME"] {
+        let text = format!(
+            "Email Address,MEMBER_RATING,LAST_CHANGED,LEID,EUID,{column}\n\
+             a@example.com,2,2025-01-01 10:00:00,1,aa,\nb@example.com,2,,2,bb,2025-03-01 10:00:00\n"
+        );
+        let (imported, questions) = outcome(&text, &options(&[EMAIL]));
+        assert!(!imported.contains('a') && questions.contains(column), "{imported}: {questions}");
+    }
+}
+
+#[test]
+fn note_is_not_imported_while_a_question_is_open() {
+    let text = list("Newsletter,Notes", &["yes,Do not send substitutes", "no,"]);
+    assert_asks(&text, &options(&[EMAIL]), "", &["`Newsletter`"]);
+}
+
+#[test]
+fn sales_stage_of_a_known_export_can_state_an_opt_out() {
+    let rows = ["Open - Not Contacted,true", "Unsubscribed,false", "Do Not Contact,false"];
+    let text = list("Status,HasOptedOutOfEmail", &rows);
+    assert_asks(&text, &options(&[EMAIL]), "ab", &["`Do Not Contact`"]);
+    let text = list("Status,HasOptedOutOfEmail", &["Junk,false", "Working,true"]);
+    assert_silent(&text, &options(&[EMAIL]), "b");
+}
+
+#[test]
+fn abbreviated_flag_beside_a_status_raises_a_question() {
+    for name in ["DNC", "DNE", "Remove"] {
+        let text = list(&format!("Status,{name}"), &["unsubscribed,", "subscribed,x"]);
+        assert_asks(&text, &options(&[EMAIL]), "a", &[&format!("{name}=x")]);
+    }
+}

@@ -269,7 +269,7 @@ impl Form {
         let mapping = Mapping::parse(text);
         let mut mapping =
             mapping.map_err(|error| invalid_file(format!("invalid mapping: {error}")))?;
-        mapping.purposes = fields.all("purpose");
+        mapping.set_purposes(fields.all("purpose"));
         mapping.all_rows |= fields.has("all_rows");
         for name in ["country", "answer_country"] {
             let country = convert::region(&fields.get(name).trim().to_uppercase())?;

@@ -1,0 +1,85 @@
+//! Tests for answers and saved mappings in lists with several channels.
+
+use super::*;
+
+fn purposes(text: &str, mapping: &Mapping) -> Vec<String> {
+    let of_row = |line| match line {
+        Line::Row(_, row, _) => row.purposes.join(" "),
+        _ => String::new(),
+    };
+    read_all(open(text, mapping).unwrap()).into_iter().map(of_row).collect()
+}
+
+fn reused_for_texts(text: &str) -> Mapping {
+    let saved = open(text, &options(&[EMAIL])).unwrap().saved_mapping();
+    let mut mapping = Mapping::parse(&saved.to_string()).unwrap();
+    mapping.set_purposes(vec![SMS.to_owned()]);
+    mapping
+}
+
+#[test]
+fn answer_about_one_channel_keeps_the_other() {
+    let rows = [
+        "+12025550101,Subscribed,Unsubscribed",
+        "+12025550102,Subscribed,Pending",
+        "+12025550103,Unsubscribed,Subscribed",
+    ];
+    let text = list("Mobile,Email Status,SMS Status", &rows);
+    let (sms, email) = ("SMS Status=Unsubscribed", "Email Status=Unsubscribed");
+    for rules in [&[sms][..], &[sms, email]] {
+        let mut mapping = with_rules("marketing", rules);
+        assert_eq!(purposes(&text, &mapping), [SMS, "", EMAIL]);
+        mapping.purposes = options(&[EMAIL, SMS]).purposes;
+        assert_eq!(purposes(&text, &mapping), [SMS, "", EMAIL]);
+        // No other column decides about sales, so the answer does.
+        mapping.purposes.push("sale".to_owned());
+        assert_eq!(purposes(&text, &mapping)[1], "");
+    }
+}
+
+#[test]
+fn mapping_for_email_does_not_date_an_opt_out_of_texts() {
+    let rows = ["+12025550101,true,2024-03-01T10:00:00Z,true", "+12025550102,false,,false"];
+    let text = list("Mobile,Email Opt Out,Email Opt Out Date,SMS Opt Out", &rows);
+    let lines = read_all(open(&text, &reused_for_texts(&text)).unwrap());
+    assert!(matches!(&lines[0], Line::Row(_, row, _) if row.expressed_at.is_none()), "{lines:?}");
+}
+
+#[test]
+fn mapping_for_email_raises_the_same_questions_about_texts_as_none() {
+    for (header, rows) in [
+        ("Email Opt Out,Spam Complaint", ["TRUE,no", "FALSE,yes", "FALSE,no"]),
+        ("Email Opt Out,Name", ["TRUE,A", "FALSE,B", "FALSE,C"]),
+        (
+            "Status,SMS Status",
+            ["unsubscribed,subscribed", "cleaned,subscribed", "subscribed,unsubscribed"],
+        ),
+    ] {
+        let rows = (1..).zip(rows).map(|(number, row)| format!("+1202555010{number},{row}"));
+        let rows: Vec<String> = rows.collect();
+        let rows: Vec<&str> = rows.iter().map(String::as_str).collect();
+        let text = list(&format!("Mobile,{header}"), &rows);
+        let expected = outcome(&text, &options(&[SMS]));
+        assert_ne!(expected.1, "", "{header}");
+        assert_eq!(outcome(&text, &reused_for_texts(&text)), expected, "{header}");
+    }
+}
+
+#[test]
+fn reused_mapping_keeps_the_values_that_the_user_added() {
+    let text = list("Mobile,Status", &["+12025550101,paused", "+12025550102,subscribed"]);
+    let rule = "column = 'Status'\npurpose = 'marketing'\nwords = 'status'\nopted_out = ['paused']";
+    let settings = format!("known_columns = ['email', 'Mobile']\n[[rule]]\n{rule}");
+    let mut mapping = mapping(EMAIL, &settings);
+    mapping.set_purposes(vec![SMS.to_owned()]);
+    assert_silent(&text, &mapping, "a");
+}
+
+#[test]
+fn status_decides_again_without_the_rule_that_replaced_it() {
+    let text = list("Status,Group", &["subscribed,Leavers", "unsubscribed,A", "subscribed,B"]);
+    let mut saved = open(&text, &with_rules(EMAIL, &["Group=Leavers"])).unwrap().saved_mapping();
+    assert_silent(&text, &saved, "ab");
+    saved.set_column("Group", "ignore");
+    assert_silent(&text, &saved, "b");
+}
