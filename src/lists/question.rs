@@ -10,7 +10,6 @@ use refrain_formats::labels::pluralize;
 
 use super::{
     RowEffect,
-    columns::simplified,
     mapping::{
         markers,
         roles::{self, Role, is_opt_in_time},
@@ -403,11 +402,11 @@ impl Question {
 }
 
 fn selection_flag(column: &str, values: &[ValueCount]) -> String {
-    // `Reply STOP to unsubscribe` is the footer of an outgoing message.
+    // Only a plain request is safe to suggest. A reply can also say `do not stop`, and an outgoing
+    // message `reply STOP to opt out`.
     let is_request = |text: &str| {
         roles::classify(column).0 == Role::Message
-            && markers::find(text, &[]).is_some()
-            && !simplified(text).contains("stopto")
+            && markers::channel(text) == Some("marketing.sms")
     };
     let is_opt_out = |count: &&ValueCount| match count.effect {
         RowEffect::Stop => is_request(&count.value),

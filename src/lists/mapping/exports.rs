@@ -36,11 +36,15 @@ pub struct Export {
     pub expect: BTreeMap<String, Vec<String>>,
 }
 
-/// Returns the most specific format that matches the column names. A file that merges an export of
-/// subscribers with one of opt-outs has neither format.
+/// Returns the most specific format that matches the column names.
 pub fn recognize(names: &[String]) -> Option<&'static Export> {
-    let best = matching(names).max_by_key(|export| export.header.len())?;
-    (best.lists_everyone || matching(names).all(|export| !export.lists_everyone)).then_some(best)
+    matching(names).max_by_key(|export| export.header.len())
+}
+
+/// Returns whether the column names match both an export of opt-outs and one of subscribers.
+pub fn is_merged(names: &[String]) -> bool {
+    matching(names).any(|export| export.lists_everyone)
+        && matching(names).any(|export| !export.lists_everyone)
 }
 
 fn matching(names: &[String]) -> impl Iterator<Item = &'static Export> {
@@ -53,9 +57,6 @@ fn matching(names: &[String]) -> impl Iterator<Item = &'static Export> {
 pub fn resemble(names: &[String]) -> Option<&'static Export> {
     /// Minimum length of a column name that identifies a product on its own.
     const DISTINCTIVE_BYTES: usize = 16;
-    if matching(names).next().is_some() {
-        return None;
-    }
     let keys: Vec<String> = names.iter().map(|name| simplified(name)).collect();
     let is_close = |export: &&Export| {
         let header = export.header.iter();

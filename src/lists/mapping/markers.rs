@@ -11,13 +11,13 @@ use crate::{
 };
 
 /// Stems that start at a word and may span several words.
-const STEMS: &str = "abgemeldet askedtoberemoved blacklist blocklist ceaseanddesist \
-    complainedaboutspam consentwithdrawn desabonn desinscri excludefromemail excludefrommarketing \
-    keinewerbung markedasspam naocontactar naocontatar nepascontacter nichtanschreiben \
-    nichtkontaktieren nietbenaderen nocontactar noncontattare optedout optout removefromemail \
-    removefromlist removefrommailing removefromnewsletter removeme repliedstop revokedconsent \
-    spamcomplaint spamreport stopcalling stopcontacting stopemailing stoptexting suppressed \
-    suppressionlist takemeoff textedstop unsub werbesperre withdrewconsent";
+const STEMS: &str = "abgemeldet blacklist blocklist ceaseanddesist complainedaboutspam \
+    consentwithdrawn desabonn desinscri excludefromemail excludefrommarketing keinewerbung \
+    markedasspam naocontactar naocontatar nepascontacter nichtanschreiben nichtkontaktieren \
+    nietbenaderen nocontactar noncontattare optedout optout removefromemail removefromlist \
+    removefrommailing removefromnewsletter removeme repliedstop revokedconsent spamcomplaint \
+    spamreport stopcalling stopcontacting stopemailing stoptexting suppressed suppressionlist \
+    takemeoff textedstop unsub werbesperre withdrewconsent";
 
 /// The verbs that complete `do not`. Others, as in `do not bend`, are about something else.
 const VERBS: &str = "advertise allow bulk call communicate contact disturb email fax mail market \
@@ -27,19 +27,22 @@ const VERBS: &str = "advertise allow bulk call communicate contact disturb email
 const ABBREVIATIONS: &str = "dnc dncc dncl dnd dne";
 
 /// Values that count only as a whole tag.
-const TAGS: &str = "cleaned complained nocalls nocontact noemail noemails nomarketing \
-    nonewsletter nosms notext notexts stop suppress suppression";
+const TAGS: &str = "askedtoberemoved cleaned complained nocalls nocontact noemail noemails \
+    nomarketing nonewsletter nosms notext notexts stop suppress suppression";
 
-/// The words that name each channel without doubt, unlike `mail` or `phone`.
-const CHANNELS: [(&str, &str); 3] = [
-    ("marketing.email", "email emailed emailing emails"),
-    ("marketing.phone", "call called calling calls"),
-    ("marketing.sms", "sms text texted texting texts"),
+/// The nouns and the verb forms that name each channel without doubt, unlike `mail` or `phone`.
+const CHANNELS: [(&str, &str, &str); 3] = [
+    ("marketing.email", "email emails", "emailed emailing"),
+    ("marketing.phone", "call calls", "called calling"),
+    ("marketing.sms", "sms text texts", "texted texting"),
 ];
 
-/// The other words of a tag that opts out of one channel.
-const PLAIN_WORDS: &str = "again asked be do further me more never no not opt opted optout out \
-    please prefers requested sending stop to unsub unsubscribe unsubscribed";
+/// The other words of a tag that opts out of one channel, such as `sms opt out`.
+const TAG_WORDS: &str = "do no not opt opted optout out unsub unsubscribe unsubscribed";
+
+/// The other words of a note that does so, such as `asked not to be called`.
+const NOTE_WORDS: &str =
+    "again asked be do further me more never no not please prefers requested sending stop to";
 
 /// Words after which a channel may only say how the request arrived, as in `unsubscribed by phone`.
 const ROUTES: &str = "by on over via";
@@ -68,15 +71,15 @@ pub fn tags(text: &str) -> impl Iterator<Item = &str> {
     text.split([',', ';', '|', '\n']).map(trim)
 }
 
-/// Like [`tags`], but keeps an enumeration such as `do not call, text or email` whole.
+/// Returns the [`tags`], followed by each enumeration such as `do not call, text or email`.
 pub fn clauses(text: &str) -> impl Iterator<Item = &str> {
     let ends = text.match_indices([',', ';', '|', '\n']).filter(|(at, separator)| {
         *separator != "," || !phrases::continues_enumeration(&text[at + 1..])
     });
     let mut start = 0;
-    ends.map(|(at, _)| at)
-        .chain([text.len()])
-        .map(move |end| trim(&text[std::mem::replace(&mut start, end + 1)..end]))
+    let ends = ends.map(|(at, _)| at).chain([text.len()]);
+    let parts = ends.map(move |end| trim(&text[std::mem::replace(&mut start, end + 1)..end]));
+    tags(text).chain(parts.filter(|part| part.contains(',')))
 }
 
 /// Splits a clause into its sentences and asides.
@@ -151,10 +154,15 @@ pub fn channel(tag: &str) -> Option<&'static str> {
     plain_channel(tag).filter(|_| find(tag, &[]).is_some())
 }
 
-/// Returns the channel of a tag that is one sentence of its names and [`PLAIN_WORDS`].
+/// Returns the channel of a tag that is one sentence about nothing else.
 fn plain_channel(tag: &str) -> Option<&'static str> {
-    let is_plain = |names| has_word(tag, names) && has_only(tag, &[names, PLAIN_WORDS]);
-    let (channel, _) = CHANNELS.iter().find(|(_, names)| is_plain(names))?;
+    // In `called to stop`, the channel says how the request arrived.
+    let is_note = name_words(tag).first().is_some_and(|word| is_in(NOTE_WORDS, word));
+    let (channel, ..) = CHANNELS.iter().find(|(_, nouns, verbs)| {
+        (has_word(tag, nouns) || has_word(tag, verbs))
+            && (has_only(tag, &[nouns, TAG_WORDS])
+                || (is_note && has_only(tag, &[nouns, verbs, NOTE_WORDS])))
+    })?;
     (sentences(tag).count() == 1).then_some(channel)
 }
 

@@ -1,7 +1,7 @@
 //! Recognizes the columns that are about subscription, consent or suppression by their names.
 
 use super::{markers, scope, words::Word};
-use crate::columns::{is_in, name_words, simplified};
+use crate::columns::{has_only, has_word, is_in, name_words, simplified};
 
 /// Words in the names of columns that say how a choice was made.
 pub const ORIGINS: &str = "method origin source via";
@@ -84,8 +84,8 @@ const NEGATIONS: &str = "disabled exclude excluded kein keine no not refus refus
 
 /// Words that suggest an opt-out flag, but are too vague for a rule.
 const NEGATIVE_WORDS: &str = "banned bloctel ctps declined disabled disturb dnc dnd exclude \
-    excluded halt mps muted objected objection oposicion opposition opposizione paused remove \
-    removed robinson stop stopped suspended tps widerruf widerrufen";
+    excluded halt mps muted objected objection oposicion opposition opposizione paused removed \
+    robinson stop stopped suspended tps widerruf widerrufen";
 
 /// Verbs that concern a record or a parcel instead of the person.
 const RECORD_VERBS: &str = "bend change delete edit merge modify overwrite ship sync";
@@ -249,10 +249,11 @@ pub fn is_about_past(name: &str) -> bool {
 /// Returns whether a name suggests a flag that is set for an opt-out of one of `purposes`.
 pub fn is_negative_flag(name: &str, purposes: &[String]) -> bool {
     let is_request = markers::find(name, &[]).is_some() && classify(name).0 == Role::Unknown;
-    let is_bounce = matches!(&*simplified(name), "bounced" | "hasbounced" | "isbounced")
+    let is_bounce = has_word(name, "bounced")
+        && has_only(name, &["bounced email has is"])
         && scope::may_need("email", purposes);
     let name = Name(name_words(name));
-    (name.has(NEGATIVE_WORDS) || is_request || is_bounce)
+    (name.has(NEGATIVE_WORDS) || name.0 == ["remove"] || is_request || is_bounce)
         && !name.has(CLEARANCES)
         && !name.has(UNRELATED)
         && !name.has(OTHER_SUBJECTS)

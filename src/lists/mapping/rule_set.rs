@@ -5,7 +5,7 @@ use refrain_domain::escaped;
 use super::{
     Mapping, RowEffect, Rule, Survey, Words, check_entries,
     dates::has_times,
-    exports::Export,
+    exports::{self, Export},
     infer::{Confidence, Context},
     markers,
     person::Columns,
@@ -36,6 +36,7 @@ pub struct RuleBuilder<'a> {
 
 /// The complete rules of a list, and the doubts about them.
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct RuleSet {
     pub rules: Vec<Rule>,
     /// Inferred rules that are not applied. Their opt-outs only raise a question.
@@ -53,6 +54,8 @@ pub struct RuleSet {
     pub lacks_email_status: bool,
     /// Whether neither the user nor a rule tells the rows apart.
     pub selects_all: bool,
+    /// Whether the user's answers leave some channels to the other columns.
+    has_limited_answers: bool,
 }
 
 impl RuleBuilder<'_> {
@@ -65,7 +68,7 @@ impl RuleBuilder<'_> {
         let mut set = RuleSet { rules: self.user_rules(notes), ..RuleSet::default() };
         let has_user_rules = set.rules.iter().any(|rule| self.concerns_purposes(rule));
         let candidates = self.candidates(&mut set, export_rules, notes)?;
-        self.limit_answers(&mut set.rules, &candidates);
+        set.has_limited_answers = self.limit_answers(&mut set.rules, &candidates);
         self.remember_answers(&mut set);
         let mut doubtful = self.add_candidates(&mut set, candidates, has_user_rules);
         let has_filter = self.mapping.status_filters().next().is_some();
@@ -89,6 +92,11 @@ impl RuleBuilder<'_> {
         if let Some(rule) = self.progress_rule(&set.rules).filter(|_| self.export.is_none()) {
             let question = question(Cause::EveryRow, rule, self.column(rule));
             set.questions.push(question);
+            set.doubts_unmarked = true;
+        }
+        let own = set.rules.iter().find(|rule| self.export.is_some_and(|e| e.knows(&rule.column)));
+        if let Some(rule) = own.filter(|_| exports::is_merged(self.names)) {
+            set.questions.push(question(Cause::EveryRow, rule, self.column(rule)));
             set.doubts_unmarked = true;
         }
         if has_selection {
@@ -155,9 +163,6 @@ impl RuleBuilder<'_> {
             scope::is_marketing(purpose)
                 && !channels.iter().any(|channel| scope::is_about_channel(purpose, channel))
         });
-        // Rules for some channels say nothing about the others.
-        let own = set.rules.iter().filter(|rule| self.concerns_purposes(rule));
-        let own: Option<Vec<String>> = own.map(|rule| channel(rule).cloned()).collect();
         let mut doubtful = Vec::new();
         for (mut rule, mut confidence) in candidates {
             let column = self.column(&rule);
@@ -200,9 +205,7 @@ impl RuleBuilder<'_> {
             }
             let asks_further =
                 has_only_hints && confidence == Confidence::Certain && skips_rows(&rule, column);
-            let is_independent = own.as_ref().zip(channel(&rule)).is_some_and(|(own, channel)| {
-                confidence == Confidence::Certain && !own.contains(channel)
-            });
+            let is_independent = set.has_limited_answers && confidence == Confidence::Certain;
             if (has_user_rules && !asks_further && !is_independent)
                 || confidence == Confidence::Doubtful
                 || (!has_main_channel && self.is_side_channel(&rule))

@@ -13,11 +13,14 @@ const NUMBERS_MAX: usize = 20_000;
 /// Maximum length in bytes of a cell that is examined.
 const CELL_BYTES_MAX: usize = 254;
 
+/// Number of digits by which numbers are compared.
+const DIGITS: usize = 9;
+
 pub struct SharedNumbers {
     email_column: Option<usize>,
     phone_columns: Vec<usize>,
     /// The first address that each number appears with.
-    owners: HashMap<String, String>,
+    owners: HashMap<Vec<u8>, String>,
     /// The first column in which a number appears with another address.
     shared: Option<usize>,
 }
@@ -48,8 +51,7 @@ impl SharedNumbers {
             return;
         };
         for index in &self.phone_columns {
-            if let Some(number) = text(*index).filter(|text| resembles_number(text)) {
-                let digits = number.chars().filter(char::is_ascii_digit).collect();
+            if let Some(digits) = text(*index).and_then(last_digits) {
                 let owner = self.owners.entry(digits).or_insert_with(|| address.to_owned());
                 if !owner.eq_ignore_ascii_case(address) {
                     self.shared = Some(*index);
@@ -69,4 +71,11 @@ impl SharedNumbers {
             shell_word(&format!("ignore={}", names[index]))
         ))
     }
+}
+
+/// Returns the last digits of a number, which do not depend on its country code or trunk prefix.
+fn last_digits(text: &str) -> Option<Vec<u8>> {
+    let digits: Vec<u8> = text.bytes().rev().filter(u8::is_ascii_digit).take(DIGITS).collect();
+    let is_placeholder = digits.iter().all(|digit| *digit == digits[0]);
+    (resembles_number(text) && !is_placeholder).then_some(digits)
 }

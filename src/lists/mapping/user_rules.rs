@@ -11,7 +11,7 @@ use super::{
     markers,
     roles::{self, Role},
     rule::Matcher,
-    rule_set::{LISTED_VALUES_MAX, RuleBuilder, RuleSet, channel, skips_rows},
+    rule_set::{LISTED_VALUES_MAX, RuleBuilder, RuleSet, skips_rows},
     scope,
     survey::ColumnSurvey,
     words::{Word, key},
@@ -31,10 +31,8 @@ impl RuleBuilder<'_> {
         };
         let mut rules = self.mapping.rules.clone();
         rules.retain(|rule| !is_ignored(rule));
-        // What was inferred for other purposes, or next to a rule that is gone, is inferred again.
         if self.mapping.is_reused || self.has_lost_selection(&rules) {
-            let context = self.context();
-            rules.retain(|rule| !self.is_inferred(rule, &context));
+            self.forget_inferred(&mut rules);
         }
         for rule in rules.iter().filter(|rule| rule.words.is_none()) {
             notes.extend(self.absent_values(&rule.column, &rule.opted_out));
@@ -42,7 +40,8 @@ impl RuleBuilder<'_> {
         rules
     }
 
-    /// Returns whether a saved status leaves its subscribers to another rule, but none skips them.
+    /// Returns whether the saved rules would opt out subscribers. Next to `--opted-out-if`, a status
+    /// is saved with `subscribed` as `no_effect`, and the user may later remove the deciding rule.
     fn has_lost_selection(&self, rules: &[Rule]) -> bool {
         let mut deferred = rules.iter().flat_map(|rule| &rule.no_effect);
         self.mapping.known_columns.is_some()
@@ -51,49 +50,81 @@ impl RuleBuilder<'_> {
             && !rules.iter().any(|rule| Matcher::new(rule).can_skip())
     }
 
-    /// Returns whether inference finds the same opt-outs in the rule's column.
+    /// Removes the rules that inference would add again, so that it can also raise its questions.
+    /// If the user has chosen one of the deciding rules, the others depend on it and are kept.
+    fn forget_inferred(&self, rules: &mut Vec<Rule>) {
+        let context = self.context();
+        let is_chosen = |rule: &Rule| !self.is_inferred(rule, &context);
+        let mut saved = rules.iter().filter(|rule| !rule.is_answer && self.concerns_purposes(rule));
+        let has_chosen = saved.any(is_chosen);
+        rules.retain(|rule| is_chosen(rule) || (has_chosen && self.concerns_purposes(rule)));
+    }
+
+    /// Returns whether inference selects the same values as `rule`, and skips all that it skips.
     fn is_inferred(&self, rule: &Rule, context: &Context) -> bool {
-        let (matcher, values) = (Matcher::new(rule), self.column(rule).values());
-        let values =
-            || values.iter().map(|value| value.0).chain(rule.opted_out.iter().map(|v| &**v));
+        let matcher = Matcher::new(rule);
+        let listed = rule.opted_out.iter().chain(&rule.not_opted_out).map(String::as_str);
+        let present = self.column(rule).values().into_iter().map(|value| value.0);
+        let values: Vec<&str> = listed.chain(present).collect();
         let is_same = |(other, confidence): (Rule, Confidence)| {
             let inferred = Matcher::new(&other);
-            let selects = |matcher: &Matcher, value| matcher.effect(value) == RowEffect::OptedOut;
-            confidence == Confidence::Certain
+            let agrees = |value: &&str| match (matcher.effect(value), inferred.effect(value)) {
+                (RowEffect::NoEffect | RowEffect::Stop, effect) => effect != RowEffect::OptedOut,
+                (own, effect) => own == effect,
+            };
+            confidence != Confidence::Guess
                 && (&other.purpose, other.words) == (&rule.purpose, rule.words)
-                && values().all(|value| selects(&inferred, value) == selects(&matcher, value))
+                && values.iter().all(agrees)
         };
         let index = position(self.names, &rule.column).filter(|_| !rule.is_answer);
         index.is_some_and(|index| context.infer(index).into_iter().any(is_same))
     }
 
-    /// Limits an answer about a column such as `SMS Status` to its channel, if the list has a
-    /// status for each requested channel.
-    pub(super) fn limit_answers(&self, rules: &mut [Rule], candidates: &[(Rule, Confidence)]) {
-        let purposes = &self.mapping.purposes;
-        let named = |rule: &Rule| {
-            let is_status =
-                roles::is_choice(&rule.column) || roles::classify(&rule.column).0 == Role::Status;
-            let [topic] = specific_topics(&rule.column)[..] else { return None };
-            let is_requested = purposes.iter().any(|purpose| scope::applies(Some(topic), purpose));
-            (rule.is_answer && is_status && is_requested && scope::is_marketing(topic))
-                .then(|| topic.to_owned())
-        };
+    /// Limits an answer about a column such as `SMS Status` to its channel, if other columns decide
+    /// about the other requested channels. Returns whether it did.
+    pub(super) fn limit_answers(
+        &self,
+        rules: &mut [Rule],
+        candidates: &[(Rule, Confidence)],
+    ) -> bool {
+        let answered: Vec<&str> =
+            rules.iter().filter_map(|rule| self.answered_channel(rule)).collect();
         let certain = candidates.iter().filter(|one| one.1 == Confidence::Certain);
-        let others = rules.iter().chain(certain.map(|one| &one.0));
-        let others = others
-            .filter(|rule| self.concerns_purposes(rule) && skips_rows(rule, self.column(rule)));
-        let others = others.filter_map(|rule| channel(rule).cloned());
-        let channels: BTreeSet<String> = rules.iter().filter_map(named).chain(others).collect();
+        let saved = rules.iter().filter(|rule| !rule.is_answer && self.concerns_purposes(rule));
+        let others = saved.chain(certain.map(|one| &one.0));
+        let others = others.filter(|rule| skips_rows(rule, self.column(rule)));
+        let others = others.map(|rule| rule.purpose.as_deref().unwrap_or(scope::MARKETING));
+        let scopes: BTreeSet<&str> = answered.iter().copied().chain(others).collect();
         let is_decided = |purpose: &String| {
-            purpose == scope::MARKETING
-                || channels.iter().any(|channel| scope::is_about_channel(purpose, channel))
+            scope::is_marketing(purpose)
+                && scopes.iter().any(|one| scope::applies(Some(one), purpose))
         };
-        if channels.len() > 1 && purposes.iter().all(is_decided) && !self.has_row_purposes() {
-            for rule in rules {
-                rule.purpose = named(rule).or(rule.purpose.take());
-            }
+        let purposes = &self.mapping.purposes;
+        let has_further = |channel: &&str| {
+            purposes.iter().any(|purpose| !scope::is_about_channel(purpose, channel))
+        };
+        let is_limited = answered.iter().any(has_further)
+            && scopes.len() > 1
+            && purposes.iter().all(is_decided)
+            && !self.has_row_purposes();
+        for rule in rules.iter_mut().filter(|_| is_limited) {
+            rule.purpose = self.answered_channel(rule).map(str::to_owned).or(rule.purpose.take());
         }
+        is_limited
+    }
+
+    /// Returns the requested channel whose status is in the column of an answer.
+    fn answered_channel(&self, rule: &Rule) -> Option<&'static str> {
+        let name = &rule.column;
+        let is_status = roles::is_choice(name)
+            || roles::classify(name).0 == Role::Status
+            || scope::is_topic_word(&key(name));
+        let [topic] = specific_topics(name)[..] else {
+            return None;
+        };
+        let mut purposes = self.mapping.purposes.iter();
+        let is_requested = purposes.any(|purpose| scope::applies(Some(topic), purpose));
+        (rule.is_answer && is_status && is_requested && scope::is_marketing(topic)).then_some(topic)
     }
 
     /// Turns the answers into rules that a saved mapping can apply to later lists.
@@ -123,7 +154,8 @@ fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, purposes: &[String]) 
     let note = (!declined.is_empty()).then(|| {
         let shown = quoted_list(&declined[..declined.len().min(LISTED_VALUES_MAX)]);
         let more = if declined.len() > LISTED_VALUES_MAX { " and more" } else { "" };
-        format!("not treating {shown}{more} in `{}` as an opt-out", escaped(&rule.column))
+        let column = escaped(&rule.column);
+        format!("the rule for `{column}` omits {shown}{more}; add any value that means an opt-out")
     });
     rule.not_opted_out.extend(declined);
     rule.ask_about_new = true;

@@ -183,6 +183,8 @@ fn number_that_colleagues_share_is_pointed_out() {
     let mut mapping = options(&[EMAIL]);
     assert!(notes(&text, &mapping).contains("pass --column ignore=Phone"));
     assert!(!notes(&text.replace("b@", "A@"), &mapping).contains("share"));
+    assert!(notes(&text.replacen("+1202", "202", 1), &mapping).contains("share"));
+    assert!(!notes(&text.replace("+12025550101", "000-000-0000"), &mapping).contains("share"));
     assert!(!notes(&text, &options(&[SMS])).contains("share"));
     mapping.set_column("Phone", "ignore");
     assert!(!notes(&text, &mapping).contains("share"));

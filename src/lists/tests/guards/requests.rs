@@ -43,6 +43,12 @@ fn request_in_plain_words_raises_a_question() {
         (EMAIL, "Do not call. Same for email"),
         (EMAIL, "Do not call Mr. Smith or email him"),
         (EMAIL, "do not call or contact"),
+        (EMAIL, "Called to unsubscribe"),
+        (EMAIL, "call to opt out"),
+        (SMS, "Emailed to opt out"),
+        (EMAIL, "\"no email, call or text only\""),
+        (EMAIL, "\"unsubscribed, calls and texts ok\""),
+        (SMS, "\"STOP, email or call me\""),
         (EMAIL, "asked to be removed"),
         (EMAIL, "take off mailing list"),
         (EMAIL, "Withdrew consent"),
@@ -85,6 +91,7 @@ fn note_that_requests_nothing_raises_no_question() {
         "asked not to be called",
         "please stop texting",
         "One Stop Marketing",
+        "asked to be removed from the waitlist",
         "\"no sms, newsletter\"",
         "\"do not call, prefers email or text\"",
     ] {
@@ -97,6 +104,8 @@ fn bounce_flag_beside_an_opt_out_flag_raises_a_question() {
     let text = list("email_opt_out,bounced", &["0,1", "1,0", "0,0"]);
     assert_asks(&text, &options(&[EMAIL]), "b", &["--opted-out-if bounced=1"]);
     assert_silent(&text, &with_rules(EMAIL, &["bounced=1"]), "ab");
+    let text = list("email_opt_out,Email Bounced", &["0,1", "1,0"]);
+    assert_asks(&text, &options(&[EMAIL]), "b", &["'Email Bounced=1'"]);
     let rows = ["+12025550101,0,1", "+12025550102,1,0"];
     assert_silent(&list("phone,sms_opt_out,bounced", &rows), &options(&[SMS]), "b");
     assert_silent(&list("opt_out,cheque_bounced", &["0,1", "1,0"]), &options(&[EMAIL]), "b");
@@ -174,7 +183,7 @@ fn answer_about_a_combination_of_tags_does_not_dismiss_its_parts() {
 fn answer_names_the_requests_that_it_dismisses() {
     let text = list("Tags", &["dnc", "vip;do not email", "no sms"]);
     let notes = open(&text, &with_rules(EMAIL, &["Tags=dnc"])).unwrap().notes().concat();
-    assert!(notes.contains("not treating `do not email` in `Tags` as an opt-out"), "{notes}");
+    assert!(notes.contains("the rule for `Tags` omits `do not email`;"), "{notes}");
 }
 
 #[test]
@@ -187,6 +196,7 @@ fn answer_does_not_dismiss_more_requests_than_a_question_can_list() {
 
 #[test]
 fn suggested_flag_includes_a_reply_that_is_a_request() {
-    let text = "phone,Body\n+12025550101,STOP\n+12025550102,Stop texting me\n+12025550103,Hi\n";
+    let text = "phone,Body\n+12025550101,STOP\n+12025550102,Stop texting me\n+12025550103,Hi\n\
+                +12025550104,Sale! To opt out reply STOP\n+12025550105,Do not call just text me\n";
     assert_asks(text, &options(&[SMS]), "+", &["'Body=STOP,Stop texting me'"]);
 }

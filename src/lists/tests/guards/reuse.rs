@@ -38,6 +38,38 @@ fn answer_about_one_channel_keeps_the_other() {
 }
 
 #[test]
+fn answer_about_one_channel_leaves_the_others_to_a_general_column() {
+    let rows = ["+12025550101,Subscribed,Unsubscribed", "+12025550102,Subscribed,Paused"];
+    for (header, column) in [("Status,SMS Status", "SMS Status"), ("Status,Texts", "Texts")] {
+        let mut mapping = with_rules("marketing", &[&format!("{column}=Unsubscribed")]);
+        mapping.other_channels = Some(OtherChannels::Keep);
+        assert_eq!(purposes(&list(&format!("Mobile,{header}"), &rows), &mapping), [SMS, ""]);
+    }
+    let rows = ["+12025550101,Subscribed,Unsubscribed,yes", "+12025550102,Verified,Subscribed,yes"];
+    let text = list("Mobile,Email Status,SMS Status,Accepts Marketing", &rows);
+    let mut mapping = with_rules(EMAIL, &["SMS Status=Unsubscribed"]);
+    mapping.purposes.push(SMS.to_owned());
+    assert_eq!(purposes(&text, &mapping), [SMS, ""]);
+}
+
+#[test]
+fn reused_mapping_with_an_uncertain_rule_still_skips_subscribers() {
+    let header = "Unsubscribed from all email,Opted out of email: Marketing Information";
+    let text = list(header, &["true,", ",true", ","]);
+    let mut mapping = open(&text, &options(&[EMAIL])).unwrap().saved_mapping();
+    mapping.set_purposes(vec!["marketing".to_owned()]);
+    assert_silent(&text, &mapping, "ab");
+}
+
+#[test]
+fn mapping_for_email_reads_the_dates_of_texts() {
+    let rows = ["+12025550101,false,,true,2025-04-01T10:00:00Z", ",true,2025-03-01,false,"];
+    let text = list("Mobile,Email Opt Out,Email Opt Out Date,SMS Opt Out,SMS Opt Out Date", &rows);
+    let table = open(&text, &reused_for_texts(&text)).unwrap();
+    assert_eq!(table.mapping().time_column.as_deref(), Some("SMS Opt Out Date"));
+}
+
+#[test]
 fn mapping_for_email_does_not_date_an_opt_out_of_texts() {
     let rows = ["+12025550101,true,2024-03-01T10:00:00Z,true", "+12025550102,false,,false"];
     let text = list("Mobile,Email Opt Out,Email Opt Out Date,SMS Opt Out", &rows);
@@ -67,12 +99,17 @@ fn mapping_for_email_raises_the_same_questions_about_texts_as_none() {
 
 #[test]
 fn reused_mapping_keeps_the_values_that_the_user_added() {
-    let text = list("Mobile,Status", &["+12025550101,paused", "+12025550102,subscribed"]);
-    let rule = "column = 'Status'\npurpose = 'marketing'\nwords = 'status'\nopted_out = ['paused']";
-    let settings = format!("known_columns = ['email', 'Mobile']\n[[rule]]\n{rule}");
-    let mut mapping = mapping(EMAIL, &settings);
-    mapping.set_purposes(vec![SMS.to_owned()]);
-    assert_silent(&text, &mapping, "a");
+    for (effect, status, imported) in [("opted_out", "paused", "a"), ("not_opted_out", "valid", "")]
+    {
+        let text = list("Mobile,Status", &[&format!("+12025550101,{status}"), ",subscribed"]);
+        let rule = "column = 'Status'\npurpose = 'marketing'\nwords = 'status'";
+        let settings = format!(
+            "known_columns = ['email', 'Mobile']\n[[rule]]\n{rule}\n{effect} = ['{status}']"
+        );
+        let mut mapping = mapping(EMAIL, &settings);
+        mapping.set_purposes(vec![SMS.to_owned()]);
+        assert_silent(&text, &mapping, imported);
+    }
 }
 
 #[test]

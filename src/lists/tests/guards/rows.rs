@@ -373,8 +373,9 @@ fn merged_exports_of_subscribers_and_opt_outs_are_not_a_suppression_list() {
             "Email Address,MEMBER_RATING,LAST_CHANGED,LEID,EUID,{column}\n\
              a@example.com,2,2025-01-01 10:00:00,1,aa,\nb@example.com,2,,2,bb,2025-03-01 10:00:00\n"
         );
-        let (imported, questions) = outcome(&text, &options(&[EMAIL]));
-        assert!(!imported.contains('a') && questions.contains(column), "{imported}: {questions}");
+        let rule = format!("{column}=*");
+        assert_asks(&text, &options(&[EMAIL]), "b", &[&rule]);
+        assert_silent(&text, &with_rules(EMAIL, &[&rule]), "b");
     }
 }
 
@@ -391,6 +392,8 @@ fn sales_stage_of_a_known_export_can_state_an_opt_out() {
     assert_asks(&text, &options(&[EMAIL]), "ab", &["`Do Not Contact`"]);
     let text = list("Status,HasOptedOutOfEmail", &["Junk,false", "Working,true"]);
     assert_silent(&text, &options(&[EMAIL]), "b");
+    let text = list("Phone,Status,HasOptedOutOfEmail", &["+12025550101,Open,false"]);
+    assert_asks(&text, &options(&[EMAIL, SMS]), "", &["no column about marketing.sms"]);
 }
 
 #[test]
@@ -399,4 +402,6 @@ fn abbreviated_flag_beside_a_status_raises_a_question() {
         let text = list(&format!("Status,{name}"), &["unsubscribed,", "subscribed,x"]);
         assert_asks(&text, &options(&[EMAIL]), "a", &[&format!("{name}=x")]);
     }
+    let text = list("Status,Remove Branding", &["unsubscribed,", "subscribed,x"]);
+    assert_silent(&text, &options(&[EMAIL]), "a");
 }
