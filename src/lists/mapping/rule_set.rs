@@ -94,8 +94,7 @@ impl RuleBuilder<'_> {
             set.questions.push(question);
             set.doubts_unmarked = true;
         }
-        let own = set.rules.iter().find(|rule| self.export.is_some_and(|e| e.knows(&rule.column)));
-        if let Some(rule) = own.filter(|_| exports::is_merged(self.names)) {
+        if let Some(rule) = self.merged_rule(&set.rules) {
             set.questions.push(question(Cause::EveryRow, rule, self.column(rule)));
             set.doubts_unmarked = true;
         }
@@ -347,6 +346,13 @@ impl RuleBuilder<'_> {
         let other = rules.iter().filter_map(channel).find(|channel| is_decided(channel));
         let purpose = other.filter(|_| !self.column(rule).has(Word::No)).or(channel(rule))?.clone();
         Some(Question::SeveralChannels { columns: vec![rule.column.clone()], purpose })
+    }
+
+    /// Returns the rule of an export of opt-outs, if the file also has the rows of subscribers.
+    fn merged_rule<'r>(&self, rules: &'r [Rule]) -> Option<&'r Rule> {
+        let export = self.export.filter(|_| exports::is_merged(self.names))?;
+        let rule = rules.iter().find(|rule| export.knows(&rule.column))?;
+        (self.column(rule).has(Word::Blank) || !self.survey.is_complete).then_some(rule)
     }
 
     /// Returns a status that mixes the progress of a request with other values.

@@ -376,6 +376,7 @@ fn merged_exports_of_subscribers_and_opt_outs_are_not_a_suppression_list() {
         let rule = format!("{column}=*");
         assert_asks(&text, &options(&[EMAIL]), "b", &[&rule]);
         assert_silent(&text, &with_rules(EMAIL, &[&rule]), "b");
+        assert_silent(&text.replace("aa,", "aa,2025-02-01 10:00:00"), &options(&[EMAIL]), "ab");
     }
 }
 
