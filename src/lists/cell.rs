@@ -1,8 +1,11 @@
-//! Spreadsheet conventions for reading and writing cells.
+//! Conventions for reading, writing and showing cells.
 
 use std::borrow::Cow;
 
 use refrain_domain::escaped;
+
+/// Maximum length in bytes of a value that a message shows.
+const PRINTED_BYTES_MAX: usize = 200;
 
 /// The characters other than the comma at which a spreadsheet may split a line. Quoting does not
 /// protect them, because a quotation mark counts only at the start of a cell. Tabs and line breaks
@@ -94,6 +97,13 @@ pub const UNCALCULATED: &str = "#UNCALCULATED!";
 pub fn is_comment(first: &str) -> bool {
     let is_error = first == "#N/A" || (first.ends_with(['!', '?']) && !first.contains(' '));
     first.starts_with('#') && !is_error
+}
+
+/// Returns false if a value is long or could contain an identifier.
+pub fn is_printable(value: &str) -> bool {
+    value.len() <= PRINTED_BYTES_MAX
+        && !value.contains('@')
+        && value.chars().filter(|c| c.is_numeric()).count() < 5
 }
 
 #[cfg(test)]

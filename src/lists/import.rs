@@ -15,8 +15,9 @@ use super::{
     import_row::{Outcome, RowReader},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name, no_identifier_column},
     mapping::{
-        Resolved, RowEffect, Rule, Survey, dates::specific_topics, resolve,
-        scope::is_extra_channel, words::key,
+        Resolved, RowEffect, Rule, Survey, resolve,
+        scope::{is_extra_channel, specific_topics},
+        words::key,
     },
     records::{Record, Records},
     source::{Cancellation, Source, has_only_opt_outs},

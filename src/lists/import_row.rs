@@ -19,9 +19,8 @@ use super::{
     layout::Layout,
     mapping::{
         ChannelConflict, Doubt, Resolved, Selection, Verdict, Watch,
-        dates::specific_topics,
         roles::is_vague,
-        scope::{is_sent_to, kept_purposes, may_need},
+        scope::{is_sent_to, kept_purposes, may_need, specific_topics},
     },
     opt_ins::OptIns,
     phones::{self, Countries, UNKNOWN_COUNTRY},

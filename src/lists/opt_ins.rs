@@ -12,8 +12,8 @@ use super::{
     columns::{ColumnKind, has_only, has_word},
     mapping::{
         Resolved, RowEffect, Selection,
-        dates::specific_topics,
         roles::{self, SCOPES},
+        scope::specific_topics,
         words::{flag, key},
     },
     records::Records,

@@ -10,6 +10,7 @@ use refrain_formats::labels::pluralize;
 
 use super::{
     RowEffect,
+    cell::is_printable,
     mapping::{
         markers,
         roles::{self, Role, is_opt_in_time},
@@ -19,9 +20,6 @@ use super::{
 
 /// Maximum number of a column's values that a message lists.
 const SHOWN_VALUES: usize = 8;
-
-/// Maximum length in bytes of a value that a message shows.
-const PRINTED_BYTES_MAX: usize = 200;
 
 const ALL_ROWS: &str = "if everyone in the file has opted out, pass --all-rows";
 const DISMISS: &str =
@@ -149,13 +147,6 @@ impl Part {
             Self::JsonPath => "json_path",
         }
     }
-}
-
-/// Returns false if a value is long or could contain an identifier.
-pub(crate) fn is_printable(value: &str) -> bool {
-    value.len() <= PRINTED_BYTES_MAX
-        && !value.contains('@')
-        && value.chars().filter(|c| c.is_numeric()).count() < 5
 }
 
 impl ValueCount {

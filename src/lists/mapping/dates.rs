@@ -10,7 +10,7 @@ use super::{
     date_kind::{CHOICES, DateKind},
     roles::{self, Role, TIMES},
     rule::Matcher,
-    scope,
+    scope::{self, specific_topics},
     survey::ColumnSurvey,
     words::Word,
 };
@@ -222,12 +222,6 @@ pub fn has_times(name: &str, column: &ColumnSurvey) -> bool {
     let has_dates = column.has_dates(has_word(name, TIMES) || column.dates.readable > 0)
         || (has_word(name, "date datum fecha timestamp") && column.has_long_numbers());
     has_dates && !has_word(name, EXPIRY)
-}
-
-pub fn specific_topics(name: &str) -> Vec<&'static str> {
-    let mut topics = scope::topics(&name_words(name));
-    topics.retain(|topic| *topic != scope::MARKETING);
-    topics
 }
 
 /// Returns whether a time column may be about email, while the purposes have a flag of their own

@@ -6,8 +6,8 @@ use std::{borrow::Cow, collections::BTreeSet, sync::LazyLock};
 
 use super::{phrases, scope, words::Word};
 use crate::{
+    cell::is_printable,
     columns::{has_only, has_word, is_in, name_words, simplified},
-    question::is_printable,
 };
 
 /// Stems that start at a word and may span several words.

@@ -187,7 +187,7 @@ impl Mapping {
         self.is_reused = self.known_columns.is_some()
             && !purposes.iter().all(|purpose| self.purposes.contains(purpose));
         let is_foreign = |name: &mut String| {
-            let topics = dates::specific_topics(name);
+            let topics = scope::specific_topics(name);
             let is_about =
                 |purpose| topics.iter().any(|topic| scope::applies(Some(topic), purpose));
             !topics.is_empty() && !purposes.iter().map(String::as_str).all(is_about)

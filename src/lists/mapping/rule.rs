@@ -10,7 +10,7 @@ use super::{
     scope,
     words::{Word, flag, key},
 };
-use crate::question::is_printable;
+use crate::cell::is_printable;
 
 /// The value that stands for every non-blank value in a rule.
 pub const ANY_VALUE: &str = "*";

@@ -65,6 +65,13 @@ pub fn topics(words: &[String]) -> Vec<&'static str> {
     topics
 }
 
+/// Returns the purposes that a name implies, other than marketing as a whole.
+pub fn specific_topics(name: &str) -> Vec<&'static str> {
+    let mut topics = topics(&crate::columns::name_words(name));
+    topics.retain(|topic| *topic != MARKETING);
+    topics
+}
+
 /// Returns whether a name implies a purpose.
 pub fn has_topic(name: &str) -> bool {
     !topics(&crate::columns::name_words(name)).is_empty()

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use refrain_domain::escaped;
 
-use super::person::Columns;
 use crate::{columns::ColumnKind, identifiers::resembles_number, question::shell_word};
 
 /// Maximum number of phone numbers that are remembered.
@@ -61,7 +60,7 @@ impl SharedNumbers {
     }
 
     /// Returns a warning if a column with a shared number is read.
-    pub fn warning(&self, names: &[String], columns: &Columns) -> Option<String> {
+    pub fn warning(&self, names: &[String], columns: &[(usize, ColumnKind)]) -> Option<String> {
         let index =
             self.shared.filter(|at| columns.contains(&(*at, ColumnKind::parse("phone"))))?;
         Some(format!(

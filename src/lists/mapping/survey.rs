@@ -18,11 +18,10 @@ use super::{
 };
 use crate::{
     DateOrder, ValueCount,
-    cell::{is_comment, unwrap_cell},
+    cell::{is_comment, is_printable, unwrap_cell},
     columns::ColumnKind,
     identifiers::{is_domain, resembles_number},
     phones::has_phone_format,
-    question::is_printable,
     records::Records,
     time::{self, Reading},
 };

@@ -6,19 +6,18 @@ use refrain_domain::escaped;
 
 use super::{
     RowEffect, Rule,
-    dates::specific_topics,
     infer::{Confidence, Context},
     markers,
     roles::{self, Role},
     rule::Matcher,
     rule_set::{LISTED_VALUES_MAX, RuleBuilder, RuleSet, skips_rows},
-    scope,
+    scope::{self, specific_topics},
     survey::ColumnSurvey,
     words::{Word, key},
 };
 use crate::{
+    cell::is_printable,
     columns::{ColumnKind, position},
-    question::is_printable,
     quoted_list,
 };
 

@@ -12,9 +12,8 @@ use crate::{
     layout::column_name,
     mapping::{
         ColumnSurvey, Resolved,
-        dates::specific_topics,
         roles::{self, Role, TIMES},
-        scope,
+        scope::{self, specific_topics},
         words::{Word, flag, key},
     },
     opt_ins::CONFIRMATIONS,
