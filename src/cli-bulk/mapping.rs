@@ -181,8 +181,9 @@ pub fn set_purposes(mapping: &mut Mapping, purposes: Vec<String>) -> Result<(), 
     {
         let (name, saved) = (escaped(name), mapping.purposes.join(", "));
         let message = format!("the mapping's {part} `{name}` was saved for {}", escaped(&saved));
-        return Err(CommandError::usage(message)
-            .advise("save a separate mapping, or add the purpose to this mapping's `purposes`"));
+        return Err(
+            CommandError::usage(message).advise("save a separate mapping for the new purpose")
+        );
     }
     mapping.set_purposes(purposes);
     Ok(())

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Question, Rule, Words,
-    columns::{has_word, name_words, position, simplified},
+    columns::{has_word, position, simplified},
 };
 
 /// Maximum number of columns that are considered as the time column.

@@ -33,7 +33,7 @@ const TAGS: &str = "askedtoberemoved cleaned complained nocalls nocontact noemai
 /// The nouns and the verb forms that name each channel without doubt, unlike `mail` or `phone`.
 const CHANNELS: [(&str, &str, &str); 3] = [
     ("marketing.email", "email emails", "emailed emailing"),
-    ("marketing.phone", "call calls", "called calling"),
+    ("marketing.phone", "call calls", "called calling phoned"),
     ("marketing.sms", "sms text texts", "texted texting"),
 ];
 
@@ -41,8 +41,8 @@ const CHANNELS: [(&str, &str, &str); 3] = [
 const TAG_WORDS: &str = "do no not opt opted optout out unsub unsubscribe unsubscribed";
 
 /// The other words of a note that does so, such as `asked not to be called`.
-const NOTE_WORDS: &str =
-    "again asked be do further me more never no not please prefers requested sending stop to";
+const NOTE_WORDS: &str = "again asked be do does further me more never no not please prefers \
+    requested sending stop to want wish";
 
 /// Words after which a channel may only say how the request arrived, as in `unsubscribed by phone`.
 const ROUTES: &str = "by on over via";

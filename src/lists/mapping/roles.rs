@@ -236,10 +236,14 @@ pub fn is_scope(name: &str, values: &[String]) -> bool {
         && values.iter().all(is_name)
 }
 
+/// Returns whether a column is named only after a channel, so that `no` may decline it.
+pub fn is_channel_name(name: &str) -> bool {
+    is_in("calls emails mailinglist newsletter sms textmessages texts", &simplified(name))
+}
+
 /// Returns whether a column's hints are often about something else. `DNC` may mean only calls.
 pub fn is_vague(name: &str) -> bool {
-    let name = Name(name_words(name));
-    name.has(PROSE) || name.has("dnc")
+    has_word(name, PROSE) || has_word(name, "dnc") || is_channel_name(name)
 }
 
 pub fn is_about_past(name: &str) -> bool {

@@ -270,9 +270,10 @@ impl Selection {
         let is_other = |one: &&Reading| one.channel.is_none_or(|scope| !left.contains(&scope));
         let kept = || with(RowEffect::NotOptedOut).filter(is_other);
         let keeps_channel = kept().any(|one| one.channel.is_some());
-        // The lack of a tag is too weak to limit an opt-out of email.
+        // The lack of a tag is too weak to limit an opt-out of email, unless the user says so.
+        let needs_status = leaves_email && self.other_channels != Some(OtherChannels::Keep);
         let general =
-            kept().map(|one| one.rule).find(|rule| !(leaves_email && self.rules[*rule].has_tags));
+            kept().map(|one| one.rule).find(|rule| !(needs_status && self.rules[*rule].has_tags));
         let is_tagged = with(RowEffect::OptedOut).any(|one| one.channel.is_none());
         let is_rest_unclear =
             !keeps_channel && (general.is_some() || is_tagged || self.lacks_email_status);

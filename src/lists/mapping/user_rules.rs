@@ -53,7 +53,11 @@ impl RuleBuilder<'_> {
     /// If the user has chosen one of the deciding rules, the others depend on it and are kept.
     fn forget_inferred(&self, rules: &mut Vec<Rule>) {
         let context = self.context();
-        let is_chosen = |rule: &Rule| !self.is_inferred(rule, &context);
+        // Unlike a plain `Status`, a flag such as `Do Not Contact` is about every channel.
+        let is_general_flag = |rule: &Rule| {
+            rule.purpose.as_deref() == Some(scope::MARKETING) && roles::is_choice(&rule.column)
+        };
+        let is_chosen = |rule: &Rule| is_general_flag(rule) || !self.is_inferred(rule, &context);
         let mut saved = rules.iter().filter(|rule| !rule.is_answer && self.concerns_purposes(rule));
         let has_chosen = saved.any(is_chosen);
         rules.retain(|rule| is_chosen(rule) || (has_chosen && self.concerns_purposes(rule)));
@@ -117,7 +121,7 @@ impl RuleBuilder<'_> {
         let name = &rule.column;
         let is_status = roles::is_choice(name)
             || roles::classify(name).0 == Role::Status
-            || scope::is_topic_word(&key(name));
+            || roles::is_channel_name(name);
         let [topic] = specific_topics(name)[..] else {
             return None;
         };

@@ -12,6 +12,7 @@ use crate::{
         rule::Matcher,
         scope,
         survey::ColumnSurvey,
+        words::Word,
     },
     question::SeenValues,
 };
@@ -56,10 +57,15 @@ impl Watch {
         is_complete: bool,
         purposes: &[String],
     ) -> Option<Self> {
-        if roles::is_negative_flag(name, purposes) {
+        // Under `Calls`, 0 and 1 may be counts.
+        let is_consent = roles::is_channel_name(name)
+            && roles::may_concern(name, purposes)
+            && column.has_only(&[Word::Yes, Word::No])
+            && column.values().iter().all(|value| !value.0.contains(char::is_numeric));
+        if is_consent || roles::is_negative_flag(name, purposes) {
             let rule = Rule {
                 column: name.to_owned(),
-                words: Some(Words::OptOutFlag),
+                words: Some(if is_consent { Words::ConsentFlag } else { Words::OptOutFlag }),
                 other: RowEffect::NoEffect,
                 ..Rule::default()
             };

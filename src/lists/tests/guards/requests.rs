@@ -89,6 +89,8 @@ fn note_that_requests_nothing_raises_no_question() {
         "no more calls",
         "asked not to be contacted by phone",
         "asked not to be called",
+        "asked not to be phoned",
+        "Does not want to be called",
         "please stop texting",
         "One Stop Marketing",
         "asked to be removed from the waitlist",

@@ -120,3 +120,34 @@ fn status_decides_again_without_the_rule_that_replaced_it() {
     saved.set_column("Group", "ignore");
     assert_silent(&text, &saved, "b");
 }
+
+#[test]
+fn mapping_for_email_keeps_a_general_opt_out_for_texts() {
+    let rows = ["+12025550101,true,false,no", "+12025550102,false,false,yes"];
+    let text = list("Mobile,Email Opt Out,SMS Opt Out,Do Not Contact", &rows);
+    assert_silent(&text, &reused_for_texts(&text), "b");
+}
+
+#[test]
+fn flag_that_is_named_after_a_channel_raises_a_question() {
+    let rows = ["+12025550101,true,yes", "+12025550102,false,no", "+12025550103,false,yes"];
+    for name in ["Texts", "SMS", "Text Messages", "Calls"] {
+        let text = list(&format!("Mobile,Email Opt Out,{name}"), &rows);
+        let rule = format!("{name}=no");
+        assert_asks(&text, &options(&["marketing"]), "a", &[&rule]);
+        assert_silent(&text, &options(&[EMAIL]), "a");
+        let channel = if name == "Calls" { PHONE } else { SMS };
+        assert_eq!(purposes(&text, &with_rules("marketing", &[&rule])), [EMAIL, channel, ""]);
+    }
+    let rows = ["+12025550101,no,no,no", "+12025550102,yes,yes,no"];
+    let text = list("Mobile,Newsletter,SMS Opt In,Do Not Call", &rows);
+    assert_asks(&text, &with_rules("marketing", &["SMS Opt In=no"]), "a", &["Newsletter=no"]);
+}
+
+#[test]
+fn answer_about_tags_does_not_override_the_one_about_other_channels() {
+    let text = list("Email Opt Out,Tags", &["true,vip", "false,do not contact"]);
+    let mut mapping = with_rules("marketing", &["Tags=do not contact"]);
+    mapping.other_channels = Some(OtherChannels::Keep);
+    assert_eq!(purposes(&text, &mapping), [EMAIL, "marketing"]);
+}
