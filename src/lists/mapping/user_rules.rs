@@ -39,8 +39,9 @@ impl RuleBuilder<'_> {
         rules
     }
 
-    /// Returns whether the saved rules would opt out subscribers. Next to `--opted-out-if`, a status
-    /// is saved with `subscribed` as `no_effect`, and the user may later remove the deciding rule.
+    /// Returns whether the saved rules would opt out subscribers. Next to `--opted-out-if`, a
+    /// status is saved with `subscribed` as `no_effect`, and the user may later remove the
+    /// deciding rule.
     fn has_lost_selection(&self, rules: &[Rule]) -> bool {
         let mut deferred = rules.iter().flat_map(|rule| &rule.no_effect);
         self.mapping.known_columns.is_some()
