@@ -176,8 +176,7 @@ pub fn set_purposes(mapping: &mut Mapping, purposes: Vec<String>) -> Result<(), 
     let filter = filters.next().map(|name| ("filter on", name));
     let tags = || mapping.foreign_tag(&purposes).map(|name| ("rule for", name));
     if let Some((part, name)) = filter.or_else(tags)
-        && mapping.known_columns.is_some()
-        && !purposes.iter().all(|purpose| mapping.purposes.contains(purpose))
+        && mapping.is_saved_for_other(&purposes)
     {
         let (name, saved) = (escaped(name), mapping.purposes.join(", "));
         let message = format!("the mapping's {part} `{name}` was saved for {}", escaped(&saved));

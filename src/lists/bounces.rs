@@ -25,7 +25,7 @@ const FAILURES: &str = "bounce bounced bounces mailbox quota undeliverable";
 const FAILURE_DETAILS: &str = "account address disabled domain email exceeded full general hard \
     invalid over permanent recipient soft temporary transient unavailable user";
 
-/// What a cell says about the cause of an opt-out.
+/// The cause of an opt-out, as given in one cell.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
     Bounce,

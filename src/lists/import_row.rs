@@ -124,7 +124,7 @@ impl RowReader {
         self.watches.iter().filter_map(Watch::question)
     }
 
-    /// Returns the columns that suggest an opt-out in a row, although no rule says so.
+    /// Returns the columns that suggest an opt-out in a row, although no rule selects it.
     pub fn hints(&self, fields: &[String], purposes: &[String]) -> impl Iterator<Item = usize> {
         let watches = self.watches.iter().take_while(|watch| watch.index < fields.len());
         watches.filter(|watch| watch.find(fields, purposes).is_some()).map(|watch| watch.index)

@@ -93,7 +93,7 @@ fn trim(tag: &str) -> &str {
 }
 
 /// Returns the [`clauses`] of `text` that suggest an opt-out of one of `purposes`. An empty list
-/// stands for every purpose.
+/// means every purpose.
 pub fn find_all<'a>(text: &'a str, purposes: &[String]) -> impl Iterator<Item = &'a str> {
     let is_requested = |channel| {
         purposes.is_empty() || purposes.iter().any(|purpose| scope::applies(Some(channel), purpose))
@@ -156,7 +156,7 @@ pub fn channel(tag: &str) -> Option<&'static str> {
 
 /// Returns the channel of a tag that is one sentence about nothing else.
 fn plain_channel(tag: &str) -> Option<&'static str> {
-    // In `called to stop`, the channel says how the request arrived.
+    // In `called to stop`, the channel is the one on which the request arrived.
     let is_note = name_words(tag).first().is_some_and(|word| is_in(NOTE_WORDS, word));
     let (channel, ..) = CHANNELS.iter().find(|(_, nouns, verbs)| {
         (has_word(tag, nouns) || has_word(tag, verbs))

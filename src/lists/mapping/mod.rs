@@ -76,7 +76,7 @@ pub struct Mapping {
     pub all_rows: bool,
     /// Whether every imported row is a bounce, unless it states a wish.
     pub bounces: bool,
-    /// Whether a row is an opt-out only if a rule says so.
+    /// Whether a row is an opt-out only if a rule selects it.
     pub subscribers: bool,
     pub other_channels: Option<OtherChannels>,
     /// The columns of the file for which the mapping was saved. Any other column needs a role.
@@ -182,10 +182,15 @@ impl Mapping {
         rules.flat_map(|rule| &rule.opted_out).find(is_foreign)
     }
 
+    /// Returns whether this is a saved mapping that lacks one of `purposes`.
+    pub fn is_saved_for_other(&self, purposes: &[String]) -> bool {
+        self.known_columns.is_some()
+            && !purposes.iter().all(|purpose| self.purposes.contains(purpose))
+    }
+
     /// Replaces the purposes. A saved mapping loses the time columns of other channels.
     pub fn set_purposes(&mut self, purposes: Vec<String>) {
-        self.is_reused = self.known_columns.is_some()
-            && !purposes.iter().all(|purpose| self.purposes.contains(purpose));
+        self.is_reused = self.is_saved_for_other(&purposes);
         let is_foreign = |name: &mut String| {
             let topics = scope::specific_topics(name);
             let is_about =

@@ -213,7 +213,7 @@ pub fn is_opt_in_time(name: &str) -> bool {
 }
 
 /// Returns whether a column could state a person's present choice about one of `purposes`. An empty
-/// list stands for every purpose.
+/// list means every purpose.
 pub fn may_concern(name: &str, purposes: &[String]) -> bool {
     let name = Name(name_words(name));
     !name.has(PAST) && !name.has(OTHER_SUBJECTS) && scope::concerns(&name.0, true, purposes)

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::cell::is_printable;
 
-/// The value that stands for every non-blank value in a rule.
+/// The value that matches every non-blank value in a rule.
 pub const ANY_VALUE: &str = "*";
 
 /// Interprets the values of one column. Listed values take precedence over `words`, and `other`
@@ -158,6 +158,8 @@ pub struct Matcher {
     listed: HashMap<String, RowEffect>,
     words: Option<Words>,
     other: RowEffect,
+    /// Whether a listed opt-out can also match a part of a cell.
+    matches_tags: bool,
     /// Whether the column is named as the time of an opt-out.
     is_time: bool,
     /// Whether `0` and `false` are blank, because any other value would be an opt-out.
@@ -183,8 +185,10 @@ impl Matcher {
             }
         }
         let kind = roles::classify(&rule.column).0;
+        let lists_opt_outs = listed.values().any(|effect| *effect == RowEffect::OptedOut);
         Self {
             listed,
+            matches_tags: lists_opt_outs && rule.words.is_none(),
             words: rule.words,
             is_time: kind == Role::Detail && !key(&rule.column).contains("reason"),
             is_no_blank: other == RowEffect::OptedOut
@@ -261,7 +265,7 @@ impl Matcher {
             return *effect;
         }
         let is_listed = |tag: &str| self.listed.get(&self::key(tag)) == Some(&RowEffect::OptedOut);
-        if self.words.is_none()
+        if self.matches_tags
             && (text.contains([',', ';', '|', '\n']) || !is_printable(text))
             && (markers::tags(text).filter(|tag| !tag.is_empty()).any(is_listed)
                 || markers::find_all(text, &[]).any(|clause| is_listed(&markers::label(clause))))

@@ -413,7 +413,7 @@ impl RuleBuilder<'_> {
     }
 }
 
-/// Returns whether `rule` says of some row that it is not an opt-out.
+/// Returns whether `rule` marks some row as not opted out.
 pub fn skips_rows(rule: &Rule, column: &ColumnSurvey) -> bool {
     let (matcher, blank) = (Matcher::new(rule), column.has(Word::Blank).then_some(""));
     let mut values = column.values().into_iter().map(|value| value.0).chain(blank);

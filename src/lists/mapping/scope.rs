@@ -81,7 +81,7 @@ pub fn is_topic_word(word: &str) -> bool {
     TOPICS.iter().any(|(_, keys)| keys.contains(&word))
 }
 
-/// Returns whether a rule about `scope` says anything about `purpose`.
+/// Returns whether a rule about `scope` applies to `purpose`.
 pub fn applies(scope: Option<&str>, purpose: &str) -> bool {
     let Some(scope) = scope else {
         return true;
@@ -135,7 +135,7 @@ pub fn needs_phone(purpose: &str) -> bool {
 }
 
 /// Returns whether a check for one of `purposes` could use an identifier of type `kind`, which is
-/// `email` or `phone`. An empty list stands for every purpose.
+/// `email` or `phone`. An empty list means every purpose.
 pub fn may_need(kind: &str, purposes: &[String]) -> bool {
     let is_other_channel = |purpose: &String| match kind {
         "email" => needs_phone(purpose),

@@ -114,13 +114,13 @@ pub struct Selection {
     rules: Vec<BoundRule>,
     /// The indexes of the rules that apply to each purpose.
     applicable: HashMap<String, Vec<usize>>,
-    /// Whether the list may include people who have not opted out, although no rule says so.
+    /// Whether the list may include people who have not opted out, although no rule skips them.
     pub doubts_unmarked: bool,
     /// Whether the import covers email, but the rows have a status only for other channels.
     pub lacks_email_status: bool,
     /// Whether the format has only opt-outs, so that a blank cell raises no doubt.
     pub is_known_list: bool,
-    /// Whether a row is an opt-out only if a rule says so.
+    /// Whether a row is an opt-out only if a rule selects it.
     skips_unmarked: bool,
     other_channels: Option<OtherChannels>,
 }
@@ -133,7 +133,7 @@ struct BoundRule {
     matcher: Matcher,
 }
 
-/// What one rule says about a row, for one requested purpose.
+/// One rule's result for a row and a requested purpose.
 struct Reading<'a> {
     rule: usize,
     effect: RowEffect,
@@ -270,7 +270,7 @@ impl Selection {
         let is_other = |one: &&Reading| one.channel.is_none_or(|scope| !left.contains(&scope));
         let kept = || with(RowEffect::NotOptedOut).filter(is_other);
         let keeps_channel = kept().any(|one| one.channel.is_some());
-        // The lack of a tag is too weak to limit an opt-out of email, unless the user says so.
+        // The lack of a tag limits an opt-out of email only with `other_channels = "keep"`.
         let needs_status = leaves_email && self.other_channels != Some(OtherChannels::Keep);
         let general =
             kept().map(|one| one.rule).find(|rule| !(needs_status && self.rules[*rule].has_tags));

@@ -94,6 +94,14 @@ fn read(text: &[u8], purposes: &[&str]) -> Vec<Line> {
     read_all(open(text, &options(purposes)).unwrap())
 }
 
+fn purposes_of(lines: Vec<Line>) -> Vec<String> {
+    let of_row = |line| match line {
+        Line::Row(_, row, _) => row.purposes.join(" "),
+        _ => String::new(),
+    };
+    lines.into_iter().map(of_row).collect()
+}
+
 fn text_of(identifier: &Identifier) -> String {
     match &identifier.form {
         Some(Form::Value(value)) => value.clone(),

@@ -126,14 +126,6 @@ fn question_never_shows_identifiers() {
     );
 }
 
-fn purposes_of(lines: Vec<Line>) -> Vec<String> {
-    let of_row = |line| match line {
-        Line::Row(_, row, _) => row.purposes.join(" "),
-        _ => String::new(),
-    };
-    lines.into_iter().map(of_row).collect()
-}
-
 /// Returns the purposes that each row opts out of.
 fn row_purposes(text: &str, requested: &[&str]) -> Vec<String> {
     let mapping = Mapping { purposes: options(requested).purposes, ..mapping(SMS, BY_EMAIL) };

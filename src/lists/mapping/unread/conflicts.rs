@@ -49,7 +49,7 @@ impl Watch {
     }
 
     /// Watches an unread column, unless no cell in it can suggest an opt-out of `purposes`.
-    /// `is_complete` says whether the survey covers every row.
+    /// `is_complete` is true if the survey covers every row.
     pub fn for_column(
         index: usize,
         name: &str,

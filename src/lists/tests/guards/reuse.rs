@@ -3,11 +3,7 @@
 use super::*;
 
 fn purposes(text: &str, mapping: &Mapping) -> Vec<String> {
-    let of_row = |line| match line {
-        Line::Row(_, row, _) => row.purposes.join(" "),
-        _ => String::new(),
-    };
-    read_all(open(text, mapping).unwrap()).into_iter().map(of_row).collect()
+    purposes_of(read_all(open(text, mapping).unwrap()))
 }
 
 fn reused_for_texts(text: &str) -> Mapping {
