@@ -54,9 +54,12 @@ impl RuleBuilder<'_> {
     /// If the user has chosen one of the deciding rules, the others depend on it and are kept.
     fn forget_inferred(&self, rules: &mut Vec<Rule>) {
         let context = self.context();
-        // Unlike a plain `Status`, a flag such as `Do Not Contact` is about every channel.
+        // Unlike a plain `Status`, a flag such as `Do Not Contact` is about every channel. If it
+        // was saved next to an answer, it skips no row, so it cannot decide alone.
         let is_general_flag = |rule: &Rule| {
-            rule.purpose.as_deref() == Some(scope::MARKETING) && roles::is_choice(&rule.column)
+            rule.purpose.as_deref() == Some(scope::MARKETING)
+                && roles::is_choice(&rule.column)
+                && Matcher::new(rule).can_skip()
         };
         let is_chosen = |rule: &Rule| is_general_flag(rule) || !self.is_inferred(rule, &context);
         let mut saved = rules.iter().filter(|rule| !rule.is_answer && self.concerns_purposes(rule));

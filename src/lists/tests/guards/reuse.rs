@@ -147,3 +147,19 @@ fn answer_about_tags_does_not_override_the_one_about_other_channels() {
     mapping.other_channels = Some(OtherChannels::Keep);
     assert_eq!(purposes(&text, &mapping), [EMAIL, "marketing"]);
 }
+
+#[test]
+fn general_flag_decides_about_texts_after_an_answer_about_email() {
+    let rows = ["+12025550101,yes,no", "+12025550102,no,no", "+12025550103,yes,yes"];
+    let text = list("Mobile,Newsletter,Do Not Contact", &rows);
+    let mut mapping = open(&text, &with_rules(EMAIL, &["Newsletter=no"])).unwrap().saved_mapping();
+    mapping.set_purposes(vec![SMS.to_owned()]);
+    assert_silent(&text, &mapping, "c");
+
+    let rows = ["+12025550101,unsubscribed,subscribed,no", "+12025550102,active,unsubscribed,no"];
+    let text = list("Mobile,Email Status,SMS Status,Do Not Contact", &rows);
+    let answered = with_rules(EMAIL, &["Email Status=unsubscribed"]);
+    let mut mapping = open(&text, &answered).unwrap().saved_mapping();
+    mapping.set_purposes(vec![SMS.to_owned()]);
+    assert_silent(&text, &mapping, "b");
+}
